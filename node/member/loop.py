@@ -195,7 +195,7 @@ class Loop:
         self._receive(now)
         if parts.snapshots.arrived is not None:
             self._install_snapshot(now)
-        if ticks:
+        if ticks or self._alarm_at == inf:  # the alarm may ring between two ticks
             self._tick(now, ticks, left)
         if lost := parts.mesh.take_lost():
             self._lost_peers, self._lost_at = {**self._lost_peers, **lost}, now

@@ -203,6 +203,26 @@ def test_idle_members_sleep() -> None:
     assert max(turns) < 30
 
 
+@pytest.mark.parametrize("due", ["housekeeping", "lost peer"])
+def test_work_that_is_due_between_two_ticks_does_not_make_the_loop_spin(due: str) -> None:
+    cluster = MemberCluster(ticks=Ticks())
+    leader = cluster.elect()
+    cluster.tick(300)
+    cluster.now += 0.004
+    leader.put(b"a", b"1")
+    if due == "lost peer":
+        cluster.followers()[0].kill()
+
+    for _ in range(300):
+        leader.loop.wake()  # input: its turn counts each tick before the alarm rings
+        cluster.settle()
+        cluster.now += 0.001
+        leader.elapse()
+        cluster.settle()
+
+        assert leader.alarm_at > cluster.now
+
+
 @pytest.mark.parametrize("seed", range(10))
 @pytest.mark.parametrize("fault", ["frozen", "cut off"])
 def test_silent_leader_of_an_idle_cluster_is_replaced_after_the_election_timeout(
