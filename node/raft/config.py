@@ -38,7 +38,7 @@ class RaftConfig:
     allowed."""
     pending_reads_max: int = 10_000
     deferred_appends: bool = False
-    """Whether messages to followers that a commit or read does not need wait until the next tick.
+    """Whether messages to followers that a commit or read does not need wait for a later tick.
     Useful if the members share processors and a disk (`node.raft.replication`,
     `node.raft.read_index`)."""
 

@@ -119,21 +119,17 @@ class Core:
         """Whether this member leads and cannot commit anything more before a peer answers, whatever
         its own disk completes."""
         raft, log = self._raft, self._raft.log
-        return (
-            raft.role is Role.LEADER
-            and log.applying == log.commit < log.last_index
-            and len(raft.tracker.quorum.voters) > 1
-            and not any(
-                progress.match > log.commit
-                for member, progress in raft.tracker.progress.items()
-                if member != raft.id
-            )
-        )
+        if raft.role is not Role.LEADER or not log.applying == log.commit < log.last_index:
+            return False
+        for member, progress in raft.tracker.progress.items():
+            if member != raft.id and progress.match > log.commit:
+                return False
+        return len(raft.tracker.quorum.voters) > 1
 
     def set_wants_commits(self, wants_commits: bool) -> None:
         """Set whether the leader sends commits to this member at once, because a client watches
         here. Otherwise commits that no request here waits for arrive with the next append or within
-        a tick."""
+        two ticks."""
         self._raft.wants_commits = wants_commits
 
     # Inputs
@@ -279,8 +275,10 @@ class Core:
             or raft.dropped
             or raft.notes
             or (raft.reads.waiting and read_index.round_due(raft))
-            or (raft.term, raft.vote) != (hard.term, hard.vote)
-            or (raft.role, raft.leader, raft.term) != (soft.role, soft.leader, soft.term)
+            or raft.term != hard.term
+            or raft.vote != hard.vote
+            or raft.role is not soft.role
+            or raft.leader != soft.leader
         )
 
     def ready(self, *, room: bool = True) -> Ready:
@@ -366,12 +364,13 @@ class Core:
 
     def _take_states(self, ready: Ready) -> None:
         raft = self._raft
-        soft, hard = raft.soft_state, raft.hard_state
-        if soft != self._handed_soft:
-            self._handed_soft = ready.soft_state = soft
+        soft, hard = self._handed_soft, self._handed_hard
+        if raft.role is not soft.role or raft.leader != soft.leader or raft.term != soft.term:
+            self._handed_soft = ready.soft_state = raft.soft_state
         must_sync = bool(ready.entries or ready.snapshot is not None)
-        if hard != self._handed_hard:
-            must_sync |= self._must_sync(hard)
+        if raft.log.commit != hard.commit or raft.term != hard.term or raft.vote != hard.vote:
+            hard = raft.hard_state
+            must_sync = must_sync or self._must_sync(hard)
             self._handed_hard = ready.hard_state = hard
         if must_sync or (ready.messages_after_append and self._in_flight):
             self._issue_token(ready)
@@ -387,25 +386,24 @@ class Core:
         member that has removed the last other voter must not need its vote after a restart. Any
         other commit index can be learned again.
         """
-        old = self._handed_hard
-        return (hard.term, hard.vote) != (old.term, old.vote) or any(
-            old.commit < index <= hard.commit for index in self._raft.log.conf_indexes
-        )
+        old, changes = self._handed_hard, self._raft.log.conf_indexes
+        if hard.term != old.term or hard.vote != old.vote:
+            return True
+        return bool(changes) and any(old.commit < index <= hard.commit for index in changes)
 
     def _issue_token(self, ready: Ready) -> None:
         raft, tail = self._raft, self._raft.log.tail
         snapshot_index = ready.snapshot.index if ready.snapshot is not None else 0
         ready.token = tail.issue(raft.term, raft.log.term(tail.handed - 1), snapshot_index)
-        after = ready.messages_after_append
-        own = [message for message in after if message.to == raft.id]
+        after, own, promised = ready.messages_after_append, [], 0
+        for message in after:
+            if message.to == raft.id:
+                own.append(message)
+            elif isinstance(message, AppendReply) and message.term == raft.term:
+                promised = promised if message.reject else max(promised, message.index)
         if own:
             ready.messages_after_append = [message for message in after if message.to != raft.id]
-        promised = [
-            message.index
-            for message in ready.messages_after_append
-            if isinstance(message, AppendReply) and message.term == raft.term and not message.reject
-        ]
-        self._in_flight.append(Handoff(ready.token, own, max(promised, default=0)))
+        self._in_flight.append(Handoff(ready.token, own, promised))
 
     def _take_committed(self, ready: Ready) -> None:
         raft, log = self._raft, self._raft.log

@@ -33,8 +33,10 @@ def stored_news(raft: Raft, member: int, progress: Progress) -> int:
     """Return the index up to which the leader should tell `member` that it has the log on disk; 0 =
     no news."""
     log = raft.log
+    stored = min(log.stable_index, progress.next - 1)
     if not (
-        log.commit < log.last_index <= log.commit + ANNOUNCED_ENTRIES_MAX
+        log.commit < stored > progress.told_stored
+        and log.last_index <= log.commit + ANNOUNCED_ENTRIES_MAX
         and log.last_index <= raft.last_index_at_tick + TICK_ENTRIES_MAX
         and progress.state is ProgressState.REPLICATE
         and progress.waits_for_commit()
@@ -42,17 +44,15 @@ def stored_news(raft: Raft, member: int, progress: Progress) -> int:
         and raft.tracker.quorum.formed_by(raft.id, member)
     ):
         return 0
-    stored = min(log.stable_index, progress.next - 1)
-    return stored if stored > max(progress.told_stored, log.commit) else 0
+    return stored
 
 
 def has_news(raft: Raft) -> bool:
     """Whether a follower should get news, now that a write of the leader has finished."""
-    return any(
-        stored_news(raft, member, progress)
-        for member, progress in raft.tracker.progress.items()
-        if member != raft.id
-    )
+    for member, progress in raft.tracker.progress.items():
+        if member != raft.id and stored_news(raft, member, progress):
+            return True
+    return False
 
 
 def handle_news(raft: Raft, message: Append) -> None:

@@ -20,29 +20,28 @@ def tick(raft: Raft, count: int = 1) -> None:
     _check_disk(raft, count)
     if raft.role is Role.LEADER and raft.election_elapsed >= raft.config.election_ticks:
         _check_quorum(raft)
-    if raft.role is Role.LEADER:
-        replication.end_deferral(raft)
-    if raft.role is Role.LEADER and raft.heartbeat_elapsed >= heartbeat_period(raft):
+    if raft.role is not Role.LEADER:
+        return
+    replication.count_deferral(raft, count)
+    if raft.heartbeat_elapsed >= heartbeat_period(raft):
         raft.heartbeat_elapsed = 0
         replication.send_heartbeats(raft)
-    elif raft.role is Role.LEADER:
+    else:
         read_index.repeat(raft)
 
 
 def ticks_left(raft: Raft) -> int:
     """Return the ticks until the leader has to act if nothing else happens."""
-    if replication.awaits_tick(raft) or raft.reads.pending:
+    if raft.reads.pending:
         return 1
     tail, config = raft.log.tail, raft.config
-    if tail.issued != tail.acknowledged:
-        return config.heartbeat_ticks  # observe the disk
-    return max(
-        1,
-        min(
-            heartbeat_period(raft) - raft.heartbeat_elapsed,
-            config.election_ticks - raft.election_elapsed,
-        ),
+    left = min(
+        heartbeat_period(raft) - raft.heartbeat_elapsed,
+        config.election_ticks - raft.election_elapsed,
     )
+    if tail.issued != tail.acknowledged:
+        left = config.heartbeat_ticks  # observe the disk
+    return max(1, min(left, replication.deferral_ticks_left(raft) or left))
 
 
 def heartbeat_period(raft: Raft) -> int:

@@ -244,7 +244,9 @@ class RaftLog:
         first = entries[0].index
         while self.conf_indexes and self.conf_indexes[-1] >= first:
             self.conf_indexes.pop()
-        self.conf_indexes += [entry.index for entry in entries if entry.kind != NORMAL]
+        for entry in entries:
+            if entry.kind != NORMAL:
+                self.conf_indexes.append(entry.index)
         self.tail.append(entries)
         self._find_ends()
 

@@ -258,4 +258,7 @@ def entry_bytes(entry: Entry) -> int:
 
 def entries_bytes(entries: list[Entry]) -> int:
     """The sum of `entry_bytes` over `entries`."""
-    return sum([len(entry.data) for entry in entries]) + ENTRY_OVERHEAD_BYTES * len(entries)
+    size = ENTRY_OVERHEAD_BYTES * len(entries)
+    for entry in entries:
+        size += len(entry.data)
+    return size

@@ -13,8 +13,8 @@ Invariant: match < next. Source: etcd-io/raft's design notes on progress; Raft p
 
 The leader sends a new commit index at once only to followers that need it: those with watchers
 (`wants_commits`), and those that forwarded the entry or asked for a read at its index
-(`awaited_commit`). The others get it with the next append or within a tick. Sending it to all at
-once would add four messages to each put.
+(`awaited_commit`). The others get it with the next append or within two ticks. Sending it to all
+at once would add four messages to each put.
 """
 
 from __future__ import annotations
@@ -40,6 +40,7 @@ class Progress:
     __slots__ = (
         "append_due",
         "awaited_commit",
+        "held_ticks",
         "inflight",
         "learner",
         "match",
@@ -80,6 +81,8 @@ class Progress:
         self.wants_commits = True
         self.awaited_commit = 0
         """Highest index whose commit the follower is known to wait for."""
+        self.held_ticks = 0
+        """Ticks since the leader has begun to hold back entries or the commit index."""
 
     @property
     def active(self) -> bool:
@@ -145,6 +148,7 @@ class Progress:
         """Record an append with `count` entries, `size` bytes and this commit index."""
         self.append_due = False
         self.sent_commit = commit
+        self.held_ticks = 0
         if self.state is ProgressState.PROBE:
             self.paused = True
         elif count:

@@ -42,9 +42,12 @@ class Quorum:
             agreed = min(agreed, _agreed(self.outgoing, values))
         return agreed
 
-    def formed_by(self, *members: int) -> bool:
-        """Whether these members alone are a majority."""
-        return self.agreed(dict.fromkeys(members, 1)) > 0
+    def formed_by(self, one: int, other: int) -> bool:
+        """Whether these two different members alone are a majority."""
+        for side in (self.voters, self.outgoing or self.voters):
+            if 2 * ((one in side) + (other in side)) <= len(side):
+                return False
+        return True
 
     def verdict(self, votes: Mapping[int, bool]) -> Verdict:
         """Count `votes`. Voters missing in it have not answered yet."""

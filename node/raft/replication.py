@@ -5,18 +5,16 @@ once per turn, so a turn with a hundred proposals costs one append per follower.
 §5.3, §5.4.2, §7.
 
 With `RaftConfig.deferred_appends`, new entries go at once only to as many followers as a commit
-needs. The others get all gathered entries with the next tick. This saves work on one machine, where
-the members share processors and a disk:
+needs, and to those with watchers. The others get all gathered entries when a commit needs them, or
+at the second tick. This saves work on one machine, where the members share processors and a disk:
 
     put ──► leader's disk ─┐
-       └──► n2's disk ─────┴─► committed ──► answer             n3: all puts of a tick, every 10 ms
+       └──► n2's disk ─────┴─► committed ──► answer             n3: all gathered puts, every 20 ms
 """
 
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
-
-from msgspec.structs import replace
 
 from conclave.node.raft import early_commit, transfer
 from conclave.node.raft.errors import LogError
@@ -37,37 +35,54 @@ from conclave.node.raft.ready import NoteKind
 
 FIRST_INDEX = 1
 """Every leader has the first entry on disk, so to announce it says nothing."""
+DEFERRAL_TICKS = 2
+"""A follower gets what was held back at this tick. The first tick may come at once, and a client
+that goes round the members mostly makes the append necessary before the second."""
 Batch = tuple[list[Entry], int]
 """The entries of one append, and their size in bytes."""
 
 
 def flush(raft: Raft) -> None:
     """Send all appends that are due. Followers at the same position share one list of entries."""
-    to_all, peers = raft.replicate_all_due, raft.tracker.progress
-    raft.replicate_due = raft.replicate_all_due = False
+    to_all = raft.replicate_all_due
+    raft.replicate_due = raft.replicate_all_due = raft.entries_deferred = False
     deferred = () if to_all or not raft.config.deferred_appends else _deferrable(raft)
-    raft.entries_deferred = any(peers[member].next <= raft.log.last_index for member in deferred)
     batches: dict[int, Batch] = {}
-    for member, progress in peers.items():
-        if member != raft.id and member not in deferred:
-            _send_appends(raft, member, progress, batches, to_all=to_all)
-
-
-def end_deferral(raft: Raft) -> None:
-    """After a tick: send the commit index and deferred entries to all followers that lack them."""
-    if awaits_tick(raft):
-        raft.replicate_due = raft.replicate_all_due = True
-
-
-def awaits_tick(raft: Raft) -> bool:
-    """Whether some follower gets the commit index or deferred entries with the next tick."""
-    if raft.entries_deferred:
-        return True
-    commit = raft.log.commit
     for member, progress in raft.tracker.progress.items():
-        if member != raft.id and progress.can_bump_commit(commit):
-            return True
-    return False
+        if member == raft.id:
+            continue
+        if to_all or progress.held_ticks >= DEFERRAL_TICKS:
+            progress.held_ticks = 0
+            _send_appends(raft, member, progress, batches, with_commit=True)
+        elif member not in deferred:
+            _send_appends(raft, member, progress, batches, with_commit=False)
+        elif progress.next <= raft.log.last_index:
+            raft.entries_deferred = True
+
+
+def count_deferral(raft: Raft, ticks: int) -> None:
+    """Count ticks for the followers from which entries or the commit index are held back."""
+    for progress in _held_back(raft):
+        progress.held_ticks += ticks
+        raft.replicate_due |= progress.held_ticks >= DEFERRAL_TICKS
+
+
+def deferral_ticks_left(raft: Raft) -> int:
+    """Return the ticks until a follower gets what is held back; 0 = nothing is."""
+    held = _held_back(raft)
+    return max(1, DEFERRAL_TICKS - max(each.held_ticks for each in held)) if held else 0
+
+
+def _held_back(raft: Raft) -> list[Progress]:
+    """Return the followers that were not sent the commit index, or entries that were deferred."""
+    log = raft.log
+    deferred_to = log.last_index if raft.entries_deferred else 0
+    return [
+        progress
+        for member, progress in raft.tracker.progress.items()
+        if member != raft.id
+        and (progress.next <= deferred_to or progress.can_bump_commit(log.commit))
+    ]
 
 
 def await_commit(raft: Raft, member: int, index: int) -> None:
@@ -125,7 +140,7 @@ def handle_heartbeat_reply(raft: Raft, message: HeartbeatReply, progress: Progre
         # Also with a full window: if all of its appends were lost, only this empty append gets an
         # answer.
         progress.append_due = True
-    raft.replicate_due = True
+    raft.replicate_due |= progress.append_due
 
 
 def maybe_commit(raft: Raft) -> bool:
@@ -203,49 +218,52 @@ def _needs_others(raft: Raft, index: int) -> bool:
 
 
 def _deferrable(raft: Raft) -> Sequence[int]:
-    """Return the followers whose appends can wait until the next tick.
+    """Return the followers whose appends can wait.
 
     The other followers are as many as a commit needs. Followers without appends in flight are
     chosen first, because one that does not answer may be stopped. Among equals, those that wait for
     a commit are chosen. If all of these are not enough, no append is deferred. So a stopped
-    follower delays a commit by one tick at most, and under load all followers get all entries at
-    once.
+    follower delays a commit by `DEFERRAL_TICKS` at most, and under load all followers get all
+    entries at once.
     """
     quorum, log, peers = raft.tracker.quorum, raft.log, raft.tracker.progress
     if quorum.outgoing or raft.id not in quorum.voters:
         return ()
-    followers = sorted(
-        (progress.inflight.bytes > 0, not progress.waits_for_commit(), -progress.match, member)
-        for member, progress in peers.items()
-        if progress.state is ProgressState.REPLICATE
-        and not (progress.append_due or progress.learner or member == raft.id)
-    )
+    followers = []
+    were_sent = 0
+    for member, progress in peers.items():
+        if member == raft.id or progress.append_due or progress.learner:
+            continue
+        if progress.state is ProgressState.REPLICATE:
+            busy = progress.inflight.bytes > 0
+            were_sent += busy and progress.next > log.last_index
+            followers.append((busy, not progress.waits_for_commit(), -progress.match, member))
+    followers.sort()
     needed = majority(len(quorum.voters)) - 1 if log.last_index > log.commit else 0
-    was_sent = [busy and peers[member].next > log.last_index for busy, _, _, member in followers]
-    if sum(was_sent) >= needed:
+    if were_sent >= needed:
         needed = 0
-    elif any(busy for busy, *_ in followers[:needed]):
+    elif followers and followers[:needed][-1][0]:  # a busy one is needed
         return ()
-    # A follower that waits for a commit gets the new entries together with their commit index.
+    # A follower that waits for an earlier commit gets the new entries together with its index.
     return [
         member
         for busy, can_wait, _, member in followers[needed:]
-        if can_wait or (needed and not busy)
+        if can_wait or (needed and not busy and not peers[member].wants_commits)
     ]
 
 
 def _send_appends(
-    raft: Raft, member: int, progress: Progress, batches: dict[int, Batch], *, to_all: bool
+    raft: Raft, member: int, progress: Progress, batches: dict[int, Batch], *, with_commit: bool
 ) -> None:
     """Send appends to one follower until it has everything or its window is full.
 
-    `to_all`: send a new commit index even if the follower does not wait for it.
+    `with_commit`: send a new commit index even if the follower does not wait for it.
     """
     log, commit = raft.log, raft.log.commit
     while not progress.paused:
-        commit_news = progress.can_bump_commit(commit) and (to_all or progress.waits_for_commit())
-        stored = early_commit.stored_news(raft, member, progress)
-        news = commit_news or stored > 0
+        waits = progress.waits_for_commit()
+        stored = early_commit.stored_news(raft, member, progress) if waits else 0
+        news = stored > 0 or ((waits or with_commit) and progress.can_bump_commit(commit))
         if progress.next > log.last_index and not (progress.append_due or news):
             return
         previous = progress.next - 1
@@ -257,19 +275,23 @@ def _send_appends(
             return
         if not (entries or progress.append_due or news):
             return
-        message = Append(raft.id, member, raft.term, previous, previous_term, commit, entries)
+        told = 0
         if not entries and not progress.append_due and progress.state is ProgressState.REPLICATE:
             progress.told_stored = max(progress.told_stored, stored)
             raft.announced = max(raft.announced, stored)
-            message = replace(message, stored=stored or FIRST_INDEX)
-        raft.send(message)
+            told = stored or FIRST_INDEX
+        raft.send(
+            Append(raft.id, member, raft.term, previous, previous_term, commit, entries, told)
+        )
         progress.sent(len(entries), size, commit)
         if not entries:
             return
 
 
 def _entries_for(raft: Raft, progress: Progress, batches: dict[int, Batch]) -> Batch:
-    if progress.state is ProgressState.REPLICATE and progress.inflight.full():
+    if progress.next > raft.log.last_index or (
+        progress.state is ProgressState.REPLICATE and progress.inflight.full()
+    ):
         return [], 0
     batch = batches.get(progress.next)
     if batch is None:

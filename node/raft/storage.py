@@ -62,8 +62,7 @@ class Storage(Protocol):
 
 def limit_bytes(entries: list[Entry], bytes_max: int) -> list[Entry]:
     """Return the longest prefix of `entries` within `bytes_max`, but at least one entry."""
-    if entries_bytes(entries) <= bytes_max:
-        # The usual case. One sum is several times faster than counting entry by entry.
+    if len(entries) == 1 or entries_bytes(entries) <= bytes_max:  # the usual cases
         return entries
     total = 0
     for count, entry in enumerate(entries):

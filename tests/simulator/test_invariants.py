@@ -190,6 +190,7 @@ def test_commit_that_goes_back_is_found(unguarded: pytest.MonkeyPatch) -> None:
     leader = watched.cluster.elect()
 
     leader.parts.core._raft.log.commit -= 1
+    leader.loop.wake()
 
     with pytest.raises(SimulationFailed, match="commit went back"):
         watched.tick()

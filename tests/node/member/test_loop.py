@@ -68,7 +68,7 @@ def test_put_counts_the_leaders_own_disk_only_when_it_has_synced() -> None:
     before = list(put.answers)
     leader.stalled = False
     cluster.until(lambda: put.done)
-    cluster.tick()
+    cluster.tick(2)
 
     assert before == []
     assert isinstance(put.answer, Answer)
