@@ -26,6 +26,8 @@ from conclave.store.mark import Mark, MarkFigures
 from conclave.store.record import HardState, Head, Meta, Position
 from conclave.store.sweep import Sweep
 
+_MARKER = record.encode_marker()
+
 
 class QueuedBatch(Record, frozen=True):
     """A batch and what the validator has computed for it."""
@@ -84,8 +86,10 @@ class BatchValidator:
 
     def has_room(self) -> bool:
         """Whether `admit` accepts a batch now."""
-        batches, waiting = self.depth()
-        return batches < self._config.queue_batches_max and waiting < self._config.queue_bytes_max
+        return (
+            self._write_seq - self.durable_seq < self._config.queue_batches_max
+            and self._bytes_total - self.durable_bytes < self._config.queue_bytes_max
+        )
 
     def admit(self, batch: Batch) -> QueuedBatch:
         """Number a batch.
@@ -112,9 +116,11 @@ class BatchValidator:
         hard, last = self._hard_state, self._last
         check(hard.commit <= last.index, "commit index beyond the log", hard, last)
         self._write_seq += 1
-        effects = _effects_size(batch)
-        self._state_bytes += effects
-        self._bytes_total += effects + sum([len(entry.data) for entry in batch.entries])
+        size = _effects_size(batch)
+        self._state_bytes += size
+        for entry in batch.entries:
+            size += len(entry.data)
+        self._bytes_total += size
         head = Head(self._write_seq, self._hard_state, self._last)
         return QueuedBatch(batch, head, replaced_last, self._bytes_total)
 
@@ -195,7 +201,7 @@ class Committer:
         if armed:
             failpoint("store.before-write")
         # Sweep first: it reads the engine, which does not contain this group yet.
-        operations = self._sweep.operations(_sweep_share(group))
+        operations = self._sweep.operations(_sweep_share(group)) if self._sweep.due else []
         for admitted in group:
             self._encode(admitted, operations)
         head = group[-1].head
@@ -210,7 +216,7 @@ class Committer:
         """Delete a bounded number of obsolete records; False if there are none."""
         if armed:
             failpoint("store.before-sweep")
-        operations = self._sweep.operations(self._sweep.records_max)
+        operations = self._sweep.operations(self._sweep.records_max) if self._sweep.due else []
         if operations:
             self._engine.write(operations)
         return bool(operations)
@@ -234,10 +240,7 @@ class Committer:
         lost. The marker that this group should have deleted shows it.
         """
         before, self._marker_seq = self._marker_seq, write_seq
-        return [
-            (record.marker_key(before), None),
-            (record.marker_key(write_seq), record.encode_marker()),
-        ]
+        return [(record.marker_key(before), None), (record.marker_key(write_seq), _MARKER)]
 
     def _encode(self, admitted: QueuedBatch, operations: list[Operation]) -> None:
         batch = admitted.batch
@@ -286,7 +289,11 @@ def figures_of(meta: Meta, head: Head) -> MarkFigures:
 def _effects_size(batch: Batch) -> int:
     """Approximate payload bytes, for the queue's limit. Keys and headers are not counted, to save
     time."""
-    return sum([len(value) for _, value in batch.effects if value])
+    size = 0
+    for _, value in batch.effects:
+        if value:
+            size += len(value)
+    return size
 
 
 def _encode_entries(entries: Sequence[StoredEntry]) -> list[Operation]:

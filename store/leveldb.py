@@ -62,6 +62,8 @@ delays each write by a millisecond, whatever its size. At twelve it blocks write
 has ended."""
 _SLOWDOWN_BYTES_PER_SECOND: Final = 32 << 20
 """Write rate at `_SLOWDOWN_TABLES` tables. Each further table halves it."""
+_SLOWDOWN_WRITE_BYTES: Final = 4 << 10
+"""Smaller writes are not slowed down here: LevelDB's own millisecond is longer than their pause."""
 _PAUSE_SECONDS_MAX: Final = 0.25
 
 
@@ -156,8 +158,11 @@ class LevelDBEngine:
                     put(key, value)
                     size += len(value)
         self._sync_directory_if_changed()
-        pause = pause_after(size, int(self._db.get_property(b"leveldb.num-files-at-level0")))
-        self._next_write_at = time.monotonic() + pause if pause else 0.0
+        self._next_write_at = 0.0
+        if size >= _SLOWDOWN_WRITE_BYTES:
+            tables = int(self._db.get_property(b"leveldb.num-files-at-level0"))
+            if pause := pause_after(size, tables):
+                self._next_write_at = time.monotonic() + pause
         if armed:
             failpoint("store.after-sync")
 

@@ -55,6 +55,11 @@ class Sweep:
         self._floor = Floor(boundary, min(self._floor.swept, boundary.index + 1))
         return record.FLOOR, record.encode_floor(self._floor)
 
+    @property
+    def due(self) -> bool:
+        """Whether there may be something to delete."""
+        return self._floor.swept <= self._floor.boundary.index or bool(self._leftover)
+
     def operations(self, records_max: int) -> list[Operation]:
         """The next deletions, at most about `records_max`; empty if there is nothing to delete.
 

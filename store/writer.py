@@ -63,6 +63,8 @@ class BatchWriter(ABC):
         self._committer = committer
         self._validator = validator
         self._syncs = _SyncTimes()
+        self.has_room = validator.has_room
+        """Whether `submit` accepts a batch now. Stays true until the next `submit`."""
 
     @abstractmethod
     def submit(self, batch: Batch) -> int:
@@ -81,10 +83,6 @@ class BatchWriter(ABC):
     def next_seq(self) -> int:
         """The number of the next submitted batch."""
         return self._validator.next_seq
-
-    def has_room(self) -> bool:
-        """Whether `submit` accepts a batch now. Stays true until the next `submit`."""
-        return self._validator.has_room()
 
     def depth(self) -> tuple[int, int]:
         """Number and bytes of the batches that are not durable yet."""
@@ -152,8 +150,10 @@ class Writer(BatchWriter):
         # This check costs less than an exception in each turn. The writer thread counts a group
         # before it writes the eventfd, so no signal is missed.
         if self._groups_seen != self._groups_reported:
-            with contextlib.suppress(BlockingIOError):
+            try:  # noqa: SIM105  `suppress` costs three calls in each write
                 self._groups_seen += os.eventfd_read(self._wake)
+            except BlockingIOError:
+                pass
         return self._validator.durable_seq
 
     @property
@@ -181,16 +181,14 @@ class Writer(BatchWriter):
 
     def _next(self) -> QueuedBatch | None:
         """Wait for a batch, and sweep or compact meanwhile. None if the writer was closed."""
+        while self._queue.empty() and self._committer.tidy():
+            pass
         while True:
-            with contextlib.suppress(Empty):
-                return self._queue.get_nowait()
-            if not self._committer.tidy():
-                break
-        while True:
-            with contextlib.suppress(Empty):
+            try:
                 return self._queue.get(timeout=self._config.compact_idle_seconds)
-            if not self._start_compaction():
-                return self._queue.get()
+            except Empty:
+                if not self._start_compaction():
+                    return self._queue.get()
 
     def _start_compaction(self) -> bool:
         """Start the next compaction, unless one is running. False = nothing is left to compact."""
@@ -227,12 +225,11 @@ class Writer(BatchWriter):
     def _gather(self, first: QueuedBatch) -> tuple[list[QueuedBatch], bool]:
         group = [first]
         bytes_stop = first.bytes_total + self._config.group_bytes_max
-        with contextlib.suppress(Empty):
-            while group[-1].bytes_total < bytes_stop:
-                admitted = self._queue.get_nowait()
-                if admitted is None:
-                    return group, False
-                group.append(admitted)
+        while group[-1].bytes_total < bytes_stop and not self._queue.empty():
+            admitted = self._queue.get_nowait()  # only this thread takes from the queue
+            if admitted is None:
+                return group, False
+            group.append(admitted)
         return group, True
 
 

@@ -197,6 +197,8 @@ class Machine:
         if self._alarms.no_space or self._alarms.cluster_corrupt or self.auth.enabled:
             return None
         first = entries[0]
+        if not first.data or first.data[0] != RequestKind.PUT:
+            return None
         puts = apply_puts(self._keyspace, entries, first.term)
         count = len(puts)
         if not count:

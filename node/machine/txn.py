@@ -12,9 +12,10 @@ Source: etcd server/etcdserver/txn/txn.go.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from itertools import islice
+from itertools import islice, repeat
 from operator import eq, gt, lt, ne
-from typing import NamedTuple
+
+from msgspec import Struct
 
 from conclave.node.machine import history, kv
 from conclave.node.machine.body import Body, Part, nested
@@ -39,11 +40,19 @@ _RESULTS: dict[int, Callable[[int | bytes, int | bytes], bool]] = {
     rpc.Compare.LESS: lt,
     rpc.Compare.NOT_EQUAL: ne,
 }
+_VALUE = rpc.Compare.VALUE
+_NUMBERS: dict[int, tuple[str, Callable[[bytes], int]]] = {
+    rpc.Compare.VERSION: ("version", version_of),
+    rpc.Compare.CREATE: ("create_revision", create_of),
+    rpc.Compare.MOD: ("mod_revision", main_of),
+    rpc.Compare.LEASE: ("lease", lease_of),
+}
+"""The other targets: the compare's field with the operand, and the number in a version record."""
 
 Operation = rpc.PutRequest | rpc.RangeRequest | rpc.DeleteRangeRequest
 
 
-class Plan(NamedTuple):
+class Plan(Struct, frozen=True):
     """The branches that a txn takes."""
 
     succeeded: bool
@@ -86,10 +95,10 @@ def plan(view: View, request: rpc.TxnRequest) -> Steps[Plan]:
 
 def initial_reads(chosen: Plan) -> int:
     """Number of reads before the first operation, for the metric of ranges."""
-    return chosen.compares + sum(
-        isinstance(operation, rpc.PutRequest) and kv.keeps(operation)
-        for operation in chosen.operations
-    )
+    reads = chosen.compares
+    for operation in chosen.operations:
+        reads += isinstance(operation, rpc.PutRequest) and kv.keeps(operation)
+    return reads
 
 
 def operations(chosen: Plan) -> tuple[int, int, int]:
@@ -192,47 +201,21 @@ def _all_hold(view: View, compare: rpc.Compare) -> Steps[bool]:
 def _holds(view: View, compare: rpc.Compare, records: Sequence[bytes]) -> bool:
     """Whether all versions satisfy a compare.
 
-    If there is no key, all numbers count as 0, and a compare of the value is false.
+    If there is no key, all numbers count as 0, and a compare of the value is false. A missing or
+    mismatched operand counts as 0, and so do both sides of an unknown target. etcd accepts unknown
+    results.
     """
-    operand = _operand(compare)
+    target, result = compare.target, _RESULTS.get(compare.result)
+    if result is None:
+        return bool(records) or target != _VALUE
+    if target == _VALUE:
+        return bool(records) and all(
+            result(history.value(view, record), compare.value) for record in records
+        )
+    if target not in _NUMBERS:
+        return result(0, 0)
+    name, stored = _NUMBERS[target]
+    operand: int = getattr(compare, name)
     if not records:
-        return compare.target != rpc.Compare.VALUE and _satisfies(compare, 0, operand)
-    return all(_satisfies(compare, _stored(view, compare, one), operand) for one in records)
-
-
-def _satisfies(compare: rpc.Compare, stored: int | bytes, operand: int | bytes) -> bool:
-    result = _RESULTS.get(compare.result)
-    return result is None or result(stored, operand)  # etcd accepts unknown results
-
-
-def _operand(compare: rpc.Compare) -> int | bytes:
-    """The value to compare with. A missing or mismatched field counts as 0."""
-    match compare.target:
-        case rpc.Compare.VERSION:
-            return compare.version
-        case rpc.Compare.CREATE:
-            return compare.create_revision
-        case rpc.Compare.MOD:
-            return compare.mod_revision
-        case rpc.Compare.VALUE:
-            return compare.value
-        case rpc.Compare.LEASE:
-            return compare.lease
-        case _:
-            return 0
-
-
-def _stored(view: View, compare: rpc.Compare, record: bytes) -> int | bytes:
-    match compare.target:
-        case rpc.Compare.VERSION:
-            return version_of(record)
-        case rpc.Compare.CREATE:
-            return create_of(record)
-        case rpc.Compare.MOD:
-            return main_of(record)
-        case rpc.Compare.VALUE:
-            return history.value(view, record)
-        case rpc.Compare.LEASE:
-            return lease_of(record)
-        case _:
-            return 0
+        return result(0, operand)
+    return all(map(result, map(stored, records), repeat(operand)))

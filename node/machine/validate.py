@@ -8,6 +8,8 @@ from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Sequence
+from itertools import chain
+from operator import attrgetter, methodcaller
 
 from conclave.node.machine.errors import (
     DuplicateKey,
@@ -24,6 +26,8 @@ from conclave.node.proto import rpc
 
 _SORT_ORDERS = frozenset(rpc.RangeRequest.SortOrder.values())
 _SORT_TARGETS = frozenset(rpc.RangeRequest.SortTarget.values())
+_is_range = methodcaller("HasField", "request_range")
+_key_of = attrgetter("key")
 
 
 def check_range(request: rpc.RangeRequest) -> Refusal | None:
@@ -59,7 +63,7 @@ def check_txn(request: rpc.TxnRequest, operations_max: int) -> Refusal | None:
     refusal = _check_lists(request, operations_max)
     if refusal is None:
         for branch in (request.success, request.failure):
-            if _Changes().add_branch(branch):
+            if _may_conflict(branch) and _Changes().add_branch(branch):
                 return DuplicateKey()
     return refusal
 
@@ -69,7 +73,7 @@ def is_read_only(request: rpc.TxnRequest) -> bool:
 
     As in etcd, any nested txn counts as a write.
     """
-    return all(operation.HasField("request_range") for operation in _operations(request))
+    return all(map(_is_range, _operations(request)))
 
 
 def is_serializable(request: rpc.TxnRequest) -> bool:
@@ -77,16 +81,20 @@ def is_serializable(request: rpc.TxnRequest) -> bool:
     return all(operation.request_range.serializable for operation in _operations(request))
 
 
+def _may_conflict(branch: Sequence[rpc.RequestOp]) -> bool:
+    """Whether a branch has more than one operation, including nested ones."""
+    return len(branch) > 1 or (len(branch) == 1 and branch[0].HasField("request_txn"))
+
+
 def _operations(request: rpc.TxnRequest) -> Iterable[rpc.RequestOp]:
-    yield from request.success
-    yield from request.failure
+    return chain(request.success, request.failure)
 
 
 def _check_lists(request: rpc.TxnRequest, operations_max: int) -> Refusal | None:
     longest = max(len(request.compare), len(request.success), len(request.failure))
     if longest > operations_max:
         return TooManyOperations()
-    if not all(compare.key for compare in request.compare):
+    if not all(map(_key_of, request.compare)):
         return EmptyKey()
     for operation in _operations(request):
         refusal = _check_operation(operation, operations_max - longest)

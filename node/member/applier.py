@@ -107,7 +107,11 @@ class Applier:
         None: no entry is waiting, or the first one needs more steps.
         """
         committed = self.committed
-        entries = [committed.popleft() for _ in range(min(entries_max, len(committed)))]
+        if len(committed) <= entries_max:
+            entries = list(committed)
+            committed.clear()
+        else:
+            entries = [committed.popleft() for _ in range(entries_max)]
         done = 0
         while done < len(entries):
             if armed:

@@ -107,6 +107,8 @@ class Loop:
         self._awake = False
         self._outputs = outputs
         self._catching_up = False
+        self._may_compact = True
+        """The state has changed since compacted history was last found to be removed."""
         self._outgoing: list[Message] = []
         self._more_frames = False
         """The last turn may have left frames unread."""
@@ -209,7 +211,8 @@ class Loop:
             self._end_quiet(now)
             self._propose()  # applying the first entry of a term may repeat requests
             self._drain_core(now)
-        self._compact_history()
+        if self._may_compact:
+            self._compact_history()
         # While a snapshot is being installed, readers would see the old state.
         if parts.reads.pending and not parts.disk.installing:
             parts.reads.release(parts.disk.applied.index)
@@ -250,7 +253,7 @@ class Loop:
                 continue
             messages, calls = parts.peers.open(frame, now_ns)
             for message in messages:
-                if not isinstance(message, InstallSnapshot):  # see _install_snapshot
+                if type(message) is not InstallSnapshot:  # see _install_snapshot
                     step(message)
             if calls:
                 parts.lease_requests.take(frame.sender, calls)
@@ -358,10 +361,9 @@ class Loop:
     def _finish_writes(self) -> None:
         parts = self._parts
         done = parts.disk.take_durable()
-        installs = [write for write in done if write.generation is not None]
         for write in done:
             self._outgoing += write.messages
-            if installs and write is installs[-1]:  # it has replaced the snapshots before it
+            if write.generation is not None and write is _last_install(done):
                 self._adopt_snapshot(write)
             if write.token is not None:
                 if armed:
@@ -418,7 +420,8 @@ class Loop:
                 if armed:
                     failpoint("read.before-confirm")
                 parts.reads.confirmed(state.context, state.index)
-        self._send(now)
+        if self._outgoing:
+            self._send(now)
         for ready in taken:
             self._store(ready)
 
@@ -436,19 +439,17 @@ class Loop:
             failpoint("raft.after-save")
 
     def _send(self, now: float) -> None:
-        if not self._outgoing:
-            return
         parts = self._parts
         outgoing, self._outgoing = self._outgoing, []
-        streams = [m for m in outgoing if isinstance(m, InstallSnapshot)]
-        for message in streams:
-            if parts.state_checker.corrupt:  # the state is corrupt and must not spread
+        messages: list[Message] = []
+        for message in outgoing:
+            if type(message) is not InstallSnapshot:
+                messages.append(message)
+            elif parts.state_checker.corrupt:  # the state is corrupt and must not spread
                 parts.core.report_snapshot(message.to, delivered=False)
             else:
                 parts.snapshots.start(message, now)
-        if streams:
-            outgoing = [m for m in outgoing if not isinstance(m, InstallSnapshot)]
-        unsent = parts.peers.send(outgoing, int(parts.host_clock() * 1e9))
+        unsent = parts.peers.send(messages, int(parts.host_clock() * 1e9))
         if unsent:
             for peer in dict.fromkeys(message.to for message in unsent):
                 parts.core.report_unreachable(peer)
@@ -458,12 +459,15 @@ class Loop:
         parts = self._parts
         if parts.disk.installing:
             return False
+        self._may_compact = True
         for _ in range(SLICES_PER_TURN):
             last = parts.applier.apply(ENTRIES_PER_SLICE)
             if last is None:
                 break
             parts.disk.applied_to(last.index, last.term, parts.running_digest.encoded())
             parts.core.applied_to(last.index)
+            if not parts.applier.committed:
+                break
             self.beat()
         return True
 
@@ -471,8 +475,10 @@ class Loop:
         """Remove one slice of compacted history, if the disk is idle. The finished write starts the
         turn with the next slice."""
         disk = self._parts.disk
-        if not disk.busy and not disk.installing and self._parts.applier.compact(COMPACT_RECORDS):
-            disk.flush_effects()
+        if not disk.busy and not disk.installing:
+            self._may_compact = self._parts.applier.compact(COMPACT_RECORDS)
+            if self._may_compact:
+                disk.flush_effects()
 
     def _adopt_snapshot(self, write: Write) -> None:
         """Use the state of an installed snapshot."""
@@ -484,6 +490,7 @@ class Loop:
         # The disk's digest belongs to the newest snapshot, which may still be on its way.
         digest = b"" if parts.disk.installing else parts.disk.digest
         parts.applier.replace_machine(machine, digest, index)
+        self._may_compact = True
         parts.state_checker.state_replaced()
         parts.hub.replace_history(machine)
         parts.tokens.kind.clear()
@@ -524,3 +531,8 @@ class Loop:
         elif soft.role != Role.LEADER and before.role == Role.LEADER:
             parts.leases.demote()
             parts.reporter.report("raft.stepdown", term=soft.term)
+
+
+def _last_install(writes: list[Write]) -> Write:
+    """Return the last write with a snapshot. It has replaced the snapshots before it."""
+    return next(write for write in reversed(writes) if write.generation is not None)

@@ -139,7 +139,7 @@ PARCEL_BYTES_MAX = 1 << 20
 exceed the frame size. One message always fits, since entries and proposals are limited."""
 ROUND_TRIP_BOUNDS_SECONDS = tuple(0.0001 * 2**step for step in range(16))
 """As in etcd's metric etcd_network_peer_round_trip_time_seconds."""
-ENTRY_TRAFFIC = (Append, AppendReply, Propose, InstallSnapshot)
+ENTRY_TRAFFIC = frozenset({Append, AppendReply, Propose, InstallSnapshot})
 _encode = msgspec.msgpack.Encoder().encode
 _decode = msgspec.msgpack.Decoder(Parcel).decode
 _CALLS = _encode(Parcel(0, 0, []))[:4]
@@ -169,7 +169,7 @@ class Peers:
             failpoint("raft.before-send")
         groups: dict[tuple[int, Channel], list[Message]] = {}
         for message in messages:
-            channel = Channel.APPEND if isinstance(message, ENTRY_TRAFFIC) else Channel.CONTROL
+            channel = Channel.APPEND if type(message) in ENTRY_TRAFFIC else Channel.CONTROL
             groups.setdefault((message.to, channel), []).append(message)
         unsent: list[Message] = []
         for (to, channel), group in groups.items():
@@ -198,7 +198,10 @@ class Peers:
             return (), ()
         sender = received.sender
         self._states.peer_responded()
-        messages = [message for message in parcel.messages if message.sender == sender]
+        messages = []
+        for message in parcel.messages:  # mostly one, for which a comprehension costs more
+            if message.sender == sender:
+                messages.append(message)
         if received.channel is Channel.CONTROL:
             messages = self._note_heartbeats(sender, parcel, messages, now_ns)
         return messages, parcel.calls

@@ -18,7 +18,6 @@ from __future__ import annotations
 
 from collections import deque
 from time import monotonic
-from typing import NamedTuple
 
 import msgspec
 
@@ -30,6 +29,7 @@ from conclave.node.raft.message import (
     HardState,
     Message,
     SnapshotMeta,
+    entries_bytes,
     entry_bytes,
 )
 from conclave.node.raft.ready import PersistToken, Ready
@@ -48,7 +48,7 @@ encode_conf = msgspec.msgpack.Encoder().encode
 decode_conf = msgspec.msgpack.Decoder(ConfState).decode
 
 
-class Write(NamedTuple):
+class Write(msgspec.Struct, frozen=True):
     """A queued write, and what follows when it is synced."""
 
     sequence: int
@@ -77,10 +77,12 @@ class Disk:
         machine reads."""
         self._log = log
         self._writer = writer
+        self.has_room = writer.has_room
+        """Whether the writer's queue accepts another batch."""
         self._state = state
         self._engine = engine
         self._cache = [Entry(e.term, e.index, e.kind, e.data) for e in image.tail]
-        self._cache_bytes = sum(entry_bytes(entry) for entry in self._cache)
+        self._cache_bytes = entries_bytes(self._cache)
         self._last = image.last
         self._boundary = image.boundary
         stored = image.hard_state
@@ -137,11 +139,11 @@ class Disk:
             Compacted: `lo` was dropped.
             Unavailable: `hi - 1` does not exist yet.
         """
+        first = self._cache_first()
+        if first <= lo < hi <= self._last.index + 1:
+            return limit_bytes(self._cache[lo - first : hi - first], bytes_max)
         self._check_exists(lo)
         self._check_exists(hi - 1)
-        first = self._cache_first()
-        if lo >= first:
-            return limit_bytes(self._cache[lo - first : hi - first], bytes_max)
         stored = self._log.entries(lo, min(hi, first), bytes_max)
         return [Entry(e.term, e.index, e.kind, e.data) for e in stored]
 
@@ -161,10 +163,6 @@ class Disk:
     def busy(self) -> bool:
         """Whether a write is in progress."""
         return bool(self._writes)
-
-    def has_room(self) -> bool:
-        """Whether the writer's queue accepts another batch."""
-        return self._writer.has_room()
 
     def make_way_for_install(self) -> bool:
         """Write the staged effects of the old state before a snapshot replaces it. Returns whether
@@ -358,10 +356,10 @@ class Disk:
         first = self._cache_first()
         if start <= self._last.index:
             replaced = self._cache[max(0, start - first) :]
-            self._cache_bytes -= sum(entry_bytes(entry) for entry in replaced)
+            self._cache_bytes -= entries_bytes(replaced)
             del self._cache[max(0, start - first) :]
         self._cache += entries
-        self._cache_bytes += sum([entry_bytes(entry) for entry in entries])
+        self._cache_bytes += entries_bytes(entries)
         self._last = Position(entries[-1].index, entries[-1].term)
 
     def _cache_first(self) -> int:
@@ -384,7 +382,7 @@ class Disk:
         self._drop_cached(count)
 
     def _drop_cached(self, count: int) -> None:
-        self._cache_bytes -= sum(entry_bytes(entry) for entry in self._cache[:count])
+        self._cache_bytes -= entries_bytes(self._cache[:count])
         del self._cache[:count]
 
     def _check_exists(self, index: int) -> None:

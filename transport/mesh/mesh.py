@@ -64,6 +64,7 @@ DROPS_MAX: Final = 1_024
 """Number of dropped messages per `receive`; takes some milliseconds."""
 STRANGERS_MAX: Final = 64
 """Number of remembered incarnations of members that are not peers yet."""
+_CHANNELS: Final = tuple(Channel)
 
 
 class MeshConfig(msgspec.Struct, frozen=True, kw_only=True):
@@ -348,7 +349,7 @@ class Mesh:
         if frame.to != config.member_id:
             raise FrameRejected(Rejection.RECIPIENT)
         if channel is None:
-            channel = Channel(frame.channel)
+            channel = _CHANNELS[frame.channel]
         elif frame.channel != channel:
             raise FrameRejected(Rejection.CHANNEL)
         connection = self._connections.get(sender)
