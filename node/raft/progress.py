@@ -137,8 +137,9 @@ class Progress:
         return True
 
     def can_bump_commit(self, commit: int) -> bool:
-        """Whether sending `commit` may let the follower commit more than it could so far."""
-        return commit > self.sent_commit and self.sent_commit < self.next - 1
+        """Whether sending `commit` may let the follower commit more than it could so far. It
+        commits by itself what the leader is known to have stored (`node.raft.early_commit`)."""
+        return commit > self.told_stored and self.sent_commit < min(commit, self.next - 1)
 
     def waits_for_commit(self) -> bool:
         """Whether the follower needs a commit index that was not sent to it."""
