@@ -182,6 +182,12 @@ class StateChecker:
             self._clients_wait = self._wants_check and not self.corrupt and waited < timeout
         return not self._clients_wait
 
+    def took_office(self) -> None:
+        """This member leads and has applied an entry of its term. If its own clients wait, as after
+        the start of the whole cluster, begin the check at once."""
+        if self._clients_wait and self._wants_check:
+            self._check_requested, self._urgent_until = True, self._clock() + URGENT_SECONDS
+
     def start_check(self, index: int) -> None:
         """The entry of a check was just applied: start to compute the checksum of this state."""
         now = self._clock()
@@ -436,15 +442,14 @@ class StateChecker:
         proposed = self._check_started_at > self._state_comparison.asked_at
         if since < (COMMIT_SECONDS if proposed else REQUEST_SECONDS):
             return False
-        if since < ANSWER_SECONDS and self._under_way():
-            return False
         unfinished = bool(self._abstained) or machine.compact_revision != self._compacted_at_check
-        return (
+        wanted = (
             now >= self._next_check_at
             or self._check_requested
             or (self._wants_check and self._state_comparison.index == 0)
             or (unfinished and since >= COMPACTED_SECONDS)
         )
+        return wanted and not (since < ANSWER_SECONDS and self._under_way())
 
     def _under_way(self) -> bool:
         """Whether an active member still computes its checksum for the newest check."""

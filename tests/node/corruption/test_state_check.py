@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 
 import pytest
 
-from conclave.node.config import Limits
+from conclave.node.config import Limits, Ticks
 from conclave.node.corruption import running_digest, state_check
 from conclave.node.machine import state_hash
 from conclave.node.machine.answer import Answer, Applied
@@ -446,6 +446,19 @@ def test_restarted_cluster_is_checked_before_it_serves() -> None:
     cluster.until(lambda: checked(cluster), seconds=3)
     assert all(node.parts.state_checker.may_serve() for node in cluster)
     assert alarms(cluster) == [[], [], []]
+
+
+def test_restarted_cluster_has_its_verdict_a_few_ticks_after_the_election() -> None:
+    cluster = MemberCluster(3, limits=RARELY, ticks=Ticks())
+    cluster.put(5)
+    cluster.converge()
+    for node in cluster:
+        node.kill()
+    for node in cluster:
+        node.start()
+    cluster.elect()
+
+    cluster.until(lambda: checked(cluster), seconds=0.06)
 
 
 def test_member_with_a_large_state_serves_while_it_is_read(monkeypatch: pytest.MonkeyPatch) -> None:
