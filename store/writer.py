@@ -318,24 +318,22 @@ class _SyncTimes:
         self._count = 0
         self._buckets = [0] * (len(SYNC_BOUNDS_SECONDS) + 1)
         self._sum_seconds = 0.0
+        self._figures = SyncFigures(0, 0, 0)
 
     def add(self, nanoseconds: int) -> None:
         self._ring.append(nanoseconds)
-        self._count += 1
         seconds = nanoseconds / 1e9
         self._sum_seconds += seconds
         self._buckets[bisect_left(SYNC_BOUNDS_SECONDS, seconds)] += 1
+        self._count += 1  # last, so that `figures` sees the others when it sees this
 
     def figures(self) -> SyncFigures:
+        count = self._count
+        if count == self._figures.count:
+            return self._figures
         times = sorted(self._ring.copy())  # one C call, so the other thread cannot append meanwhile
-        if not times:
-            return SyncFigures(0, 0, 0)
         at = len(times) - 1
         p50, p99 = times[at // 2], times[at * 99 // 100]
-        return SyncFigures(
-            self._count,
-            p50 // 1000,
-            p99 // 1000,
-            tuple(self._buckets),
-            self._sum_seconds,
-        )
+        buckets = tuple(self._buckets)
+        self._figures = SyncFigures(count, p50 // 1000, p99 // 1000, buckets, self._sum_seconds)
+        return self._figures

@@ -30,6 +30,8 @@ class _Look:
     at: float
     busy_s: float
     usage: Usage
+    processes: dict[int, psutil.Process]
+    """Kept for the next measurement, because creating one costs as much as reading it."""
 
 
 class Meter:
@@ -44,9 +46,10 @@ class Meter:
         if before is not None and now - before.at < LOOK_S:
             return before.usage
         busy_s, rss_bytes = 0.0, 0
+        known, processes = before.processes if before else {}, {}
         for each in {pid, *below()}:
             with suppress(psutil.Error, OSError):  # it has ended, or no descriptor is free
-                process = psutil.Process(each)
+                process = processes[each] = known.get(each) or psutil.Process(each)
                 with process.oneshot():
                     # Includes the children that have ended.
                     busy_s += sum(process.cpu_times()[:4])
@@ -57,7 +60,7 @@ class Meter:
         if before is not None:
             share = round(max(0.0, 100 * (busy_s - before.busy_s) / (now - before.at)), 1)
         usage = Usage(share, rss_bytes)
-        self._looks[pid] = _Look(now, busy_s, usage)
+        self._looks[pid] = _Look(now, busy_s, usage, processes)
         return usage
 
     def keep(self, pids: Collection[int]) -> None:

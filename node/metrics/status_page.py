@@ -16,10 +16,11 @@ from __future__ import annotations
 
 import os
 from bisect import bisect_left
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from enum import IntFlag
-from itertools import accumulate, chain
+from itertools import accumulate, chain, filterfalse
 from math import ceil
+from operator import add, sub
 from typing import Final
 
 import msgspec
@@ -102,7 +103,7 @@ class Window(msgspec.Struct, frozen=True, gc=False):
         None = there were none."""
         counts = list(self.counts)
         if earlier is not None and earlier.began_ns == self.began_ns:
-            counts = [now - before for now, before in zip(counts, earlier.counts, strict=True)]
+            counts = list(map(sub, counts, earlier.counts))
         p50 = _percentile_ms(counts, self.longest_ns, 0.50)
         p99 = _percentile_ms(counts, self.longest_ns, 0.99)
         return None if p50 is None or p99 is None else (p50, p99)
@@ -339,13 +340,13 @@ class StatusPageReader:
 
     def links(self, now_ns: int) -> list[LinkFigures]:
         """Return the figures of all peers that the node has sent to, in order of member IDs."""
-        figures = (self._link(section, now_ns) for section in range(1, PEERS_MAX + 1))
+        figures = (self._link(section, now_ns) for section in self._peer_sections())
         return sorted((link for link in figures if link is not None), key=lambda link: link.peer)
 
     def windows(self) -> dict[int, Window]:
         """Return the current window by member ID."""
         found = {}
-        for section in range(1, PEERS_MAX + 1):
+        for section in self._peer_sections():
             image = self._reader.read(section)
             if image is not None and image.fields[0]:
                 head = _Heartbeats(*image.fields[:_HEAD_FIELDS])
@@ -357,6 +358,10 @@ class StatusPageReader:
         """Close the page."""
         self._reader.close()
 
+    def _peer_sections(self) -> Iterator[int]:
+        """Return the sections that may belong to a peer. Most are free."""
+        return filterfalse(self._reader.is_blank, range(1, PEERS_MAX + 1))
+
     def _link(self, section: int, now_ns: int) -> LinkFigures | None:
         image = self._reader.read(section)
         if image is None or not image.fields[0]:
@@ -366,7 +371,7 @@ class StatusPageReader:
         if now_ns - head.window_began_ns < 2 * WINDOW_NS:
             current = image.fields[_HEAD_FIELDS : _HEAD_FIELDS + BUCKETS]
             before = image.fields[_HEAD_FIELDS + BUCKETS :]
-            counts = [a + b for a, b in zip(current, before, strict=True)]
+            counts = list(map(add, current, before))
             longest = max(head.max_now_ns, head.max_before_ns)
         return LinkFigures(
             peer=head.peer,

@@ -111,6 +111,7 @@ class PageReader:
         self._map = map_region(path, shape.size(), writable=False)
         self._places = _places(shape)
         self._layouts = [Layout(f"<{fields}Q") for fields in shape.sections]
+        self._words = memoryview(self._map).cast("Q")
 
     def read(self, section: int) -> Image | None:
         """Return the newest finished update, or None if there is none."""
@@ -122,8 +123,14 @@ class PageReader:
                 return Image(sequence, self._layouts[section].unpack_from(body, WORD), torn)
         return None
 
+    def is_blank(self, section: int) -> bool:
+        """Return whether the first field is 0 in both copies. Much cheaper than `read`."""
+        offset, size = self._places[section]
+        return not (self._words[offset // WORD + 1] or self._words[(offset + size) // WORD + 1])
+
     def close(self) -> None:
         """Unmap the page."""
+        self._words.release()
         self._map.close()
 
 

@@ -47,6 +47,18 @@ def test_unwritten_page_reads_as_none(path: str) -> None:
     assert [reader.read(section) for section in range(3)] == [None] * 3
 
 
+def test_section_is_blank_while_no_copy_has_a_first_field(path: str) -> None:
+    writer, reader = PageWriter(path, SHAPE), PageReader(path, SHAPE)
+    blank = [reader.is_blank(0)]
+
+    for first in (0, 7, 0, 0):
+        writer.update(0, (first, 2, 3))
+        blank.append(reader.is_blank(0))
+    reader.close()
+
+    assert blank == [True, True, False, False, True]
+
+
 def test_newest_update_is_read_and_sections_are_apart(path: str) -> None:
     writer, reader = PageWriter(path, SHAPE), PageReader(path, SHAPE)
     writer.update(0, (1, 2, 3))
