@@ -466,9 +466,9 @@ class Loop:
                 break
             parts.disk.applied_to(last.index, last.term, parts.running_digest.encoded())
             parts.core.applied_to(last.index)
+            self.beat()
             if not parts.applier.committed:
                 break
-            self.beat()
         return True
 
     def _compact_history(self) -> None:
