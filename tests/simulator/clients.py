@@ -272,7 +272,7 @@ class Clients(Observer):
 
     def _outlive_leases(self, nodes: list[Node]) -> None:
         """Wait until all leases have ended. Without renewals, that takes their TTL, two election
-        timeouts and a second.
+        timeouts and a second. A member that is behind may apply their end later.
 
         Lost requests have timed out by then too, and their places in the queues are free.
         """
@@ -283,10 +283,10 @@ class Clients(Observer):
         while world.now < free or (world.now < over and any(map(has_leases, nodes))):
             world.let_pass()
         self._attend()
-        for node in nodes:
-            left = node.machine.leases()
-            if left:
-                fail("a lease outlives its time", member=node.id, leases=left)
+        newest = max(nodes, key=lambda node: node.applied, default=None)
+        if newest is not None and (left := newest.machine.leases()):
+            fail("a lease outlives its time", member=newest.id, leases=left)
+        self._until("a member keeps a lease", lambda: not any(map(has_leases, nodes)))
 
     def _read_all(self, client: Client, node: Node) -> None:
         leases: list[Request] = [LeaseTimeToLive(lease) for lease in self.workload.leases[-4:]]

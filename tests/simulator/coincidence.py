@@ -27,6 +27,7 @@ from conclave.node.machine.envelope import RequestKind
 from conclave.node.proto import rpc
 from conclave.node.raft.progress import ProgressState
 from conclave.node.raft.ready import Role
+from conclave.node.raft.replication import DEFERRAL_TICKS
 from conclave.node.storage import snapshots
 from conclave.store.config import StoreConfig
 from tests.simulator.churn import ask
@@ -68,7 +69,7 @@ def leave_behind(world: World, node: Node) -> None:
     world.turn(node)
     world.sync(node)
     world.crash(node, why="before its word is out", returns=False)
-    leader.parts.core.tick()  # sends deferred appends
+    leader.parts.core.tick(DEFERRAL_TICKS)  # sends deferred appends
     hurry(world, [leader, *others], ROUNDS)
     absence = 0.4 * world.plan.timeout_ms / 1_000
     for each in others:  # nothing more is committed before it is back

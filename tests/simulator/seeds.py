@@ -42,4 +42,6 @@ SAVED: tuple[Saved, ...] = (
     Saved(6, 1_500, "a mark that came back at 0 made a start begin anew", overrides=DARK),
     Saved(269, 1_500, "a mark that was moved and not synced came back at 0", overrides=DARK),
     Saved(7_200_082, 5_000, "the calm took a member that starts late for the loss of its leader"),
+    Saved(637, 5_000, "an early commit was checked against a leader's disk after its damage"),
+    Saved(285, 5_000, "a follower that received a snapshot had to end its leases on time"),
 )

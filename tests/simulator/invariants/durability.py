@@ -127,7 +127,7 @@ class Commits(Check):
             fail("committed what it does not hold", member=subject.id, lo=lo, hi=hi, error=error)
         term = entries[-1].term
         leader = ledger.leaders.get(term, (0, 0))[0]
-        if leader != subject.id and not self.on_disk[leader].holds(log.commit, term):
+        if leader != subject.id and not self._had(leader, log.commit, term):
             fail("committed what its leader has not", member=subject.id, term=term)
         if leader != subject.id or subject.raft.role is Role.LEADER:
             self._check_quorum(subject, log.commit, term)
@@ -157,9 +157,10 @@ class Commits(Check):
         )
 
     def _holders(self, conf: ConfState, index: int, term: int) -> int:
-        """Count the voters that have the entry. Damaged disks count too: their owners must notice
-        the damage and never take part again."""
-        on_disk = self.on_disk
-        return sum(
-            on_disk[voter].holds(index, term) or on_disk[voter].damaged for voter in conf.voters
-        )
+        """Count the voters that have the entry."""
+        return sum(self._had(voter, index, term) for voter in conf.voters)
+
+    def _had(self, member: int, index: int, term: int) -> bool:
+        """Whether a member has the entry. A damaged disk counts too: its owner must notice the
+        damage and never take part again."""
+        return self.on_disk[member].holds(index, term) or self.on_disk[member].damaged
