@@ -216,7 +216,7 @@ class Committer:
         """Delete a bounded number of obsolete records; False if there are none."""
         if armed:
             failpoint("store.before-sweep")
-        operations = self._sweep.operations(self._sweep.records_max) if self._sweep.due else []
+        operations = self._sweep.operations(self._sweep.records_max)
         if operations:
             self._engine.write(operations)
         return bool(operations)

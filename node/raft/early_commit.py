@@ -35,7 +35,7 @@ def stored_news(raft: Raft, member: int, progress: Progress) -> int:
     log = raft.log
     stored = min(log.stable_index, progress.next - 1)
     if not (
-        log.commit < stored > progress.told_stored
+        stored > max(log.commit, progress.told_stored)
         and log.last_index <= log.commit + ANNOUNCED_ENTRIES_MAX
         and log.last_index <= raft.last_index_at_tick + TICK_ENTRIES_MAX
         and progress.state is ProgressState.REPLICATE

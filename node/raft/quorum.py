@@ -45,7 +45,7 @@ class Quorum:
     def formed_by(self, one: int, other: int) -> bool:
         """Whether these two different members alone are a majority."""
         for side in (self.voters, self.outgoing or self.voters):
-            if 2 * ((one in side) + (other in side)) <= len(side):
+            if (one in side) + (other in side) < majority(len(side)):
                 return False
         return True
 

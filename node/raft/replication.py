@@ -261,9 +261,10 @@ def _send_appends(
     """
     log, commit = raft.log, raft.log.commit
     while not progress.paused:
-        waits = progress.waits_for_commit()
-        stored = early_commit.stored_news(raft, member, progress) if waits else 0
-        news = stored > 0 or ((waits or with_commit) and progress.can_bump_commit(commit))
+        stored = early_commit.stored_news(raft, member, progress)
+        news = stored > 0 or (
+            progress.can_bump_commit(commit) and (with_commit or progress.waits_for_commit())
+        )
         if progress.next > log.last_index and not (progress.append_due or news):
             return
         previous = progress.next - 1

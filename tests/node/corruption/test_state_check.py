@@ -55,6 +55,13 @@ def restart_damaged(cluster: MemberCluster, node: Node, table: bytes = CURRENT) 
     node.start()
 
 
+def stop_with_data(cluster: MemberCluster) -> None:
+    cluster.put(5)
+    cluster.converge()
+    for node in cluster:
+        node.kill()
+
+
 def misapply(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
     """From now on this member's machine makes something else of a put of the key `odd`."""
     machine = node.machine
@@ -435,10 +442,7 @@ def test_members_of_an_older_format_are_compared_from_the_next_check_on() -> Non
 
 def test_restarted_cluster_is_checked_before_it_serves() -> None:
     cluster = MemberCluster(3, limits=RARELY)
-    cluster.put(5)
-    cluster.converge()
-    for node in cluster:
-        node.kill()
+    stop_with_data(cluster)
     for node in cluster:
         node.start()
         assert not node.parts.state_checker.may_serve()
@@ -450,10 +454,7 @@ def test_restarted_cluster_is_checked_before_it_serves() -> None:
 
 def test_restarted_cluster_has_its_verdict_a_few_ticks_after_the_election() -> None:
     cluster = MemberCluster(3, limits=RARELY, ticks=Ticks())
-    cluster.put(5)
-    cluster.converge()
-    for node in cluster:
-        node.kill()
+    stop_with_data(cluster)
     for node in cluster:
         node.start()
     cluster.elect()
