@@ -22,6 +22,7 @@ from collections.abc import Iterable
 from contextlib import suppress
 from typing import Any, NoReturn
 
+from conclave import syscalls
 from conclave.node.kernel import name_process, raise_open_files, readable
 
 CHILD_MODULES = ("multiprocess.popen_forkserver", "conclave.cluster.process.runner")
@@ -64,7 +65,7 @@ def main(arguments: list[str]) -> None:
 
     channel = socket.socket(fileno=int(arguments[0]))
     try:
-        owner = os.pidfd_open(int(arguments[1]))
+        owner = syscalls.pidfd_open(int(arguments[1]))
     except ProcessLookupError:
         return
     if os.fork() != 0:
@@ -73,7 +74,7 @@ def main(arguments: list[str]) -> None:
     os.chdir("/")
     os.umask(0o077)  # files of supervisors and nodes are for this user alone
     drop_inherited({0, 1, 2, channel.fileno(), owner})
-    own = os.pidfd_open(os.getpid())
+    own = syscalls.pidfd_open(os.getpid())
     socket.send_fds(channel, [b"\0"], [own])
     os.close(own)
     name_process("conclave-fork")
@@ -179,7 +180,7 @@ def run(content: int, progress: int, launched_at: float) -> int:
         request = json.load(file)
     take_over(request["environment"], request["limits"])
     # A pidfd, so that a later process with the same pid is not mistaken for the owner.
-    owner = None if request["owner"] is None else os.pidfd_open(request["owner"])
+    owner = None if request["owner"] is None else syscalls.pidfd_open(request["owner"])
     real = request["config"]["engine"] == "etcd"
     outside = bool(request["config"].get("target"))
     zygote = Zygote(OUTSIDE_MODULES if outside else ETCD_MODULES if real else NODE_MODULES)

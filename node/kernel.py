@@ -12,10 +12,11 @@ from __future__ import annotations
 import os
 import resource
 import select
-import signal
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from typing import Final
+
+from conclave import syscalls
 
 NAME_BYTES_MAX: Final = 15
 OPEN_FILES: Final = 1024
@@ -27,9 +28,9 @@ POLL_MS_MAX: Final = 2**31 - 1
 
 def _signal_self() -> int:
     """Signal 0 is not delivered. It only checks whether a signal could be."""
-    own = os.pidfd_open(os.getpid())
+    own = syscalls.pidfd_open(os.getpid())
     try:
-        signal.pidfd_send_signal(own, 0)
+        syscalls.pidfd_send_signal(own, 0)
     except OSError:
         os.close(own)
         raise
@@ -37,10 +38,10 @@ def _signal_self() -> int:
 
 
 NEEDED: Final[Mapping[str, Callable[[], int]]] = {
-    "pidfd_open": lambda: os.pidfd_open(os.getpid()),
+    "pidfd_open": lambda: syscalls.pidfd_open(os.getpid()),
     "pidfd_send_signal": _signal_self,
-    "memfd_create": lambda: os.memfd_create("conclave-test"),
-    "eventfd": lambda: os.eventfd(0),
+    "memfd_create": lambda: syscalls.memfd_create("conclave-test"),
+    "eventfd": lambda: syscalls.eventfd(0),
 }
 """Each function opens and returns a descriptor."""
 OF_MEMBER: Final = ("memfd_create", "eventfd")
@@ -121,6 +122,6 @@ def name_process(name: str) -> None:
 def _opens(call: Callable[[], int]) -> bool:
     try:
         os.close(call())
-    except (AttributeError, OSError):
+    except OSError:
         return False
     return True

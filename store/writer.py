@@ -33,6 +33,7 @@ from time import monotonic_ns
 
 from msgspec import Struct as Record
 
+from conclave import syscalls
 from conclave.store.commit import BatchValidator, Committer, QueuedBatch
 from conclave.store.config import StoreConfig
 from conclave.store.errors import check
@@ -126,7 +127,7 @@ class Writer(BatchWriter):
         self._config = config
         self._die = die
         self._queue: SimpleQueue[QueuedBatch | None] = SimpleQueue()
-        self._wake = os.eventfd(0, os.EFD_NONBLOCK | os.EFD_CLOEXEC)
+        self._wake = syscalls.eventfd(0, syscalls.EFD_NONBLOCK | syscalls.EFD_CLOEXEC)
         self._groups_reported = 0
         """Number of groups that the writer thread has reported or is about to report."""
         self._groups_seen = 0
@@ -151,7 +152,7 @@ class Writer(BatchWriter):
         # before it writes the eventfd, so no signal is missed.
         if self._groups_seen != self._groups_reported:
             try:  # noqa: SIM105  `suppress` costs three calls in each write
-                self._groups_seen += os.eventfd_read(self._wake)
+                self._groups_seen += syscalls.eventfd_read(self._wake)
             except BlockingIOError:
                 pass
         return self._validator.durable_seq
@@ -219,7 +220,7 @@ class Writer(BatchWriter):
         self._validator.durable_bytes = last.bytes_total
         self._validator.durable_seq = last.head.write_seq
         self._groups_reported += 1
-        os.eventfd_write(self._wake, 1)
+        syscalls.eventfd_write(self._wake, 1)
         return more
 
     def _gather(self, first: QueuedBatch) -> tuple[list[QueuedBatch], bool]:

@@ -27,6 +27,7 @@ from pathlib import Path
 from threading import Lock
 from typing import Any
 
+from conclave import syscalls
 from conclave.cluster.errors import StartFailed
 from conclave.start import python_command
 
@@ -73,7 +74,7 @@ class ForkServer:
         Raises:
             OSError: the fork server has ended.
         """
-        content = os.memfd_create("conclave-request")
+        content = syscalls.memfd_create("conclave-request")
         try:
             with open(content, "w", encoding="ascii", closefd=False) as file:
                 json.dump(document, file)
@@ -96,7 +97,7 @@ class ForkServer:
             with suppress(OSError):
                 _, own, _, _ = socket.recv_fds(self._channel, 1, 1, socket.MSG_DONTWAIT)
                 for process in own:
-                    signal.pidfd_send_signal(process, signal.SIGKILL)
+                    syscalls.pidfd_send_signal(process, signal.SIGKILL)
                     os.close(process)
         self._channel.close()
         self.settle()

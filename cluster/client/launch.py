@@ -18,6 +18,7 @@ from pathlib import Path
 from shlex import quote
 from typing import TYPE_CHECKING, Any, cast
 
+from conclave import syscalls
 from conclave.cluster.client.unix_http import request_json
 from conclave.cluster.directories.foreign import refuse_etcd
 from conclave.cluster.directories.known_clusters import belongs_to, custom_directory, holder
@@ -126,7 +127,7 @@ def _launch(
         for line in _lines(reader, deadline):
             if "pid" in line:
                 with suppress(ProcessLookupError):  # it has ended at once; the next lines say why
-                    daemon = os.pidfd_open(line["pid"])
+                    daemon = syscalls.pidfd_open(line["pid"])
                 continue
             if "error" in line:
                 raise error_from(line["error"])
@@ -320,7 +321,7 @@ def _await_pid(reader: int) -> int | None:
     with suppress(WaitTimeout, ProcessLookupError):
         for line in _lines(reader, time.monotonic() + UNDO_TIMEOUT_S):
             if "pid" in line:
-                return os.pidfd_open(line["pid"])
+                return syscalls.pidfd_open(line["pid"])
     return None
 
 
@@ -330,7 +331,7 @@ def _undo(daemon: int | None) -> None:
     if daemon is None:
         return
     with suppress(ProcessLookupError):
-        signal.pidfd_send_signal(daemon, signal.SIGTERM)
+        syscalls.pidfd_send_signal(daemon, signal.SIGTERM)
         readable(daemon, timeout_s=UNDO_TIMEOUT_S)
 
 

@@ -15,6 +15,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Self
 
+from conclave import syscalls
 from conclave.cluster.directories.known_clusters import KnownCluster, holder
 from conclave.cluster.environment.ownership import peer_credentials
 from conclave.cluster.errors import Held, NotRunning, WaitTimeout
@@ -40,7 +41,7 @@ class SupervisorProcess:
         self._pidfd: int | None = None
         if self.pid:
             try:
-                self._pidfd = os.pidfd_open(self.pid)
+                self._pidfd = syscalls.pidfd_open(self.pid)
             except ProcessLookupError:
                 raise NotRunning(
                     f"supervisor {self.pid} has just ended", hint="conclave up"
@@ -97,7 +98,7 @@ def end_by_signal(cluster: KnownCluster, timeout_s: float) -> None:
         )
     try:
         with suppress(ProcessLookupError):
-            signal.pidfd_send_signal(process, signal.SIGTERM)
+            syscalls.pidfd_send_signal(process, signal.SIGTERM)
         if not readable(process, timeout_s=timeout_s):
             raise WaitTimeout(f"supervisor {cluster.pid} still runs", hint=f"kill -9 {cluster.pid}")
     finally:
@@ -111,7 +112,7 @@ def _locking_process(lock: Path, pid: int) -> int | None:
     open.
     """
     try:
-        process = os.pidfd_open(pid)
+        process = syscalls.pidfd_open(pid)
     except (OSError, ValueError):
         return None
     with suppress(OSError):

@@ -7,7 +7,6 @@ conclave's own nodes survive it.
 
 from __future__ import annotations
 
-import ctypes
 import os
 import signal
 import traceback
@@ -15,9 +14,8 @@ from typing import NoReturn, TypeAlias
 
 import msgspec
 
+from conclave import syscalls
 from conclave.cluster.process.child_main import CRASHED, Descriptor, leave_parents
-
-PR_SET_PDEATHSIG = 1
 
 
 class MemberOrder(msgspec.Struct, frozen=True, tag="member"):
@@ -68,7 +66,7 @@ def enter(payload: bytes, lifeline: Descriptor, report: Descriptor) -> NoReturn:
 def _become(order: MemberOrder) -> NoReturn:
     """Replace this process by etcd. The pipes close by themselves, as multiprocess marks them."""
     parent = os.getppid()
-    ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
+    syscalls.die_with_parent()
     if os.getppid() != parent:
         os._exit(CRASHED)  # the zygote had already ended
     os.chdir(order.directory)

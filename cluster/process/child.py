@@ -9,11 +9,11 @@ from __future__ import annotations
 
 import asyncio
 import os
-import signal
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
+from conclave import syscalls
 from conclave.cluster.places import parse_json
 from conclave.cluster.process.restart_policy import UNKNOWN_STATUS
 from conclave.cluster.process.zygote import ForkedChild
@@ -41,7 +41,7 @@ class ChildProcess:
         self._pidfd: int | None = None
         # It may have ended already. Then only the status is available.
         with suppress(ProcessLookupError):
-            self._pidfd = os.pidfd_open(self.pid)
+            self._pidfd = syscalls.pidfd_open(self.pid)
 
     def forward(self, number: int) -> bool:
         """Have the runner of a service pass a signal on; False when it has ended."""
@@ -61,7 +61,7 @@ class ChildProcess:
         if self._pidfd is None:
             return False
         try:
-            signal.pidfd_send_signal(self._pidfd, number)
+            syscalls.pidfd_send_signal(self._pidfd, number)
         except ProcessLookupError:
             return False
         return True
@@ -124,7 +124,7 @@ class ChildProcess:
         if self._pidfd is None:
             return None
         try:
-            ended = os.waitid(os.P_PIDFD, self._pidfd, os.WEXITED | os.WNOHANG)
+            ended = os.waitid(syscalls.P_PIDFD, self._pidfd, os.WEXITED | os.WNOHANG)
         except OSError:  # not our child, or the kernel cannot wait by pidfd
             return None
         if ended is None:
@@ -153,7 +153,7 @@ def _parse(line: bytes) -> dict[str, Any] | None:
 async def wait_exit(pid: int) -> None:
     """Wait until a process has ended."""
     try:
-        descriptor = os.pidfd_open(pid)
+        descriptor = syscalls.pidfd_open(pid)
     except ProcessLookupError:
         return
     try:

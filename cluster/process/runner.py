@@ -10,7 +10,6 @@ the child between them only waits for it.
 
 from __future__ import annotations
 
-import ctypes
 import json
 import os
 import resource
@@ -25,12 +24,11 @@ from typing import NoReturn
 
 import msgspec
 
+from conclave import syscalls
 from conclave.cluster.process.child_main import CRASHED, Descriptor, leave_parents
 from conclave.cluster.process.service_log import LogFile
 from conclave.node.faults.service_sockets import processes_below
 
-PR_SET_PDEATHSIG = 1
-PR_SET_CHILD_SUBREAPER = 36
 NO_PROGRAM = 127
 GRACE_S = 2.0
 """Time between SIGTERM and SIGKILL if the supervisor has ended."""
@@ -82,13 +80,12 @@ def outlive_zygote(work: Callable[[], int], *pipes: Descriptor) -> NoReturn:
 
 def run(order: ServiceOrder, lifeline: int, report: int) -> int:
     """Run the program until it ends; returns the exit code of the runner."""
-    libc = ctypes.CDLL(None)
-    libc.prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
+    syscalls.adopt_orphans()
     # An input that neither has content nor ends: many programs end with it.
     stdin, kept_open = os.pipe()
 
     def prepare() -> None:
-        libc.prctl(PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
+        syscalls.die_with_parent()
         _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
         resource.setrlimit(resource.RLIMIT_NOFILE, (min(order.open_files, most), most))
 
@@ -126,7 +123,7 @@ def _attend(program: subprocess.Popen[bytes], lifeline: int, log: LogFile) -> bo
     """Pass signals on until the program has ended; True = the supervisor ended first."""
     poller = select.poll()
     poller.register(lifeline, select.POLLIN | select.POLLHUP)
-    poller.register(os.pidfd_open(program.pid), select.POLLIN)
+    poller.register(syscalls.pidfd_open(program.pid), select.POLLIN)
     while program.poll() is None:
         ready = [descriptor for descriptor, _ in poller.poll(LOOK_MS)]
         if lifeline in ready:

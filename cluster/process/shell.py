@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import ctypes
 import os
 import signal
 import subprocess
@@ -12,6 +11,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import IO, Any
 
+from conclave import syscalls
 from conclave.cluster.log_file import last_lines, size_of
 from conclave.cluster.process.child import readable, wait_exit
 
@@ -21,7 +21,6 @@ COMMAND_S = 30.0
 OUTPUT_BYTES_MAX = 4_096
 LOG_LINES = 3
 """Lines of the log that explain why a command failed that writes to it."""
-PR_SET_PDEATHSIG = 1
 
 
 class CommandFailed(Exception):
@@ -71,7 +70,7 @@ class Shell:
         process = self.begin(
             text,
             stdout=subprocess.PIPE if log is None else None,
-            preexec_fn=_die_with_parent if limit_s is None else None,
+            preexec_fn=syscalls.die_with_parent if limit_s is None else None,
         )
         try:
             async with asyncio.timeout(limit_s):
@@ -112,7 +111,7 @@ class Shell:
 
     def follow(self, text: str) -> subprocess.Popen[bytes]:
         """Start a command that writes to the output of this process, and dies with it."""
-        return self.begin(text, stdout=None, preexec_fn=_die_with_parent)
+        return self.begin(text, stdout=None, preexec_fn=syscalls.die_with_parent)
 
 
 def end_group(process: subprocess.Popen[bytes]) -> None:
@@ -131,7 +130,3 @@ async def _tail(output: IO[bytes], bytes_max: int) -> bytes:
         if not content:
             return found
         found = (found + content)[-bytes_max:]
-
-
-def _die_with_parent() -> None:
-    ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)

@@ -32,10 +32,10 @@ from typing import Any, Protocol
 import multiprocess
 from multiprocess import forkserver, process, resource_tracker, util
 
+from conclave import syscalls
 from conclave.cluster.process.zygote_main import run_zygote
 from conclave.start import python_command
 
-PR_SET_CHILD_SUBREAPER = 36
 KEY_BYTES: int = getattr(forkserver, "_AUTHKEY_LEN", 0)
 """Since Python 3.14, the forkserver and its clients authenticate with a key."""
 Target = Callable[..., Any]
@@ -201,7 +201,4 @@ def become_subreaper() -> None:
 
     Where the system refuses this, the status is unknown.
     """
-    # Imported here, while the zygote already loads.
-    import ctypes
-
-    ctypes.CDLL(None).prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
+    syscalls.adopt_orphans()

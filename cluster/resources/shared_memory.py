@@ -10,6 +10,7 @@ from __future__ import annotations
 import os
 from collections.abc import Callable
 
+from conclave import syscalls
 from conclave.cluster.errors import StartFailed
 
 Create = Callable[[int], None]
@@ -28,8 +29,8 @@ class SharedMemory:
         Raises:
             StartFailed: not enough memory.
         """
-        descriptor = os.memfd_create(
-            f"conclave-{node}-{kind}", os.MFD_CLOEXEC | os.MFD_ALLOW_SEALING
+        descriptor = syscalls.memfd_create(
+            f"conclave-{node}-{kind}", syscalls.MFD_CLOEXEC | syscalls.MFD_ALLOW_SEALING
         )
         try:
             create(descriptor)

@@ -25,6 +25,7 @@ from typing import Final
 
 import msgspec
 
+from conclave import syscalls
 from conclave.node.faults.schema import FAULTS_MAX
 from conclave.node.raft.ready import Role
 from conclave.transport.shared_memory.page import PageReader, PageWriter, Shape
@@ -249,7 +250,7 @@ class StatusPage:
         Raises:
             OSError: there is no memory left.
         """
-        descriptor = os.memfd_create("conclave-page", os.MFD_CLOEXEC)
+        descriptor = syscalls.memfd_create("conclave-page", syscalls.MFD_CLOEXEC)
         try:
             create_page(descriptor)
             return cls(f"/proc/self/fd/{descriptor}")

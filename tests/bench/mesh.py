@@ -19,6 +19,7 @@ from contextlib import contextmanager
 from statistics import median
 from typing import Final, NamedTuple
 
+from conclave import syscalls
 from conclave.node.kernel import readable
 from conclave.tools.bench.errors import BenchFailed
 from conclave.transport.mesh.arena import create_arena
@@ -53,7 +54,9 @@ def measure_mesh(threshold_bytes: int, sizes: Sequence[int]) -> list[Cost]:
         BenchFailed: an echo did not arrive.
     """
     with tempfile.TemporaryDirectory(prefix="bench-mesh-") as directory:
-        arenas = {member: os.memfd_create(f"arena-{member}") for member in (_ASKING, _ECHOING)}
+        arenas = {
+            member: syscalls.memfd_create(f"arena-{member}") for member in (_ASKING, _ECHOING)
+        }
         try:
             for arena in arenas.values():
                 create_arena(arena, _ARENA_BYTES)

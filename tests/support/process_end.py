@@ -13,6 +13,8 @@ from contextlib import suppress
 
 import psutil
 
+from conclave import syscalls
+
 DEADLINE_S = 60.0
 
 
@@ -20,7 +22,7 @@ def wait_ended(processes: Iterable[psutil.Process | int]) -> None:
     """Wait until all these processes, or their pids, have ended."""
     for process in processes:
         try:
-            descriptor = os.pidfd_open(process if isinstance(process, int) else process.pid)
+            descriptor = syscalls.pidfd_open(process if isinstance(process, int) else process.pid)
         except ProcessLookupError:
             continue
         ready, _, _ = select.select([descriptor], [], [], DEADLINE_S)

@@ -22,6 +22,7 @@ from pathlib import Path
 from shlex import quote
 from typing import Literal
 
+from conclave import syscalls
 from conclave.cluster.client.client import KnownCluster
 from conclave.cluster.config import ClusterConfig, load
 from conclave.cluster.environment.refusal import LIMITS, Limit, unusable, with_limit
@@ -154,7 +155,9 @@ def check_memory(available: int) -> Finding:
 def check_shared_memory(size: int) -> Finding:
     """Processes can share memory, without /dev/shm, which may be read-only or too small."""
     try:
-        descriptor = os.memfd_create("conclave-doctor", os.MFD_CLOEXEC | os.MFD_ALLOW_SEALING)
+        descriptor = syscalls.memfd_create(
+            "conclave-doctor", syscalls.MFD_CLOEXEC | syscalls.MFD_ALLOW_SEALING
+        )
         try:
             reserve(descriptor, size)
         finally:

@@ -13,6 +13,7 @@ import fcntl
 import mmap
 import os
 
+from conclave import syscalls
 from conclave.transport.errors import TransportError
 
 _FILL_BYTES = 1 << 20
@@ -81,9 +82,9 @@ def _fill(descriptor: int, size: int) -> None:
 
 def _seal(descriptor: int) -> None:
     try:
-        seals = fcntl.fcntl(descriptor, fcntl.F_GET_SEALS)
+        seals = fcntl.fcntl(descriptor, syscalls.F_GET_SEALS)
     except OSError:
         return  # a regular file: only memfds have seals
-    if not seals & fcntl.F_SEAL_SEAL:
-        wanted = fcntl.F_SEAL_SHRINK | fcntl.F_SEAL_GROW | fcntl.F_SEAL_SEAL
-        fcntl.fcntl(descriptor, fcntl.F_ADD_SEALS, wanted)
+    if not seals & syscalls.F_SEAL_SEAL:
+        wanted = syscalls.F_SEAL_SHRINK | syscalls.F_SEAL_GROW | syscalls.F_SEAL_SEAL
+        fcntl.fcntl(descriptor, syscalls.F_ADD_SEALS, wanted)

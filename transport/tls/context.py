@@ -6,13 +6,13 @@ servers, because a client could use it to load a server.
 
 from __future__ import annotations
 
-import os
 import ssl
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
+from conclave import syscalls
 from conclave.transport.errors import TransportError
 from conclave.transport.text_file import to_utf8
 from conclave.transport.tls.ciphers import CIPHERS
@@ -168,7 +168,7 @@ def _pem_path(what: str, path: str) -> Iterator[str]:
     if text == content:
         yield path
         return
-    with open(os.memfd_create("pem"), "wb") as copy:
+    with open(syscalls.memfd_create("pem"), "wb") as copy:
         copy.write(text)
         copy.flush()
         yield f"/proc/self/fd/{copy.fileno()}"

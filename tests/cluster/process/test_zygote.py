@@ -19,6 +19,7 @@ from typing import NoReturn
 import psutil
 import pytest
 
+from conclave import syscalls
 from conclave.cluster.__main__ import NODE_MODULES
 from conclave.cluster.process.child import ChildProcess, readable
 from conclave.cluster.process.child_main import Descriptor, leave_parents
@@ -216,7 +217,7 @@ def test_lifeline_closed_is_the_order_to_leave(zygote: Zygote, tmp_path: Path) -
         life = Life(zygote, "wait", tmp_path / "log")
         await life.facts()
         pid = life.child.pid
-        descriptor = os.pidfd_open(pid)
+        descriptor = syscalls.pidfd_open(pid)
         life.child.close()
         await asyncio.wait_for(readable(descriptor), PATIENCE_S)
         os.close(descriptor)

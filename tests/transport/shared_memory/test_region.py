@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from conclave import syscalls
 from conclave.transport.shared_memory.region import RegionUnusable, map_region, reserve
 
 SIZE = 8192
@@ -16,7 +17,7 @@ SIZE = 8192
 
 @pytest.fixture
 def memfd() -> Iterator[int]:
-    descriptor = os.memfd_create("region", os.MFD_CLOEXEC | os.MFD_ALLOW_SEALING)
+    descriptor = syscalls.memfd_create("region", syscalls.MFD_CLOEXEC | syscalls.MFD_ALLOW_SEALING)
     yield descriptor
     os.close(descriptor)
 
@@ -51,7 +52,7 @@ def test_memfd_can_no_longer_shrink_or_grow(memfd: int) -> None:
 
 
 def test_memfd_without_seals_is_reserved_all_the_same() -> None:
-    descriptor = os.memfd_create("region", os.MFD_CLOEXEC)
+    descriptor = syscalls.memfd_create("region", syscalls.MFD_CLOEXEC)
     reserve(descriptor, SIZE)
 
     assert os.fstat(descriptor).st_size == SIZE

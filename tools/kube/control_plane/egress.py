@@ -12,10 +12,8 @@ itself: they run no containers.
 from __future__ import annotations
 
 import asyncio
-import ctypes
 import json
 import os
-import signal
 import socket
 import ssl
 from contextlib import suppress
@@ -30,6 +28,7 @@ from urllib.parse import parse_qs, urlsplit
 
 import yaml
 
+from conclave import syscalls
 from conclave.cluster.places import SOCKET_PATH_MAX
 from conclave.node.kernel import name_process
 from conclave.tools.kube.client import KubeClient
@@ -41,7 +40,6 @@ from conclave.tools.kube.fake_behaviour import PREFIX, BadAnnotation, behaviour_
 
 SOCKET: Final = "egress.sock"
 CONFIG: Final = "egress.yaml"
-PR_SET_PDEATHSIG: Final = 1
 CONNECT_S: Final = 10.0
 PIECE_BYTES: Final = 1 << 16
 TLS_HANDSHAKE: Final = b"\x16"
@@ -221,7 +219,7 @@ def begin(files: PlaneFiles) -> str:
     parent = os.getpid()
     if os.fork() == 0:
         try:
-            ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
+            syscalls.die_with_parent()
             if os.getppid() == parent:
                 name_process("kube-egress")
                 Egress(files, listener).serve_forever()

@@ -1,0 +1,98 @@
+"""Linux system calls and constants that Python does not always have. Every folder may import this.
+
+The Pythons of conda-forge and uv are built against an old libc. They lack names such as
+`os.pidfd_open`, although the running kernel has the call. Each function here is Python's own if
+Python has it, and calls the kernel by number otherwise. Both raise OSError. `make check` bans
+Python's names in all other modules.
+
+Sources: syscall(2), and the kernel's headers unistd.h, fcntl.h, memfd.h, prctl.h and wait.h.
+"""
+
+from __future__ import annotations
+
+import ctypes
+import errno
+import os
+import signal
+import sys
+from collections.abc import Callable
+from typing import Final
+
+MFD_CLOEXEC: Final = 1
+MFD_ALLOW_SEALING: Final = 2
+EFD_CLOEXEC: Final = os.O_CLOEXEC
+EFD_NONBLOCK: Final = os.O_NONBLOCK
+F_ADD_SEALS: Final = 1033
+F_GET_SEALS: Final = 1034
+F_SEAL_SEAL: Final = 1
+F_SEAL_SHRINK: Final = 2
+F_SEAL_GROW: Final = 4
+P_PIDFD: Final = 3
+
+_PR_SET_PDEATHSIG: Final = 1
+_PR_SET_CHILD_SUBREAPER: Final = 36
+_NUMBERS: Final = {
+    "x86_64": {"eventfd2": 290, "memfd_create": 319, "pidfd_send_signal": 424, "pidfd_open": 434},
+    "aarch64": {"eventfd2": 19, "memfd_create": 279, "pidfd_send_signal": 424, "pidfd_open": 434},
+}
+_libc: Final = ctypes.CDLL(None, use_errno=True)
+
+
+def _call(name: str, *arguments: int | bytes) -> int:
+    machine = os.uname().machine
+    # A 32-bit Python on a 64-bit kernel has other numbers than the machine's name suggests.
+    if machine not in _NUMBERS or sys.maxsize < 2**32:
+        raise OSError(errno.ENOSYS, f"this Python is built without {name}")
+    words = [
+        each if isinstance(each, bytes) else ctypes.c_long(each)
+        for each in (_NUMBERS[machine][name], *arguments)
+    ]
+    result: int = _libc.syscall(*words)
+    if result < 0:
+        code = ctypes.get_errno()
+        raise OSError(code, os.strerror(code))
+    return result
+
+
+def _pidfd_open(pid: int) -> int:
+    return _call("pidfd_open", pid, 0)
+
+
+def _pidfd_send_signal(pidfd: int, number: int) -> None:
+    _call("pidfd_send_signal", pidfd, number, 0, 0)
+
+
+def _memfd_create(name: str, flags: int = MFD_CLOEXEC) -> int:
+    return _call("memfd_create", os.fsencode(name), flags)
+
+
+def _eventfd(initial: int, flags: int = EFD_CLOEXEC) -> int:
+    return _call("eventfd2", initial, flags)
+
+
+def _eventfd_read(descriptor: int) -> int:
+    return int.from_bytes(os.read(descriptor, 8), sys.byteorder)
+
+
+def _eventfd_write(descriptor: int, value: int) -> None:
+    os.write(descriptor, value.to_bytes(8, sys.byteorder))
+
+
+pidfd_open: Callable[[int], int] = getattr(os, "pidfd_open", _pidfd_open)
+pidfd_send_signal: Callable[[int, int], None] = getattr(
+    signal, "pidfd_send_signal", _pidfd_send_signal
+)
+memfd_create: Callable[..., int] = getattr(os, "memfd_create", _memfd_create)
+eventfd: Callable[..., int] = getattr(os, "eventfd", _eventfd)
+eventfd_read: Callable[[int], int] = getattr(os, "eventfd_read", _eventfd_read)
+eventfd_write: Callable[[int, int], None] = getattr(os, "eventfd_write", _eventfd_write)
+
+
+def die_with_parent() -> None:
+    """Let the kernel kill this process when the thread that has created it ends, if it allows."""
+    _libc.prctl(_PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
+
+
+def adopt_orphans() -> None:
+    """Become the parent of descendants whose own parent ends, if the kernel allows."""
+    _libc.prctl(_PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
