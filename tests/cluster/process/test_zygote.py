@@ -25,7 +25,6 @@ from conclave.cluster.process.child import ChildProcess, readable
 from conclave.cluster.process.child_main import Descriptor, leave_parents
 from conclave.cluster.process.forker import Forker
 from conclave.cluster.process.zygote import (
-    PR_SET_CHILD_SUBREAPER,
     ForkedChild,
     Target,
     Zygote,
@@ -34,6 +33,7 @@ from conclave.cluster.process.zygote import (
 
 PATIENCE_S = 20.0
 DESCRIPTORS = 256
+PR_SET_CHILD_SUBREAPER = 36
 MODULES = ("tests.support.cluster_child", __name__)
 
 
