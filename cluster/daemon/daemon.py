@@ -221,18 +221,25 @@ class Daemon:
     async def _keep_trend(self) -> None:
         while True:
             await asyncio.sleep(EVERY_S)
-            self._trend.add(self.status(), self.supervisor.nodes)
+            self._take_sample()
             self.events.keep()
             self._keep_log()
             managed = [*self.supervisor.nodes, *self._services]
             self._orphans.reap([self._forker.pid, *(e.child.pid for e in managed if e.child)])
             self._check_data()
 
+    def _take_sample(self) -> None:
+        """A measurement changes no state, so its error costs one sample and not the cluster."""
+        try:
+            self._trend.add(self.status(), self.supervisor.nodes)
+        except Exception:
+            traceback.print_exc()
+
     def _keep_log(self) -> None:
         """Reopen a log that was deleted or rotated. A supervisor that was started by hand has no
         log file."""
-        if os.readlink("/proc/self/fd/2").startswith(str(self._paths.supervisor_log)):
-            with suppress(OSError):
+        with suppress(OSError):
+            if os.readlink("/proc/self/fd/2").startswith(str(self._paths.supervisor_log)):
                 for stream in (1, 2):
                     recreate_log_file(stream, str(self._paths.supervisor_log))
 

@@ -62,6 +62,10 @@ async def ask(
         raise CheckFailed(
             f"cannot run {error.filename}: {reason}" if error.filename else reason
         ) from error
+    except CheckFailed:
+        raise
+    except Exception as error:  # such as a URL that HTTP cannot carry; it must not end the cluster
+        raise CheckFailed(f"cannot ask: {error}") from error
 
 
 async def _connect(url: str, port: int) -> None:

@@ -10,13 +10,13 @@ from __future__ import annotations
 import asyncio
 import os
 from contextlib import suppress
-from pathlib import Path
 from typing import Any
 
 from conclave import syscalls
 from conclave.cluster.places import parse_json
 from conclave.cluster.process.restart_policy import UNKNOWN_STATUS
 from conclave.cluster.process.zygote import ForkedChild
+from conclave.node.faults.service_sockets import state_of
 
 REPORT_BYTES_MAX = 64 * 1024
 """A longer line is no report and is dropped."""
@@ -135,10 +135,8 @@ class ChildProcess:
 async def suspended(pid: int) -> None:
     """Wait until a process is suspended. SIGSTOP takes effect shortly after it is sent."""
     for _ in range(STOP_LOOKS):
-        with suppress(OSError):
-            state = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0]
-            if state in "TtZX":
-                return
+        if state_of(pid) in ("T", "t", "Z", "X", ""):
+            return
         await asyncio.sleep(STOP_PAUSE_S)
 
 

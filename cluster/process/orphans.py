@@ -5,7 +5,8 @@ from __future__ import annotations
 import os
 from collections.abc import Iterable
 from contextlib import suppress
-from pathlib import Path
+
+from conclave.node.faults.service_sockets import children_of, state_of
 
 
 class Orphans:
@@ -21,14 +22,8 @@ class Orphans:
         Args:
             awaited: processes that are left alone.
         """
-        ended = set[int]()
-        if not _any_has_ended():
-            self._seen = ended
-            return
-        for task in Path("/proc/self/task").glob("*/children"):
-            with suppress(OSError):  # a thread or a process has just ended
-                ended |= {pid for pid in map(int, task.read_text().split()) if _has_ended(pid)}
-        ended -= {*awaited}
+        children = children_of(os.getpid()) if _any_has_ended() else []
+        ended = {pid for pid in children if state_of(pid) == "Z"} - {*awaited}
         for pid in ended & self._seen:
             with suppress(ChildProcessError):
                 os.waitpid(pid, os.WNOHANG)
@@ -42,7 +37,3 @@ def _any_has_ended() -> bool:
         return False
     except OSError:  # refused by a sandbox
         return True
-
-
-def _has_ended(pid: int) -> bool:
-    return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] == "Z"

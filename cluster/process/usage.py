@@ -48,7 +48,8 @@ class Meter:
         busy_s, rss_bytes = 0.0, 0
         known, processes = before.processes if before else {}, {}
         for each in {pid, *below()}:
-            with suppress(psutil.Error, OSError):  # it has ended, or no descriptor is free
+            # It has ended, its files were empty because it ends, or no descriptor is free.
+            with suppress(psutil.Error, ValueError, IndexError, OSError):
                 process = processes[each] = known.get(each) or psutil.Process(each)
                 with process.oneshot():
                     # Includes the children that have ended.

@@ -38,16 +38,32 @@ LOCAL_ROUTE: Final = re.compile(r"\|-- (\S+)\n\s+/32 host LOCAL")
 IPAddress: TypeAlias = IPv4Address | IPv6Address
 
 
+def children_of(pid: int) -> list[int]:
+    """The children of a process; [] = it has none, or has ended."""
+    found = list[int]()
+    with suppress(OSError):  # a process or a thread may end between any two calls
+        for thread in os.listdir(f"/proc/{pid}/task"):
+            with suppress(OSError):
+                found += map(int, Path(f"/proc/{pid}/task/{thread}/children").read_text().split())
+    return found
+
+
 def processes_below(pid: int) -> list[int]:
     """All descendants of a process."""
     found, rest = list[int](), [pid]
     while rest:
-        for path in Path(f"/proc/{rest.pop()}/task").glob("*/children"):
-            with suppress(OSError):  # it has ended
-                children = [int(word) for word in path.read_text().split()]
-                found += children
-                rest += children
+        children = children_of(rest.pop())
+        found += children
+        rest += children
     return found
+
+
+def state_of(pid: int) -> str:
+    """The state of a process, as a letter of proc_pid_stat(5); "" = there is no such process."""
+    with suppress(OSError):
+        # Bytes, because the name of the program is before it, and may be anything.
+        return Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2][1:2].decode()
+    return ""
 
 
 def sockets_of(pid: int) -> frozenset[int]:

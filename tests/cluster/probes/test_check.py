@@ -160,3 +160,10 @@ def test_command_is_judged_by_its_exit_code():
 
     assert outcome(Check(command=(sys.executable, "-c", program, "{port}"))) == "ok"
     assert "exit code 1" in outcome(Check(command=(sys.executable, "-c", program, "1")))
+
+
+@pytest.mark.parametrize(
+    "check", [Check(url=f"tcp://{'x' * 70}.invalid:1"), Check(command=("echo", "a\0b"))]
+)
+def test_check_that_cannot_be_sent_fails_like_any_other(check):
+    assert outcome(check).startswith("cannot ask: ")

@@ -8,7 +8,13 @@ import sys
 
 import pytest
 
-from conclave.node.faults.service_sockets import kernel_answers, other_end, sockets_of
+from conclave.node.faults.service_sockets import (
+    kernel_answers,
+    other_end,
+    processes_below,
+    sockets_of,
+    state_of,
+)
 
 pytestmark = pytest.mark.skipif(not kernel_answers(), reason="the kernel has no sock_diag")
 CLIENT = "import socket, sys; s = socket.create_connection(sys.argv[1:]); s.recv(1)"
@@ -37,3 +43,34 @@ def test_connection_is_found_among_the_sockets_of_its_process(host: str) -> None
         server.close()
 
     asyncio.run(run())
+
+
+FORKS = """
+import os, signal, time
+signal.signal(signal.SIGCHLD, signal.SIG_IGN)
+for _ in range(1_500):
+    if os.fork() == 0:
+        time.sleep(0.002)
+        os._exit(0)
+"""
+
+
+def test_processes_may_end_while_they_are_listed() -> None:
+    seen = set[int]()
+    with subprocess.Popen([sys.executable, "-S", "-c", FORKS]) as parent:
+        while parent.poll() is None:
+            seen.update(processes_below(parent.pid))
+
+    assert seen
+    assert (processes_below(parent.pid), state_of(parent.pid)) == ([], "")
+
+
+def test_state_is_read_whatever_the_program_is_called() -> None:
+    rename = r"open('/proc/self/comm', 'wb', 0).write(b'a) Z \xff'); print(flush=True); input()"
+    pipe = subprocess.PIPE
+    with subprocess.Popen([sys.executable, "-c", rename], stdin=pipe, stdout=pipe) as program:
+        program.stdout.readline()
+        state = state_of(program.pid)
+        program.communicate(b"\n")
+
+    assert state in ("R", "S")
