@@ -166,15 +166,9 @@ class Commands:
             PartlyDone: it failed for some of them.
             ClusterError: it failed for all of them.
         """
-        option = next((each for each in OPTIONS_OF_NODES if getattr(params, each, None)), "")
-        processes = self.select(params.nodes, words=not option)
+        processes = self.select(params.nodes, words=not node_option(params))
         services = [each.name for each in processes if isinstance(each, Service)]
-        if option and services:
-            raise BadRequest(
-                f"{OPTIONS_OF_NODES[option]} is for nodes, and {services[0]} is a service",
-                hint=f"one command for {services[0]} without {OPTIONS_OF_NODES[option]}, "
-                "and one for the nodes",
-            )
+        check_node_options(params, services)
         waves = order(processes)
         if harmful:
             for wave in waves:
@@ -272,6 +266,26 @@ class Commands:
             text,
             hint=hint or f"conclave logs {' '.join(failures)}, conclave doctor",
             data={**answer},
+        )
+
+
+def node_option(params: OnNodes) -> str:
+    """The first given parameter that services do not have; "" = none."""
+    return next((each for each in OPTIONS_OF_NODES if getattr(params, each, None)), "")
+
+
+def check_node_options(params: OnNodes, services: Sequence[str]) -> None:
+    """Check that these services have all given parameters.
+
+    Raises:
+        BadRequest: only nodes have one of them.
+    """
+    option = node_option(params)
+    if option and services:
+        raise BadRequest(
+            f"{OPTIONS_OF_NODES[option]} is for nodes, and {services[0]} is a service",
+            hint=f"one command for {services[0]} without {OPTIONS_OF_NODES[option]}, "
+            "and one for the nodes",
         )
 
 

@@ -45,6 +45,7 @@ from conclave.cluster.management.params import (
 from conclave.cluster.management.profile import profile_of
 from conclave.cluster.process.process import P, Process
 from conclave.cluster.services.service import Service
+from conclave.cluster.state import State
 from conclave.cluster.supervisor.table import Node
 from conclave.node.faults.failpoint_list import POINTS
 from conclave.node.faults.schema import (
@@ -63,6 +64,7 @@ SHAPES = {"ring": ring, "bridge": bridge}
 OPTIONS = {"duplicate": "dup"}
 """Options of `link` whose name differs from the parameter."""
 NO_QUORUM = "no node can reach a majority now: nothing is committed until conclave heal"
+SERVING = frozenset({State.RUNNING, State.PAUSED})
 Asked = TypeVar("Asked", bound=Params)
 
 
@@ -200,10 +202,6 @@ class FaultCommands:
     def _slow(self, params: Slow) -> FaultsChanged:
         processes = found(params.nodes, self._commands.select(params.nodes, words=False))
         wanted = [(each.name, fault) for each in processes for fault in slow_faults(params, each)]
-        if not wanted:
-            raise BadRequest(
-                "say what to slow down", hint="for example --cpu 20%, --fsync 50ms or --clock 5s"
-            )
         made = self._faults.set(wanted, params.for_ms)
         return changed(" ".join(params.nodes), [each.name for each in processes], made)
 
@@ -305,13 +303,7 @@ def slow_faults(params: Slow, process: Process) -> list[InjectedFault]:
             f"{process.name} belongs to another program, and only its links can be slow",
             hint=f"conclave link {process.name}-leader --delay 200ms",
         )
-    of_nodes = params.fsync_ms or params.disk or params.clock_ms or params.clock_rate != 1
-    if of_nodes and member == CLIENTS:
-        raise BadRequest(
-            f"{process.name} is a service: only its processor time can be limited, because it uses "
-            "the disk and the clock of the machine",
-            hint=f"conclave slow {process.name} --cpu 20%",
-        )
+    check_slow(params, process.name if member == CLIENTS else "")
     found = list[InjectedFault]()
     if params.cpu is not None:
         found.append(CpuFault(id=UNNUMBERED, member=member, share=params.cpu))
@@ -323,6 +315,25 @@ def slow_faults(params: Slow, process: Process) -> list[InjectedFault]:
         offset_ms, rate = params.clock_ms, params.clock_rate
         found.append(ClockFault(id=UNNUMBERED, member=member, offset_ms=offset_ms, rate=rate))
     return found
+
+
+def check_slow(params: Slow, service: str) -> None:
+    """Check that a `slow` command has an effect on a service; "" = on a node.
+
+    Raises:
+        BadRequest: it has none.
+    """
+    of_nodes = params.fsync_ms or params.disk or params.clock_ms or params.clock_rate != 1
+    if of_nodes and service:
+        raise BadRequest(
+            f"{service} is a service: only its processor time can be limited, because it uses "
+            "the disk and the clock of the machine",
+            hint=f"conclave slow {service} --cpu 20%",
+        )
+    if not of_nodes and params.cpu is None:
+        raise BadRequest(
+            "say what to slow down", hint="for example --cpu 20%, --fsync 50ms or --clock 5s"
+        )
 
 
 def check_links(service: Service) -> None:
@@ -337,6 +348,13 @@ def check_links(service: Service) -> None:
             f"{container.engine} runs without root, so members cannot tell the connections of "
             f"{container.name} from others",
             hint="use client for all clients, such as client-n2",
+        )
+    if container is not None and service.state in SERVING and not service.pid:
+        raise BadRequest(
+            f"the processes of {container.name} are not visible here, so members cannot tell its "
+            "connections from others",
+            hint="use client for all clients, such as client-n2, or run conclave on the host of "
+            f"{container.engine}",
         )
 
 

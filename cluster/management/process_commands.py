@@ -118,12 +118,7 @@ class ProcessCommands:
         return await self._commands.on_each(params, act, self._starting, harmful=True)
 
     async def _kill(self, params: Kill) -> Result:
-        number = ending_signal(params.signal)
-        if (params.power_loss or params.rolling) and number is not signal.SIGKILL:
-            raise BadRequest(
-                f"--power-loss and --rolling need SIGKILL, not {number.name}",
-                hint="leave out --signal",
-            )
+        number = signal_of(params)
         if params.power_loss:
             self._disks.check_power_loss()
 
@@ -247,6 +242,21 @@ class ProcessCommands:
                 data={"selector": name, "nodes": list(self._services.names)},
             )
         return self._services[name]
+
+
+def signal_of(params: Kill) -> signal.Signals:
+    """The signal of a `kill` command.
+
+    Raises:
+        BadRequest: as `ending_signal`, or the other parameters need SIGKILL.
+    """
+    number = ending_signal(params.signal)
+    if (params.power_loss or params.rolling) and number is not signal.SIGKILL:
+        raise BadRequest(
+            f"--power-loss and --rolling need SIGKILL, not {number.name}",
+            hint="leave out --signal",
+        )
+    return number
 
 
 def ending_signal(name: str) -> signal.Signals:

@@ -15,7 +15,7 @@
 
 from __future__ import annotations
 
-from datetime import UTC, datetime
+from contextlib import ExitStack
 from pathlib import Path
 from random import Random
 from tempfile import TemporaryDirectory
@@ -23,18 +23,13 @@ from types import TracebackType
 from typing import Any, Self
 
 from conclave.cluster.client.api import Cluster
-from conclave.cluster.document import endpoints_of
-from conclave.cluster.event import rfc3339
-from conclave.cluster.tls import files_of
-from conclave.tools.drill.judge.judge import Run
-from conclave.tools.drill.plan.drill import OPERATIONS_PER_SECOND_MIN, Steady, Workload
-from conclave.tools.drill.probe import Live, Probe, Recording
+from conclave.tools.drill.plan.drill import OPERATIONS_PER_SECOND_MIN, Drill, Steady, Workload
+from conclave.tools.drill.probe import Live
 from conclave.tools.drill.report.document import Report
-from conclave.tools.drill.run.environment import environment
-from conclave.tools.drill.run.injections import clock_rates, injections
 from conclave.tools.drill.run.perform import Performer
+from conclave.tools.drill.run.recorded_run import RecordedRun, RunResult
 from conclave.tools.drill.run.rejudge import judge_recorded
-from conclave.tools.drill.run.runner import Clock, await_steady, record_compactions
+from conclave.tools.drill.run.runner import await_steady
 from conclave.tools.drill.run.script import RecordingClient
 
 FAULTS_MS = 3_600_000.0
@@ -50,15 +45,14 @@ class Load:
     def __init__(self, cluster: Cluster, workload: Workload, seed: int) -> None:
         self._cluster = cluster
         self._client = cluster.client
-        self._workload = workload
-        self._steady = Steady(
+        steady = Steady(
             for_ms=500, operations_min=min(OPERATIONS_PER_SECOND_MIN, workload.rate / 2)
         )
-        self._seed = seed
+        self._drill = Drill(name="load", seed=seed, workload=workload, steady=steady, steps=())
 
     def live(self) -> Live:
         """Return the figures of the last two seconds."""
-        return self._probe.live()
+        return self._recorded.probe.live()
 
     def __enter__(self) -> Self:
         """Start the clients. Returns when the cluster is steady under their load.
@@ -66,22 +60,17 @@ class Load:
         Raises:
             NotSteady: the cluster is not steady within 15 s.
         """
-        self._status = self._client.status()
-        self._began = datetime.now(UTC)
-        self._since = max((event["seq"] for event in self._client.events()), default=0)
-        # The end of the cluster deletes the folder too, also if this program is killed.
-        self._folder = TemporaryDirectory(prefix=".load-", dir=self._status["directory"])
-        endpoints, tls = endpoints_of(self._status), files_of(self._status)
-        folder, token = Path(self._folder.name), self._client.token()
-        self._probe = Probe.start(self._workload, endpoints, folder, self._seed, tls, token)
-        self._clock = Clock(self._client, self._probe.began_ns)
-        try:
-            await_steady(self._steady, self._client, self._probe)
-        except BaseException:
-            self._end()
-            raise
+        with ExitStack() as exits:
+            # The end of the cluster deletes the folder too, also if this program is killed.
+            folder = TemporaryDirectory(prefix=".load-", dir=self._client.status()["directory"])
+            self._folder = Path(exits.enter_context(folder))
+            self._recorded = exits.enter_context(
+                RecordedRun.on_cluster(self._drill, self._client, self._folder)
+            )
+            await_steady(self._drill.steady, self._client, self._recorded.probe)
+            self._exits = exits.pop_all()
         self._performer = Performer(
-            self._client, self._clock.now_ms, lambda _: None, lifetime_ms=FAULTS_MS
+            self._client, self._recorded.clock.now_ms, lambda _: None, lifetime_ms=FAULTS_MS
         )
         # Record what the program does to the cluster, so that the report shows the cost of each
         # fault.
@@ -95,32 +84,11 @@ class Load:
         trace: TracebackType | None,
     ) -> None:
         self._cluster.client = self._client
-        try:
+        with self._exits:
             if kind is None:
-                self.report = self._make_report(self._probe.stop())
-        finally:
-            self._end()
-
-    def _end(self) -> None:
-        self._probe.close()
-        self._folder.cleanup()
-
-    def _make_report(self, recording: Recording) -> Report:
-        events = self._clock.dated(list(self._client.events(since=self._since)))
-        run = Run(
-            name="load",
-            seed=self._seed,
-            nodes=len(self._status["nodes"]),
-            steady=self._steady,
-            environment=environment(self._status),
-            began=rfc3339(self._began),
-            recording=recording,
-            injections=injections(self._performer.done_steps, events),
-            events=tuple(events),
-            clock_rates=clock_rates(events, recording.began_ns),
-        )
-        record_compactions(recording, self._performer.compactions)
-        return judge_recorded(run, Path(self._folder.name))
+                done = self._performer
+                result = RunResult(done_steps=done.done_steps, compactions=done.compactions)
+                self.report = judge_recorded(self._recorded.finish(result), self._folder)
 
 
 class DrillCluster(Cluster):

@@ -16,7 +16,9 @@ pytestmark = pytest.mark.e2e
 def test_load_reports_steps_and_costs(tmp_path: Path) -> None:
     with (
         at_home(tmp_path),
-        DrillCluster.up(3, name="load", ephemeral=True, ready_timeout="5m") as c,
+        DrillCluster.up(
+            3, name="load", ephemeral=True, ready_timeout="5m", leader_loss="etcd"
+        ) as c,
     ):
         with c.load(rate=50, linearizable=20) as load:
             old = c.leader.kill()
@@ -32,6 +34,7 @@ def test_load_reports_steps_and_costs(tmp_path: Path) -> None:
     report = load.report
     assert [each.verb for each in report.injections] == ["kill", "start"]
     assert report.injections[0].nodes == (old.name,)
+    assert (report.engine, report.leader_loss) == ("conclave", "etcd")
     assert report.operations.acked > 0
     assert report.operations.lost == 0
     assert report.unavailable_max_ms == max(report.write_gaps_ms, default=0)

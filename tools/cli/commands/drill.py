@@ -150,7 +150,8 @@ def new_command(session: Session, path: Path, origin: str) -> None:
 def validate_command(session: Session, name: str, nodes: int) -> None:
     """Check the file of a drill, and whether its steps are possible, without running it."""
     from conclave.tools.drill.plan.drill import ClusterPlan
-    from conclave.tools.drill.plan.validate import refuse_unsupported, validate_drill
+    from conclave.tools.drill.plan.validate import validate_drill, validate_new_cluster
+    from conclave.tools.drill.run.requirements import require_kubernetes
     from conclave.tools.drill.run.secret import naming_variables
     from conclave.tools.drill.run.target import cluster_config, unique_cluster_name
 
@@ -158,9 +159,11 @@ def validate_command(session: Session, name: str, nodes: int) -> None:
     plan, judges = drill.cluster or ClusterPlan(nodes=nodes), bool(drill.services)
     with naming_variables(drill):
         config = cluster_config(plan, unique_cluster_name(), judges_service=judges)
-        validate_drill(drill, config.names)
-        if config.engine == "etcd":
-            refuse_unsupported(drill.steps, "steps", client_links=config.client_links)
+        if drill.cluster is None:
+            validate_drill(drill, config.names)
+        else:
+            validate_new_cluster(drill, config)
+        require_kubernetes(drill.services)
     session.done(document_of(drill), [f"{drill.name} can run on {config.nodes} nodes"])
 
 

@@ -152,6 +152,8 @@ def _replace(drawn: Round) -> Steps:
 def _partition(drawn: Round) -> Steps:
     """Isolate the targets, in one or both directions, or form a ring or bridge."""
     hold_ms = drawn.hold_ms
+    if len(drawn.names) == 1:  # it has no links
+        return _pause(drawn)
     if drawn.keeps_majority and len(drawn.names) > 2 and drawn.random.random() < 0.3:
         return (Partition(shape=drawn.random.choice(("ring", "bridge")), for_ms=hold_ms),)
     if drawn.keeps_majority:
@@ -181,7 +183,7 @@ def _disk(drawn: Round) -> Steps:
 
 
 def _clock(drawn: Round) -> Steps:
-    clock_ms = _duration(drawn.random, -60_000, 60_000)
+    clock_ms = _duration(drawn.random, -60_000, 60_000) or TICK_MS
     rate = drawn.random.choice((0.9, 1.0, 1.1))
     return (Slow(nodes=drawn.targets, clock_ms=clock_ms, clock_rate=rate, for_ms=drawn.hold_ms),)
 

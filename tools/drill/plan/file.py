@@ -36,6 +36,7 @@ from conclave.tools.drill.plan.step import (
     STEP_TYPES,
     At,
     Every,
+    Exec,
     Parallel,
     Partition,
     Repeat,
@@ -51,7 +52,7 @@ SCHEMA: Final = "conclave/drill.v1"
 CONDITIONS: Final = frozenset({"ready", "leader", "no-leader", "converged", "down"})
 """Conditions that may stand as a key: `wait: {converged: true}`."""
 REPEAT_MAX: Final = 100_000
-STEP_LISTS: Final = frozenset({"steps", "always"})
+STEP_LISTS: Final = frozenset({"setup", "steps", "always"})
 Items = dict[str, YamlValue]
 Some = TypeVar("Some")
 
@@ -106,7 +107,7 @@ def read_drill(text: str, file: str, variables: Mapping[str, str]) -> Drill:
         if key not in known:
             raise inner.unknown("key", key, [*known, "schema"])
         read = read_steps if key in STEP_LISTS else _reader(known[key])
-        values[known[key].name] = read(inner)
+        values[known[key].name] = _setup(inner) if key == "setup" else read(inner)
     for name in ("name", "title"):  # which only reports show
         values[name] = as_written(values.get(name, ""))
     if "/" in values["name"] or values["name"].startswith("."):
@@ -125,6 +126,14 @@ def _reader(field: msgspec.structs.FieldInfo) -> Callable[[YamlValue], Any]:
 def read_steps(source: YamlValue) -> tuple[Step, ...]:
     """Read a list of steps, or a single one."""
     return tuple(map(read_step, source.elements() if source.is_list else [source]))
+
+
+def _setup(source: YamlValue) -> tuple[Step, ...]:
+    """Read steps of which a text is a command: `setup: ./prepare.sh`."""
+    return tuple(
+        read_struct(Exec, each) if each.is_scalar else read_step(each)
+        for each in (source.elements() if source.is_list else [source])
+    )
 
 
 def read_step(source: YamlValue) -> Step:

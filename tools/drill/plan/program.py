@@ -13,7 +13,12 @@ def programs_of(drill: Drill) -> list[str]:
     """Return the commands of services, their checks, steps and nodes, and the containers that the
     drill may break, as they stand in the file."""
     services = drill.services.values()
-    checks = [check for plan in services for check in (plan.ready, plan.probe) if check]
+    checks = [
+        check
+        for plan in services
+        for check in (plan.ready, plan.probe, *plan.probes.values())
+        if check
+    ]
     found = [
         drill.cluster.settings.get("etcd", "") if drill.cluster else "",
         *(plan.run for plan in services),
@@ -21,9 +26,10 @@ def programs_of(drill: Drill) -> list[str]:
         *(check.command for check in checks),
         *(
             step.command
-            for step in _single((*drill.steps, *drill.always))
+            for step in _single((*drill.setup, *drill.steps, *drill.always))
             if isinstance(step, Exec)
         ),
+        *drill.abort.command,
     ]
     return [as_written(command) for command in dict.fromkeys(found) if command]
 

@@ -25,6 +25,8 @@ def drill_schema() -> Schema:
     """Return the schema of a drill file."""
     fields = {key: _field(field) for key, field in fields_of(Drill).items() if key != "steps"}
     fields |= dict.fromkeys(STEP_LISTS, STEPS) | {"schema": {"const": SCHEMA}}
+    preparation = {"anyOf": [TEXT, STEP]}
+    fields["setup"] = {"anyOf": [preparation, {"type": "array", "items": preparation}]}
     return {
         "$schema": "https://json-schema.org/draft/2020-12/schema",
         "title": "A drill of conclave",

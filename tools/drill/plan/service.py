@@ -23,6 +23,7 @@ from conclave.cluster.service_settings import (
     ServiceSettings,
     build_settings,
     read_check,
+    start_order,
     validate,
 )
 from conclave.tools.drill.plan.variable import as_written, variables_in
@@ -133,6 +134,7 @@ def validate_services(plans: Mapping[str, ServicePlan]) -> None:
     Raises:
         BadRequest: with the name of the service.
     """
+    start_order({name: plan.depends_on for name, plan in plans.items()})
     for name, plan in plans.items():
         if plan.added:
             settings_of(name, plan)

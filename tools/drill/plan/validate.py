@@ -15,13 +15,19 @@ from random import Random
 
 from msgspec.structs import fields
 
+from conclave.cluster.config import ClusterConfig
 from conclave.cluster.document import CLIENT
 from conclave.cluster.errors import BadRequest, ClusterError, NoSuchNode
-from conclave.cluster.link_selector import resolve_links, side_of
+from conclave.cluster.link_selector import part, resolve_links, side_of
+from conclave.cluster.management.commands import check_node_options
 from conclave.cluster.management.condition import parse
+from conclave.cluster.management.fault_commands import check_point, check_slow, impairment_of
+from conclave.cluster.management.methods import METHODS
+from conclave.cluster.management.params import OnNodes, parse_params
+from conclave.cluster.management.process_commands import signal_of
 from conclave.cluster.places import NAME
 from conclave.cluster.selector import Candidate, resolve
-from conclave.cluster.service_settings import TAKEN_NAME
+from conclave.cluster.service_settings import TAKEN_NAME, shell_command
 from conclave.cluster.state import State
 from conclave.tools.drill.errors import BadDrill
 from conclave.tools.drill.plan.drill import Drill
@@ -32,22 +38,30 @@ from conclave.tools.drill.plan.step import (
     NEW_LEADER,
     Add,
     At,
+    Command,
     Every,
+    Exec,
     Failpoint,
     Kill,
     Link,
     Parallel,
     Partition,
     Pause,
+    Promote,
     Remove,
     Repeat,
+    Replace,
     Resume,
+    Sleep,
     Slow,
     Start,
     Step,
     Stop,
+    Transfer,
     Wait,
+    step_name,
 )
+from conclave.tools.drill.plan.variable import as_written
 
 FIXED_RANDOM = Random(0)  # noqa: S311  only syntax and counts matter
 
@@ -94,9 +108,40 @@ def validate_drill(drill: Drill, names: Sequence[str]) -> None:
     except BadRequest as error:
         raise BadDrill(f"services: {error.message}", hint=error.hint) from error
     expected = ExpectedState(list(names), services=frozenset(drill.services))
+    for number, step in enumerate(drill.setup):
+        if not isinstance(step, Exec | Wait | Sleep):
+            raise BadDrill(
+                f"setup[{number}]: only commands, exec, wait and sleep prepare a drill",
+                hint=f"move {step_name(step)} to 'steps'",
+            )
+    _check_steps(drill.setup, "setup", expected)
     for _ in range(min(drill.repeat, 2)):
         _check_steps(drill.steps, "steps", expected)
     _check_steps(drill.always, "always", expected)
+
+
+def validate_new_cluster(drill: Drill, config: ClusterConfig) -> None:
+    """Refuse a drill that cannot work on a new cluster with this configuration.
+
+    Raises:
+        BadDrill: as `validate_drill` and `refuse_unsupported`.
+        NoSuchNode: the drill needs a service of a running cluster.
+    """
+    for name, plan in drill.services.items():
+        if not plan.added:
+            raise NoSuchNode(
+                f"the drill starts a new cluster, which has no service {name!r}",
+                hint=f"add 'run' to the drill's service {name}, or use a running cluster",
+            )
+        if unknown := [each for each in plan.depends_on if each not in drill.services]:
+            raise BadDrill(
+                f"services: {name} needs {unknown[0]}, which the drill does not have",
+                hint=f"add {unknown[0]} to 'services'",
+            )
+    validate_drill(drill, config.names)
+    if config.engine == "etcd":
+        for path, steps in (("steps", drill.steps), ("always", drill.always)):
+            refuse_unsupported(steps, path, client_links=config.client_links)
 
 
 def refuse_unsupported(steps: Iterable[Step], path: str, *, client_links: bool) -> None:
@@ -170,6 +215,7 @@ def _check_step(step: Step, path: str, expected: ExpectedState) -> None:
 
 def _check_single(step: Step, path: str, expected: ExpectedState) -> None:
     nodes = [_resolve_names(selector, expected) for selector in getattr(step, "nodes", ())]
+    _check_parameters(step, expected)
     match step:
         case Kill() | Stop() | Pause():
             named = [name for names in nodes if names for name in names]
@@ -184,9 +230,6 @@ def _check_single(step: Step, path: str, expected: ExpectedState) -> None:
             expected.all_may_run()
         case Add() | Remove():
             expected.members_change = True
-        case Link():
-            clients = (CLIENT, *expected.services)
-            resolve_links(step.ways, expected.candidates(), FIXED_RANDOM, clients)
         case Partition():
             _check_majority(step, expected)
         case Wait() if step.until != NEW_LEADER:
@@ -203,6 +246,46 @@ def _check_single(step: Step, path: str, expected: ExpectedState) -> None:
             )
 
 
+def _check_parameters(step: Step, expected: ExpectedState) -> None:
+    """Make the checks of the supervisor that need no cluster.
+
+    Raises:
+        ClusterError: as the command of the step.
+    """
+    clients, nodes = (CLIENT, *expected.services), expected.candidates()
+    named = [word.strip() for each in getattr(step, "nodes", ()) for word in each.split(",")]
+    services = [name for name in named if name in expected.services]
+    if isinstance(step, Command):
+        parse_params(step_name(step), step.params(0), METHODS[step_name(step)].params)
+    if isinstance(step, OnNodes):
+        check_node_options(step, services)
+    match step:
+        case Kill():
+            signal_of(step)
+        case Slow():
+            check_slow(step, services[0] if services else "")
+        case Promote() | Remove() | Replace() | Failpoint() if services:
+            raise BadRequest(f"{services[0]} is a service, and {step_name(step)} needs a node")
+        case Failpoint():
+            check_point(step)
+        case Link():
+            for link in resolve_links(step.ways, nodes, FIXED_RANDOM, clients):
+                impairment_of(step, link)
+        case Partition() if step.groups and _has_names_only(step, expected):
+            part(step.groups, nodes, FIXED_RANDOM, clients)
+        case Transfer(to=str(selector)):
+            _resolve_names(selector, expected)
+        case Exec():
+            shell_command(as_written(step.command))
+
+
+def _has_names_only(step: Partition, expected: ExpectedState) -> bool:
+    """Return whether the groups of a partition are certain before it runs."""
+    words = {word.strip() for group in step.groups for each in group for word in each.split(",")}
+    known = {*expected.names, *expected.services, CLIENT, "all"}
+    return words <= known and not expected.members_change
+
+
 def _resolve_names(selector: str, expected: ExpectedState) -> list[str] | None:
     """Return the nodes that a selector names; None = known only when the step runs.
 
@@ -210,7 +293,10 @@ def _resolve_names(selector: str, expected: ExpectedState) -> list[str] | None:
         BadRequest: the selector is invalid.
         NoSuchNode: the cluster has no such node.
     """
-    if selector in expected.services:
+    words = [word.strip() for word in selector.split(",")]
+    if any(word in expected.services for word in words):
+        for word in {*words} - {*expected.services}:
+            _resolve_names(word, expected)
         return None
     nodes = expected.candidates()
     try:
@@ -221,7 +307,7 @@ def _resolve_names(selector: str, expected: ExpectedState) -> list[str] | None:
         if NAME.fullmatch(selector) and not TAKEN_NAME.fullmatch(selector):
             error.hint = f"if it is a service, the drill needs services: {{{selector}: {{}}}}"
         raise
-    by_name = all(part.strip() in (*expected.names, "all") for part in selector.split(","))
+    by_name = all(word in (*expected.names, "all") for word in words)
     return names if by_name else None
 
 

@@ -11,45 +11,38 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
-from datetime import UTC, datetime
+from functools import partial
 from math import inf
 from pathlib import Path
 from random import Random
 from threading import Lock
 from types import MappingProxyType
 
+from msgspec.structs import replace
+
 from conclave.cluster.client.client import ClusterClient
-from conclave.cluster.document import Event, StatusDocument, endpoints_of
+from conclave.cluster.document import StatusDocument
 from conclave.cluster.errors import BadRequest, ClusterError, NotRunning, Unsafe
-from conclave.cluster.event import rfc3339
-from conclave.cluster.tls import files_of
-from conclave.tools.check import HistoryWriter, Operation
 from conclave.tools.drill.errors import ExecFailed, NotSteady, StepFailed
-from conclave.tools.drill.judge.judge import INTERRUPTED, Run
+from conclave.tools.drill.judge.judge import INTERRUPTED
 from conclave.tools.drill.judge.measure import CALM_WRITES, STALL_MS, USUAL_FACTOR
-from conclave.tools.drill.judge.users import ProbeResult
 from conclave.tools.drill.plan.drill import Drill, Steady, Workload
-from conclave.tools.drill.plan.file import write_drill
 from conclave.tools.drill.plan.service import ServicePlan
-from conclave.tools.drill.plan.step import At, Repeat, Step, longest_ms
+from conclave.tools.drill.plan.step import Repeat, Step, longest_ms
 from conclave.tools.drill.plan.validate import validate_drill
-from conclave.tools.drill.probe import Live, Probe, Recording
+from conclave.tools.drill.probe import Live, Probe
 from conclave.tools.drill.report.document import Report
-from conclave.tools.drill.run.environment import Logs, engine_of, environment, leader_loss_of
-from conclave.tools.drill.run.injections import DoneStep, clock_rates, injections
 from conclave.tools.drill.run.perform import Performer, all_running
+from conclave.tools.drill.run.recorded_run import Access, Clock, RecordedRun, RunResult
 from conclave.tools.drill.run.rejudge import judge_recorded
 from conclave.tools.drill.run.script import Script, act_out
-from conclave.tools.drill.run.secret import program_variables, without_values
+from conclave.tools.drill.run.secret import program_variables
 from conclave.tools.drill.run.services import (
     ended_service,
     exec_variables,
-    rows_of,
     running_services,
-    service_runs,
     service_trouble,
     silent_services,
 )
@@ -62,9 +55,6 @@ USUAL_S = 10.0
 """For this long, a fault waits until clients are served as fast as before the first fault."""
 SILENCE_MAX_MS = 200.0
 """Writes count as stalled after this time without an answer."""
-LAST_LOOK_S = 30.0
-"""Time limit of the final read. It is 1 s if the cluster was not steady at the beginning."""
-CALIBRATIONS = 5
 RECOVERY_MS = 60_000
 MARGIN_MS = 10_000.0
 """Faults outlive the longest possible duration of their drill by this time."""
@@ -73,64 +63,6 @@ SCRIPT_MS = 600_000.0
 NO_SERVICES: Mapping[str, ServicePlan] = MappingProxyType({})
 OnProgress = Callable[[float, str], None]
 """Receives progress: a time in the report, and a text."""
-
-
-class Clock:
-    """Converts times to the report's clock. The supervisor's clock is the host's monotonic clock
-    too."""
-
-    def __init__(self, client: ClusterClient, began_ns: int) -> None:
-        self._began_ns = began_ns
-        _, started_ns = min(_measure_start(client) for _ in range(CALIBRATIONS))
-        self._offset_ms = (started_ns - began_ns) / 1e6
-
-    def now_ms(self) -> float:
-        """Return the milliseconds since the load began."""
-        return (time.monotonic_ns() - self._began_ns) / 1e6
-
-    def supervisor_ms(self) -> float:
-        """Return the time on the clock of the supervisor's events."""
-        return self.now_ms() - self._offset_ms
-
-    def answers(self, client: ClusterClient, service: str) -> tuple[ProbeResult, ...]:
-        """Return the results of a service's probes since the load began."""
-        found = client.service_answers(service, since_ms=-self._offset_ms)
-        return tuple(
-            ProbeResult(probe, sent_ms + self._offset_ms, took_ms, ok)
-            for probe, sent_ms, took_ms, ok in found
-        )
-
-    def dated(self, events: Sequence[Event]) -> list[Event]:
-        """Return the events with `at_ms`."""
-        return [{**event, "at_ms": event["t_ms"] + self._offset_ms} for event in events]
-
-
-def _measure_start(client: ClusterClient) -> tuple[int, float]:
-    """Return how long the call took, and when the supervisor started."""
-    asked_ns = time.monotonic_ns()
-    uptime_ms = client.ping()["uptime_ms"]
-    took_ns = time.monotonic_ns() - asked_ns
-    return took_ns, asked_ns + took_ns / 2 - uptime_ms * 1e6
-
-
-@dataclass(slots=True)
-class RunResult:
-    """The executed steps, and how they ended."""
-
-    done_steps: list[DoneStep] = field(default_factory=list)
-    done: list[Step] = field(default_factory=list)
-    """The steps with all choices written out; empty if the drill was aborted."""
-    failed: At | None = None
-    """The step that failed, at its time in the report."""
-    compactions: list[Operation] = field(default_factory=list)
-    aborted: str = ""
-    refused: bool = False
-    exec_failed: str = ""
-    down: Mapping[str, str] = field(default_factory=dict)
-    """Services that did not answer after all faults had ended, each with the reason."""
-    interruption: BaseException | None = None
-    void: str = ""
-    slow: bool = False
 
 
 def run_drill(
@@ -144,75 +76,37 @@ def run_drill(
         BadDrill: the drill cannot work on this cluster. Nothing was done.
         StartFailed, WaitTimeout, NoSuchNode: a service did not start, or is not known.
         NoLoad: the load could not start.
-        StepFailed: the cluster ended during the drill.
+        StepFailed: `setup` failed, or the cluster ended during the drill.
         KeyboardInterrupt, Terminated: interrupted again. The faults are undone.
     """
-    status = client.status()
-    names = [node["name"] for node in status["nodes"]]
+    names = [node["name"] for node in client.status()["nodes"]]
     validate_drill(drill, names)
     hide = program_variables(drill)
 
     def say(at_ms: float, text: str) -> None:
         on_progress(at_ms, hide(text))
 
-    began, logs = datetime.now(UTC), Logs(client.logs())
-    seq = max((event["seq"] for event in client.events()), default=0)
-    endpoints, tls, token = endpoints_of(status), files_of(status), client.token()
-    with (
-        running_services(drill.services, client) as services,
-        Probe.start(
-            drill.workload, endpoints, directory, drill.seed, tls, token, client.login()
-        ) as probe,
-    ):
-        clock = Clock(client, probe.began_ns)
-        result = _run_steps(drill, client, names, clock, probe, say)
+    recorded = RecordedRun.on_cluster(drill, client, directory)
+    with running_services(drill.services, client, lambda: _set_up(drill, client, say)), recorded:
+        result = _run_steps(drill, client, names, recorded.clock, recorded.probe, say)
         _require_cluster(client)
-        say(clock.now_ms(), "reading the final state")
-        recording = probe.stop(LAST_LOOK_S if not result.void else 1.0)
-        events = clock.dated(list(client.events(since=seq)))
-        after = rows_of(drill.services, client.status())
-        service_logs = client.logs(list(drill.services)) if drill.services else {}
-        answers = {name: clock.answers(client, name) for name in drill.services}
-        judged = tuple(
-            service_runs(
-                drill.services, services, after, events, service_logs, hide, answers, result.down
-            )
-        )
-    done = injections(result.done_steps, events)
-    run = Run(
-        name=drill.name,
-        title=drill.title,
-        seed=drill.seed,
-        engine=engine_of(status),
-        leader_loss=leader_loss_of(status),
-        nodes=len(names),
-        budget=drill.budget,
-        steady=drill.steady,
-        plan=write_drill(executed_drill(drill, result)),
-        environment=environment(status),
-        began=rfc3339(began),
-        recording=recording,
-        injections=done,
-        events=tuple(events),
-        logs=logs.around(done, recording.began_at_ms),
-        clock_rates=clock_rates(events, recording.began_ns),
-        aborted=result.aborted,
-        refused=result.refused,
-        void=result.void,
-        slow=result.slow,
-        services=judged,
-        exec_failed=result.exec_failed,
-    )
-    record_compactions(recording, result.compactions)
-    return judge_recorded(without_values(run, drill), directory), result.interruption
+        say(recorded.clock.now_ms(), "reading the final state")
+        run = recorded.finish(result)
+    return judge_recorded(run, directory), result.interruption
 
 
-def record_compactions(recording: Recording, compactions: Iterable[Operation]) -> None:
-    """Add the drill's own compactions to the history, because the checks have to know them."""
-    with open(recording.history, "ab") as file:
-        writer = HistoryWriter(file, new=False)
-        for operation in compactions:
-            writer.write(operation)
+def _set_up(drill: Drill, client: ClusterClient, on_progress: OnProgress) -> None:
+    """Execute `setup`. The load has not begun, so its progress has the time 0.
+
+    Raises:
+        StepFailed: a step failed.
+    """
+    performer = Performer(client, lambda: 0.0, partial(on_progress, 0.0), lifetime_ms=0)
+    try:
+        performer.perform(drill.setup, Random(drill.seed))  # noqa: S311
+    except (ExecFailed, StepFailed) as error:
+        hint = error.hint or "correct the key 'setup' of the drill"
+        raise StepFailed(f"setup: {error.message}", hint=hint) from error
 
 
 def _run_steps(
@@ -393,44 +287,9 @@ def observe_etcd(
     Raises:
         NoLoad: no endpoint answers.
     """
-    began = datetime.now(UTC)
-    with Probe.start(drill.workload, endpoints, directory, drill.seed, tls, token) as probe:
+    with RecordedRun(drill, directory, Access(endpoints, tls, token), status, client) as recorded:
         on_progress(0.0, f"load on {', '.join(endpoints)}")
-        clock = Clock(client, probe.began_ns) if client else None
         time.sleep(for_ms / 1e3)
-        recording = probe.stop()
-        events: list[Event] = []
-        with suppress(ClusterError):  # the cluster may have been stopped
-            events = clock.dated(list(client.events())) if client and clock else []
-    run = Run(
-        name=drill.name,
-        title=drill.title,
-        seed=drill.seed,
-        engine="etcd" if status is None else engine_of(status),
-        leader_loss="etcd" if status is None else leader_loss_of(status),
-        nodes=len(endpoints),
-        budget=drill.budget,
-        steady=drill.steady,
-        plan=write_drill(drill),
-        environment=environment(status) | {"endpoints": ", ".join(endpoints)},
-        began=rfc3339(began),
-        recording=recording,
-        events=tuple(event for event in events if event["at_ms"] >= 0),
-        clock_rates=clock_rates(events, recording.began_ns),
-    )
-    return judge_recorded(run, directory)
-
-
-def executed_drill(drill: Drill, result: RunResult) -> Drill:
-    """Return the drill with all choices written out. For an aborted drill or one in Python, the
-    steps are those that were executed, the failed one included, with their times."""
-    steps = tuple(result.done)
-    if not steps:
-        timed = [At(at_ms=done.at_ms, steps=(done.step,)) for done in result.done_steps]
-        timed += [result.failed] if result.failed is not None else []
-        timed.sort(key=lambda each: each.at_ms)
-        steps = tuple(
-            At(at_ms=round(each.at_ms - timed[0].at_ms), steps=each.steps) for each in timed
-        )
-    known = {name: getattr(drill, name) for name in Drill.__struct_fields__}
-    return Drill(**{**known, "repeat": 1, "steps": steps or drill.steps})
+        run = recorded.finish(RunResult())
+    environment = run.environment | {"endpoints": ", ".join(endpoints)}
+    return judge_recorded(replace(run, environment=environment), directory)

@@ -45,22 +45,31 @@ LOGS_MAX: Final = 100
 
 @contextmanager
 def running_services(
-    plans: Mapping[str, ServicePlan], client: ClusterClient
-) -> Iterator[dict[str, ServiceDocument]]:
-    """Start the services of a drill, a control plane first, and yield the rows of all of them.
+    plans: Mapping[str, ServicePlan], client: ClusterClient, set_up: Callable[[], object]
+) -> Iterator[None]:
+    """Start the services of a drill: a control plane and what it needs, then `set_up`, then the
+    others.
 
     Raises:
         ClusterError: a service did not start, or the cluster has none of that name.
     """
     to_end = {name: plan for name, plan in plans.items() if not plan.added}
-    try:
-        needs = {name: plan.depends_on for name, plan in in_order(plans).items()}
-        for name in start_order(needs):
+
+    def start(names: Sequence[str]) -> None:
+        for name in names:
             plan = plans[name]
             if plan.added:  # refused if the cluster has one of this name, which then stays
                 _add(client, fitted(settings_of(name, plan), plan, client))
                 to_end[name] = plan
-        yield rows_of(plans, client.status())
+
+    try:
+        needs = {name: plan.depends_on for name, plan in in_order(plans).items()}
+        names = start_order(needs)
+        early = max((n for n, name in enumerate(names, 1) if part_of(plans[name])), default=0)
+        start(names[:early])
+        set_up()
+        start(names[early:])
+        yield
     finally:
         end_services(to_end, client)
 

@@ -15,11 +15,11 @@ from typing import cast
 from conclave.cluster.client.client import ClusterClient, launch
 from conclave.cluster.config import ClusterConfig
 from conclave.cluster.document import Progress
-from conclave.cluster.errors import BadRequest, Conflict, NoSuchNode, NotRunning
+from conclave.cluster.errors import BadRequest, Conflict, NotRunning
 from conclave.cluster.reports import DRILLS, LOCK
 from conclave.tools.drill.errors import BadDrill
 from conclave.tools.drill.plan.drill import ClusterPlan, Drill
-from conclave.tools.drill.plan.validate import validate_drill
+from conclave.tools.drill.plan.validate import validate_new_cluster
 from conclave.tools.drill.report.archive import standalone_reports
 from conclave.tools.drill.run.requirements import require_kubernetes
 from conclave.transport.claim import Claim, Claimed
@@ -75,18 +75,12 @@ def open_target(
         with lock_cluster(running) as folder:
             yield running, folder
         return
-    for name, plan in drill.services.items():
-        if not plan.added:
-            raise NoSuchNode(
-                f"the drill starts a new cluster, which has no service {name!r}",
-                hint=f"add 'run' to the drill's service {name}, or use a running cluster",
-            )
     config = cluster_config(
         drill.cluster or ClusterPlan(),
         unique_cluster_name(),
         judges_service=bool(drill.services),
     )
-    validate_drill(drill, config.names)
+    validate_new_cluster(drill, config)
     with own_cluster(config, on_progress) as client:
         yield client, standalone_reports()
 

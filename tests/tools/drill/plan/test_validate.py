@@ -20,6 +20,18 @@ NAMES = ["n1", "n2", "n3"]
         ("{kill: n9}", "steps[0] kill n9: no node matches 'n9'"),
         ("{kill: fo(o}", "steps[0] kill fo(o: cannot read the selector 'fo(o'"),
         ("{wait: redy}", "steps[0] wait redy: cannot read the condition 'redy'"),
+        ("{link: n1-n2}", "steps[0] link n1-n2: choose at least one impairment"),
+        ("{link: {ways: client-n2, duplicate: 5%}}", "steps[0] link client-n2 duplicate 5%: --dup"),
+        ("{slow: n1}", "steps[0] slow n1: say what to slow down"),
+        ("{slow: {nodes: n1, cpu: 100%}}", "steps[0] slow n1 cpu 100%: slow: Expected `float` < 1"),
+        ("{kill: {nodes: n1, signal: STOP}}", "steps[0] kill n1 signal STOP: SIGSTOP only pauses"),
+        ("{transfer: n9}", "steps[0] transfer n9: no node matches 'n9'"),
+        ("{partition: 'n1,n2/n2'}", "steps[0] partition n1,n2/n2: n2 is in two groups"),
+        ("{exec: 'if true'}", "steps[0] exec if true: cannot read the command"),
+        (
+            "{failpoint: {point: no, nodes: n1, action: panic}}",
+            "steps[0] failpoint no nodes n1 action panic: there is no failpoint 'no'",
+        ),
         ("{repeat: 2, kill: n1}", "steps[0].steps[0] kill n1: n1 is already down"),
         (
             "{partition: n1/n2/n3}",
@@ -95,3 +107,10 @@ def test_step_that_a_real_etcd_supports_is_accepted() -> None:
     drill = read_drill(f"steps: [{steps}]", "x.yaml", {})
 
     refuse_unsupported(drill.steps, "steps", client_links=False)
+
+
+def test_fault_is_no_setup() -> None:
+    drill = read_drill("setup: [./prepare.sh, {kill: n1}]\nsteps: [start]", "x.yaml", {})
+
+    with pytest.raises(BadDrill, match=r"setup\[1\]: only commands"):
+        validate_drill(drill, NAMES)

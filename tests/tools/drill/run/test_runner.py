@@ -345,3 +345,25 @@ def test_report_names_variables_instead_of_their_values(
         (failed.stdout, failed.stderr, ran.stdout, ran.stderr, *again)
     )
     assert not [path for path in folder.iterdir() if b"tok-12345" in path.read_bytes()]
+
+
+def test_setup_runs_before_services_have_to_be_ready(cluster: LiveCluster) -> None:
+    made = cluster.home.directory / "made"
+    text = f"""
+setup: touch {made}
+services:
+  late: {{run: "test -e {made} && exec sleep 600", ready: {{command: "test -e {made}"}}}}
+steps: [{{sleep: 10ms}}]
+"""
+    ran = run(cluster, "setup", LIGHT + text)
+
+    assert ran.returncode == Exit.DONE, ran.stdout + ran.stderr
+    assert "setup:" in load_report(folder_of(cluster, "setup")).plan
+
+
+def test_failed_setup_aborts_the_drill_with_its_output(cluster: LiveCluster) -> None:
+    ran = run(cluster, "unprepared", "setup: [echo no table >&2; false]\nsteps: [{kill: n1}]")
+
+    assert ran.returncode == Exit.ABORTED
+    assert "setup: echo no table >&2; false: exit code 1: no table" in ran.stderr
+    assert_whole(cluster)

@@ -1,0 +1,247 @@
+"""Records one run: the load, the supervisor's events, the logs and the services.
+
+    with RecordedRun.on_cluster(drill, client, folder) as recorded:      # the load begins
+        ...                                                              # steps, or a program
+        run = recorded.finish(result)
+    report = judge_recorded(run, folder)
+
+Drills, `DrillCluster.load` and the load on a foreign etcd are all recorded here.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterable, Mapping, Sequence
+from contextlib import ExitStack, suppress
+from dataclasses import dataclass, field
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import NamedTuple, Self
+
+from conclave.cluster.client.client import ClusterClient
+from conclave.cluster.document import Event, StatusDocument, endpoints_of
+from conclave.cluster.errors import ClusterError
+from conclave.cluster.event import rfc3339
+from conclave.cluster.tls import files_of
+from conclave.tools.check import HistoryWriter, Operation
+from conclave.tools.drill.judge.judge import Run
+from conclave.tools.drill.judge.service import ServiceRun
+from conclave.tools.drill.judge.users import ProbeResult
+from conclave.tools.drill.plan.drill import Drill
+from conclave.tools.drill.plan.file import write_drill
+from conclave.tools.drill.plan.step import At, Step
+from conclave.tools.drill.probe import Probe, Recording
+from conclave.tools.drill.run.environment import Logs, engine_of, environment, leader_loss_of
+from conclave.tools.drill.run.injections import DoneStep, clock_rates, injections
+from conclave.tools.drill.run.secret import program_variables, without_values
+from conclave.tools.drill.run.services import rows_of, service_runs
+from conclave.transport.tls import ClientFiles
+
+LAST_LOOK_S = 30.0
+"""Time limit of the final read. It is 1 s if the cluster was not steady at the beginning."""
+CALIBRATIONS = 5
+
+
+class Access(NamedTuple):
+    """How the load reaches an etcd."""
+
+    endpoints: Sequence[str]
+    tls: ClientFiles | None = None
+    token: str = ""
+    login: tuple[str, str] | None = None
+
+
+class Clock:
+    """Converts times to the report's clock. The supervisor's clock is the host's monotonic clock
+    too."""
+
+    def __init__(self, client: ClusterClient, began_ns: int) -> None:
+        self._began_ns = began_ns
+        _, started_ns = min(_measure_start(client) for _ in range(CALIBRATIONS))
+        self._offset_ms = (started_ns - began_ns) / 1e6
+
+    def now_ms(self) -> float:
+        """Return the milliseconds since the load began."""
+        return (time.monotonic_ns() - self._began_ns) / 1e6
+
+    def supervisor_ms(self) -> float:
+        """Return the time on the clock of the supervisor's events."""
+        return self.now_ms() - self._offset_ms
+
+    def answers(self, client: ClusterClient, service: str) -> tuple[ProbeResult, ...]:
+        """Return the results of a service's probes since the load began."""
+        found = client.service_answers(service, since_ms=-self._offset_ms)
+        return tuple(
+            ProbeResult(probe, sent_ms + self._offset_ms, took_ms, ok)
+            for probe, sent_ms, took_ms, ok in found
+        )
+
+    def dated(self, events: Sequence[Event]) -> list[Event]:
+        """Return the events with `at_ms`."""
+        return [{**event, "at_ms": event["t_ms"] + self._offset_ms} for event in events]
+
+
+def _measure_start(client: ClusterClient) -> tuple[int, float]:
+    """Return how long the call took, and when the supervisor started."""
+    asked_ns = time.monotonic_ns()
+    uptime_ms = client.ping()["uptime_ms"]
+    took_ns = time.monotonic_ns() - asked_ns
+    return took_ns, asked_ns + took_ns / 2 - uptime_ms * 1e6
+
+
+@dataclass(slots=True)
+class RunResult:
+    """The executed steps, and how they ended."""
+
+    done_steps: list[DoneStep] = field(default_factory=list)
+    done: list[Step] = field(default_factory=list)
+    """The steps with all choices written out; empty if the drill was aborted."""
+    failed: At | None = None
+    """The step that failed, at its time in the report."""
+    compactions: list[Operation] = field(default_factory=list)
+    aborted: str = ""
+    refused: bool = False
+    exec_failed: str = ""
+    down: Mapping[str, str] = field(default_factory=dict)
+    """Services that did not answer after all faults had ended, each with the reason."""
+    interruption: BaseException | None = None
+    void: str = ""
+    slow: bool = False
+
+
+class RecordedRun:
+    """The load runs while the context is entered. Events and logs count from the creation.
+
+    Args:
+        directory: gets the history of the load.
+        status: the cluster's status; None = conclave does not run it.
+        client: the supervisor's client, for events, logs and services.
+    """
+
+    probe: Probe
+    clock: Clock
+    """Exists if there is a client."""
+
+    def __init__(
+        self,
+        drill: Drill,
+        directory: Path,
+        access: Access,
+        status: StatusDocument | None,
+        client: ClusterClient | None,
+    ) -> None:
+        self._drill = drill
+        self._directory = directory
+        self._access = access
+        self._status = status
+        self._client = client
+        self._began = datetime.now(UTC)
+        self._logs = Logs(client.logs() if client else {})
+        self._earlier = list(client.events()) if client else []
+        """Events before the run. They show clock faults that are still active."""
+        self._exits = ExitStack()
+
+    @classmethod
+    def on_cluster(cls, drill: Drill, client: ClusterClient, directory: Path) -> Self:
+        """Prepare a run on all members of a cluster that a supervisor watches."""
+        status = client.status()
+        access = Access(endpoints_of(status), files_of(status), client.token(), client.login())
+        return cls(drill, directory, access, status, client)
+
+    def __enter__(self) -> Self:
+        """Start the load.
+
+        Raises:
+            NoLoad: no endpoint answers.
+        """
+        drill, (endpoints, tls, token, login) = self._drill, self._access
+        with ExitStack() as exits:
+            self.probe = exits.enter_context(
+                Probe.start(
+                    drill.workload, endpoints, self._directory, drill.seed, tls, token, login
+                )
+            )
+            if self._client is not None:
+                self.clock = Clock(self._client, self.probe.began_ns)
+                self._before = rows_of(drill.services, self._client.status())
+            self._exits = exits.pop_all()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._exits.close()
+
+    def finish(self, result: RunResult) -> Run:
+        """Stop the load, read the final state, and return all that the verdict needs."""
+        drill, status = self._drill, self._status
+        recording = self.probe.stop(1.0 if result.void else LAST_LOOK_S)
+        _record_compactions(recording, result.compactions)
+        earlier, events = self._events()
+        done = injections(result.done_steps, events)
+        run = Run(
+            name=drill.name,
+            title=drill.title,
+            seed=drill.seed,
+            engine="etcd" if status is None else engine_of(status),
+            leader_loss="etcd" if status is None else leader_loss_of(status),
+            nodes=len(self._access.endpoints if status is None else status["nodes"]),
+            budget=drill.budget,
+            steady=drill.steady,
+            plan=write_drill(executed_drill(drill, result)),
+            environment=environment(status),
+            began=rfc3339(self._began),
+            recording=recording,
+            injections=done,
+            events=tuple(events),
+            logs=self._logs.around(done, recording.began_at_ms),
+            clock_rates=clock_rates([*earlier, *events], recording.began_ns),
+            aborted=result.aborted,
+            refused=result.refused,
+            void=result.void,
+            slow=result.slow,
+            services=self._services(events, result),
+            exec_failed=result.exec_failed,
+        )
+        return without_values(run, drill)
+
+    def _events(self) -> tuple[list[Event], list[Event]]:
+        """Return the events before the run, and those of the run, with `at_ms`."""
+        if self._client is not None:
+            seq = max((event["seq"] for event in self._earlier), default=0)
+            with suppress(ClusterError):  # others may have stopped the cluster
+                events = list(self._client.events(since=seq))
+                return self.clock.dated(self._earlier), self.clock.dated(events)
+        return [], []
+
+    def _services(self, events: Sequence[Event], result: RunResult) -> tuple[ServiceRun, ...]:
+        plans, client = self._drill.services, self._client
+        if client is None or not plans:
+            return ()
+        after, logs = rows_of(plans, client.status()), client.logs(list(plans))
+        answers = {name: self.clock.answers(client, name) for name in plans}
+        hide = program_variables(self._drill)
+        return tuple(
+            service_runs(plans, self._before, after, events, logs, hide, answers, result.down)
+        )
+
+
+def _record_compactions(recording: Recording, compactions: Iterable[Operation]) -> None:
+    """Add the drill's own compactions to the history, because the checks have to know them."""
+    with open(recording.history, "ab") as file:
+        writer = HistoryWriter(file, new=False)
+        for operation in compactions:
+            writer.write(operation)
+
+
+def executed_drill(drill: Drill, result: RunResult) -> Drill:
+    """Return the drill with all choices written out. For an aborted drill or one in Python, the
+    steps are those that were executed, the failed one included, with their times."""
+    steps = tuple(result.done)
+    if not steps:
+        timed = [At(at_ms=done.at_ms, steps=(done.step,)) for done in result.done_steps]
+        timed += [result.failed] if result.failed is not None else []
+        timed.sort(key=lambda each: each.at_ms)
+        steps = tuple(
+            At(at_ms=round(each.at_ms - timed[0].at_ms), steps=each.steps) for each in timed
+        )
+    known = {name: getattr(drill, name) for name in Drill.__struct_fields__}
+    return Drill(**{**known, "repeat": 1, "steps": steps or drill.steps})
