@@ -1,13 +1,12 @@
 """The loop of one member. It is the only place that orders effects.
 
 Inputs (frames from peers, client requests, finished writes) are queued and `wake` the loop. Without
-input it sleeps until something is due, such as a heartbeat, and counts the ticks that have passed.
-A turn handles all inputs at once. So everything that arrived together needs one sync, one frame per
-peer and one socket write per client:
+input, `node.member.timers` wakes it when something is due. A turn handles all inputs at once. So
+everything that arrived together needs one sync, one frame per peer and one socket write per client:
 
-    receive ─► ticks ─► finished writes ─► reads, proposals            (into the core)
-        └► Ready: queue for the disk, collect messages and entries     (out of the core)
-              └► send ─► apply a slice ─► answer ─► watch output ─► flush the client port
+    receive ─► ticks ─► housekeeping ─► finished writes ─► requests         (into the core)
+        └► Ready: send messages, queue for the disk, collect entries        (out of the core)
+              └► apply ─► answer reads ─► watch output ─► flush the client port ─► sleep
 
 The order guarantees:
 
@@ -18,22 +17,18 @@ The order guarantees:
 A turn handles a limited number of frames and entries, and wakes the loop again if more are waiting.
 So client requests cannot delay heartbeats for long. With a thousand clients a turn may still be
 slow, so a leader also checks the clock between the slices of a turn (`beat`).
-
-After a pause, a member has received no heartbeats and knows nothing of the others. It reads its
-inbox first and counts at most half an election timeout. The members share a host and mostly pause
-together, so they would otherwise elect a new leader after each pause.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from dataclasses import dataclass
-from math import inf
 
 from conclave.failpoint import armed, failpoint
 from conclave.node.config import Limits, Ticks
 from conclave.node.member.housekeeping import Housekeeping
-from conclave.node.member.parts import HOUSEKEEPING_MS, Parts
+from conclave.node.member.parts import Parts
+from conclave.node.member.timers import Timers
 from conclave.node.member.watch_outputs import WatchOutputs
 from conclave.node.peers.messages import PARCEL_BYTES_MAX
 from conclave.node.raft.message import InstallSnapshot, Message, Propose
@@ -49,17 +44,6 @@ IDLE_TURNS_MAX = 3
 """A member with at most this number of turns per tick is idle."""
 TURN_SECONDS_MAX = 0.01
 """Longer turns are counted, because they delay heartbeats."""
-HOUSEKEEPING_SECONDS = HOUSEKEEPING_MS / 1000
-QUIET_ROUNDS = 5
-"""Rounds of housekeeping that an idle member does at once."""
-AHEAD_SECONDS = 0.15
-"""An idle member that is awake does the housekeeping of this time, to sleep longer."""
-ROUNDING_SECONDS = 1e-6
-"""Something that is due within this time is due now."""
-LATE_SHARE = 0.1
-"""An alarm that is late by more than this part of the election timeout shows a busy host."""
-BUSY_SECONDS = 1.0
-"""The host counts as busy for this time after a late alarm."""
 DISK_BYTES_PER_SECOND = 10 << 20
 """Synced writes of a slow disk."""
 COMPACT_RECORDS = 256
@@ -75,8 +59,6 @@ class LoopFigures:
     turns: int = 0
     slow_turns: int = 0
     leader_changes: int = 0
-    lateness_seconds: float = 0.0
-    """Delay of the last alarm."""
 
 
 class Loop:
@@ -94,14 +76,9 @@ class Loop:
         """`clock` returns monotonic seconds. `schedule` runs a function after pending input."""
         self._parts = parts
         self._ticks = ticks
-        self._limits = limits
         self._clock = clock
         self._schedule = schedule
-        self.set_alarm: Callable[[float], object] = lambda seconds: None
-        """Makes `ring` be called after some seconds, instead of any time set before; set by the
-        owner."""
-        self._alarm_at = inf
-        """When `ring` will be called."""
+        self.timers = Timers(parts, ticks, clock, self.wake)
         self.on_news: Callable[[], object] = lambda: None
         """Called after housekeeping, and when the leader has changed; set by the owner."""
         self._awake = False
@@ -112,22 +89,13 @@ class Loop:
         self._outgoing: list[Message] = []
         self._more_frames = False
         """The last turn may have left frames unread."""
-        self._tick_seconds = ticks.tick_ms / 1000
-        self._ticked_at = clock()
-        self._late_at = self._ticked_at - BUSY_SECONDS
-        self._housekeeping = Housekeeping(parts, limits, self._ticked_at)
-        self._housekeeping_at = self._housekeeping_due = self._ticked_at
-        self._ahead = ROUNDING_SECONDS
+        started_at = clock()
+        self._housekeeping = Housekeeping(parts, limits, started_at)
         self._soft = SoftState()
-        self._lost_peers: Mapping[int, int] = {}
-        """Peers that have just disconnected, with their incarnations."""
-        self._lost_at = self._ticked_at
         self.figures = LoopFigures()
         self._turns_at_tick = 0
-        self._quiet = False
-        """Nothing was applied since the last housekeeping, and the leader is the same."""
-        self.leaderless_since = self._ticked_at
-        self.failover_deadline = self._ticked_at
+        self.leaderless_since = started_at
+        self.failover_deadline = started_at
         """The leader's process has ended. A new leader is expected by this time."""
 
     # -- for the owner -------------------------------------------------------------------------
@@ -158,23 +126,11 @@ class Loop:
             self._awake = True
             self._schedule(self.turn)
 
-    def ring(self) -> None:
-        """Run a turn if something is due. The alarm may be older than the last turns."""
-        now = self._clock()
-        late, self._alarm_at = now - self._alarm_at, inf
-        if self._due_at() <= now + ROUNDING_SECONDS:
-            self.figures.lateness_seconds = late
-            if late > self._ticks.election * self._tick_seconds * LATE_SHARE:
-                self._late_at = now
-            self.wake()
-        else:
-            self._sleep(now)
-
     def written(self) -> None:
         """Handle a write that is on disk.
 
         If nothing more can be committed before a peer answers, no turn is needed now: the answer
-        will wake the loop. This saves a third of the turns with a single client.
+        will wake the loop. With a single client, this saves one of the six turns of a put.
         """
         core = self._parts.core
         # A waiting Ready may need room in the queue of the disk.
@@ -190,40 +146,23 @@ class Loop:
         self._awake = False
         self.figures.turns += 1
         now = self._clock()
-        parts = self._parts
-        # Parts without work are not called. That halves the number of calls for a put.
-        ticks = self._elapsed_ticks(now)
-        left = parts.core.wait(ticks) if ticks else 0
+        ticks = self.timers.take_ticks(now)
+        # Ticks that would start an election count after the inbox, which may hold a heartbeat.
+        ticks_left = self._parts.core.wait(ticks) if ticks else 0
+
         self._receive(now)
-        if parts.snapshots.arrived is not None:
-            self._install_snapshot(now)
-        if ticks or self._alarm_at == inf:  # the alarm may ring between two ticks
-            self._tick(now, ticks, left)
-        if lost := parts.mesh.take_lost():
-            self._lost_peers, self._lost_at = {**self._lost_peers, **lost}, now
+        self._tick(now, ticks, ticks_left)
+        self._keep_house(now)
         self._finish_writes()
-        if parts.reads.pending:
-            self._request_read_index(now)
-        parts.member_changes.send_waiting(self._soft.leader, self._soft.term)
-        self._propose()
+        self._submit_requests(now)
+
         self._drain_core(now)
-        if parts.applier.committed and self._apply():
-            self._end_quiet(now)
-            self._propose()  # applying the first entry of a term may repeat requests
-            self._drain_core(now)
-        if self._may_compact:
-            self._compact_history()
-        # While a snapshot is being installed, readers would see the old state.
-        if parts.reads.pending and not parts.disk.installing:
-            parts.reads.release(parts.disk.applied.index)
-        parts.lease_requests.send_waiting(self._soft.leader, parts.member_id)
-        self._catching_up = parts.hub.catch_up(CATCH_UP_EVENTS)
-        if output := parts.hub.take_output():
-            self._outputs.deliver(output)
+
+        self._apply(now)
+        self._answer_reads()
+        self._send_events()
         self._outputs.flush()
-        self._wake_if_work_remains(now)
-        if ticks or self._alarm_at == inf or self._is_due_earlier(now):
-            self._sleep(now)
+        self._sleep(now)
         if self._clock() - now > TURN_SECONDS_MAX:
             self.figures.slow_turns += 1
 
@@ -234,8 +173,7 @@ class Loop:
         must read its inbox before it counts time, which happens at the start of a turn.
         """
         now = self._clock()
-        if now - self._ticked_at >= self._tick_seconds and self._parts.core.leads:
-            ticks = self._elapsed_ticks(now)
+        if self._parts.core.leads and (ticks := self.timers.take_ticks(now)):
             self._tick(now, ticks, ticks)
             self._drain_core(now)
 
@@ -259,6 +197,12 @@ class Loop:
                 parts.lease_requests.take(frame.sender, calls)
                 parts.member_changes.take(frame.sender, calls)
                 parts.connections.take(frame.sender, calls, parts.core.leader)
+        if parts.snapshots.arrived is not None:
+            self._install_snapshot(now)
+        if lost := parts.mesh.take_lost():
+            self.timers.note_lost_peers(lost, now)
+        for peer, incarnation in self.timers.take_lost_peers(now).items():
+            self._report_lost_peer(peer, incarnation, now)
 
     def _install_snapshot(self, now: float) -> None:
         """Pass a complete snapshot to the core.
@@ -275,88 +219,35 @@ class Loop:
         if not parts.core.has_ready():  # else the Ready with the snapshot waits for the disk
             parts.snapshots.abandon()
 
-    def _elapsed_ticks(self, now: float) -> int:
-        """Return the ticks since the last call; after a pause, at most half an election timeout."""
-        late = now - self._ticked_at
-        ticks = int((late + ROUNDING_SECONDS) / self._tick_seconds)
-        if not ticks:
-            return 0
-        self._ticked_at += ticks * self._tick_seconds
-        if ticks >= self._ticks.election:
-            self._parts.reporter.report("node.late", seconds=round(late, 3))
-            self._parts.leases.postpone(late, now)
-        return min(ticks, self._ticks.election // 2)
+    def _report_lost_peer(self, peer: int, incarnation: int, now: float) -> None:
+        """A peer that has disconnected and not reconnected is considered dead. Other programs on
+        the host can make a living peer disconnect."""
+        mesh, core = self._parts.mesh, self._parts.core
+        returned = mesh.incarnation_of(peer) == incarnation and mesh.connected(peer)
+        if returned or not self._ticks.campaign_on_disconnect:
+            return
+        if peer == core.leader:
+            self.failover_deadline = now + self.timers.election_seconds
+        core.report_connection_lost(peer)
 
-    def _tick(self, now: float, ticks: int, left: int) -> None:
-        """Do what is due. The core has not counted the last `left` ticks yet."""
-        parts, core = self._parts, self._parts.core
-        if self._lost_peers and now - self._lost_at >= self._tick_seconds - ROUNDING_SECONDS:
-            self._report_lost_peers(now)
-        core.set_host_busy(now - self._late_at < BUSY_SECONDS)
-        core.set_disk_ticks(
-            int(parts.disk.queued_bytes / DISK_BYTES_PER_SECOND / self._tick_seconds)
-        )
-        if left:
-            core.tick(left)
+    def _tick(self, now: float, ticks: int, ticks_left: int) -> None:
+        """Let `ticks` pass. The core has not counted the last `ticks_left` of them yet."""
+        if not ticks:
+            return
+        parts, core, timers = self._parts, self._parts.core, self.timers
+        core.set_host_busy(timers.host_is_busy(now))
+        disk_seconds = parts.disk.queued_bytes / DISK_BYTES_PER_SECOND
+        core.set_disk_ticks(int(disk_seconds / timers.tick_seconds))
+        if ticks_left:
+            core.tick(ticks_left)
         turns, self._turns_at_tick = self.figures.turns - self._turns_at_tick, self.figures.turns
         if parts.state_checker.computing:
             parts.state_checker.continue_check(idle=turns <= IDLE_TURNS_MAX * ticks)
-        if now >= self._housekeeping_due - self._ahead:
-            self._keep_house(now)
-            self.on_news()
 
     def _keep_house(self, now: float) -> None:
-        rounds = max(1, round((now - self._housekeeping_at) / HOUSEKEEPING_SECONDS))
-        self._housekeeping.tick(now, rounds)
-        parts = self._parts
-        waiting = parts.proposals.pending or parts.reads.pending or parts.leases.running
-        quiet, self._quiet = self._quiet and not waiting, True
-        self._housekeeping_at = now
-        self._housekeeping_due = now + HOUSEKEEPING_SECONDS * (QUIET_ROUNDS if quiet else 1)
-        self._ahead = AHEAD_SECONDS if quiet else ROUNDING_SECONDS
-
-    def _end_quiet(self, now: float) -> None:
-        """Something has changed: do not delay the next housekeeping."""
-        self._quiet, self._ahead = False, ROUNDING_SECONDS
-        self._housekeeping_due = min(self._housekeeping_due, now + HOUSEKEEPING_SECONDS)
-
-    def _report_lost_peers(self, now: float) -> None:
-        """A peer that disconnects and does not reconnect within one tick is considered dead. Other
-        programs on the host can make a living peer disconnect."""
-        parts = self._parts
-        missed, self._lost_peers = self._lost_peers, {}
-        if not self._ticks.campaign_on_disconnect:
-            return
-        for peer, incarnation in missed.items():
-            if parts.mesh.incarnation_of(peer) == incarnation and parts.mesh.connected(peer):
-                continue
-            if peer == parts.core.leader:
-                self.failover_deadline = now + self._ticks.election * self._tick_seconds
-            parts.core.report_connection_lost(peer)
-
-    def _due_at(self) -> float:
-        """Return when the next turn is due without input."""
-        parts = self._parts
-        ticks = min(parts.core.ticks_left, self._ticks.election // 2)  # see `_elapsed_ticks`
-        if parts.state_checker.computing:
-            ticks = 1
-        due = self._ticked_at + ticks * self._tick_seconds
-        if self._lost_peers:
-            due = min(due, self._lost_at + self._tick_seconds)
-        return min(due, self._housekeeping_due)
-
-    def _is_due_earlier(self, now: float) -> bool:
-        """Whether a turn may be due before the alarm. Messages only postpone what a follower has to
-        do."""
-        follows = self._soft.role == Role.FOLLOWER and self._soft.leader
-        return not follows and self._alarm_at - now > self._tick_seconds
-
-    def _sleep(self, now: float) -> None:
-        """Set the alarm for the next turn."""
-        due = max(self._due_at(), now)
-        if due != self._alarm_at:
-            self._alarm_at = due
-            self.set_alarm(due - now)
+        if rounds := self.timers.take_rounds(now):
+            self._housekeeping.tick(now, rounds)
+            self.on_news()
 
     def _finish_writes(self) -> None:
         parts = self._parts
@@ -370,13 +261,16 @@ class Loop:
                     failpoint("raft.before-acknowledge")
                 parts.core.persisted(write.token)
 
-    def _request_read_index(self, now: float) -> None:
-        parts = self._parts
-        if parts.reads.wants_round(now) and self._soft.leader:
+    def _submit_requests(self, now: float) -> None:
+        """Pass waiting reads, membership changes and proposals to the core."""
+        parts, soft = self._parts, self._soft
+        if soft.leader and parts.reads.wants_round(now):
             if armed:
                 failpoint("read.before-index")
             # If the core refuses, the round is repeated like one without an answer.
             parts.core.read_index(parts.reads.start(now))
+        parts.member_changes.send_waiting(soft.leader, soft.term)
+        self._propose()
 
     def _propose(self) -> None:
         proposals = self._parts.proposals
@@ -455,10 +349,23 @@ class Loop:
                 parts.core.report_unreachable(peer)
             parts.proposals.dropped({m.number for m in unsent if isinstance(m, Propose)})
 
-    def _apply(self) -> bool:
+    # -- applying and answering ----------------------------------------------------------------
+
+    def _apply(self, now: float) -> None:
+        """Apply some slices of the committed entries, and one of a compaction."""
+        if self._may_apply():
+            self._apply_entries()
+            self.timers.note_activity(now)
+            self._propose()  # applying the first entry of a term may repeat requests
+            self._drain_core(now)
+        if self._may_compact:
+            self._compact_history()
+
+    def _may_apply(self) -> bool:
+        return bool(self._parts.applier.committed) and not self._parts.disk.installing
+
+    def _apply_entries(self) -> None:
         parts = self._parts
-        if parts.disk.installing:
-            return False
         self._may_compact = True
         for _ in range(SLICES_PER_TURN):
             last = parts.applier.apply(ENTRIES_PER_SLICE)
@@ -469,7 +376,6 @@ class Loop:
             self.beat()
             if not parts.applier.committed:
                 break
-        return True
 
     def _compact_history(self) -> None:
         """Remove one slice of compacted history, if the disk is idle. The finished write starts the
@@ -500,16 +406,32 @@ class Loop:
         if armed:
             failpoint("snapshot.after-install")
 
+    def _answer_reads(self) -> None:
+        """Answer linearizable reads, and ask the leader about leases."""
+        parts = self._parts
+        # While a snapshot is being installed, readers would see the old state.
+        if parts.reads.pending and not parts.disk.installing:
+            parts.reads.release(parts.disk.applied.index)
+        parts.lease_requests.send_waiting(self._soft.leader, parts.member_id)
+
+    def _send_events(self) -> None:
+        hub = self._parts.hub
+        self._catching_up = hub.catch_up(CATCH_UP_EVENTS)
+        if output := hub.take_output():
+            self._outputs.deliver(output)
+
     # -- after a turn --------------------------------------------------------------------------
 
-    def _wake_if_work_remains(self, now: float) -> None:
-        """ZeroMQ signals new frames only, so unread ones need another turn. Readers that arrived
-        during a read-index round start the next one now, not at the next tick."""
-        parts = self._parts
-        applicable = parts.applier.committed and not parts.disk.installing
-        readable = parts.reads.pending and self._soft.leader and parts.reads.wants_round(now)
-        if self._more_frames or applicable or self._catching_up or readable:
+    def _sleep(self, now: float) -> None:
+        """Set the alarm, and ask for another turn if work remains.
+
+        The mesh signals new frames only, so unread ones need another turn. Readers that arrived
+        during a read-index round start the next one now, not at the next tick.
+        """
+        readable = self._soft.leader and self._parts.reads.wants_round(now)
+        if self._more_frames or self._catching_up or readable or self._may_apply():
             self.wake()
+        self.timers.sleep(now)
 
     # -- changes of role -------------------------------------------------------------------------
 
@@ -517,7 +439,7 @@ class Loop:
         parts, before = self._parts, self._soft
         self._soft = soft
         now = self._clock()
-        self._end_quiet(now)
+        self.timers.note_activity(now)
         if soft.leader != before.leader or soft.term != before.term:
             parts.reads.leader_changed()
         if soft.leader != before.leader:

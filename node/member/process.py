@@ -88,7 +88,7 @@ class Process:
         self._fatal = fatal
         self._events = events
         self._loop = loop
-        loop.set_alarm = self._set_alarm
+        loop.timers.set_alarm = self._set_alarm
         loop.on_news = partial(events.call_soon, self._follow)
         self._parts = parts
         self._port = port
@@ -178,7 +178,7 @@ class Process:
     def _set_alarm(self, seconds: float) -> None:
         if self._alarm is not None:
             self._alarm.cancel()
-        self._alarm = self._events.call_later(seconds + ROUNDING_SECONDS, self._loop.ring)
+        self._alarm = self._events.call_later(seconds + ROUNDING_SECONDS, self._loop.timers.ring)
 
     def _follow(self) -> None:
         """Act on news of the loop."""

@@ -66,7 +66,7 @@ class StatusWriter:
 
     def tick(self, now: float) -> None:
         """Publish if it is due. Call it at news of the loop."""
-        self._lateness.add(now, self._loop.figures.lateness_seconds)
+        self._lateness.add(now, self._loop.timers.lateness_seconds)
         if now - self._lateness_since > 1.0:
             self._lateness_since = now
             self._lateness_p99_ns = int(self._lateness.percentiles(now)[1] * 1e9)

@@ -67,6 +67,11 @@ class LeaseRequests:
         self._requests: dict[int, PendingRequest] = {}
         self._unsent: list[int] = []
 
+    @property
+    def pending(self) -> int:
+        """Requests without an answer."""
+        return len(self._requests)
+
     def ask(self, lease_id: int, renew: bool, done: OnAnswer) -> None:
         """Renew a lease, or query its time. `done` gets (remaining seconds, granted TTL); after a
         renewal, both are the TTL. (0 or -1, 0) = the lease does not exist."""

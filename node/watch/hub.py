@@ -70,6 +70,8 @@ class WatchHub:
         self._ticks = 0
         self._notify_at: OrderedDict[int, int] = OrderedDict()
         """Stream → tick of its next progress notifications, in this order."""
+        self._opened: set[int] = set()
+        """Streams that were opened since the last tick."""
         self._streams: dict[int, Stream] = {}
         self._last_stream_id = 0
         self._synced = WatcherIndex()
@@ -91,13 +93,14 @@ class WatchHub:
         self._last_stream_id += 1
         bytes_max = fragment_bytes_max or self._fragment_bytes_max
         self._streams[self._last_stream_id] = Stream(self._last_stream_id, bytes_max)
-        self._notify_at[self._last_stream_id] = self._ticks + self._progress_notify_ticks
+        self._opened.add(self._last_stream_id)
         return self._last_stream_id
 
     def close_stream(self, stream_id: int) -> None:
         """Close a stream and its watchers. Output that was not taken is dropped."""
         stream = self._streams.pop(stream_id)
-        del self._notify_at[stream_id]
+        self._opened.discard(stream_id)
+        self._notify_at.pop(stream_id, None)
         for watcher in stream.watchers.values():
             self._unlink(stream, watcher)
         if stream.queued:
@@ -325,16 +328,27 @@ class WatchHub:
         """Count ticks. At each interval since a stream was opened, send the current revision to
         its watchers without recent events."""
         self._ticks += count
+        for stream_id in sorted(self._opened):  # their first interval has begun with the last tick
+            self._notify_at[stream_id] = self._ticks - 1 + self._progress_notify_ticks
+        self._opened.clear()
         while self._notify_at:
             stream_id, due = next(iter(self._notify_at.items()))
             if due > self._ticks:
                 return
-            self._notify_at[stream_id] = due + self._progress_notify_ticks
+            self._notify_at[stream_id] = self._ticks + self._progress_notify_ticks
             self._notify_at.move_to_end(stream_id)
             stream, header = self._streams[stream_id], self._header(self.revision)
             for watcher in stream.watchers.values():
                 if watcher.progress_notify:
                     self._notify(stream, watcher, header)
+
+    def ticks_left(self, ticks_max: int) -> int:
+        """Return how many ticks, up to `ticks_max`, the next `tick` may count without delaying a
+        progress notification."""
+        if self._opened:
+            return 1
+        due = next(iter(self._notify_at.values()), None)
+        return ticks_max if due is None else min(ticks_max, due - self._ticks)
 
     def _notify(self, stream: Stream, watcher: Watcher, header: bytes) -> None:
         if watcher.idle and not stream.lagging and self._is_current(watcher):

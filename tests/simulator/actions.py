@@ -142,7 +142,7 @@ def skew(world: World, node: Node) -> None:
         rate = world.rng.choice((0.5, 0.8, 1.0, 1.0, 1.25, 2.0))
         world.trace.say(node.id, "ticks", rate=rate)
         node.tick_rate = rate
-        node.loop._tick_seconds = world.cluster.tick_seconds / rate
+        node.loop.timers.tick_seconds = world.cluster.tick_seconds / rate
 
 
 # The network.

@@ -140,7 +140,7 @@ class Calm:
     def _keep_time(self, node: Node) -> None:
         node.tick_rate = 1.0
         if node.life is not None:
-            node.loop._tick_seconds = self._world.cluster.tick_seconds
+            node.loop.timers.tick_seconds = self._world.cluster.tick_seconds
 
     def _members(self) -> list[Node]:
         """All members of any configuration that some member knows."""

@@ -134,8 +134,8 @@ class Node:
         sinks.header = member.header
         parts.connections.set_configuration(parts.conf)
         self.life = Life(store, mesh, parts, loop, member, due)
-        loop._tick_seconds /= self.tick_rate
-        loop.set_alarm = self._set_alarm
+        loop.timers.tick_seconds /= self.tick_rate
+        loop.timers.set_alarm = self._set_alarm
         self.alarm_at = inf
         cluster.started(self)
         loop.wake()
@@ -147,7 +147,7 @@ class Node:
         """Ring the loop's alarm if it is due."""
         if self.life is not None and self.runs and self.alarm_at <= self._cluster.now + 1e-6:
             self.alarm_at = inf
-            self.life.due.append(self.loop.ring)
+            self.life.due.append(self.loop.timers.ring)
 
     def open_store(self) -> MemoryStore:
         return open_memory_store(

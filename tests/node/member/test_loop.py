@@ -9,10 +9,11 @@ from itertools import pairwise
 
 import pytest
 
-from conclave.node.config import Ticks
+from conclave.node.config import Limits, Ticks
 from conclave.node.machine.answer import Answer
 from conclave.node.machine.errors import Refusal, Timeout
 from conclave.node.member import loop
+from conclave.node.proto import rpc
 from conclave.node.raft.message import Entry
 from conclave.node.raft.ready import Role
 from conclave.store.config import StoreConfig
@@ -187,8 +188,26 @@ def test_heartbeats_of_a_quiet_cluster_are_rare_unless_the_host_is_busy() -> Non
     cluster.tick(50)
 
     assert calm == 8
-    assert leader.loop.figures.lateness_seconds < 0.005
+    assert leader.loop.timers.lateness_seconds < 0.005
     assert len(beats) - calm >= 10
+
+
+@pytest.mark.parametrize("interval_ms", [100, 300, 1_000, 1_300])
+def test_idle_member_sends_progress_notifications_at_their_interval(interval_ms: int) -> None:
+    limits = Limits(watch_progress_notify_interval_ms=interval_ms)
+    cluster = MemberCluster(ticks=Ticks(), limits=limits)
+    cluster.elect()
+    cluster.tick(333)
+    member, times = cluster.followers()[0].member, []
+    stream = member.open_watch(lambda response: times.append(cluster.now))
+    create = rpc.WatchCreateRequest(key=b"a", progress_notify=True)
+
+    member.watch_request(stream, rpc.WatchRequest(create_request=create))
+    cluster.until(lambda: len(times) >= 10)
+
+    first, _, *others = [round((b - a) * 1000) for a, b in pairwise(times)]
+    assert interval_ms - 200 <= first <= interval_ms
+    assert set(others) == {interval_ms}
 
 
 def test_idle_members_sleep() -> None:
