@@ -71,7 +71,7 @@ class Launch:
         """The result of a finished phase."""
         match progress["phase"]:
             case "zygote":
-                return "zygote ready"
+                return "supervisor started"
             case "nodes":
                 noun = "node" if len(self.node_ms) == 1 else "nodes"
                 return f"{len(self.node_ms)} {noun} serving"
@@ -109,13 +109,14 @@ def ready_lines(launch: Launch, status: StatusDocument, paint: Paint = PLAIN) ->
     conclave = runnable("conclave") + (f" -c {shlex.quote(name)}" if name != DEFAULT else "")
     variables = etcdctl_variables(status["endpoints"], status["tls"])
     endpoints = variables.pop("ETCDCTL_ENDPOINTS")
+    tries = etcdctl_lines(runnable("etcdctl")) if find_program("etcdctl") else kv_lines(conclave)
     steps = " · ".join(f"{conclave} {command}" for command in NEXT_COMMANDS)
     return [
         head,
         f'  export ETCDCTL_ENDPOINTS={shlex.quote(endpoints)}     # or: eval "$({conclave} env)"',
         *tls_lines(variables),
         *(f"  {line}" for line in reach_lines(status)),
-        *(f"  {line}" for line in try_lines(runnable("etcdctl"))),
+        *(f"  {line}" for line in tries),
         f"  next: {steps}",
     ]
 
@@ -126,7 +127,16 @@ def tls_lines(variables: Mapping[str, str]) -> list[str]:
     return [f"  export {' '.join(pairs)}"] if pairs else []
 
 
-def try_lines(etcdctl: str) -> list[str]:
+def kv_lines(conclave: str) -> list[str]:
+    """Commands to paste on a machine without etcdctl."""
+    return [
+        f"{conclave} kv put greeting hello",
+        f"{conclave} kv get greeting",
+        f"{conclave} kv watch greeting --rev 1",
+    ]
+
+
+def etcdctl_lines(etcdctl: str) -> list[str]:
     """Commands to paste, which show that etcdctl works."""
     txn = r"""printf 'value("greeting") = "hello"\n\nput greeting again\n\nget greeting\n\n'"""
     return [
@@ -138,13 +148,18 @@ def try_lines(etcdctl: str) -> list[str]:
     ]
 
 
+def find_program(program: str) -> str | None:
+    """The path of a program, on PATH or in this virtual environment."""
+    return shutil.which(program) or shutil.which(program, path=os.path.dirname(sys.executable))
+
+
 def runnable(program: str) -> str:
     """How to call a program: by name if it is on PATH, else by its quoted path.
 
     After `make up`, the virtual environment is not activated, so its programs are not on PATH.
     """
-    beside = os.path.join(os.path.dirname(sys.executable), program)
-    if shutil.which(program) or not os.path.exists(beside):
+    beside = find_program(program)
+    if beside is None or shutil.which(program):
         return program
     return shlex.quote(min(beside, os.path.relpath(beside), key=len))
 

@@ -33,6 +33,7 @@ from conclave.cluster.resources.ports import recall
 from conclave.cluster.tls import ClusterTls
 from conclave.cluster.tls import examine as examine_tls
 from conclave.node.kernel import LOOPBACK_FIX, loopback_refusal, needed_calls
+from conclave.tools.cli.launch_progress import find_program
 from conclave.tools.quantity import format_bytes
 from conclave.tools.version import DISTRIBUTION
 from conclave.tools.view.reach_view import OPEN_TO
@@ -374,12 +375,6 @@ def check_etcdctl(found: str | None) -> Finding:
     return Finding("etcdctl", "ok", found)
 
 
-def find_etcdctl() -> str | None:
-    """The path of etcdctl, on PATH or in this virtual environment."""
-    beside = os.path.dirname(sys.executable)
-    return shutil.which("etcdctl") or shutil.which("etcdctl", path=beside)
-
-
 def examine(
     runtime: Path,
     data: Path,
@@ -413,5 +408,5 @@ def examine(
         check_stale(stale),
         *check_files(data),
         *of_cluster,
-        check_etcdctl(find_etcdctl()),
+        check_etcdctl(find_program("etcdctl")),
     ]

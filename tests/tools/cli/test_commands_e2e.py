@@ -77,7 +77,7 @@ def test_up_shows_where_the_time_went_and_what_to_do_next(home: ConclaveHome) ->
 
     assert result.returncode == Exit.DONE, result.stderr
     phases = [line[:29].strip() for line in result.stderr.splitlines() if line.startswith(" ✓")]
-    assert phases[0] == "✓ zygote ready"
+    assert phases[0] == "✓ supervisor started"
     assert "✓ 3 nodes serving" in phases
     assert phases[-1] == "✓ first write committed"
     assert result.stdout.startswith("Ready in ")

@@ -28,7 +28,7 @@ def test_launch_shows_a_line_per_phase() -> None:
     lines = [line for progress in START if (line := launch.take(progress))]
 
     assert lines == [
-        " ✓ zygote ready                   92 ms",
+        " ✓ supervisor started             92 ms",
         " ✓ 3 nodes serving                41 ms   n1 17  n2 18  n3 41",
         " ✓ leader n1 elected, term 1      64 ms",
         " ✓ first write committed           3 ms",
@@ -61,6 +61,16 @@ def test_ready_lines_say_what_to_do_next(monkeypatch: pytest.MonkeyPatch, tmp_pa
     )
     assert lines[2] == "  etcdctl put greeting hello"
     assert lines[-1].startswith("  next: conclave status · conclave kill leader")
+
+
+def test_ready_lines_use_conclave_kv_where_etcdctl_is_missing(monkeypatch, tmp_path) -> None:
+    monkeypatch.setenv("PATH", str(tmp_path))
+    monkeypatch.setattr("sys.executable", str(tmp_path / "python"))
+
+    lines = ready_lines(Launch(), status_document() | {"cluster": "demo"})
+
+    assert lines[2] == "  conclave -c demo kv put greeting hello"
+    assert not [line for line in lines if "etcdctl" in line]
 
 
 def test_runnable_off_path_is_the_path_beside_the_interpreter(
