@@ -8,6 +8,9 @@
 common, so any other package, module or folder with such a name takes precedence: Python reads
 `old_names.pth` when it starts, which adds a finder to the end of `sys.meta_path`. That finder calls
 `find_spec`.
+
+A program may try `from tools import X`, extend `sys.path` and try again. So an old name that lacks
+what was asked of it leaves `sys.modules`, and the next import searches again.
 """
 
 from __future__ import annotations
@@ -32,7 +35,11 @@ class OldPackage(ModuleType):
     def __getattr__(self, name: str) -> object:
         if name.startswith("__") and name != "__all__":
             raise AttributeError(name)
-        return getattr(import_module(new_name(self.__name__)), name)
+        try:
+            return getattr(import_module(new_name(self.__name__)), name)
+        except AttributeError:
+            find_spec(f"{self.__name__}.{name}")  # withdraws this package, unless that is a module
+            raise
 
 
 class OldNameLoader:
@@ -44,8 +51,18 @@ class OldNameLoader:
 
     def exec_module(self, module: ModuleType) -> None:
         """A module is the same object under both names."""
-        if not isinstance(module, OldPackage):
-            sys.modules[module.__name__] = import_module(new_name(module.__name__))
+        if isinstance(module, OldPackage):
+            return
+        old_name = module.__name__
+        present = sys.modules[old_name] = import_module(new_name(old_name))
+
+        def missing(name: str) -> object:
+            if not name.startswith("__"):
+                withdraw(old_name)
+            raise AttributeError(f"module {present.__name__!r} has no attribute {name!r}")
+
+        if not old_name.startswith(OURS):
+            vars(present).setdefault("__getattr__", missing)
 
     def get_code(self, name: str) -> CodeType | None:
         """The program that `python -m NAME` runs."""
@@ -65,11 +82,22 @@ def find_spec(name: str) -> ModuleSpec | None:
     try:
         found = util.find_spec(new_name(name))
     except ModuleNotFoundError:
-        return None
+        found = None
     if found is None:
+        withdraw(name)
         return None
     is_package = found.submodule_search_locations is not None
     return ModuleSpec(name, OldNameLoader(), is_package=is_package)  # type: ignore[arg-type]
+
+
+def withdraw(name: str) -> None:
+    """Remove from `sys.modules` all that stands for the old top-level package of `name`."""
+    top = name.partition(".")[0]
+    for key, module in list(sys.modules.items()):
+        if key.partition(".")[0] == top and (
+            isinstance(module, OldPackage) or getattr(module, "__name__", "").startswith(OURS)
+        ):
+            del sys.modules[key]
 
 
 def new_name(name: str) -> str:

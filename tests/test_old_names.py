@@ -80,6 +80,45 @@ def test_package_of_the_user_keeps_ours_out(tmp_path: Path) -> None:
     assert "No module named 'tools.drill'" in result.stderr
 
 
+@pytest.mark.parametrize(
+    "statement",
+    [
+        "from tools import X",
+        "from tools.mine import X",
+        "import tools.mine; X = tools.mine.X",
+        "import tools; X = tools.X",
+        "from tools.drill import X",
+        "from tools.version import X",
+    ],
+)
+def test_failed_import_leaves_no_trace_and_can_be_repeated(statement: str, tmp_path: Path) -> None:
+    (tmp_path / "lib" / "tools").mkdir(parents=True)
+    for module in ("__init__", "mine", "drill", "version"):
+        (tmp_path / "lib" / "tools" / f"{module}.py").write_text("X = 1")
+    program = f"""
+import sys
+try:
+    {statement}
+except (ImportError, AttributeError):
+    print([name for name in sys.modules if name.startswith("tools")])
+    sys.path.append("lib")
+    {statement}
+print(X)
+"""
+
+    result = run(tmp_path, "-c", program)
+
+    assert (result.stdout, result.stderr) == ("[]\n1\n", "")
+
+
+def test_old_names_work_after_a_failed_import(tmp_path: Path) -> None:
+    failed = "import cluster.config; assert not hasattr(cluster.config, 'X')"
+
+    result = run(tmp_path, "-c", f"{failed}{SAME}from tools import drill, version")
+
+    assert result.stderr == ""
+
+
 def test_old_module_runs_as_a_program(tmp_path: Path) -> None:
     result = run(tmp_path, "-m", "tools.check", "--help")
 
