@@ -12,6 +12,7 @@ import re
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
+from zlib import crc32
 
 from conclave.cluster.environment.ownership import open_new, read_own
 
@@ -76,7 +77,8 @@ def runtime_root(environment: Mapping[str, str] = os.environ) -> Path:
     It is never the folder for data, because runtime directories are emptied at each start.
 
     A long $XDG_RUNTIME_DIR is ignored, because the peer socket of the longest cluster name must fit
-    into a socket address.
+    into a socket address. The folder is then in /tmp, as without the variable. There, each data
+    folder has its own, so that commands in one home do not reach the clusters of another.
     """
     longest = "/" + "n" * 32 + "/" + "f" * 16 + ".2"
     directory = absolute("XDG_RUNTIME_DIR", environment)
@@ -85,7 +87,9 @@ def runtime_root(environment: Mapping[str, str] = os.environ) -> Path:
         root = root.with_name("conclave-run")
     if directory and len(str(root)) + len(longest) <= SOCKET_PATH_MAX:
         return root
-    return Path("/tmp", f"conclave-{os.getuid()}")  # noqa: S108  mode and owner are checked on use
+    data, usual = (os.path.realpath(data_root(each)) for each in (environment, {}))
+    home = "" if data == usual else f"-{crc32(os.fsencode(data)):08x}"
+    return Path("/tmp", f"conclave-{os.getuid()}{home}")  # noqa: S108  its owner is checked on use
 
 
 def read_json(path: Path) -> Any:

@@ -25,7 +25,7 @@ from conclave.cluster.environment.ownership import user_name
 from conclave.cluster.errors import ClusterError, Conflict, StartFailed, WaitTimeout
 
 VARIABLES = ("XDG_RUNTIME_DIR", "XDG_DATA_HOME", "XDG_CONFIG_HOME", "TMPDIR", "HOME")
-TEMPORARY = re.compile(r"conclave-\d+(-ephemeral)?")
+TEMPORARY = re.compile(r"conclave-\d+(?:(-ephemeral)|-[0-9a-f]{8})?")
 """Conclave's folders below /tmp or $TMPDIR."""
 CONTAINER_MARKS = ("/.dockerenv", "/run/.containerenv", "/var/run/secrets/kubernetes.io")
 DENIED = (errno.EACCES, errno.EPERM)

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import json
+import os
+import pwd
 from pathlib import Path
 from typing import Any
 
@@ -158,6 +160,21 @@ def test_runtime_root_too_long_for_a_socket_is_passed_over() -> None:
     longest = root / ("n" * 32) / ("f" * 16 + ".2")
     assert len(str(longest)) <= SOCKET_PATH_MAX
     assert str(root).startswith("/tmp/")
+
+
+@pytest.mark.parametrize("runtime", [{}, {"XDG_RUNTIME_DIR": "/" + "r" * 80}], ids=["none", "long"])
+@pytest.mark.parametrize("variable", ["HOME", "XDG_DATA_HOME"])
+def test_homes_do_not_share_their_sockets_in_tmp(runtime, variable) -> None:
+    one, other = (runtime_root(runtime | {variable: home}) for home in ("/srv/a", "/srv/b"))
+
+    assert len({one, other, runtime_root(runtime)}) == 3
+    assert len(str(one / ("n" * 32) / ("f" * 16 + ".2"))) <= SOCKET_PATH_MAX
+
+
+def test_usual_home_has_the_plain_folder_in_tmp() -> None:
+    usual = {"HOME": pwd.getpwuid(os.getuid()).pw_dir}
+
+    assert runtime_root(usual) == Path(f"/tmp/conclave-{os.getuid()}")
 
 
 def test_identity_with_nodes_that_come_and_go(tmp_path: Path) -> None:

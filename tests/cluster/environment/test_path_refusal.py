@@ -110,6 +110,7 @@ def test_link_to_a_disk_that_is_not_mounted_is_named(home: Path) -> None:
     ("path", "variable"),
     [
         ("/tmp/conclave-7/default", "XDG_RUNTIME_DIR"),
+        ("/tmp/conclave-7-0a1b2c3d/default", "XDG_RUNTIME_DIR"),
         ("/tmp/conclave-7-ephemeral/default", "TMPDIR"),
         ("/elsewhere", "XDG_DATA_HOME"),
     ],
