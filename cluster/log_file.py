@@ -1,22 +1,35 @@
-"""Reads log files of nodes. Each node writes its own file."""
+"""Reads log files of nodes and services. Each writes its own file.
+
+Programs often print for a terminal. `plain_lines` takes the colours out, and keeps only the last
+state of a progress bar.
+"""
 
 from __future__ import annotations
 
 import os
+import re
 from pathlib import Path
 
 TAIL_BYTES_MAX = 64 << 10
+TO_FIRST_COLUMN = re.compile(r"\x1b\[[01]?G")
+COMMAND = re.compile(
+    r"\x1b\[[0-?]*[ -/]*[@-~]"  # colours, cursor movements
+    r"|\x1b[\]PX^_][^\x07\x1b]*(?:\x07|\x1b\\)"  # window titles, links
+    r"|\x1b[ -/]*[0-~]"  # character sets, saved cursors
+    r"|[\x07\x0e\x0f]"  # bell, shift out and in
+)
+"""Commands for a terminal. Source: ECMA-48 and console_codes(4)."""
 
 
 def last_lines(path: Path, count: int, after: int = 0) -> list[str]:
-    """The last lines, at most 64 KiB; [] if the file cannot be read.
+    """The last lines as plain text, at most 64 KiB; [] if the file cannot be read.
 
     Args:
         after: an offset in bytes. Text before it is left out, unless the file was begun again.
     """
     size = size_of(path)
     begin = after if after <= size else 0
-    lines = text_after(path, max(begin, size - TAIL_BYTES_MAX)).splitlines()
+    lines = plain_lines(text_after(path, max(begin, size - TAIL_BYTES_MAX)))
     return lines[max(0, len(lines) - count) :]
 
 
@@ -36,3 +49,33 @@ def size_of(path: Path) -> int:
         return os.stat(path).st_size
     except OSError:
         return 0
+
+
+def plain_lines(printed: str) -> list[str]:
+    """The lines of a program's output, as a terminal finally shows them."""
+    return [plain_line(line) for line in printed.removesuffix("\n").split("\n")] if printed else []
+
+
+def plain_line(printed: str) -> str:
+    """A line without its end and without commands for a terminal.
+
+    Of a line that was drawn several times, the last drawing that is not blank remains.
+    """
+    if printed.isprintable():
+        return printed
+    text = COMMAND.sub("", TO_FIRST_COLUMN.sub("\r", printed.removesuffix("\n")))
+    last = next((each for each in reversed(text.split("\r")) if each.strip()), "")
+    return _overwritten(last) if "\b" in last else last
+
+
+def _overwritten(text: str) -> str:
+    """Apply backspaces, which move the cursor and erase nothing."""
+    cells: list[str] = []
+    column = 0
+    for character in text:
+        if character == "\b":
+            column = max(0, column - 1)
+        else:
+            cells[column : column + 1] = character
+            column += 1
+    return "".join(cells)

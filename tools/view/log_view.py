@@ -14,6 +14,7 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from pathlib import Path
 
+from conclave.cluster.log_file import plain_line
 from conclave.cluster.process.service_log import LineTimes, growth_of, parts_of
 from conclave.tools.view.event_view import parse_time
 
@@ -21,8 +22,6 @@ TIME = re.compile(r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d(?:[.,]\d+)?(?:Z|[+-]\d\d:?
 TIME_WITHIN = 64
 """The time is among this many first characters. In JSON lines, other fields can precede it."""
 TAIL_BYTES_MAX = 64 << 20
-CONTROL = re.compile(r"\x1b(?:\[[0-?]*[ -/]*[@-~]|\][^\x07\x1b]*(?:\x07|\x1b\\)|[@-Z\\^_])")
-"""Colours and other commands for a terminal (ECMA-48), and titles of windows."""
 BEGINNING = datetime.min.replace(tzinfo=UTC)
 
 
@@ -70,7 +69,7 @@ def dated(
         offset: of the first line in the log.
     """
     for number, raw in enumerate(lines):
-        text = CONTROL.sub("", raw.decode(errors="replace")).rstrip("\r\n")
+        text = plain_line(raw.decode(errors="replace"))
         if times:
             moment = datetime.fromtimestamp(times.at(offset), UTC)
             offset += len(raw)

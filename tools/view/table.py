@@ -19,7 +19,8 @@ UNSEEN = re.compile(
     "\uffa0\ufff0-\ufffb\U0001bca0-\U0001bca3\U0001d173-\U0001d17a\U000e0000-\U000e0fff"
     "]"
     # Joiners and variation selectors are seen in Arabic and Indic scripts and in emoji only.
-    "|(?<![\u0600-\u06ff\u0900-\u0dff\u2190-\u2bff\ufe0f\U0001f000-\U0001faff])"
+    "|(?<![\u0600-\u06ff\u0900-\u0dff\u203c\u2049\u2122\u2139\u2190-\u2bff\ufe0f"
+    "\U0001f000-\U0001faff])"
     "[\u200c\u200d\ufe00-\ufe0f]"
 )
 """Characters that control a terminal, or are invisible and make different texts look the same.

@@ -200,7 +200,7 @@ def report_lines(label: str, message: str, failure: Failure, paint: Paint) -> li
     """A label and a message, then the cause and the next command, if there are any."""
     lines = [f"{label} {one_line(message)}"]
     if failure.cause:
-        causes = map(printable, failure.cause.splitlines())
+        causes = map(printable, failure.cause.expandtabs(4).splitlines())
         lines += [f"  {paint('cause:', 'dim')} {line}" for line in causes]
     if failure.hint:
         lines.append(f"  {paint('try:', 'dim')} {one_line(failure.hint)}")
@@ -209,4 +209,4 @@ def report_lines(label: str, message: str, failure: Failure, paint: Paint) -> li
 
 def one_line(text: str) -> str:
     """Text on one line, so that a text from a server cannot look like a cause or next command."""
-    return printable(" ".join(line.strip() for line in text.splitlines()))
+    return printable(" ".join(line.strip() for line in text.expandtabs(1).splitlines()))

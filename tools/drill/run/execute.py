@@ -10,6 +10,7 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import Final
 
+from conclave.cluster.log_file import plain_lines
 from conclave.node.kernel import readable
 from conclave.tools.drill.errors import ExecFailed
 
@@ -61,7 +62,7 @@ def execute(
             process.stdout.close()
     if len(output) == OUTPUT_BYTES:  # the first line is cut, perhaps within a secret
         output = output.partition(b"\n")[2] or output
-    text = output.decode(errors="replace").strip()
+    text = "\n".join(plain_lines(output.decode(errors="replace"))).strip()
     end = f": {text}" if text else ""
     if code is None:
         raise ExecFailed(f"it was killed after {timeout_s:g} s{end}")
