@@ -108,12 +108,19 @@ def format_measured(milliseconds: float | None) -> str:
         return "-"
     if milliseconds == 0:
         return "0 ms"
+    if milliseconds < 0:
+        return f"-{format_measured(-milliseconds)}"
     if milliseconds < 999.5:
         return f"{milliseconds:.{1 if milliseconds < 9.95 else 0}f} ms"
     seconds = milliseconds / 1e3
     if seconds < 99.95:
         return f"{seconds:.{2 if seconds < 9.995 else 1}f} s"
     return format_duration(1e3 * round(seconds))
+
+
+def format_offset(milliseconds: float) -> str:
+    """A measured time after or before a moment: `+231 ms`, `-20 ms`."""
+    return ("" if milliseconds < 0 else "+") + format_measured(milliseconds)
 
 
 def format_bytes(count: float) -> str:

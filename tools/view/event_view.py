@@ -53,7 +53,7 @@ def event_line(event: Event, paint: Paint = PLAIN) -> str:
     moment = parse_time(event.get("ts"))
     clock = moment.astimezone().strftime("%H:%M:%S.%f")[:-3] if moment else NONE
     after = event.get("t_ms")
-    offset = f"+{after / 1000:.3f} s" if isinstance(after, int | float) else NONE
+    offset = f"{after / 1000:+.3f} s" if isinstance(after, int | float) else NONE
     return "  ".join(
         (
             paint(clock, "dim"),

@@ -51,7 +51,7 @@ from conclave.tools.drill.view.story import (
     tone,
 )
 from conclave.tools.drill.view.word import NONE, leader_loss_note, plural
-from conclave.tools.quantity import format_measured
+from conclave.tools.quantity import format_measured, format_offset
 from conclave.tools.view.status_view import number
 
 BROKEN: Final = Tone("", "✗", "red")
@@ -225,7 +225,7 @@ def fault_row(place: str, fault: Fault) -> Row:
         f"{place}  {done.text}",
         format_measured(done.at_ms),
         "to the end" if lasted is None else format_measured(lasted),
-        *(NONE if at is None else f"+{format_measured(at)}" for at in moments),
+        *(NONE if at is None else format_offset(at) for at in moments),
         format_measured(failover.unavailable_ms if failover else None),
         format_measured(failover.recover_ms if failover else None),
         fault.leader or NONE,

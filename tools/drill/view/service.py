@@ -8,7 +8,7 @@ from typing import Final
 from conclave.tools.drill.report.document import Report, ServiceOutage, ServiceResult
 from conclave.tools.drill.view.story import Fault, faults
 from conclave.tools.drill.view.word import NONE, clipped
-from conclave.tools.quantity import format_measured
+from conclave.tools.quantity import format_measured, format_offset
 from conclave.tools.view.table import ESCAPE
 
 OUTAGES_MAX: Final = 10
@@ -97,8 +97,8 @@ def _cells(
         number = str(place)
         if outage.ended_ms is not None:
             # The fault may have met only a request that was sent before it.
-            served = f"+{format_measured(max(0.0, outage.ended_ms - fault.injection.at_ms))}"
+            served = format_offset(max(0.0, outage.ended_ms - fault.injection.at_ms))
         if fault.client_ms is not None:
-            cluster = f"+{format_measured(fault.client_ms)}"
+            cluster = format_offset(fault.client_ms)
     error = clipped(outage.error, ERROR_MAX)
     return (format_measured(outage.length_ms(report.duration_ms)), number, served, cluster, error)

@@ -150,7 +150,8 @@ def _plus(passed: float | None, step: float | None) -> float | None:
 def _client_again(report: Report, injection: Injection) -> float | None:
     """Without an election, derive from the outage that began with the fault when the client that
     fails over was served again."""
-    for gap in gaps_of(report.windows, injection.number)[:1]:
+    gaps = gaps_of(report.windows, injection.number)
+    for gap in [each for each in gaps if each.ended_ms >= injection.at_ms][:1]:
         if gap.began_ms <= injection.at_ms + report.stall_ms:
             return gap.ended_ms - injection.at_ms
     return None

@@ -7,6 +7,7 @@ import pytest
 from msgspec.structs import replace
 
 from conclave.tools.drill.report.document import Slice
+from conclave.tools.drill.view.content import fault_row
 from conclave.tools.drill.view.event import thinned
 from conclave.tools.drill.view.story import bars, course, faults, leaderships, marks
 from conclave.tools.drill.view.word import short
@@ -18,6 +19,7 @@ from tests.support.drill_report import against_etcd, leader_kill, void
     ("milliseconds", "text"),
     [
         (None, "-"),
+        (-2_500.0, "-2.50 s"),
         (0.0, "0 ms"),
         (4.24, "4.2 ms"),
         (9.96, "10 ms"),
@@ -30,6 +32,22 @@ from tests.support.drill_report import against_etcd, leader_kill, void
 )
 def test_span_has_three_digits(milliseconds: float | None, text: str) -> None:
     assert format_measured(milliseconds) == text
+
+
+def test_moment_before_its_fault_has_one_sign() -> None:
+    fault = faults(leader_kill())[0]._replace(detect_ms=-20.2, elect_ms=20.2)
+
+    assert fault_row("1", fault).cells[3:5] == ("-20 ms", "+20 ms")
+
+
+def test_outage_that_ended_before_a_fault_does_not_tell_when_its_client_was_served() -> None:
+    report = leader_kill()
+    late = [replace(each, at_ms=report.duration_ms) for each in report.injections]
+    no_election = [replace(each, client_ms=None) for each in report.failovers]
+
+    found = faults(replace(report, injections=tuple(late), failovers=tuple(no_election)))
+
+    assert {fault.client_ms for fault in found} == {None}
 
 
 def test_faults_count_their_moments_from_the_fault() -> None:
