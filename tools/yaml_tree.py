@@ -5,7 +5,9 @@ Depth and size are limited, because a short file with aliases can describe a hug
 
 from __future__ import annotations
 
-from typing import Final
+import json
+from contextlib import suppress
+from typing import Any, Final
 
 import yaml
 
@@ -26,15 +28,29 @@ class BadYaml(Exception):
         """From 1."""
 
 
+class _Loader(yaml.SafeLoader):
+    """Reads `"\\ud83d\\ude00"` as one character. JSON escapes those above U+FFFF in two halves."""
+
+    def compose_scalar_node(self, anchor: Any) -> yaml.ScalarNode:
+        node = super().compose_scalar_node(anchor)
+        try:
+            node.value = node.value.encode("utf-16", "surrogatepass").decode("utf-16")
+        except UnicodeDecodeError:
+            problem = "an escape from \\ud800 to \\udfff is half of a character, and stands alone"
+            raise BadYaml(problem, line_of(node)) from None
+        return node
+
+
 def parse_yaml(text: str, *, aliases: bool = True) -> yaml.Node | None:
     """Return the root of the one document in `text`; None = the document is empty.
 
     Raises:
         BadYaml: invalid YAML, too deep, too large, or an alias although `aliases` is False.
     """
+    text = _without_tabs_of_json(text)
     try:
         _check_depth(text, aliases)
-        root: yaml.Node | None = yaml.compose(text, Loader=yaml.SafeLoader)
+        root: yaml.Node | None = yaml.compose(text, Loader=_Loader)
     except yaml.MarkedYAMLError as error:
         mark = error.problem_mark or error.context_mark
         line = mark.line + 1 if mark is not None else 1
@@ -56,6 +72,15 @@ def parse_yaml(text: str, *, aliases: bool = True) -> yaml.Node | None:
 def line_of(node: yaml.Node | yaml.Event) -> int:
     """The line in which a node begins, from 1."""
     return node.start_mark.line + 1 if node.start_mark is not None else 1
+
+
+def _without_tabs_of_json(text: str) -> str:
+    """JSON may be indented with tabs, which PyYAML refuses. Its strings never contain one."""
+    if "\t" in text:
+        with suppress(ValueError, RecursionError):
+            json.loads(text)
+            return text.replace("\t", " ")
+    return text
 
 
 def _check_depth(text: str, aliases: bool) -> None:

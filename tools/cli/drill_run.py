@@ -46,17 +46,18 @@ def find_drill(session: Session, name: str, *, found: bool = False) -> Drill:
     Raises:
         BadDrill: there is no such drill, or its file is wrong.
     """
-    from conclave.tools.drill.library import built_in
+    from conclave.tools.drill.library import NAMES, built_in
     from conclave.tools.drill.library.own import load_found
     from conclave.tools.drill.plan.file import load_drill
     from conclave.tools.drill.plan.source import read_source
 
-    if name.endswith(".py"):
+    if name.lower().endswith(".py"):
         return read_source(
             Path(name),
             lambda key: session.note(f"{key} is computed when the drill runs, and is not shown"),
         )
-    if name.endswith(FILES) or "/" in name:
+    is_file = name.lower().endswith(FILES) or "/" in name
+    if is_file or (name not in NAMES and os.path.isfile(name)):
         return load_found(Path(name)) if found else load_drill(Path(name))
     return built_in(name)
 
@@ -69,7 +70,7 @@ def find_runnable(session: Session, name: str, *, found: bool = False) -> Drill:
     """
     from conclave.tools.drill.run.script import load_script
 
-    if name.endswith(".py"):
+    if name.lower().endswith(".py"):
         return load_script(Path(name))
     return find_drill(session, name, found=found)
 

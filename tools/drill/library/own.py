@@ -60,7 +60,7 @@ def own_drills(folder: Path, *, any_owner: bool = True) -> list[OwnDrill]:
     """
     try:
         entries = islice(folder.iterdir(), FILES_MAX)
-        files = sorted(path for path in entries if path.suffix in SUFFIXES)
+        files = sorted(path for path in entries if path.suffix.lower() in SUFFIXES)
     except OSError as error:
         raise BadDrill(
             f"cannot read {folder}: {error.strerror}", hint="conclave drill ls"

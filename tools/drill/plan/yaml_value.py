@@ -120,8 +120,9 @@ def open_tree(text: str, file: str, variables: Mapping[str, str]) -> YamlValue:
         BadDrill: the text is empty or in no such format, or uses aliases. With them, a short text
             could expand to a huge one.
     """
+    is_toml = file.lower().endswith(".toml")
     try:
-        tree = parse_toml(text) if file.endswith(".toml") else parse_yaml(text, aliases=False)
+        tree = parse_toml(text) if is_toml else parse_yaml(text, aliases=False)
     except BadYaml as error:
         raise BadDrill(
             f"{file}:{error.line}: {error.problem}",
