@@ -14,7 +14,10 @@ T = TypeVar("T")
 
 
 class PathType(click.Path):
-    """A path. An empty one, usually from an unset variable, does not mean the working directory."""
+    """A path. An empty one, usually from an unset variable, does not mean the working directory.
+
+    `-` is refused, unless `allow_dash` says that the command takes it for a standard stream.
+    """
 
     def convert(
         self,
@@ -25,6 +28,8 @@ class PathType(click.Path):
         """Check the path as click does."""
         if not os.fspath(value):
             self.fail("the path is empty", param, ctx)
+        if value == "-" and not self.allow_dash:
+            self.fail("'-' for stdin or stdout does not work here; a file is ./-", param, ctx)
         return super().convert(value, param, ctx)
 
 

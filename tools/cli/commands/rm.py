@@ -21,7 +21,10 @@ STOP_TIMEOUT_MS = 1_000
 @click.option("--yes", is_flag=True, help="Delete without asking.")
 @pass_session
 def rm_command(session: Session, victim: str | None, force: bool, yes: bool) -> None:
-    """Delete the data of a stopped cluster, except drill reports."""
+    """Delete the data of a stopped cluster, except drill reports.
+
+    `conclave remove` takes a node out of its cluster, and `conclave service rm` a service.
+    """
     if not victim and session.cluster is None:
         session.require_settings()  # they may name the cluster
     name = checked_name(victim) if victim else target_name(session)
@@ -37,3 +40,7 @@ def rm_command(session: Session, victim: str | None, force: bool, yes: bool) -> 
         take_down(name, wipe=True, timeout=STOP_TIMEOUT_MS)
     document = {"schema": "conclave/rm.v1", "cluster": name, "removed": known is not None}
     session.done(document, [f"{name} removed" if known else f"there is no cluster {name}"])
+    if victim and known is None:
+        session.note(
+            f"  for a node: conclave remove {name}; for a service: conclave service rm {name}"
+        )

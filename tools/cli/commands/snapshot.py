@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import sys
 from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
@@ -12,14 +13,15 @@ import click
 
 from conclave.tools.cli.deletion import confirm
 from conclave.tools.cli.framework.command import Command, CommandGroup
-from conclave.tools.cli.framework.exit import Failure
-from conclave.tools.cli.framework.session import Session, pass_session
+from conclave.tools.cli.framework.exit import Exit, Failure
+from conclave.tools.cli.framework.session import Session, pass_session, write_bytes
 from conclave.tools.cli.framework.target import connect
 from conclave.tools.cli.options.connection import connected, connection_options, load_token
 from conclave.tools.click_types import PathType
 
 SCHEMA = "conclave/snapshot.save.v1"
 RESTORE_SCHEMA = "conclave/snapshot.restore.v1"
+STDOUT = ("-", "/dev/stdout", "/dev/fd/1")
 
 
 @click.group("snapshot", cls=CommandGroup, short_help="Save or restore an etcd snapshot.")
@@ -31,17 +33,26 @@ def snapshot_command() -> None:
 
 
 @snapshot_command.command("save", cls=Command, short_help="Save a snapshot to FILE.")
-@click.argument("file", type=PathType(dir_okay=False, path_type=Path))
+@click.argument("file", type=PathType(dir_okay=False, allow_dash=True))
 @connection_options
 @pass_session
 def save_command(session: Session, /, **options: Any) -> None:
-    """Save keys, history, leases and users to FILE.
+    """Save keys, history, leases and users to FILE; `-` is stdout.
 
     An existing FILE is replaced only if the snapshot is complete.
     """
-    path: Path = options["file"]
+    path, to_stdout = Path(options["file"]), options["file"] in STDOUT
+    if to_stdout and (session.json or sys.stdout.isatty()):
+        raise Failure(
+            "a snapshot is binary, so it cannot go to a terminal or stand beside JSON",
+            code=Exit.USAGE,
+            hint="conclave snapshot save FILE, or conclave snapshot save - | gzip > FILE.gz",
+        )
     with connected(session, options) as client:
         client.token = client.token or load_token(session, options)
+        if to_stdout:
+            save_to_stdout(client.snapshot())
+            return
         size, digest = save(client.snapshot(), path)
     session.done(
         {"schema": SCHEMA, "path": str(path), "bytes": size, "sha256": digest},
@@ -75,6 +86,18 @@ def restore_command(session: Session, file: Path, yes: bool) -> None:
     session.done(document | {"restarted": restarted}, lines)
 
 
+def save_to_stdout(pieces: Iterable[bytes]) -> None:
+    """Check a snapshot in a temporary file first, so that no reader gets a damaged one."""
+    from tempfile import TemporaryDirectory
+
+    with TemporaryDirectory(prefix="conclave-snapshot-") as folder:
+        path = Path(folder, "snapshot.db")
+        save(pieces, path)
+        with open(path, "rb") as file:
+            while piece := file.read(1 << 20):
+                write_bytes(piece)
+
+
 def save(pieces: Iterable[bytes], path: Path) -> tuple[int, str]:
     """Write a snapshot to a file beside `path`, check it, and rename it to `path`.
 
@@ -87,7 +110,7 @@ def save(pieces: Iterable[bytes], path: Path) -> tuple[int, str]:
     if path.exists() and not path.is_file():
         raise Failure(
             f"cannot write {path}: a device or pipe cannot be checked and replaced",
-            hint="the name of a new file",
+            hint="the name of a new file, or - for stdout",
         )
     from conclave.node.errors import ConfigError
     from conclave.node.storage.restore import digest_of

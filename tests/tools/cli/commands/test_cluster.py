@@ -106,3 +106,10 @@ def test_deleting_needs_yes_without_a_terminal(
     assert directory.exists()
     assert run(*arguments, "--yes").exit_code == Exit.DONE
     assert not directory.exists()
+
+
+def test_rm_of_a_node_names_the_command_for_nodes(run: RunConclave) -> None:
+    result = run("rm", "n2")
+
+    assert (result.exit_code, result.stdout) == (Exit.DONE, "there is no cluster n2\n")
+    assert "conclave remove n2" in result.stderr

@@ -201,3 +201,12 @@ def test_group_without_a_command_says_that_one_is_missing(run: RunConclave, grou
     assert result.exit_code == Exit.USAGE
     assert result.stderr.startswith("error: missing command\n")
     assert f"try: conclave {group} --help" in result.stderr
+
+
+@pytest.mark.parametrize("words", ["drill new", "drill report --junit", "up --data"])
+def test_dash_does_not_become_the_name_of_a_file(run: RunConclave, home: Path, words: str) -> None:
+    result = run(*words.split(), "-")
+
+    assert result.exit_code == Exit.USAGE
+    assert "'-' for stdin or stdout does not work here" in result.stderr
+    assert not (home / "-").exists()
