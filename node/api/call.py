@@ -280,6 +280,11 @@ class Call:
 class Stream:
     """A handler's half of a streaming call. By default it ignores everything but messages."""
 
+    @property
+    def congested(self) -> bool:
+        """Whether so many messages wait that the client has to be slowed down."""
+        return False
+
     def received(self, message: bytes) -> None:
         """Handle a message of the client. Raises DecodeError if it is malformed."""
         raise NotImplementedError

@@ -10,6 +10,7 @@ Slow clients are held back in two ways:
                              so the client cannot request more than it fetches
 
 A paused watch produces nothing. Its watchers catch up from history once the client reads again.
+A client that sends faster than a stream can answer is not read until that stream has caught up.
 Reads with potentially large answers wait until neither limit applies, and until this pass of the
 event loop has time for reads.
 """
@@ -140,6 +141,8 @@ class GrpcConnection(asyncio.Protocol):
         self._socket_full = False
         self._draining = False
         self._streams: dict[int, StreamCall] = {}
+        self._congested: set[StreamCall] = set()
+        """Streams for whose sake the socket is not read."""
         self._heard_at = self._now()
         self._pinged_at = 0.0
         """When the last keep-alive ping was sent; 0.0 = never."""
@@ -238,6 +241,9 @@ class GrpcConnection(asyncio.Protocol):
             call.fail(malformed_message(str(error)))
         except Exception as error:
             _broken(call, error)
+        if call not in self._congested and _is_congested(call):
+            self._congested.add(call)
+            self.transport.pause_reading()
 
     # Bytes out.
 
@@ -255,6 +261,10 @@ class GrpcConnection(asyncio.Protocol):
         self._dirty = False
         if self._socket_full:
             return  # resume_writing flushes again
+        if self._congested:
+            self._congested = set(filter(_is_congested, self._congested))
+            if not self._congested:
+                self.transport.resume_reading()
         if self._long:
             self._send_long()
         data = self.grpc.data_to_send()
@@ -365,7 +375,8 @@ class GrpcConnection(asyncio.Protocol):
     def resume_writing(self) -> None:
         """The socket buffer has room again."""
         self._socket_full = False
-        self.transport.resume_reading()
+        if not self._congested:
+            self.transport.resume_reading()
         self._resume_streams()
         self.touch()
 
@@ -425,6 +436,10 @@ class GrpcConnection(asyncio.Protocol):
         for call in streams.values():
             call.abandon(Status.CANCELLED)
         self._port.gone(self.transport, self)
+
+
+def _is_congested(call: StreamCall) -> bool:
+    return call.stream is not None and call.stream.congested
 
 
 def _handle(handler: UnaryHandler, call: Call, message: bytes) -> None:

@@ -9,17 +9,23 @@ Source: etcd server/etcdserver/api/v3rpc/lease.go.
 from __future__ import annotations
 
 import random
+from collections import deque
 
 from conclave.node.api.call import Call, Stream, StreamCall
 from conclave.node.api.identity import authenticate_or_fail
 from conclave.node.api.member import Member
 from conclave.node.api.reading import answer_in_steps
 from conclave.node.machine.envelope import Credential, RequestKind
-from conclave.node.machine.errors import Refusal
+from conclave.node.machine.errors import Refusal, TooManyRequests
 from conclave.node.proto import rpc
 
 LEASE_ID_BITS = 63
 """Lease IDs are positive int64 numbers."""
+RENEWALS_MAX = 1_000
+"""Renewals of one stream that are on their way at a time. As many more may wait before the client
+is slowed down."""
+FULL_RETRY_SECONDS = 0.02
+"""Pause of a stream when the member has no room for its renewals."""
 
 
 class Lease:
@@ -86,12 +92,50 @@ class KeepAlive(Stream):
     def __init__(self, member: Member, call: StreamCall) -> None:
         self._member = member
         self._call = call
+        self._waiting: deque[int] = deque()
+        """IDs of the leases whose renewal has not begun."""
         self._open = 0
+        self._held = False
+        """No further renewal may begin: `_go_on` is running, or is scheduled."""
+        self._member_full = False
         self._half_closed = False
+
+    @property
+    def congested(self) -> bool:
+        return len(self._waiting) > RENEWALS_MAX
 
     def received(self, message: bytes) -> None:
         """Renew a lease at the leader. TTL 0 means that the lease does not exist."""
-        lease_id = rpc.LeaseKeepAliveRequest.FromString(message).ID
+        self._waiting.append(rpc.LeaseKeepAliveRequest.FromString(message).ID)
+        self._go_on()
+
+    def half_closed(self) -> None:
+        """Answer the open requests, then end."""
+        self._half_closed = True
+        self._go_on()
+
+    def closed(self) -> None:
+        self._waiting.clear()
+
+    def _go_on(self) -> None:
+        """Begin as many renewals as there is room for."""
+        if self._held:
+            return
+        self._held = True
+        while self._waiting and self._open < RENEWALS_MAX and not self._member_full:
+            self._renew(self._waiting.popleft())
+        if self._member_full and not self._call.over:
+            self._call.connection.later(FULL_RETRY_SECONDS, self._retry)
+            return
+        self._held = False
+        if self._half_closed and not self._open:
+            self._call.finish()
+
+    def _retry(self) -> None:
+        self._held = self._member_full = False
+        self._go_on()
+
+    def _renew(self, lease_id: int) -> None:
         # Taken before the renewal, as in etcd: watching from an older revision misses nothing.
         revision = self._member.machine.revision
         self._open += 1
@@ -101,9 +145,12 @@ class KeepAlive(Stream):
             if isinstance(ttl, int):
                 response = rpc.LeaseKeepAliveResponse(ID=lease_id, TTL=ttl)
                 self._call.send(self._member.header(revision) + response.SerializeToString())
-                self._finish_if_over()
+            elif isinstance(ttl, TooManyRequests):
+                self._waiting.appendleft(lease_id)
+                self._member_full = True
             else:
                 self._call.refuse(ttl)
+            self._go_on()
 
         def known(by: Credential | None) -> None:
             machine = self._member.machine
@@ -117,12 +164,3 @@ class KeepAlive(Stream):
             authenticate_or_fail(self._call, known)
         else:
             self._member.keep_alive(lease_id, renewed)
-
-    def half_closed(self) -> None:
-        """Answer the open requests, then end."""
-        self._half_closed = True
-        self._finish_if_over()
-
-    def _finish_if_over(self) -> None:
-        if self._half_closed and not self._open:
-            self._call.finish()

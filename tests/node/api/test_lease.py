@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import asyncio
 import queue
 from collections.abc import Iterator
 
 import grpc  # type: ignore[import-untyped]
+import pytest
 
+from conclave.node.api import lease as lease_api
 from conclave.node.proto import rpc
 from tests.node.api.test_kv import refusal
 from tests.support.api_client import ApiClient, Failed, failure, messages
@@ -110,6 +113,23 @@ def test_keep_alive_stream_stays_open_between_requests(client: ApiClient) -> Non
     requests.put(None)
 
     assert list(answers) == []
+
+
+def test_keep_alive_stream_that_is_slowed_down_gets_all_answers(
+    served: ServedMember, client: ApiClient, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    grant(client, 7)
+    renew = served.member.keep_alive
+    monkeypatch.setattr(lease_api, "RENEWALS_MAX", 10)
+    monkeypatch.setattr(
+        served.member,
+        "keep_alive",
+        lambda *request: asyncio.get_running_loop().call_later(0.01, renew, *request),
+    )
+
+    call = client.stream(KEEP_ALIVE, [keep_alive(7)] * 500)
+
+    assert [answer.TTL for answer in messages(call, rpc.LeaseKeepAliveResponse)] == [60] * 500
 
 
 def test_keep_alive_without_leader_fails(served: ServedMember, client: ApiClient) -> None:
