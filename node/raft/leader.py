@@ -46,12 +46,12 @@ def ticks_left(raft: Raft) -> int:
 
 def heartbeat_period(raft: Raft) -> int:
     """Return the ticks between heartbeats. They are rare while they only show that the leader is
-    alive."""
+    alive, and all are answered."""
     config, last = raft.config, raft.log.last_index
     if raft.host_busy or not config.quiet_heartbeat_ticks or raft.log.commit < last:
         return config.heartbeat_ticks
     for member, progress in raft.tracker.progress.items():
-        if member != raft.id and progress.match < last:
+        if member != raft.id and (progress.match < last or progress.unanswered):
             return config.heartbeat_ticks
     return config.quiet_heartbeat_ticks
 
@@ -61,7 +61,9 @@ def handle_reply(raft: Raft, message: AppendReply | HeartbeatReply) -> None:
     progress = raft.tracker.progress.get(message.sender)
     if progress is None:
         raft.note(NoteKind.MESSAGE_IGNORED, "reply from a non-member", message.sender)
-    elif isinstance(message, AppendReply):
+        return
+    progress.unanswered = False
+    if isinstance(message, AppendReply):
         replication.handle_append_reply(raft, message, progress)
         transfer.maybe_finish(raft, message.sender, progress)
     else:

@@ -52,6 +52,7 @@ class Progress:
         "sent_commit",
         "state",
         "told_stored",
+        "unanswered",
         "wants_commits",
         "was_active",
     )
@@ -69,6 +70,8 @@ class Progress:
         self.may_resend = False
         """Whether the next heartbeat reply may cause a repeated append. Set once per heartbeat
         period, however many extra heartbeats the reads cause."""
+        self.unanswered = False
+        """No reply has arrived since the last periodic heartbeat."""
         self.pending_snapshot = 0
         self.recent_active = active
         """Whether the follower was heard from since the last quorum check."""

@@ -239,7 +239,9 @@ class Raft:
         Source: Raft paper §5.4.2 and §8.
         """
         check(self.role is Role.CANDIDATE, "only a candidate becomes leader")
+        supporters = [member for member, granted in self.tracker.votes.items() if granted]
         self._reset(self.term)
+        self.tracker.supporters = supporters
         self.role = Role.LEADER
         self.leader = self.id
         own = self.tracker.progress[self.id]

@@ -169,7 +169,8 @@ def send_heartbeats(raft: Raft, voters: Collection[int] | None = None) -> None:
     for member, progress in raft.tracker.progress.items():
         if member == raft.id or (voters is not None and member not in voters):
             continue
-        progress.may_resend |= voters is None
+        if voters is None:
+            progress.may_resend = progress.unanswered = True
         # Entries beyond `match` may come from another leader and must not be committed there.
         commit = min(progress.match, raft.log.commit)
         progress.sent_commit = max(progress.sent_commit, commit)

@@ -13,7 +13,7 @@ class Tracker:
     """The current configuration. `progress` is sorted by member ID, so that all loops over it are
     deterministic."""
 
-    __slots__ = ("_config", "conf", "progress", "quorum", "votes")
+    __slots__ = ("_config", "conf", "progress", "quorum", "supporters", "votes")
 
     def __init__(self, config: RaftConfig, conf: ConfState, next_index: int) -> None:
         self._config = config
@@ -21,6 +21,9 @@ class Tracker:
         self.quorum = Quorum(())
         self.progress: dict[int, Progress] = {}
         self.votes: dict[int, bool] = {}
+        self.supporters: list[int] = []
+        """Members that have elected this leader. They count as heard in its first quorum check,
+        because over a slow link no other answer can have arrived by then."""
         self.switch(conf, next_index)
 
     def switch(self, conf: ConfState, next_index: int) -> None:
@@ -41,7 +44,7 @@ class Tracker:
 
     def reset(self, next_index: int) -> None:
         """Forget all votes and progress at the start of a term."""
-        self.votes = {}
+        self.votes, self.supporters = {}, []
         for member, old in self.progress.items():
             self.progress[member] = Progress(
                 self._config, next_index, learner=old.learner, active=False
@@ -62,9 +65,10 @@ class Tracker:
     def check_quorum(self, self_id: int) -> bool:
         """Whether a quorum was heard from since the last call. Starts a new period."""
         active = {
-            member: progress.recent_active or member == self_id
+            member: progress.recent_active or member == self_id or member in self.supporters
             for member, progress in self.progress.items()
         }
+        self.supporters = []
         for progress in self.progress.values():
             progress.close_period()
         return self.quorum.verdict(active) is Verdict.WON

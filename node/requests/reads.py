@@ -1,14 +1,16 @@
 """Linearizable reads: many waiting readers share one read index.
 
 A read index covers only what was committed before its round began. Readers that arrive during a
-round therefore wait for the next one. At most one round is in progress:
+round therefore wait for the next one. It begins after the answer, or after `RETRY_SECONDS`:
 
     arrive ──► gathering ──start()──► asking ──confirmed(index)──► waiting for apply ──► released
-                 ▲                      ├─ no answer for RETRY_SECONDS ─► repeated, new context
-                 └── leader_changed() ◄─┘  the leader that was asked may have been replaced
+                 ▲                      │                            │
+                 └── leader_changed() ◄─┴────────────────────────────┘
 
-A read changes nothing, so a round can be repeated at any time. A change of leader delays a reader
-by an election and does not fail it.
+An answer counts for the readers of its own round and of all earlier ones, however late it is.
+
+A change of leader delays a reader by an election and does not fail it. Confirmed readers ask again
+too: their index may include entries that the next leader does not have (docs/adr/0026).
 
 Contexts are never reused, not even after a restart (the first one is random), so that a late answer
 cannot release a newer reader. Each reader gets exactly one answer. The queue is bounded.
@@ -27,6 +29,8 @@ RETRY_SECONDS = 0.5
 
 OnFresh = Callable[[Refusal | None], None]
 """Called with None at a linearizable moment."""
+Readers = list[tuple[float, OnFresh]]
+"""Readers with their deadlines, in order of arrival."""
 
 
 class Reads:
@@ -37,12 +41,12 @@ class Reads:
         self._context = first_context
         self._pending_max = pending_max
         self._timeout_seconds = timeout_seconds
-        self._gathering: list[tuple[float, OnFresh]] = []
-        self._asking: list[tuple[float, OnFresh]] = []
-        self._asked_context: int | None = None
+        self._gathering: Readers = []
+        self._asking: deque[tuple[int, Readers]] = deque()
+        """Readers by the context of their first round, oldest first. No list is empty."""
         self._asked_at = 0.0
-        # (read index, readers): indexes never fall, so the left end is always due first.
-        self._confirmed: deque[tuple[int, list[tuple[float, OnFresh]]]] = deque()
+        self._confirmed: deque[tuple[int, Readers]] = deque()
+        """Readers by their read index, oldest first. No list is empty."""
         self.pending = 0
         """Readers without an answer."""
         self.failed = 0
@@ -65,24 +69,21 @@ class Reads:
         return bool(self._gathering)
 
     def start(self, now: float) -> int:
-        """Begin a round, or repeat one without an answer. Returns its context.
-
-        New readers join a repeated round, because it begins after they arrived.
-        """
+        """Begin a round for all readers that are not confirmed. Returns its context."""
         self._context += 1
-        self._asked_context = self._context
         self._asked_at = now
-        self._asking += self._gathering
-        self._gathering = []
+        if self._gathering:
+            self._asking.append((self._context, self._gathering))
+            self._gathering = []
         return self._context
 
     def confirmed(self, context: int, index: int) -> None:
-        """The leader answered: the round's readers may read when `index` is applied."""
-        if context != self._asked_context:
-            return
-        self._asked_context = None
-        self._confirmed.append((index, self._asking))
-        self._asking = []
+        """The leader has answered a round. Readers that arrived before it began may read when
+        `index` is applied."""
+        if context > self._context:
+            return  # an earlier process of this member has asked
+        while self._asking and self._asking[0][0] <= context:
+            self._confirmed.append((index, self._asking.popleft()[1]))
 
     def release(self, applied: int) -> None:
         """Answer all readers whose read index has been applied."""
@@ -93,25 +94,31 @@ class Reads:
                 done(None)
 
     def leader_changed(self) -> None:
-        """Abandon the round in progress, because the leader that was asked may have been replaced.
-        Its readers join the next round."""
-        self._gathering[:0] = self._asking
-        self._asking = []
-        self._asked_context = None
+        """Let all readers join the next round, because the leader or the term has changed."""
+        rounds = (*self._confirmed, *self._asking)
+        self._gathering[:0] = [reader for _, readers in rounds for reader in readers]
+        self._confirmed.clear()
+        self._asking.clear()
 
     def expire(self, now: float) -> None:
         """Refuse readers that have waited longer than the request timeout."""
-        late: list[tuple[float, OnFresh]] = []
-        for queue in (self._gathering, self._asking, *(batch for _, batch in self._confirmed)):
-            if queue and queue[0][0] <= now:
-                late += [reader for reader in queue if reader[0] <= now]
-                queue[:] = [reader for reader in queue if reader[0] > now]
-        if not self._asking:
-            self._asked_context = None
-        self._refuse(late, Timeout())
+        late: Readers = []
+        for rounds in (self._confirmed, self._asking):
+            while rounds:
+                late += _take_late(rounds[0][1], now)
+                if rounds[0][1]:
+                    break
+                rounds.popleft()
+        late += _take_late(self._gathering, now)
+        self.pending -= len(late)
+        self.failed += len(late)
+        for _, done in late:
+            done(Timeout())
 
-    def _refuse(self, readers: list[tuple[float, OnFresh]], refusal: Refusal) -> None:
-        self.pending -= len(readers)
-        self.failed += len(readers)
-        for _, done in readers:
-            done(refusal)
+
+def _take_late(readers: Readers, now: float) -> Readers:
+    """Remove and return the readers whose deadline has passed."""
+    count = next((at for at, (deadline, _) in enumerate(readers) if deadline > now), len(readers))
+    late = readers[:count]
+    del readers[:count]
+    return late

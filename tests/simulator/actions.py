@@ -158,6 +158,8 @@ def weather(world: World, node: Node) -> None:
         repeat_ms=worst.repeat_ms,
         reorder_steps=round(worst.reorder_steps * share),
         delay_ms=round(worst.delay_ms * share),
+        slow_ms=round(worst.slow_ms * share),
+        slow_channel=worst.slow_channel,
     )
     if now == Weather(copies_max=worst.copies_max, repeat_ms=worst.repeat_ms):
         now = CALM

@@ -3,11 +3,13 @@
 In this order, with T = the shortest election timeout:
 
     10 T    a random connected majority has a leader; the other members are down or partitioned
+    50 T    before any further write, each of them answers a read and a keep-alive (`rest`)
     50 T    all requests there have an answer, and these members have equal states
     20 T    (longer in some plans) the leader does not change
     20 T    under partial partitions, writes succeed while a member reaches a majority both ways
     50 T    all members are back, and their states are equal
     20 T    after a change of leaders, a read succeeds without a write before it
+    50 T    at rest, each member answers a read and a keep-alive, in some runs over slow links
 
 Source: invariants 12 and 13 of the simulator follow TigerBeetle's VOPR (safety, then liveness on a
 random core) and the partial partitions of Omni-Paxos (§2).
@@ -24,6 +26,7 @@ from conclave.node.machine.errors import Refusal
 from conclave.node.raft.message import ConfState
 from conclave.node.raft.quorum import majority
 from conclave.node.raft.ready import Role
+from tests.simulator import rest
 from tests.simulator.observer import fail
 from tests.support.member_cluster import Call, Node, Put
 
@@ -90,6 +93,7 @@ class Calm:
     def _agree(self, core: list[Node]) -> None:
         self._core = core
         self._within(LEADER_TIMEOUTS, "no leader", lambda: self._leader(core) is not None)
+        self._answer_at_rest(core)
         self._write(core)
         self._within(self._equal_timeouts, "requests are not resolved", lambda: resolved(core))
         self._within(self._equal_timeouts, "the core is not equal", lambda: self._equal(core))
@@ -105,6 +109,8 @@ class Calm:
             self._make_progress_under_cuts()
             self._within(self._equal_timeouts, "not all are equal", lambda: self._equal(everybody))
         self._read_from_successor()
+        self._within(self._equal_timeouts, "not all are equal", lambda: self._equal(everybody))
+        self._end_at_rest()
         self._within(self._equal_timeouts, "not all are equal", lambda: self._equal(everybody))
 
     # Who takes part.
@@ -310,6 +316,24 @@ class Calm:
             return False
 
         self._within(PROGRESS_TIMEOUTS, "a new leader answers no read", answered)
+
+    def _end_at_rest(self) -> None:
+        world = self._world
+        leader = self._leader(world.nodes)
+        prelude = self._chance.choice((rest.lose_announcement, rest.slow_links, None, None))
+        if leader is not None and prelude is not None:
+            prelude(world, leader)
+        self._answer_at_rest(world.nodes)
+        world.network.calm_down()
+
+    def _answer_at_rest(self, among: list[Node]) -> None:
+        questions = rest.Questions()
+
+        def answered() -> bool:
+            leader = self._leader(among)
+            return leader is not None and questions.answered(present(among, leader))
+
+        self._within(self._equal_timeouts, "a member at rest does not answer", answered)
 
     def _put(self, node: Node) -> Put:
         self._puts += 1

@@ -99,7 +99,7 @@ class SimulatedNetwork(MemoryNetwork):
         if trace.shown:
             self._trace_letter(letter, "loses" if lost else "sends")
         if not lost:
-            self._send(letter, self._clogged(way) + self._delay(weather))
+            self._send(letter, self._clogged(way) + self._delay(weather, letter.channel))
         if weather.duplicates and self._chance.random() < weather.duplicates:
             self._repeat(letter, weather)
 
@@ -123,8 +123,8 @@ class SimulatedNetwork(MemoryNetwork):
             return 0
         return until - self._step
 
-    def _delay(self, weather: Weather) -> int:
-        delay = 0
+    def _delay(self, weather: Weather, channel: Channel) -> int:
+        delay = self.steps(weather.slow_ms) if weather.slow_channel in (None, channel) else 0
         if weather.reorder_steps:
             delay += self._chance.randrange(weather.reorder_steps + 1)
         if weather.delay_ms:

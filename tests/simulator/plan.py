@@ -23,6 +23,7 @@ from conclave.node.machine import kv
 from conclave.node.member import applier, loop
 from conclave.node.storage import snapshots
 from conclave.store.config import StoreConfig
+from conclave.transport.mesh.frame import Channel
 
 FAMILIES = ("steady", "churn", "tiny", "compaction", "leases")
 SIZES = (1, 2, 3, 3, 3, 3, 4, 5, 5, 5, 7)
@@ -58,6 +59,11 @@ class Weather:
     """Maximum delay of a copy."""
     reorder_steps: int = 0
     delay_ms: int = 0
+    """Mean of a random delay."""
+    slow_ms: int = 0
+    """A delay that is the same for all frames."""
+    slow_channel: Channel | None = None
+    """The only channel with that delay; None = all."""
 
 
 @dataclass(frozen=True)
@@ -163,7 +169,7 @@ def draw(seed: int, weights: Mapping[str, float], family: str | None = None) -> 
         store_config=store_config,
         constants=constants,
         weights=drawn_weights,
-        weather=_weather(rng),
+        weather=_slowed(_weather(rng), seed),
         down_ms=down_ms,
         pause_ms=rng.choice([(50, 500), (100, 4_000), (2_000, 20_000)]),
         tick_rates=_tick_rates(rng, members),
@@ -244,6 +250,15 @@ def _weather(rng: Random) -> Weather:
         reorder_steps=maybe(rng.randrange(51), 0),
         delay_ms=maybe(rng.randrange(1, 101), 0),
     )
+
+
+def _slowed(weather: Weather, seed: int) -> Weather:
+    """Give a quarter of the runs slow links, up to a round trip of more than a second."""
+    rng = Random(f"slow/{seed}")
+    if rng.random() >= 0.25:
+        return weather
+    channel = rng.choice([None, None, Channel.CONTROL, Channel.APPEND])
+    return replace(weather, slow_ms=rng.randrange(100, 700), slow_channel=channel)
 
 
 def _tick_rates(rng: Random, members: int) -> tuple[float, ...]:

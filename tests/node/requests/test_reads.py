@@ -78,7 +78,7 @@ def test_rounds_wait_for_apply_in_order() -> None:
     assert [call.done for call in calls] == [True, True, False]
 
 
-def test_no_answer_is_asked_again_with_another_context() -> None:
+def test_late_answer_counts_only_for_readers_that_came_before_its_round() -> None:
     reads = make()
     first = reader(reads)
     old = reads.start(0.0)
@@ -96,9 +96,45 @@ def test_no_answer_is_asked_again_with_another_context() -> None:
     assert not early
     assert wants
     assert new != old
-    assert after_old == (False, False)
+    assert after_old == (True, False)
     assert first.answer is None
     assert second.answer is None
+
+
+def test_answer_to_a_repeated_round_counts_for_the_readers_of_the_first() -> None:
+    reads = make()
+    call = reader(reads)
+    reads.start(0.0)
+
+    reads.confirmed(reads.start(RETRY_SECONDS), 7)
+    reads.release(7)
+
+    assert call.answer is None
+
+
+def test_answer_to_an_earlier_process_releases_no_reader() -> None:
+    reads = make()
+    call = reader(reads)
+    context = reads.start(0.0)
+
+    for foreign in (context - 500, context + 500):
+        reads.confirmed(foreign, 7)
+    reads.release(7)
+
+    assert not call.done
+
+
+def test_expired_readers_do_not_block_later_ones() -> None:
+    reads = make()
+    reader(reads)
+    reads.confirmed(reads.start(0.0), 99)
+    later = reader(reads, 4.0)
+    reads.confirmed(reads.start(4.0), 7)
+
+    reads.expire(5.0)
+    reads.release(7)
+
+    assert later.answer is None
 
 
 def test_answer_twice_is_one() -> None:
@@ -113,7 +149,7 @@ def test_answer_twice_is_one() -> None:
     assert call.answer is None
 
 
-def test_leader_change_asks_the_round_under_way_again() -> None:
+def test_leader_change_asks_for_all_readers_again() -> None:
     reads = make()
     confirmed = reader(reads)
     reads.confirmed(reads.start(0.0), 7)
@@ -129,7 +165,7 @@ def test_leader_change_asks_the_round_under_way_again() -> None:
     reads.confirmed(reads.start(0.0), 8)
     reads.release(8)
 
-    assert before == [True, False, False]
+    assert before == [False, False, False]
     assert wanted
     assert [call.answer for call in (confirmed, asking, gathering)] == [None] * 3
     assert reads.pending == 0

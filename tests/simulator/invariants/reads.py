@@ -20,7 +20,7 @@ class FreshReads(Check):
         subject.facts["reads"] = {}
 
     def read_asked(self, subject: Subject, context: int, *, again: bool) -> None:
-        subject.facts["reads"] = {context: self.ledger.commit}
+        subject.facts["reads"][context] = self.ledger.commit
 
     def read_confirmed(self, subject: Subject, context: int, index: int) -> None:
         wanted = subject.facts["reads"].get(context, 0)

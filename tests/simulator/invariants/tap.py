@@ -315,7 +315,7 @@ def _tap_reads(subject: Subject, checks: Sequence[Check]) -> None:
     start, confirmed = reads.start, reads.confirmed
 
     def starting(now: float) -> int:
-        again = reads._asked_context is not None
+        again = bool(reads._asking)
         context = start(now)
         for listener in on_asked:
             listener(subject, context, again=again)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections import deque
+
 import pytest
 
 from conclave.node.raft import leader, read_index, replication
@@ -41,6 +43,44 @@ def blind_to_early_commits(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(read_index, "_newest_commit", lambda raft: raft.log.commit)
 
 
+@mutant(45, "a confirmed read outlives its leader")
+def confirmed_read_kept(patch: pytest.MonkeyPatch) -> None:
+    """Readers keep a read index with entries that the next leader does not have. Their round stays
+    first in the queue after they have timed out, and blocks all later ones until enough is written.
+
+    Caught by: 12, a member at rest answers no read.
+    """
+    leader_changed, expire = Reads.leader_changed, Reads.expire
+
+    def keep_confirmed(self: Reads) -> None:
+        confirmed, self._confirmed = self._confirmed, deque()
+        leader_changed(self)
+        self._confirmed = confirmed
+
+    def keep_empty_rounds(self: Reads, now: float) -> None:
+        confirmed = self._confirmed.copy()
+        expire(self, now)
+        self._confirmed = confirmed
+
+    patch.setattr(Reads, "leader_changed", keep_confirmed)
+    patch.setattr(Reads, "expire", keep_empty_rounds)
+
+
+@mutant(46, "a repeated question discards the answer to the one before")
+def late_answer_discarded(patch: pytest.MonkeyPatch) -> None:
+    """Only the answer to the newest round counts. Over a slow link it never arrives in time.
+
+    Caught by: 12, a member at rest answers no read.
+    """
+    confirmed = Reads.confirmed
+
+    def confirm_newest(self: Reads, context: int, index: int) -> None:
+        if context == self._context:
+            confirmed(self, context, index)
+
+    patch.setattr(Reads, "confirmed", confirm_newest)
+
+
 @mutant(13, "a read index before the own term commits")
 def read_before_commit(patch: pytest.MonkeyPatch) -> None:
     """A new leader uses its commit index before an entry of its own term is committed. The leader
@@ -63,14 +103,11 @@ def context_reused(patch: pytest.MonkeyPatch) -> None:
     Caught by: 8, a read below what was acknowledged before it began; 9, the clients' history.
     """
 
+    start_round = Reads.start
+
     def start(self: Reads, now: float) -> int:
-        if not self._asking or self._asked_context is None:
-            self._context += 1
-        self._asked_context = self._context
-        self._asked_at = now
-        self._asking += self._gathering
-        self._gathering = []
-        return self._context
+        self._context -= bool(self._asking)
+        return start_round(self, now)
 
     patch.setattr(Reads, "start", start)
 
