@@ -4,11 +4,12 @@ r"""Types the commands of a documentation page like a newcomer, and compares wha
     kill leader → n1 (11 ms)        its output; numbers may differ, and the order of lines
     …                               any lines, or any text within a line
 
-Commands whose output the page leaves out, and those in blocks of `sh`, must succeed. A drill may
-exceed its budget or show nothing: that depends on the machine. All commands share one shell.
+Commands whose output the page leaves out, and those in blocks of `sh`, must succeed. All commands
+share one shell. A drill may take longer than its budget allows, because that depends on the
+machine. The rest of its output has to be as the page shows it.
 
-`<!-- needs docker -->` before a block leaves it out on machines without this program. So a name
-that is no program, such as `github`, leaves it out everywhere.
+`<!-- needs jq -->` before a block leaves it out on machines without this program. The page's test
+then names the block in a skip. `NO_TEST_HAS` lists the needs that no machine meets.
 """
 
 from __future__ import annotations
@@ -19,7 +20,9 @@ import select
 import shutil
 import subprocess
 import sys
-from collections.abc import Iterator, Mapping
+import tempfile
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from pathlib import Path
 from typing import NamedTuple
 
@@ -27,12 +30,32 @@ import psutil
 from markdown_it import MarkdownIt
 
 from conclave.tools.cli.framework.exit import Exit
+from tests.support.live_cluster import processes_in
 from tests.support.process_end import end_all
 
 DEADLINE_S = 240
 """Only ends a hang."""
-BUSY = "the machine was too busy"
-"""The reason of a drill that shows nothing."""
+ROOT = Path(__file__).parents[2]
+NO_TEST_HAS = {
+    "the-submodule": "a project with conclave as its git submodule",
+    "your-controller": "a Kubernetes controller of the reader",
+    "kwok": "neither Debian nor conda-forge has it",
+    "kwokctl": "neither Debian nor conda-forge has it",
+}
+SETTINGS = {"NO_COLOR": "1", "CONCLAVE_DOWN_YES": "1", "CONCLAVE_DRILL_SERVICE_FAULTS": "pause"}
+"""The newcomer says yes to questions, and is in a hurry."""
+HURRIED = re.compile(r"(?<=\s)(kube-)?leader-kill(?!\S)")
+"""Drills that run with short waits where the page does not show their output."""
+OWN_TEST = """
+import os
+
+
+def test_cluster_is_there():
+    assert os.environ["ETCDCTL_ENDPOINTS"]
+"""
+VERDICT = re.compile(r"\S+\s+(✓ PASSED|✗ OVER BUDGET|\? VOID)")
+LIMIT = re.compile(r"the limit is (\S+)")
+DURATION = re.compile(r"([\d.]+(ms|s|m))+")
 NEEDS = re.compile(r"<!-- needs (.+?) -->")
 LOOP = r"""
 exec 3<&0 </dev/null 2>&1
@@ -44,6 +67,7 @@ fcntl.ioctl(socket.socket(), 0x8914, struct.pack("16sh", b"lo", 1))  # SIOCSIFFL
 os.execvp(sys.argv[1], sys.argv[1:])
 """
 """The usual ports are free there, whatever runs on this machine."""
+IN_OWN_NETWORK = ("unshare", "--map-root-user", "--net", sys.executable, "-c", OWN_NETWORK)
 UNIT = r"(?:\s?(?:ms|s|m|h|%|[kKMG]i?B?(?:/s)?)(?![a-zA-Z]))?"
 SHAPES = (
     (re.compile(r"\x1b\[[\d;]*m"), ""),
@@ -119,13 +143,62 @@ def difference(expected: list[str], found: list[str]) -> list[str]:
     return missing + [f"+ {line}" for line in left if whole or missing]
 
 
+def is_only_slow(code: int, lines: list[str]) -> bool:
+    """Return whether a drill, or a comparison of two, failed by nothing but durations."""
+    text = " ".join(" ".join(lines).split())
+    if code == Exit.VOID:
+        return "the machine was too busy" in text
+    return code == Exit.BUDGET and all(map(DURATION.match, LIMIT.findall(text)))
+
+
+def stumbles(typed: Typed, code: int, lines: list[str]) -> list[str]:
+    """Return what is wrong with the result of a command; [] = it is what the page shows."""
+    whole, slow = lines or ["no output"], is_only_slow(code, lines)
+    if not typed.output:
+        return [] if code == Exit.DONE or slow else whole
+    if code in (Exit.VIOLATED, Exit.ABORTED) and Exit(code).name not in "".join(typed.output):
+        return whole
+    differs = difference(typed.output, lines)
+    if differs and slow and any(map(VERDICT.match, typed.output)):
+        # The verdict and its reasons take the place of the first line.
+        expected = ["…", *(line for line in typed.output if not VERDICT.match(line))]
+        return difference(expected, [re.sub(r"(≤ \S+) ✗", r"\1 ✓", line) for line in lines])
+    return differs
+
+
+def hurried(command: str, folder: Path) -> str:
+    """Return the command with a copy of its drill in `folder`, whose waits are short."""
+
+    def copy(name: re.Match[str]) -> str:
+        drill = (ROOT / "tools" / "drill" / "library" / f"{name[0]}.yaml").read_text()
+        if name[1]:  # each round rolls out a deployment
+            drill = re.sub(r"(?m)^repeat: \d+$", "repeat: 1", drill)
+        else:
+            drill = re.sub(r"sleep: \d+s", "sleep: 100ms", drill)
+        folder.mkdir(exist_ok=True)
+        (folder / f"{name[0]}.yaml").write_text(drill)
+        return f"{folder}/{name[0]}.yaml"
+
+    return HURRIED.sub(copy, command) if re.match(r"conclave (drill )?run ", command) else command
+
+
+def lacking(typed: Typed, path: str) -> list[str]:
+    """Return the needs of a command that the folders of `path` do not meet."""
+    return [
+        name for name in typed.needs if name in NO_TEST_HAS or not shutil.which(name, path=path)
+    ]
+
+
 class Newcomer:
     """A shell in a new directory, on a network of its own."""
 
-    def __init__(self, directory: Path, environment: Mapping[str, str]) -> None:
-        shell = [sys.executable, "-c", OWN_NETWORK, "bash", "--norc", "-c", LOOP]
+    def __init__(
+        self, directory: Path, environment: Mapping[str, str], place: Sequence[str] = IN_OWN_NETWORK
+    ) -> None:
+        """`place` is a command that runs its arguments in another network."""
+        self._directory, self._path = directory, environment["PATH"]
         self._shell = subprocess.Popen(
-            ["unshare", "--map-root-user", "--net", *shell],
+            [*place, "bash", "--norc", "-c", LOOP],
             cwd=directory,
             env=environment,
             stdin=subprocess.PIPE,
@@ -153,15 +226,14 @@ class Newcomer:
 
     def try_page(self, page: str) -> list[str]:
         """Type all commands of a page, and return what a newcomer would stumble over."""
-        trouble = []
-        for typed in typed_commands(page):
-            if not all(shutil.which(name) for name in typed.needs):
-                continue
-            code, lines = self.type(typed.command)
-            differs = difference(typed.output, lines) if typed.output else []
-            failed = code not in (0, Exit.BUDGET) and not typed.output
-            if (differs or failed) and not any(BUSY in line for line in lines):
-                shown = "\n".join(differs or lines)
+        commands = [typed for typed in typed_commands(page) if not lacking(typed, self._path)]
+        trouble = [] if commands else ["the page has no command that can be typed here"]
+        for typed in commands:
+            quick = self._directory / "hurried"
+            code, lines = self.type(
+                typed.command if typed.output else hurried(typed.command, quick)
+            )
+            if shown := "\n".join(stumbles(typed, code, lines)):
                 trouble.append(f"line {typed.line}: {typed.command}\nexit code {code}\n{shown}\n")
         return trouble
 
@@ -169,3 +241,35 @@ class Newcomer:
         assert self._shell.stdin
         self._shell.stdin.close()
         self._shell.wait(DEADLINE_S)
+
+
+def search_path() -> str:
+    """Return the newcomer's PATH."""
+    folders = [f"{sys.prefix}/bin", os.environ["PATH"], os.environ.get("KUBE_BIN")]
+    return os.pathsep.join(filter(None, folders))
+
+
+@contextmanager
+def newcomer_in(
+    home: Path, place: Sequence[str] = IN_OWN_NETWORK, **variables: str
+) -> Iterator[Newcomer]:
+    """A newcomer in a new checkout that `make` has installed, without any cluster."""
+    for name in ("Makefile", "setup.cfg", "pyproject.toml"):
+        shutil.copyfile(ROOT / name, home / name)
+    shutil.copytree(ROOT / "docs", home / "docs")
+    (home / ".venv").mkdir()
+    (home / ".venv" / "bin").symlink_to(Path(sys.prefix) / "bin")
+    for mark in {"installed", *(path.name for path in Path(sys.prefix).glob("installed*"))}:
+        (home / ".venv" / mark).touch()
+    (home / "tests").mkdir()
+    (home / "tests" / "test_own.py").write_text(OWN_TEST)
+    kept = {name: os.environ[name] for name in ("LANG", "LC_ALL") if name in os.environ}
+    with tempfile.TemporaryDirectory(prefix="cl-", dir="/tmp") as runtime:  # socket paths are short
+        own = {"HOME": str(home), "PATH": search_path(), "XDG_RUNTIME_DIR": runtime}
+        newcomer = Newcomer(home, kept | own | SETTINGS | variables, place)
+        try:
+            yield newcomer
+            newcomer.type("cd; conclave down --all --wipe")
+        finally:
+            newcomer.close()
+            end_all(processes_in(Path(runtime)))

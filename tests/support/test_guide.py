@@ -1,0 +1,62 @@
+"""What the newcomer of the guides' tests excuses, and what not."""
+
+import pytest
+
+from conclave.tools.cli.framework.exit import Exit
+from tests.support.guide import Newcomer, Typed, hurried, stumbles
+
+PASSED = "mine  ✓ PASSED  seed 9  5 faults"
+BUSY = "mine  ? VOID  the machine was too busy: load 18 on 2 processors"
+SLOW = "mine  ✗ OVER BUDGET  unavailable_max was 5.2s, the limit is 4s"
+COST = "unavailable  35 ms  max ≤ 4s ✓"
+OVER = "unavailable  5.2 s  max ≤ 4s ✗"
+CHECKS = "checks  revision ✓ · watch ✓"
+SHOWN = Typed(1, "conclave drill run mine", [PASSED, COST, CHECKS], [])
+NOT_SHOWN = SHOWN._replace(output=[])
+
+
+@pytest.mark.parametrize("typed", [SHOWN, NOT_SHOWN])
+@pytest.mark.parametrize(("code", "verdict"), [(Exit.VOID, BUSY), (Exit.BUDGET, SLOW)])
+def test_long_duration_is_excused(typed, code, verdict):
+    assert not stumbles(typed, code, [verdict, "  seed 9  5 faults", OVER, CHECKS])
+
+
+@pytest.mark.parametrize("typed", [SHOWN, NOT_SHOWN])
+@pytest.mark.parametrize(
+    ("code", "verdict"),
+    [
+        (Exit.VIOLATED, "mine  ✗ VIOLATED  service shop: no answer; the machine was too busy"),
+        (Exit.ABORTED, "mine  ! ABORTED  the machine was too busy"),
+        (Exit.VOID, "mine  ? VOID  the final state is not known"),
+        (Exit.BUDGET, "mine  ✗ OVER BUDGET  elections_max was 9, the limit is 3"),
+        (Exit.FAILED, "error: the machine was too busy"),
+    ],
+)
+def test_other_verdict_is_not_excused(typed, code, verdict):
+    assert stumbles(typed, code, [verdict, COST, CHECKS])
+
+
+def test_busy_machine_excuses_no_other_line():
+    assert f"- {CHECKS}" in stumbles(SHOWN, Exit.VOID, [BUSY, OVER, "checks  revision ✓ · watch ?"])
+
+
+def test_broken_promise_is_not_hidden_by_an_ellipsis():
+    assert stumbles(SHOWN._replace(output=["…"]), Exit.VIOLATED, ["1 write was lost"])
+
+
+def test_page_that_types_nothing_is_trouble(tmp_path):
+    newcomer = Newcomer(tmp_path, {"PATH": "/usr/bin:/bin"}, place=())
+
+    trouble = newcomer.try_page("<!-- needs no-such-program -->\n```sh\ntrue\n```\n")
+
+    newcomer.close()
+    assert trouble == ["the page has no command that can be typed here"]
+
+
+def test_hurried_drill_keeps_its_faults(tmp_path):
+    command = hurried("conclave drill run leader-kill  # five times", tmp_path)
+
+    assert command == f"conclave drill run {tmp_path}/leader-kill.yaml  # five times"
+    drill = (tmp_path / "leader-kill.yaml").read_text()
+    assert "repeat: 5" in drill
+    assert "sleep: 1s" not in drill
