@@ -58,6 +58,7 @@ ANY_PORTS = -1
 RestartPolicy = Literal["never", "on-failure", "always"]
 EngineName = Literal["conclave", "etcd"]
 LeaderLoss = Literal["fast", "etcd"]
+Transport = Literal["shared-memory", "zeromq"]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -110,6 +111,8 @@ class ClusterConfig(ClusterLimits):
     leader_loss: str = "fast"
     """What the death of a leader costs. `fast`: members notice its closed connection, and repeat
     lost requests. `etcd`: as in etcd, only its silence counts, and lost requests time out."""
+    transport: str = "shared-memory"
+    """How the log travels between nodes: `shared-memory`, or `zeromq` like all other messages."""
     tick_ms: int = 10
     heartbeat_ticks: int = 5
     election_ticks: int = 50
@@ -132,6 +135,14 @@ class ClusterConfig(ClusterLimits):
         _require(
             self.leader_loss in get_args(LeaderLoss),
             f"leader loss {self.leader_loss!r}: use {' or '.join(get_args(LeaderLoss))}",
+        )
+        _require(
+            self.transport in get_args(Transport),
+            f"transport {self.transport!r}: use {' or '.join(get_args(Transport))}",
+        )
+        _require(
+            self.engine != "etcd" or self.transport != "zeromq",
+            "--transport does not work with --engine etcd, which has its own; leave one out",
         )
         _require(
             self.engine != "etcd" or not self.seed_path,

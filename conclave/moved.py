@@ -97,8 +97,7 @@ _PACKAGES = {
     ): "beginning=bootstrap founding=identity place=data_directory",
     ("transport", "transport"): "pausable_transport=impaired_transport valve=impaired_transport",
     ("transport", "transport.mesh"): (
-        "arena fault frame impaired=fault_mesh link=peer_connection memory mesh port route "
-        "traffic zeromq"
+        "fault frame impaired=fault_mesh link=peer_connection memory mesh port route traffic zeromq"
     ),
     ("transport", "transport.shared_memory"): "board=document page region",
     ("transport.tls", "transport.tls"): "rehearsal=check",

@@ -180,7 +180,7 @@ def serve(config: NodeConfig, context: ProcessContext) -> int:
     store = open_store_when_free(config, reporter)
     check_not_removed(store, config.member_id)
     book = AddressBook(config.cluster_id, config.members)
-    mesh: MeshPort = open_mesh(config, incarnation, book)
+    mesh: MeshPort = open_mesh(config, incarnation, book, reporter)
     page = StatusPage(config.page_path) if config.page_path else StatusPage.private()
     events = uvloop.new_event_loop()
     asyncio.set_event_loop(events)
@@ -266,7 +266,7 @@ def client_sockets(config: NodeConfig) -> Iterator[ListeningSocket]:
         )
 
 
-def open_mesh(config: NodeConfig, incarnation: int, book: AddressBook) -> Mesh:
+def open_mesh(config: NodeConfig, incarnation: int, book: AddressBook, reporter: Reporter) -> Mesh:
     """Open the connections to the other members: TCP if configured, else unix sockets."""
     routes: Routes = UnixRoutes(
         config.run_directory, config.member_id, book.address, book.set_announced
@@ -282,12 +282,16 @@ def open_mesh(config: NodeConfig, incarnation: int, book: AddressBook) -> Mesh:
         member_id=config.member_id,
         incarnation=incarnation,
         directory=config.run_directory,
-        arena_paths={spec.id: spec.arena_path for spec in config.members if spec.arena_path},
+        shared_memory=config.shared_memory,
         frame_bytes_max=max(
             FRAME_BYTES_MAX, config.limits.max_request_bytes + 2 * PARCEL_BYTES_MAX
         ),
     )
-    return Mesh(mesh_config, routes, introduce=book.introduction)
+
+    def ring_failed(peer: int, error: OSError) -> None:
+        reporter.log("transport.ring_failed", peer=f"{peer:x}", reason=str(error))
+
+    return Mesh(mesh_config, routes, introduce=book.introduction, ring_failed=ring_failed)
 
 
 def check_not_removed(store: Store, member_id: int) -> None:

@@ -150,8 +150,6 @@ class MemberSpec(msgspec.Struct, frozen=True, kw_only=True):
     client_host: str
     client_port: int
     client_scheme: Literal["http", "https"] = "http"
-    arena_path: str = ""
-    """Shared memory that this member writes and its peers read; "" = none."""
     peer_urls: tuple[str, ...] = ()
     """Addresses for the other members; () = a socket in the run directory."""
     advertised_urls: tuple[str, ...] = ()
@@ -185,6 +183,8 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):
     """Whether clients of other machines may connect although there are no users."""
     peer_address: str = ""
     """Loopback "host:port" for the other members; "" = sockets in the run directory."""
+    shared_memory: bool = True
+    """The log goes through shared memory to members in the run directory. False = ZeroMQ only."""
     announced_address: str = ""
     """Address that this member announces to the others; "" = the one in the roster, which may be
     old."""

@@ -58,6 +58,7 @@ from conclave.cluster.resources.ports import Reservation, choose
 from conclave.cluster.resources.served_nodes import ServedNodes
 from conclave.cluster.services.services import Services
 from conclave.cluster.state import LIVE
+from conclave.cluster.supervisor.frame_totals import FrameTotals
 from conclave.cluster.supervisor.leadership import reigns
 from conclave.cluster.supervisor.status import status_document
 from conclave.cluster.supervisor.supervisor import Supervisor
@@ -142,6 +143,7 @@ class Daemon:
         self._meter = Meter()
         self._orphans = Orphans()
         self._trend = Trend()
+        self._frames = FrameTotals()
         self._stopping: asyncio.Task[None] | None = None
         self._stopped = asyncio.Event()
         self.wipe = config.ephemeral
@@ -375,7 +377,9 @@ class Daemon:
         # Imported here: it takes a quarter of the start, and most clusters have no Prometheus.
         from conclave.cluster.supervisor.metrics import exposition
 
-        return exposition(self.status())
+        pages = (node.page.status() for node in self.supervisor.nodes)
+        own = self.supervisor.config.engine == "conclave"
+        return exposition(self.status(), self._frames.update(pages) if own else {})
 
     def ready(self) -> bool:
         """Whether the cluster is ready, as `up` defines it."""

@@ -55,7 +55,6 @@ RELAY_PAUSE_S: Final = 0.1
 class EtcdEngine(Engine):
     """The engine of one cluster."""
 
-    has_arenas = False
     leader_leaves_last = True
 
     def __init__(

@@ -36,8 +36,6 @@ class Engine(Protocol):
     Methods with a body are for engines that derive from this class and have nothing to add.
     """
 
-    has_arenas: bool
-    """Whether the members use shared memory for large messages."""
     refused: Mapping[str, str] = MappingProxyType({})
     """Commands that the engine does not support → the reason."""
     leader_leaves_last: bool
@@ -142,7 +140,6 @@ class Engine(Protocol):
 class OwnEngine(Engine):
     """conclave's own nodes."""
 
-    has_arenas = True
     leader_leaves_last = False
     process_config = staticmethod(node_config)
 

@@ -83,7 +83,6 @@ class TargetCluster(msgspec.Struct, frozen=True, kw_only=True):
 class TargetEngine(Engine):
     """The engine of one target."""
 
-    has_arenas = False
     refused = REFUSED
     leader_leaves_last = False
 

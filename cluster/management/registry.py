@@ -12,7 +12,6 @@ import os
 import tempfile
 from contextlib import suppress
 from dataclasses import replace
-from functools import partial
 from pathlib import Path
 
 import msgspec
@@ -30,13 +29,8 @@ from conclave.cluster.resources.served_nodes import ServedNodes
 from conclave.cluster.resources.shared_memory import SharedMemory
 from conclave.cluster.supervisor.table import Node
 from conclave.node.metrics.status_page import StatusPageReader, create_page
-from conclave.transport.mesh.arena import ARENA_BYTES, create_arena
 from conclave.transport.shared_memory.document import create_document
 from conclave.transport.tls import ServerFiles
-
-SMALL_ARENA_BYTES = 2 << 20
-"""For clusters that live as long as a test. Reserving the usual size takes longer than a fork.
-Messages for which an arena has no room go through the sockets."""
 
 
 class NodeRegistry:
@@ -186,11 +180,8 @@ class NodeRegistry:
         configuration.save(self._paths.config, self.config, identity)
 
     def _share(self, name: str) -> NodeResources:
-        create = partial(self._pages.create, name)
-        size = SMALL_ARENA_BYTES if self.config.unsafe_no_fsync else ARENA_BYTES
         port = self._reservation.ports[node_number(name) - 1]
-        arena = create("arena", partial(create_arena, size=size)) if self._engine.has_arenas else ""
-        return NodeResources(port, create("page", create_page), arena, self._reach)
+        return NodeResources(port, self._pages.create(name, "page", create_page), self._reach)
 
     def _row(self, name: str, member_id: int, *, learner: bool = False) -> Node:
         shared = self._shared[name]

@@ -21,11 +21,10 @@ LOG_ENTRIES_HELD = 100_000
 
 @dataclass(frozen=True, slots=True)
 class NodeResources:
-    """A node's client port and shared memory, which the supervisor holds."""
+    """A node's client port and status page, which the supervisor holds."""
 
     port: int
     page_path: str
-    arena_path: str
     reach: Reach = LOCAL
     """Where clients elsewhere reach the port."""
 
@@ -72,6 +71,7 @@ def node_config(
         tls=tls,
         listen=shared[name].reach.addresses,
         open_to_network=config.open_to_network,
+        shared_memory=config.transport == "shared-memory",
         ticks=node_ticks(config),
         repeat_lost_requests=config.leader_loss == "fast",
         limits=node_limits(config),
@@ -121,7 +121,6 @@ def _members(
             client_host=config.host,
             client_port=shared[name].port,
             client_scheme=scheme,
-            arena_path=shared[name].arena_path,
             peer_urls=(socket_url(str(paths.public_directory), member),),
             advertised_urls=advertised_urls(name, shared[name], scheme),
         )

@@ -1,4 +1,4 @@
-"""The nodes' shared memory: status pages and arenas, as memfds of the supervisor.
+"""The nodes' status pages and the document of faults, as memfds of the supervisor.
 
 A memfd has no name, so nothing stays in /dev/shm after a crash. Other processes open it as
 /proc/<supervisor>/fd/<n>. Its memory is reserved at creation, so that a full machine refuses here

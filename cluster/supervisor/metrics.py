@@ -22,6 +22,7 @@ from prometheus_client.registry import Collector
 
 from conclave.cluster.document import FaultKind, NodeDocument, ServiceDocument, StatusDocument
 from conclave.cluster.supervisor.status import STATE_WORDS
+from conclave.transport.mesh.traffic import Via
 
 NODE_GAUGES: Mapping[str, tuple[str, str, float]] = {
     "uptime_ms": ("conclave_node_uptime_seconds", "Since the process was started.", 1e-3),
@@ -44,22 +45,24 @@ NODE_GAUGES: Mapping[str, tuple[str, str, float]] = {
 QUANTILES: Mapping[str, str] = {"p50_ms": "0.5", "p99_ms": "0.99", "max_ms": "1"}
 
 
-def exposition(status: StatusDocument) -> bytes:
-    """The metrics page."""
+def exposition(status: StatusDocument, frames: Mapping[Via, int]) -> bytes:
+    """The metrics page. `frames` is empty if the members are not conclave's own."""
     registry = CollectorRegistry()
-    registry.register(_Page(status))
+    registry.register(_Page(status, frames))
     return generate_latest(registry)
 
 
 class _Page(Collector):
-    def __init__(self, status: StatusDocument) -> None:
+    def __init__(self, status: StatusDocument, frames: Mapping[Via, int]) -> None:
         self._status = status
+        self._frames = frames
 
     def collect(self) -> Iterable[Metric]:
         yield from _cluster(self._status)
         yield from _nodes(self._status["nodes"])
         yield from _services(self._status["services"])
         yield from _links(self._status)
+        yield _transport(self._frames)
         yield from _faults(self._status)
 
 
@@ -163,6 +166,15 @@ def _links(status: StatusDocument) -> Iterable[Metric]:
             if value is not None:
                 trips.add_metric([*ends, quantile], value / 1e3)
     yield from (trips, counts)
+
+
+def _transport(frames: Mapping[Via, int]) -> Metric:
+    sent = CounterMetricFamily(
+        "conclave_transport_frames", "Frames that the nodes sent to each other.", labels=["via"]
+    )
+    for via, count in frames.items():
+        sent.add_metric([via.value], count)
+    return sent
 
 
 def _faults(status: StatusDocument) -> Iterable[Metric]:

@@ -138,6 +138,7 @@ def settings_of(config: ClusterConfig) -> dict[str, int | str]:
         "heartbeat-interval": config.tick_ms * config.heartbeat_ticks,
         "election-timeout": config.tick_ms * config.election_ticks,
         "leader-loss": config.leader_loss,
+        **({} if config.engine == "etcd" else {"transport": config.transport}),
         **limits,
     }
 

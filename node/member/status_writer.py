@@ -23,6 +23,7 @@ from conclave.node.metrics.counters import Samples
 from conclave.node.metrics.status import ALARMS
 from conclave.node.metrics.status_page import NodeStatus, StatusPage
 from conclave.node.proto import rpc_pb2
+from conclave.transport.mesh.traffic import Via
 
 PAGE_INTERVAL_SECONDS = 0.05
 """The page is written at most this often, and when there is a new leader."""
@@ -138,5 +139,7 @@ class StatusWriter:
                 corrupt=int(parts.machine.corrupt),
                 write_p50_ns=int(self._write_times[0] * 1e9),
                 write_p99_ns=int(self._write_times[1] * 1e9),
+                zeromq_frames=parts.mesh.counters.sent_via[Via.ZEROMQ],
+                shared_memory_frames=parts.mesh.counters.sent_via[Via.SHARED_MEMORY],
             )
         )

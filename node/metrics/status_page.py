@@ -73,6 +73,9 @@ class NodeStatus(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     write_p50_ns: int = 0
     write_p99_ns: int = 0
     """Durations of writes by this member's clients in the last ten seconds."""
+    zeromq_frames: int = 0
+    shared_memory_frames: int = 0
+    """Frames that this process has sent to its peers on each way."""
 
 
 class LinkFigures(msgspec.Struct, frozen=True, kw_only=True, gc=False):

@@ -4,12 +4,13 @@
     mesh frame ──► Parcel ──► Raft messages, calls, round-trip times
 
 A turn of the loop sends one frame per peer and channel, or more if the messages are too large.
-Heartbeats, votes and read indexes use the control channel, so that they never wait behind entries.
-Snapshots have a channel and a module of their own (`node.storage.snapshots`). A message that cannot
-be sent is lost, which Raft tolerates. The caller learns which peers were unreachable.
+The append channel carries the log and all that a client waits for. Periodic heartbeats, votes and
+transfers use the control channel, so that they never wait behind entries. There is no order between
+channels. Snapshots have a channel and a module of their own (`node.storage.snapshots`). A message
+that cannot be sent is lost, which Raft tolerates. The caller learns which peers were unreachable.
 
-A parcel with a heartbeat carries the sender's monotonic time, and the parcel with the answer
-returns it. All members run on one host and share this clock. So the receiver knows how old a
+A parcel with a periodic heartbeat carries the sender's monotonic time, and the parcel with the
+answer returns it. All members run on one host and share this clock. So the receiver knows how old a
 heartbeat is, and drops those that piled up while it was stopped.
 """
 
@@ -29,9 +30,11 @@ from conclave.node.raft.message import (
     AppendReply,
     Heartbeat,
     HeartbeatReply,
-    InstallSnapshot,
     Message,
     Propose,
+    ProposeDropped,
+    ReadIndex,
+    ReadIndexReply,
     entries_bytes,
 )
 from conclave.transport.mesh.mesh import Channel, MeshPort, Received
@@ -139,7 +142,10 @@ PARCEL_BYTES_MAX = 1 << 20
 exceed the frame size. One message always fits, since entries and proposals are limited."""
 ROUND_TRIP_BOUNDS_SECONDS = tuple(0.0001 * 2**step for step in range(16))
 """As in etcd's metric etcd_network_peer_round_trip_time_seconds."""
-ENTRY_TRAFFIC = frozenset({Append, AppendReply, Propose, InstallSnapshot})
+_AWAITED_BY_CLIENTS = frozenset(
+    {Append, AppendReply, Propose, ProposeDropped, ReadIndex, ReadIndexReply}
+    | {LeaseAsk, LeaseReply, ChangeAsk, ChangeReply}
+)
 _encode = msgspec.msgpack.Encoder().encode
 _decode = msgspec.msgpack.Decoder(Parcel).decode
 _CALLS = _encode(Parcel(0, 0, []))[:4]
@@ -169,8 +175,7 @@ class Peers:
             failpoint("raft.before-send")
         groups: dict[tuple[int, Channel], list[Message]] = {}
         for message in messages:
-            channel = Channel.APPEND if type(message) in ENTRY_TRAFFIC else Channel.CONTROL
-            groups.setdefault((message.to, channel), []).append(message)
+            groups.setdefault((message.to, channel_of(message)), []).append(message)
         unsent: list[Message] = []
         for (to, channel), group in groups.items():
             left = 0
@@ -184,8 +189,9 @@ class Peers:
         return unsent
 
     def call(self, to: int, calls: list[Call]) -> bool:
-        """Send calls to one member. Return False if they could not be sent."""
-        return self._mesh.send(to, Channel.CONTROL, _encode(Parcel(0, 0, [], calls)))
+        """Send calls of one kind to one member. Return False if they could not be sent."""
+        channel = channel_of(calls[0]) if calls else Channel.CONTROL
+        return self._mesh.send(to, channel, _encode(Parcel(0, 0, [], calls)))
 
     def open(self, received: Received, now_ns: int) -> tuple[Sequence[Message], Sequence[Call]]:
         """Decode one frame. Messages that name another sender than the frame are dropped."""
@@ -245,6 +251,15 @@ class Peers:
             if now_ns - parcel.stamp > self._stale_ns:
                 return [m for m in messages if not isinstance(m, Heartbeat)]
         return messages
+
+
+def channel_of(message: Message | Call) -> Channel:
+    """Return the channel on which a message travels."""
+    if type(message) in _AWAITED_BY_CLIENTS:
+        return Channel.APPEND
+    if isinstance(message, (Heartbeat, HeartbeatReply)) and message.for_read:
+        return Channel.APPEND
+    return Channel.CONTROL
 
 
 def repeatable(channel: Channel, payload: bytes) -> bool:

@@ -63,7 +63,14 @@ def handle_heartbeat(raft: Raft, message: Heartbeat) -> None:
     acknowledged."""
     raft.log.commit_to(message.commit)
     raft.send(
-        HeartbeatReply(raft.id, message.sender, raft.term, message.context, raft.wants_commits)
+        HeartbeatReply(
+            raft.id,
+            message.sender,
+            raft.term,
+            message.context,
+            raft.wants_commits,
+            message.for_read,
+        )
     )
 
 

@@ -170,14 +170,17 @@ class Heartbeat(PeerMessage, frozen=True, array_like=True, tag=7, gc=False):
 
     commit: Number
     context: int = 0
+    for_read: bool = False
+    """It is sent for a read round, not because the heartbeat period has passed."""
 
 
 class HeartbeatReply(PeerMessage, frozen=True, array_like=True, tag=8, gc=False):
-    """The answer to `Heartbeat`, with its `context`. It promises nothing durable and is sent at
-    once."""
+    """The answer to `Heartbeat`, with its `context` and `for_read`. It promises nothing durable
+    and is sent at once."""
 
     context: int = 0
     wants_commits: bool = True
+    for_read: bool = False
 
 
 class InstallSnapshot(PeerMessage, frozen=True, array_like=True, tag=9):

@@ -174,7 +174,8 @@ def send_heartbeats(raft: Raft, voters: Collection[int] | None = None) -> None:
         # Entries beyond `match` may come from another leader and must not be committed there.
         commit = min(progress.match, raft.log.commit)
         progress.sent_commit = max(progress.sent_commit, commit)
-        raft.send(Heartbeat(raft.id, member, raft.term, commit, raft.reads.counter))
+        for_read = voters is not None
+        raft.send(Heartbeat(raft.id, member, raft.term, commit, raft.reads.counter, for_read))
 
 
 def report_unreachable(progress: Progress) -> None:

@@ -1,9 +1,9 @@
-"""Measures a message between two members, through the socket and through shared memory.
+"""Measures a message between two members, through ZeroMQ and through a ring.
 
     python -m tests.bench.mesh [--rounds 3] [--json]
 
-Two processes send a payload back and forth, so each figure covers both directions. Both paths are
-measured in turns, and the output has the medians. ADR 4 derives its threshold from them.
+Two processes send a payload back and forth, so each figure covers both directions. Both ways are
+measured in turns, and the output has the medians.
 """
 
 from __future__ import annotations
@@ -15,20 +15,17 @@ import signal
 import tempfile
 import time
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from statistics import median
 from typing import Final, NamedTuple
 
-from conclave import syscalls
 from conclave.node.kernel import readable
 from conclave.tools.bench.errors import BenchFailed
-from conclave.transport.mesh.arena import create_arena
 from conclave.transport.mesh.mesh import Channel, Mesh, MeshConfig
 
 SCHEMA: Final = "conclave/mesh.v1"
 _KIB: Final = 1 << 10
-SIZES: Final = tuple(kib * _KIB for kib in (4, 16, 32, 64, 256, 1024, 2048, 4096, 8192))
-_ARENA_BYTES: Final = 32 << 20
+SIZES: Final = tuple(kib * _KIB for kib in (1, 4, 16, 32, 64, 256, 1024, 2048, 4096, 8192))
 _FRAME_BYTES_MAX: Final = 16 << 20
 """Larger than in the product, for the largest payload."""
 _BYTES: Final = 64 << 20
@@ -47,51 +44,36 @@ class Cost(NamedTuple):
     """Average processor time of the sending process, including its I/O thread."""
 
 
-def measure_mesh(threshold_bytes: int, sizes: Sequence[int]) -> list[Cost]:
-    """Measure payloads. Those of `threshold_bytes` and more use shared memory.
+def measure_mesh(sizes: Sequence[int], *, shared_memory: bool) -> list[Cost]:
+    """Measure payloads of each size on one of the two ways.
 
     Raises:
         BenchFailed: an echo did not arrive.
     """
     with tempfile.TemporaryDirectory(prefix="bench-mesh-") as directory:
-        arenas = {
-            member: syscalls.memfd_create(f"arena-{member}") for member in (_ASKING, _ECHOING)
-        }
-        try:
-            for arena in arenas.values():
-                create_arena(arena, _ARENA_BYTES)
-            paths = {member: f"/proc/{os.getpid()}/fd/{fd}" for member, fd in arenas.items()}
 
-            def mesh(member: int, peer: int) -> Mesh:
-                made = Mesh(
-                    MeshConfig(
-                        cluster_id=1,
-                        member_id=member,
-                        incarnation=member,
-                        directory=directory,
-                        arena_paths=paths,
-                        arena_threshold_bytes=threshold_bytes,
-                        frame_bytes_max=_FRAME_BYTES_MAX,
-                    )
+        def mesh(member: int, peer: int) -> Mesh:
+            made = Mesh(
+                MeshConfig(
+                    cluster_id=1,
+                    member_id=member,
+                    incarnation=member,
+                    directory=directory,
+                    shared_memory=shared_memory,
+                    frame_bytes_max=_FRAME_BYTES_MAX,
                 )
-                made.add_peer(peer)
-                return made
+            )
+            made.add_peer(peer)
+            return made
 
-            child = os.fork()
-            if not child:
-                try:
-                    _echo(mesh(_ECHOING, _ASKING))
-                finally:
-                    os._exit(1)
-            with _ended(child):
-                asking = mesh(_ASKING, _ECHOING)
-                try:
-                    return [_measure(asking, size) for size in sizes]
-                finally:
-                    asking.close()
-        finally:
-            for arena in arenas.values():
-                os.close(arena)
+        child = os.fork()
+        if not child:
+            try:
+                _echo(mesh(_ECHOING, _ASKING))
+            finally:
+                os._exit(1)
+        with _ended(child), closing(mesh(_ASKING, _ECHOING)) as asking:
+            return [_measure(asking, size) for size in sizes]
 
 
 @contextmanager
@@ -106,13 +88,13 @@ def _ended(child: int) -> Iterator[None]:
 def _echo(mesh: Mesh) -> None:
     while True:
         payload = _next(mesh)
-        while not mesh.send(_ASKING, Channel.BULK, payload):
+        while not mesh.send(_ASKING, Channel.APPEND, payload):
             time.sleep(0.001)
 
 
 def _measure(mesh: Mesh, size: int) -> Cost:
     payload = os.urandom(size)
-    while not mesh.send(_ECHOING, Channel.BULK, payload):  # until the processes are connected
+    while not mesh.send(_ECHOING, Channel.APPEND, payload):  # until the processes are connected
         mesh.receive(1)
         time.sleep(0.001)
     _next(mesh)
@@ -121,7 +103,7 @@ def _measure(mesh: Mesh, size: int) -> Cost:
     processor = time.process_time()
     for _ in range(trips):
         began = time.perf_counter()
-        mesh.send(_ECHOING, Channel.BULK, payload)
+        mesh.send(_ECHOING, Channel.APPEND, payload)
         _next(mesh)
         walls.append(time.perf_counter() - began)
     return Cost(median(walls) * 1e6, (time.process_time() - processor) / trips * 1e6)
@@ -144,11 +126,11 @@ def main(arguments: Sequence[str] | None = None) -> int:
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--json", action="store_true")
     options = parser.parse_args(arguments)
-    ways = {"socket": _FRAME_BYTES_MAX, "memory": 0}
+    ways = {"socket": False, "memory": True}
     rounds: dict[str, list[list[Cost]]] = {way: [] for way in ways}
     for _ in range(options.rounds):
-        for way, threshold in ways.items():
-            rounds[way].append(measure_mesh(threshold, SIZES))
+        for way, shared_memory in ways.items():
+            rounds[way].append(measure_mesh(SIZES, shared_memory=shared_memory))
     rows = [
         {
             "kib": size // _KIB,

@@ -9,6 +9,8 @@ to end the process. Nothing else is.
 
 from __future__ import annotations
 
+import os
+from collections import deque
 from collections.abc import Iterable, Iterator
 from functools import cache
 from zlib import crc32
@@ -59,11 +61,9 @@ from conclave.store.boot import open_memory_store
 from conclave.store.config import StoreConfig
 from conclave.store.installer import Installer
 from conclave.store.memory import MemoryEngine
-from conclave.transport.mesh.arena import PAGE_BYTES, Arena, ArenaReader, Descriptor, create_arena
 from conclave.transport.mesh.frame import (
     HEADER_BYTES,
     Channel,
-    Flag,
     Frame,
     FrameRejected,
     Identity,
@@ -71,7 +71,7 @@ from conclave.transport.mesh.frame import (
     encode,
 )
 from conclave.transport.mesh.mesh import STRANGERS_MAX, Mesh, MeshConfig, Received
-from conclave.transport.shared_memory.region import RegionUnusable
+from conclave.transport.shared_memory.ring import SLOTS, Descriptors, RingReader, RingWriter
 from tests.fuzz.disk import scratch
 from tests.fuzz.target import Tape, Target, block
 from tests.support.store_parts import appended
@@ -95,7 +95,7 @@ def checked(message: bytes) -> bytes:
 
 
 def fuzz_frame(data: bytes) -> None:
-    """A message: rejected, or exactly what its frame is encoded to."""
+    """A message: rejected, or what its frame is encoded to, except for the ignored bytes."""
     tape = Tape(data)
     guard = tape.octet() & GUARD
     message = checked(tape.rest()) if guard else tape.rest()
@@ -103,18 +103,18 @@ def fuzz_frame(data: bytes) -> None:
         frame = decode(message)
     except FrameRejected:
         return
-    assert encode(frame) == message
+    assert encode(frame) == checked(message[:56] + bytes(16) + message[72:])
 
 
 def frame_of(payload: bytes = b"payload", **changes: int) -> bytes:
     """A frame of the peer's present life for ours."""
-    plain = Frame(Channel.APPEND, 0, CLUSTER, PEER, ME, THEIRS, MINE, 1, 0, 0, payload)
+    plain = Frame(Channel.APPEND, CLUSTER, PEER, ME, THEIRS, MINE, 1, payload)
     return encode(msgspec.structs.replace(plain, **changes))
 
 
 def frame_seeds() -> Iterator[bytes]:
     """Frames with and without payload."""
-    for message in (frame_of(), frame_of(b"", channel=Channel.CONTROL), frame_of(flags=Flag.ARENA)):
+    for message in (frame_of(), frame_of(b"", channel=Channel.CONTROL)):
         yield b"\x00" + message
         yield b"\x01" + message
 
@@ -122,26 +122,15 @@ def frame_seeds() -> Iterator[bytes]:
 # Admission.
 
 
-@cache
-def _arena_paths() -> dict[int, str]:
-    paths = {member: str(scratch(f"mesh-arena.{member}")) for member in (ME, PEER)}
-    for path in paths.values():
-        create_arena(path, 4 * PAGE_BYTES)
-    return paths
-
-
 def fuzz_admission(data: bytes) -> None:
     """Each probe or frame that reaches a mesh is accepted or counted."""
     tape = Tape(data)
-    theirs = Arena(_arena_paths()[PEER], THEIRS, age_ns_max=1)
-    theirs.put(b"from the arena")
     mesh = Mesh(
         MeshConfig(
             cluster_id=CLUSTER,
             member_id=ME,
             incarnation=MINE,
             directory=str(scratch("x").parent),
-            arena_paths=_arena_paths(),
         )
     )
     try:
@@ -150,7 +139,6 @@ def fuzz_admission(data: bytes) -> None:
         mesh.send(PEER, Channel.APPEND, bytes(40_000))
     finally:
         mesh.close()
-        theirs.close()
 
 
 def _admit_all(mesh: Mesh, tape: Tape) -> None:
@@ -171,24 +159,22 @@ def _admit_all(mesh: Mesh, tape: Tape) -> None:
         admitted += 1
         if received is not None:
             assert received.sender == PEER
-            assert len(received.payload) <= max(len(content), 4 * PAGE_BYTES)
+            assert len(received.payload) <= len(content)
     assert steps == admitted + rejected
     assert len(mesh._strangers) <= STRANGERS_MAX
     assert mesh.peers() == [PEER]
 
 
 def admission_seeds() -> Iterator[bytes]:
-    """A peer that greets and talks, through its arena too; its next life; a stranger."""
+    """A peer that greets and talks; its next life; a stranger."""
 
     def probe(**changes: int) -> bytes:
         plain = Identity(CLUSTER, PEER, THEIRS, 5)
         return b"\x80" + block(msgspec.structs.replace(plain, **changes).encode())
 
-    descriptor = Descriptor(THEIRS, 1, PAGE_BYTES, 14, crc32(b"from the arena")).encode()
     talk = [
         b"\x41" + block(frame_of(sequence=2)),
-        b"\x40" + block(frame_of(channel=Channel.CONTROL, sequence=3, append_seen=1)),
-        b"\x41" + block(frame_of(descriptor, sequence=4, flags=Flag.ARENA | Flag.READS_ARENA)),
+        b"\x40" + block(frame_of(channel=Channel.CONTROL, sequence=3)),
         b"\x42" + block(frame_of(channel=Channel.BULK, sequence=5)),
     ]
     yield probe() + b"".join(talk)
@@ -199,39 +185,49 @@ def admission_seeds() -> Iterator[bytes]:
 # Shared memory.
 
 
-def fuzz_arena(data: bytes) -> None:
-    """A descriptor over an arena that was written over: nothing, or bytes with that checksum."""
+RING_BYTES = 600
+
+
+def fuzz_ring(data: bytes) -> None:
+    """Writes, reads and damage in any order: each frame arrives once and in order, unless it was in
+    the ring while that was damaged."""
     tape = Tape(data)
-    path = str(scratch("arena"))
-    create_arena(path, 4 * PAGE_BYTES)
-    arena = Arena(path, THEIRS, age_ns_max=1)
-    for size in (10, 5000):
-        arena.put(bytes(size))
-    arena.close()
-    descriptor = Descriptor.decode(tape.block())
-    with open(path, "r+b") as file:
-        while tape.left:
-            file.seek(tape.number(2) % (4 * PAGE_BYTES))
-            file.write(tape.block())
-        file.truncate(4 * PAGE_BYTES)
+    writer = RingWriter(RING_BYTES)
+    reader = RingReader(Descriptors(*map(os.dup, writer.descriptors)))
+    unread: deque[bytes] = deque()
+    exposed = 0  # the oldest unread frames, which may be damaged
     try:
-        reader = ArenaReader(path)
-    except RegionUnusable:
-        return
-    if descriptor is not None and (payload := reader.get(descriptor)) is not None:
-        assert len(payload) == descriptor.length
-        assert crc32(payload) == descriptor.crc
-    reader.close()
+        while tape.left:
+            action, number = tape.octet() % 3, tape.octet()
+            if action == 0:
+                frame = frame_of(bytes(number), sequence=tape.left)
+                if writer.write(frame):
+                    unread.append(frame)
+                else:
+                    assert unread, "an empty ring has room"
+            elif action == 1:
+                reader.notice()
+                assert reader.waiting == len(unread)
+                for message in reader.take(number):
+                    whole = message == unread.popleft()
+                    assert whole or exposed
+                    assert len(message) <= 8 * SLOTS + RING_BYTES
+                    exposed = max(0, exposed - 1)
+            else:
+                offset = number + 8 * SLOTS * (tape.octet() & 1)  # in the slots or in the frames
+                os.pwrite(writer.descriptors.memory, tape.block()[:64], offset)
+                exposed = len(unread)
+    finally:
+        writer.close()
+        reader.close()
 
 
-def arena_seeds() -> Iterator[bytes]:
-    """Descriptors of both payloads, and one whose slot was reused."""
-    first = Descriptor(THEIRS, 1, PAGE_BYTES, 10, crc32(bytes(10)))
-    second = Descriptor(THEIRS, 2, 2 * PAGE_BYTES, 5000, crc32(bytes(5000)))
-    yield block(first.encode())
-    yield block(second.encode())
-    yield block(second.encode()) + (2 * PAGE_BYTES).to_bytes(2, "little") + block(b"other")
-    yield block(second.encode()) + b"\x00\x00" + block(b"cnclarn2")
+def ring_seeds() -> Iterator[bytes]:
+    """Frames that go round the ring; damaged slots; damaged frames."""
+    write, read = b"\x00\x64", b"\x01\x01"
+    yield write * 4 + (read + write) * 8
+    for place in (b"\x00", b"\x01"):
+        yield write * 2 + b"\x02\x03" + place + block(b"\xff" * 8) + read * 2 + write + read
 
 
 @cache
@@ -476,7 +472,7 @@ def steps(flags: int, payloads: Iterable[bytes]) -> bytes:
 TARGETS = (
     Target("frame", fuzz_frame, frame_seeds, 150),
     Target("admission", fuzz_admission, admission_seeds, 60),
-    Target("arena", fuzz_arena, arena_seeds, 80),
+    Target("ring", fuzz_ring, ring_seeds, 80),
     Target("page", fuzz_page, page_seeds, 80),
     Target("parcel", fuzz_parcel, parcel_seeds, 150),
     Target("chunk", fuzz_chunk, chunk_seeds, 100),

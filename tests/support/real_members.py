@@ -26,7 +26,6 @@ from conclave.node.config import MemberSpec, NodeConfig, Ticks
 from conclave.node.faults.schema import AnyFault, encode_faults
 from conclave.node.metrics.status_page import NodeStatus, StatusPageReader, create_page
 from conclave.node.raft.ready import Role
-from conclave.transport.mesh.arena import create_arena
 from conclave.transport.shared_memory.document import DocumentWriter, create_document
 
 ROOT = Path(__file__).parents[2]
@@ -100,7 +99,6 @@ class RealMembers:
         for member in ids:
             (directory / f"n{member}").mkdir(parents=True)
             create_page(str(directory / f"n{member}" / "page"))
-            create_arena(str(directory / f"n{member}" / "arena"), 1 << 20)
         create_document(str(directory / "board"))
         self._board = DocumentWriter(str(directory / "board"))
         specs = tuple(
@@ -109,7 +107,6 @@ class RealMembers:
                 name=f"n{member}",
                 client_host="127.0.0.1",
                 client_port=0,
-                arena_path=str(directory / f"n{member}" / "arena"),
             )
             for member in ids
         )

@@ -1,4 +1,4 @@
-"""What every mesh promises: the same tests over ZeroMQ and in memory."""
+"""What every mesh promises: the same tests with rings, with ZeroMQ alone, and in memory."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ import pytest
 
 from conclave.tools.bench.etcd import free_ports
 from conclave.transport.errors import InvariantViolated
-from conclave.transport.mesh.arena import create_arena
+from conclave.transport.mesh.fault_mesh import FaultMesh
 from conclave.transport.mesh.memory import MemoryNetwork
 from conclave.transport.mesh.mesh import Channel, Mesh, MeshConfig, MeshPort, Received, Unsent
 from conclave.transport.mesh.route import TcpRoutes
@@ -40,13 +40,10 @@ class Ground(Protocol):
 
 
 class ZeroMqGround:
-    def __init__(self, directory: Path, *, arenas: bool) -> None:
+    def __init__(self, directory: Path, *, shared_memory: bool) -> None:
         self._directory = directory
         self._meshes: list[Mesh] = []
-        self._arena_paths: dict[int, str] = {}
-        for member in (1, 2, 3) if arenas else ():
-            self._arena_paths[member] = str(directory / f"arena.{member}")
-            create_arena(self._arena_paths[member], 1 << 20)
+        self._shared_memory = shared_memory
 
     def join(self, member: int, incarnation: int, cluster: int = CLUSTER) -> MeshPort:
         mesh = Mesh(
@@ -55,7 +52,7 @@ class ZeroMqGround:
                 member_id=member,
                 incarnation=incarnation,
                 directory=str(self._directory),
-                arena_paths=self._arena_paths,
+                shared_memory=self._shared_memory,
             )
         )
         self._meshes.append(mesh)
@@ -66,7 +63,10 @@ class ZeroMqGround:
             select.select(mesh.filenos(), [], [], 0.2)
 
     def wait_for_control(self, mesh: MeshPort) -> None:
-        """It is there already: the kernel delivers small frames at once."""
+        inner = mesh._mesh if isinstance(mesh, FaultMesh) else mesh
+        listener = dict(inner._listeners)[Channel.CONTROL]
+        assert listener._socket.poll(int(DEADLINE_S * 1000))
+        listener.notice()  # the poll has used up the news of its descriptor
 
     def close(self) -> None:
         for mesh in self._meshes:
@@ -119,7 +119,7 @@ class MemoryGround:
         """Nothing outlives the network."""
 
 
-@pytest.fixture(params=["zeromq", "zeromq without arena", "tcp", "memory", "impaired"])
+@pytest.fixture(params=["rings", "zeromq", "tcp", "memory", "impaired"])
 def ground(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Ground]:
     ground: Ground
     if request.param == "memory":
@@ -127,9 +127,9 @@ def ground(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Ground]:
     elif request.param == "tcp":
         ground = TcpGround()
     elif request.param == "impaired":
-        ground = ImpairedGround(tmp_path, arenas=True)
+        ground = ImpairedGround(tmp_path, shared_memory=True)
     else:
-        ground = ZeroMqGround(tmp_path, arenas=request.param == "zeromq")
+        ground = ZeroMqGround(tmp_path, shared_memory=request.param == "rings")
     yield ground
     ground.close()
 
@@ -193,9 +193,10 @@ def test_payload_arrives_as_it_was_with_sender_life_and_channel(ground: Ground) 
 def test_any_size_up_to_the_bound_arrives_whole(ground: Ground, size: int) -> None:
     one, two = pair(ground)
     payload = bytes(range(256)) * (size // 256) + bytes(size % 256)
-    assert one.send(2, Channel.BULK, payload)
+    for channel in Channel:
+        assert one.send(2, channel, payload)
 
-    assert drain(two, 1) == [payload]
+    assert drain(two, len(Channel)) == [payload] * len(Channel)
 
 
 def test_payload_over_the_bound_breaks_an_invariant(ground: Ground) -> None:
@@ -215,11 +216,12 @@ def test_channel_keeps_its_order(ground: Ground, channel: Channel) -> None:
     assert drain(two, len(wanted)) == wanted
 
 
-def test_small_and_large_payloads_of_a_channel_keep_their_order(ground: Ground) -> None:
+@pytest.mark.parametrize("channel", Channel)
+def test_small_and_large_payloads_keep_their_order(ground: Ground, channel: Channel) -> None:
     one, two = pair(ground)
-    wanted = [bytes([number]) * (50_000 if number % 2 else 50) for number in range(16)]
+    wanted = [bytes([number]) * (50 if number % 2 else 70_000) for number in range(16)]
     for payload in wanted:
-        assert one.send(2, Channel.APPEND, payload)
+        assert one.send(2, channel, payload)
 
     assert drain(two, len(wanted)) == wanted
 

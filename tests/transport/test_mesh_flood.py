@@ -55,7 +55,7 @@ def test_what_is_dropped_does_not_hold_a_turn_up(tmp_path: Path, message: bytes)
             select.select([sockets.fileno()], [], [], 0.01)
         for dialer in dialers:
             assert all(dialer.send(message) for _ in range(EACH))
-        frame = Frame(0, 0, CLUSTER, PEER, ME, 21, 11, 2**40, 0, 0, b"payload")
+        frame = Frame(0, CLUSTER, PEER, ME, 21, 11, 2**40, b"payload")
         assert dialers[0].send(encode(frame))
         looks = payloads = 0
         while not payloads:

@@ -37,8 +37,8 @@ from conclave.tools.cli.launch_progress import find_program
 from conclave.tools.quantity import format_bytes
 from conclave.tools.version import DISTRIBUTION
 from conclave.tools.view.reach_view import OPEN_TO
-from conclave.transport.mesh.arena import ARENA_BYTES
 from conclave.transport.shared_memory.region import reserve
+from conclave.transport.shared_memory.ring import RING_BYTES
 
 Level = Literal["ok", "warn", "fail"]
 PYTHON_MIN = (3, 11)
@@ -167,7 +167,7 @@ def check_shared_memory(size: int) -> Finding:
         reason = with_limit(error.strerror or str(error))
         fix = "allow memfd_create in the sandbox, or provide more memory"
         return Finding("shared memory", "fail", f"no {format_bytes(size)}: {reason}", fix)
-    return Finding("shared memory", "ok", f"{format_bytes(size)} available for a node's arena")
+    return Finding("shared memory", "ok", f"{format_bytes(size)} available for a link's ring")
 
 
 def check_limits(limits: Iterable[Limit]) -> list[Finding]:
@@ -400,7 +400,7 @@ def examine(
         check_loopback(loopback_refusal()),
         check_open_files(*resource.getrlimit(resource.RLIMIT_NOFILE)),
         check_memory(psutil.virtual_memory().available),
-        check_shared_memory(ARENA_BYTES),
+        check_shared_memory(RING_BYTES),
         *check_limits(LIMITS),
         check_runtime_directory(runtime),
         *check_disk(data),

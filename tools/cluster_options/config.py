@@ -15,6 +15,7 @@ from conclave.cluster.config import (
     EngineName,
     LeaderLoss,
     RestartPolicy,
+    Transport,
     load,
     paths_of,
 )
@@ -109,6 +110,11 @@ def up_options() -> list[click.Parameter]:
             help="Replace a dead leader fast, or after 1 to 2 s as etcd.  [default: fast]",
         ),
         click.Option(
+            ["--transport"],
+            type=click.Choice(get_args(Transport)),
+            help="How the log travels between nodes.  [default: shared-memory]",
+        ),
+        click.Option(
             ["--from-snapshot", "seed_path"],
             metavar="FILE",
             type=FILE,
@@ -154,6 +160,7 @@ def cluster_config(
         "open_to_network": options["open_to_network"],
         "restart_policy": options["restart_policy"],
         "first_leader": options["first_leader"],
+        "transport": options["transport"],
         "seed_path": options["seed_path"],
         "etcd_path": options["etcd_path"],
         "client_links": options["client_links"],

@@ -4,9 +4,9 @@ A frame names its sender and receiver *and their incarnations*. A member draws a
 every start, and refuses frames meant for an earlier one. No field is used before the checksum over
 header and payload is verified. The payload is opaque here.
 
-    offset  0  magic 4s | version u8 | channel u8 | flags u8 | zero u8
+    offset  0  magic 4s | version u8 | channel u8 | flags u16, all zero
             8  cluster | sender | to | incarnation | to_incarnation          5 × u64
-           48  sequence | append_seen | bulk_seen                            3 × u64
+           48  sequence u64 | 16 bytes that are ignored
            72  length u32 | crc u32 (CRC-32 of bytes 0–75 and of the payload)
            80  payload
 
@@ -14,13 +14,12 @@ All numbers are little-endian, because both ends are on one host. The checksum i
 standard library computes it at 7 GB/s, and CRC-32C would need another dependency.
 
 `sequence` increases with every frame of a sender, so that a channel delivers in order and at most
-once. `append_seen` and `bulk_seen` acknowledge the frames received from the other side, which frees
-arena slots (see `transport.mesh.arena`).
+once. Members of earlier releases fill the ignored bytes, and can be in the same cluster.
 """
 
 from __future__ import annotations
 
-from enum import IntEnum, IntFlag, StrEnum
+from enum import IntEnum, StrEnum
 from struct import Struct as Layout
 from typing import Final
 from zlib import crc32
@@ -30,10 +29,10 @@ import msgspec
 MAGIC: Final = b"cncl"
 VERSION: Final = 1
 
-_PREFIX: Final = Layout("<4sBBBxQQQQQ")
-_TAIL: Final = Layout("<QQQI")
+_PREFIX: Final = Layout("<4sBBxxQQQQQ")
+_TAIL: Final = Layout("<Q16xI")
 _CRC: Final = Layout("<I")
-_HEADER: Final = Layout("<4sBBBBQQQQQQQQII")
+_HEADER: Final = Layout("<4sBBHQQQQQQ16xII")
 HEADER_BYTES: Final = _HEADER.size
 _CRC_OFFSET: Final = HEADER_BYTES - _CRC.size
 
@@ -42,29 +41,19 @@ _IDENTITY_MARK: Final = b"C"
 
 
 class Channel(IntEnum):
-    """The kinds of traffic. Each has its own socket.
+    """The kinds of traffic. Each has its own queue and its own order.
 
     Otherwise, heartbeats would wait behind snapshots, and the delay could cause an election.
     """
 
     CONTROL = 0
-    """Heartbeats, votes, acknowledgements: small, and read first."""
+    """Periodic heartbeats, votes, transfers: read first. Through ZeroMQ."""
     APPEND = 1
-    """Log entries."""
+    """The log, and all that a client waits for. Through shared memory, if the peer has a ring."""
     BULK = 2
-    """Snapshot chunks."""
+    """Snapshot chunks. Through ZeroMQ."""
 
 
-class Flag(IntFlag):
-    """Properties of the payload and of its sender."""
-
-    ARENA = 1
-    """The payload is a `Descriptor`. The bytes are in the sender's arena."""
-    READS_ARENA = 2
-    """The sender can read the receiver's arena, so descriptors may be sent to it."""
-
-
-_FLAGS_KNOWN: Final = int(Flag.ARENA | Flag.READS_ARENA)
 _CHANNELS: Final = len(Channel)
 
 
@@ -91,8 +80,6 @@ class Rejection(StrEnum):
     """Meant for an earlier incarnation of this member."""
     ORDER = "order"
     """Not newer than the last frame of its channel."""
-    ARENA = "arena"
-    """Its arena slot was reused before it was copied, or cannot be read."""
 
 
 class FrameRejected(Exception):
@@ -108,7 +95,6 @@ class Frame(msgspec.Struct, frozen=True, gc=False):
     """A message with a correct checksum. Sender and receiver are not checked yet."""
 
     channel: int
-    flags: int
     cluster: int
     sender: int
     to: int
@@ -117,8 +103,6 @@ class Frame(msgspec.Struct, frozen=True, gc=False):
     to_incarnation: int
     """The incarnation of the receiver for which the frame is meant."""
     sequence: int
-    append_seen: int
-    bulk_seen: int
     payload: bytes
 
 
@@ -133,22 +117,21 @@ class Stamp:
     def __init__(
         self,
         channel: int,
-        flags: int,
         cluster: int,
         sender: int,
         to: int,
         incarnation: int,
         to_incarnation: int,
     ) -> None:
-        """Set all fields except the payload and the sequence numbers."""
+        """Set all fields except the payload and the sequence number."""
         self._prefix = _PREFIX.pack(
-            MAGIC, VERSION, channel, flags, cluster, sender, to, incarnation, to_incarnation
+            MAGIC, VERSION, channel, cluster, sender, to, incarnation, to_incarnation
         )
         self._prefix_crc = crc32(self._prefix)
 
-    def encode(self, payload: bytes, sequence: int, append_seen: int, bulk_seen: int) -> bytes:
+    def encode(self, payload: bytes, sequence: int) -> bytes:
         """Return the complete frame."""
-        tail = _TAIL.pack(sequence, append_seen, bulk_seen, len(payload))
+        tail = _TAIL.pack(sequence, len(payload))
         crc = crc32(payload, crc32(tail, self._prefix_crc))
         return b"".join((self._prefix, tail, _CRC.pack(crc), payload))
 
@@ -157,14 +140,13 @@ def encode(frame: Frame) -> bytes:
     """Return the bytes of one frame. Use `Stamp` to encode many."""
     stamp = Stamp(
         frame.channel,
-        frame.flags,
         frame.cluster,
         frame.sender,
         frame.to,
         frame.incarnation,
         frame.to_incarnation,
     )
-    return stamp.encode(frame.payload, frame.sequence, frame.append_seen, frame.bulk_seen)
+    return stamp.encode(frame.payload, frame.sequence)
 
 
 def decode(data: bytes) -> Frame:
@@ -180,15 +162,12 @@ def decode(data: bytes) -> Frame:
         version,
         channel,
         flags,
-        zero,
         cluster,
         sender,
         to,
         incarnation,
         to_incarnation,
         sequence,
-        append_seen,
-        bulk_seen,
         length,
         crc,
     ) = _HEADER.unpack_from(data)
@@ -203,21 +182,9 @@ def decode(data: bytes) -> Frame:
         raise FrameRejected(Rejection.CHECKSUM)
     if channel >= _CHANNELS:
         raise FrameRejected(Rejection.CHANNEL)
-    if flags & ~_FLAGS_KNOWN or zero:
+    if flags:
         raise FrameRejected(Rejection.FLAGS)
-    return Frame(
-        channel,
-        flags,
-        cluster,
-        sender,
-        to,
-        incarnation,
-        to_incarnation,
-        sequence,
-        append_seen,
-        bulk_seen,
-        payload,
-    )
+    return Frame(channel, cluster, sender, to, incarnation, to_incarnation, sequence, payload)
 
 
 def flip_bit(data: bytes, bit: int) -> bytes:

@@ -1,8 +1,8 @@
 """Sends messages to the peers of one member, and receives theirs.
 
-    send:    payload ──► PeerConnection ──► frame, or arena slot + frame with descriptor ─┐
-                                 small frames: a unix socket, others and snapshots: ZeroMQ ◄─┘
-    receive: frame ──► decode ──► cluster, recipient, sender, incarnations, order ──► payload
+    send:    payload ──► frame ──┬── control, bulk ──► ZeroMQ ───────────────────┐
+                                 └── append ─────────► ring in shared memory ────┤
+    receive: payload ◄── cluster, recipient, sender, incarnations, order ◄── decode
 
 The mesh delivers a payload at most once, in the order of its channel, or not at all. A message that
 cannot be sent at once is refused. There are no retries and no acknowledgements, because Raft
@@ -17,7 +17,6 @@ list (`introduce`).
 
 from __future__ import annotations
 
-import os
 import time
 from collections.abc import Callable, Collection, Mapping
 from contextlib import ExitStack
@@ -27,11 +26,8 @@ from typing import Final
 import msgspec
 
 from conclave.transport.errors import check
-from conclave.transport.mesh.arena import Arena
-from conclave.transport.mesh.direct import Inbox
 from conclave.transport.mesh.frame import (
     HEADER_BYTES,
-    MAGIC,
     Channel,
     FrameRejected,
     Identity,
@@ -41,9 +37,11 @@ from conclave.transport.mesh.frame import (
 )
 from conclave.transport.mesh.peer_connection import PeerConnection
 from conclave.transport.mesh.port import MeshPort, Received
+from conclave.transport.mesh.rings import IncomingRings, OutgoingRing
 from conclave.transport.mesh.route import Routes, UnixRoutes
 from conclave.transport.mesh.traffic import Counters, PeerCounters, Unsent
-from conclave.transport.mesh.zeromq import PATH_BYTES_MAX, Dialer, Sockets
+from conclave.transport.mesh.zeromq import Dialer, Sockets
+from conclave.transport.shared_memory.ring import RING_BYTES
 
 __all__ = [
     "Channel",
@@ -76,14 +74,12 @@ class MeshConfig(msgspec.Struct, frozen=True, kw_only=True):
     """Drawn at random at every start of the process; not 0."""
     directory: str = ""
     """Directory with the sockets of all members, if `routes` is not given."""
-    arena_paths: Mapping[int, str] = {}
-    """Arena by member ID, including this member's. A member without one sends complete payloads."""
-    arena_threshold_bytes: int = 32 << 10
-    """Minimum size of payloads in the arena. Smaller ones are faster in the frame."""
-    arena_age_ms_max: int = 2_000
-    """Time after which a slot is reused although its reader did not answer."""
+    shared_memory: bool = True
+    """The append channel uses rings between members of one directory. False = ZeroMQ only."""
+    ring_bytes: int = RING_BYTES
+    """Size of each ring, unless `frame_bytes_max` needs a larger one."""
     queue_frames_max: int = 512
-    """Unsent frames per peer on the control and append channels: two windows of Raft."""
+    """Frames per peer that ZeroMQ queues on the control and append channels: two Raft windows."""
     bulk_queue_frames_max: int = 32
     frame_bytes_max: int = FRAME_BYTES_MAX
 
@@ -96,22 +92,24 @@ class Mesh:
         config: MeshConfig,
         routes: Routes | None = None,
         introduce: Callable[[], bytes] | None = None,
+        ring_failed: Callable[[int, OSError], object] = lambda peer, error: None,
     ) -> None:
-        """Claim this member's addresses, open its arena and start to listen.
+        """Claim this member's addresses and start to listen.
 
         By default, `routes` are unix sockets in the directory. `introduce` returns the answer for a
-        future member that asks for the member list; None = no answer.
+        future member that asks for the member list; None = no answer. `ring_failed` is called if
+        the system refuses the ring to a peer, which then gets everything through ZeroMQ.
 
         Raises:
             Claimed: another process runs as this member in this directory.
             PathTooLong: the directory's name is too long for a socket path.
             CannotListen: an address cannot be bound.
-            RegionUnusable: this member's arena cannot be mapped.
         """
         check(config.incarnation > 0 and config.member_id > 0, "ids are not zero")
         self._config = config
         self._routes = routes or UnixRoutes(config.directory, config.member_id)
         self._introduce = introduce
+        self._ring_failed = ring_failed
         with ExitStack() as undo:
             self._claim = self._routes.claim()
             if self._claim is not None:
@@ -133,15 +131,14 @@ class Mesh:
         self._identity = Identity(
             config.cluster_id, config.member_id, config.incarnation, time.monotonic_ns()
         )
-        self._arena = _open_arena(config)
         self._sockets = Sockets(message_bytes_max=config.frame_bytes_max)
         undo.callback(self._sockets.close)
-        own_path = self._routes.direct(config.member_id)
-        self._inbox = _open_inbox(own_path, self._sockets) if own_path else None
         self._listeners = [
             (channel, self._sockets.listen(address, queue_messages_max=self._queue(channel)))
             for channel, address in self._routes.own()
         ]
+        path = self._ring_socket(config.member_id)
+        self._rings = IncomingRings(path, self._admit_ring, self._sockets) if path else None
         self._dialled: dict[int, str] = {}  # by member
 
     @property
@@ -175,14 +172,7 @@ class Mesh:
         self._dialled[peer] = self._routes.to(peer, Channel.CONTROL)
 
         connection = self._connections[peer] = PeerConnection(
-            self._identity,
-            peer,
-            dial,
-            self._sockets.hang_up,
-            arena=self._arena,
-            peer_arena_path=config.arena_paths.get(peer, ""),
-            arena_threshold_bytes=config.arena_threshold_bytes,
-            direct_path=self._routes.direct(peer),
+            self._identity, peer, dial, self._sockets.hang_up, partial(self._open_ring, peer)
         )
         # It may have connected before it became a peer, and will not send another probe.
         if (stranger := self._strangers.pop(peer, None)) is not None:
@@ -239,51 +229,45 @@ class Mesh:
     def send(self, to: int, channel: Channel, payload: bytes) -> bool:
         """Send a payload without blocking; False = not sent, so tell Raft."""
         check(len(payload) + HEADER_BYTES <= self._config.frame_bytes_max, "a payload fits a frame")
-        connection = self._connections.get(to)
-        if connection is None or not connection.incarnation:
-            return self._unsent(to, Unsent.STRANGER if connection is None else Unsent.SILENT)
-        counters = self._counters
-        sequence = self._sequence = self._sequence + 1
-        sent: bool | None = None
-        if connection.wants_arena(channel, payload):
-            sent = connection.send_via_arena(channel, payload, sequence)
-            counters.arena_sent += sent is True
-            counters.arena_fallbacks += sent is None
-        if sent is None:
-            sent = connection.send(channel, payload, sequence)
-        if not sent:
-            return self._unsent(to, Unsent.BLOCKED)
-        counters.sent += 1
-        counters.sent_bytes += len(payload)
-        counters.peers[to].sent_bytes += len(payload)
-        return True
+        return self._send(to, channel, payload, None)
 
     def send_damaged(self, to: int, channel: Channel, payload: bytes, bit: int) -> bool:
         """Send a payload in a frame with one flipped bit."""
+        return self._send(to, channel, payload, bit)
+
+    def _send(self, to: int, channel: Channel, payload: bytes, flipped_bit: int | None) -> bool:
         connection = self._connections.get(to)
         if connection is None or not connection.incarnation:
             return self._unsent(to, Unsent.STRANGER if connection is None else Unsent.SILENT)
         self._sequence += 1
-        sent = connection.send(channel, payload, self._sequence, lambda frame: flip_bit(frame, bit))
-        return sent or self._unsent(to, Unsent.BLOCKED)
+        frame = connection.encode(channel, payload, self._sequence)
+        if flipped_bit is not None:
+            frame = flip_bit(frame, flipped_bit)
+        via = connection.send(channel, frame)
+        if via is None:
+            return self._unsent(to, Unsent.BLOCKED)
+        counters = self._counters
+        counters.sent += 1
+        counters.sent_via[via] += 1
+        counters.sent_bytes += len(payload)
+        counters.peers[to].sent_bytes += len(payload)
+        return True
 
     # ------------------------------------------------------------------ receive
 
     def filenos(self) -> list[int]:
-        """Return the one descriptor for all sockets. It never changes."""
+        """Return the one descriptor for all sockets and rings. It never changes."""
         return [self._sockets.fileno()]
 
     def receive(self, frames_max: int) -> list[Received]:
         """Return up to `frames_max` received payloads, control first.
 
-        If it returns fewer, the sockets are empty, unless DROPS_MAX messages of a channel were
+        If it returns fewer, sockets and rings are empty, unless DROPS_MAX messages of a socket were
         dropped. That limit keeps a flood of invalid messages from blocking the caller. More may
         then wait without a wake-up, so call this periodically, too.
         """
         self._sockets.notice()
         batch: list[Received] = []
-        if self._inbox is not None:
-            self._receive_directly(self._inbox, batch, frames_max)
         for channel, listener in self._listeners:
             if not listener.news:
                 continue
@@ -300,6 +284,8 @@ class Mesh:
                     continue
                 if received is not None:
                     batch.append(received)
+        if self._rings is not None:
+            self._receive_from_rings(self._rings, batch, frames_max)
         if len(batch) > 1:
             # Channels that share a socket are read in turn there, so control is not delayed for
             # long. Sort the received payloads to put control first.
@@ -311,28 +297,50 @@ class Mesh:
         for connection in self._connections.values():
             connection.close()
         self._connections.clear()
-        if self._inbox is not None:
-            self._inbox.close()
-            self._inbox = None
+        if self._rings is not None:
+            self._rings.close()
+            self._rings = None
         self._sockets.close()
-        if self._arena is not None:
-            self._arena.close()
         if self._claim is not None:
             self._claim.close()
 
     # ------------------------------------------------------------------ internal
 
-    def _receive_directly(self, inbox: Inbox, batch: list[Received], frames_max: int) -> None:
-        looks = frames_max + DROPS_MAX
-        while len(batch) < frames_max and looks and (frame := inbox.receive()) is not None:
-            looks -= 1
-            try:
-                if frame.startswith(MAGIC):
-                    batch.append(self._admit_frame(None, frame))
-                else:
-                    self._note_connection(Identity.decode(frame))
-            except FrameRejected as rejected:
-                self._counters.rejected[rejected.reason] += 1
+    def _ring_socket(self, member: int) -> str:
+        """Return the path at which a member may take rings; "" = use none."""
+        return self._routes.ring_socket(member) if self._config.shared_memory else ""
+
+    def _open_ring(self, peer: int) -> OutgoingRing | None:
+        config, path = self._config, self._ring_socket(peer)
+        if not path:
+            return None
+        size = max(config.ring_bytes, config.frame_bytes_max)
+        try:
+            return OutgoingRing(path, self._identity.encode(), size, self._sockets)
+        except (FileNotFoundError, ConnectionError):
+            return None  # the peer has a port, uses only ZeroMQ, or has ended
+        except OSError as error:
+            self._ring_failed(peer, error)
+            return None
+
+    def _admit_ring(self, greeting: bytes) -> bool:
+        """The greeting counts as a probe, because the ring may be faster than ZeroMQ's probe."""
+        try:
+            self._note_connection(Identity.decode(greeting))
+        except FrameRejected as rejected:
+            self._counters.rejected[rejected.reason] += 1
+            return False
+        return True
+
+    def _receive_from_rings(
+        self, rings: IncomingRings, batch: list[Received], frames_max: int
+    ) -> None:
+        while len(batch) < frames_max and (frames := rings.receive(frames_max - len(batch))):
+            for frame in frames:
+                try:
+                    batch.append(self._admit_frame(Channel.APPEND, frame))
+                except FrameRejected as rejected:
+                    self._counters.rejected[rejected.reason] += 1
 
     def _admit(self, channel: Channel | None, identity: bytes, message: bytes) -> Received | None:
         if not message:
@@ -359,7 +367,8 @@ class Mesh:
             raise FrameRejected(Rejection.INCARNATION)
         if frame.to_incarnation != config.incarnation:
             raise FrameRejected(Rejection.PREDECESSOR)
-        payload = connection.accept(frame)
+        connection.accept(frame)
+        payload = frame.payload
         self._counters.received += 1
         self._counters.received_bytes += len(payload)
         self._counters.peers[sender].received_bytes += len(payload)
@@ -411,16 +420,3 @@ class Mesh:
 
 def _channel_of(received: Received) -> Channel:
     return received.channel
-
-
-def _open_inbox(path: str, sockets: Sockets) -> Inbox | None:
-    """Return None if the path is too long, which ZeroMQ's addresses show with a clear error."""
-    return Inbox(path, sockets) if len(os.fsencode(path)) <= PATH_BYTES_MAX else None
-
-
-def _open_arena(config: MeshConfig) -> Arena | None:
-    path = config.arena_paths.get(config.member_id, "")
-    if not path:
-        return None
-    check(os.path.isabs(path), "arena paths are absolute")
-    return Arena(path, config.incarnation, age_ns_max=config.arena_age_ms_max * 1_000_000)

@@ -4,8 +4,8 @@
     /run/conclave/c/1f      the sockets 1f.0, 1f.1 … of a member in a directory
 
 - **Started by one supervisor:** members share a private directory. Member m has the unix sockets
-  `<directory>/<m as 16 hex digits>.<channel number>`, one per channel, one that ends with `.d` for
-  small frames, and a lock file.
+  `<directory>/<m as 16 hex digits>.<channel number>`, one per channel, one that ends with `.r` to
+  receive rings, and a lock file.
 - **Started one by one:** each member has a TCP port for all channels. Its address may change while
   the others run.
 
@@ -43,9 +43,8 @@ class Routes(Protocol):
     def to(self, member: int, channel: Channel) -> str:
         """Return the address of a member; "" = unknown at the moment."""
 
-    def direct(self, member: int) -> str:
-        """Return the path of a member's socket for small frames (`transport.mesh.direct`); "" = it
-        has none."""
+    def ring_socket(self, member: int) -> str:
+        """Return the path at which a member takes rings (`transport.mesh.rings`); "" = none."""
 
     @property
     def announced(self) -> str:
@@ -93,9 +92,9 @@ class UnixRoutes:
         address = self._address_of(member)
         return endpoint_of(address, channel) if is_port(address) else here
 
-    def direct(self, member: int) -> str:
+    def ring_socket(self, member: int) -> str:
         """Return a path in the directory, which may not exist."""
-        return f"{socket_address(self._directory, member)}.d"
+        return f"{socket_address(self._directory, member)}.r"
 
     @property
     def announced(self) -> str:
@@ -142,7 +141,7 @@ class TcpRoutes:
         address = self._address_of(member)
         return endpoint_of(address, channel) if len(os.fsencode(address)) <= BYTES_MAX else ""
 
-    def direct(self, member: int) -> str:
+    def ring_socket(self, member: int) -> str:
         """Return "": members with a port have no common directory."""
         return ""
 

@@ -8,6 +8,13 @@ from enum import StrEnum
 from conclave.transport.mesh.frame import Rejection
 
 
+class Via(StrEnum):
+    """The two ways that a frame can take. Label of their counter."""
+
+    ZEROMQ = "zeromq"
+    SHARED_MEMORY = "shared_memory"
+
+
 class Unsent(StrEnum):
     """Why `send` returned False."""
 
@@ -16,7 +23,7 @@ class Unsent(StrEnum):
     SILENT = "silent"
     """The peer has not connected yet, so its incarnation is unknown."""
     BLOCKED = "blocked"
-    """Not connected, or the queue is full."""
+    """Not connected, or the queue or ring is full."""
 
 
 @dataclass(slots=True)
@@ -34,12 +41,10 @@ class Counters:
 
     sent: int = 0
     sent_bytes: int = 0
-    """Payload bytes, in frames and in the arena."""
+    """Payload bytes."""
     received: int = 0
     received_bytes: int = 0
-    arena_sent: int = 0
-    arena_fallbacks: int = 0
-    """Payloads that were sent within the frame because the arena was full."""
+    sent_via: dict[Via, int] = field(default_factory=lambda: dict.fromkeys(Via, 0))
     unsent: dict[Unsent, int] = field(default_factory=lambda: dict.fromkeys(Unsent, 0))
     rejected: dict[Rejection, int] = field(default_factory=lambda: dict.fromkeys(Rejection, 0))
     peers: dict[int, PeerCounters] = field(default_factory=dict)

@@ -185,8 +185,8 @@ class Sockets:
 
     def watch(self, descriptor: int, notice: Callable[[], object]) -> None:
         """Let `notice` be called while this descriptor is readable. It may be of another kind."""
-        self._watched[descriptor] = notice
         self._epoll.register(descriptor, select.EPOLLIN)
+        self._watched[descriptor] = notice
 
     def unwatch(self, descriptor: int) -> None:
         """Forget a descriptor. Call it before closing, because the number can be reused at once."""

@@ -1,4 +1,4 @@
-"""A file of fixed size that several processes map into memory. Basis of status pages and arenas.
+"""A file of fixed size that several processes map into memory. Basis of pages and documents.
 
 The supervisor reserves a region. Members and readers map it by path. The path may be a memfd of
 another process (`/proc/<pid>/fd/<n>`), which leaves no file in /dev/shm and ends with the last

@@ -12,7 +12,7 @@ CONFIG = ClusterConfig(nodes=3, tick_ms=5, heartbeat_ticks=4, election_ticks=40)
 IDENTITY = Identity(77, (("n1", 11), ("n2", 22), ("n3", 33)))
 PATHS = ClusterPaths(Path("/data"), Path("/run"))
 SHARED = {
-    name: NodeResources(port, f"/page/{name}", f"/arena/{name}")
+    name: NodeResources(port, f"/page/{name}")
     for name, port in (("n1", 2379), ("n2", 22379), ("n3", 32379))
 }
 
@@ -33,11 +33,7 @@ def test_node_config_names_this_node_and_all_members() -> None:
     assert (config.cluster_id, config.member_id) == (77, 22)
     assert config.spec.client_url == "http://127.0.0.1:22379"
     assert [member.id for member in config.members] == [11, 22, 33]
-    assert [member.arena_path for member in config.members] == [
-        "/arena/n1",
-        "/arena/n2",
-        "/arena/n3",
-    ]
+    assert config.shared_memory
     assert config.page_path == "/page/n2"
     assert config.faults_path == "/faults"
     assert config.own_token == "of the supervisor"

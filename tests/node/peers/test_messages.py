@@ -14,6 +14,7 @@ from conclave.node.peers.messages import (
     Parcel,
     Peers,
     RemovalNotice,
+    channel_of,
     data_bytes,
     repeatable,
     split,
@@ -28,6 +29,9 @@ from conclave.node.raft.message import (
     Message,
     PreVote,
     Propose,
+    ReadIndex,
+    TimeoutNow,
+    Vote,
 )
 from conclave.transport.mesh.frame import Channel
 from conclave.transport.mesh.mesh import Received
@@ -102,6 +106,24 @@ def test_messages_are_grouped_by_peer_and_channel_in_order() -> None:
     ]
     opened = [list(Wire(2).peers.open(frame, 6 * MS)[0]) for frame in wire.received()]
     assert opened == [[messages[0], messages[2], messages[4]], [messages[1]], [messages[3]]]
+
+
+@pytest.mark.parametrize(
+    ("message", "channel"),
+    [
+        (Heartbeat(1, 2, 3, 0, 7), Channel.CONTROL),
+        (HeartbeatReply(1, 2, 3, 7), Channel.CONTROL),
+        (Vote(1, 2, 3, 0, 0), Channel.CONTROL),
+        (TimeoutNow(1, 2, 3), Channel.CONTROL),
+        (LeaderAsk(), Channel.CONTROL),
+        (Heartbeat(1, 2, 3, 0, 7, for_read=True), Channel.APPEND),
+        (HeartbeatReply(1, 2, 3, 7, for_read=True), Channel.APPEND),
+        (ReadIndex(1, 2, 3, 7), Channel.APPEND),
+        (LeaseAsk(1, 2, renew=True), Channel.APPEND),
+    ],
+)
+def test_messages_that_clients_wait_for_travel_with_the_log(message, channel: Channel) -> None:
+    assert channel_of(message) is channel
 
 
 def test_unsent_messages_are_returned() -> None:
@@ -220,13 +242,13 @@ def test_only_the_heartbeat_of_an_old_parcel_is_dropped() -> None:
     assert list(stale) == [vote]
 
 
-def test_calls_travel_on_the_control_channel() -> None:
+def test_lease_calls_travel_on_the_append_channel() -> None:
     wire = Wire(1)
 
     wire.peers.call(2, [LeaseAsk(1, 7, True)])
 
     [frame] = wire.received()
-    assert frame.channel is Channel.CONTROL
+    assert frame.channel is Channel.APPEND
     assert Wire(2).peers.open(frame, MS) == ([], [LeaseAsk(1, 7, True)])
 
 

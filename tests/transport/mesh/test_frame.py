@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from zlib import crc32
+
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
@@ -22,18 +24,22 @@ u64 = st.integers(0, 2**64 - 1)
 frames = st.builds(
     Frame,
     channel=st.sampled_from([int(channel) for channel in Channel]),
-    flags=st.integers(0, 3),
     cluster=u64,
     sender=u64,
     to=u64,
     incarnation=u64,
     to_incarnation=u64,
     sequence=u64,
-    append_seen=u64,
-    bulk_seen=u64,
     payload=st.binary(max_size=300),
 )
-SOME = Frame(1, 0, 7, 1, 2, 11, 21, 5, 3, 4, b"payload")
+SOME = Frame(1, 7, 1, 2, 11, 21, 5, b"payload")
+
+
+def changed(offset: int, data: bytes) -> bytes:
+    """SOME with other bytes in its header, and the right checksum."""
+    head = bytearray(encode(SOME)[: HEADER_BYTES - 4])
+    head[offset : offset + len(data)] = data
+    return bytes(head) + crc32(head + SOME.payload).to_bytes(4, "little") + SOME.payload
 
 
 def reason_of(data: bytes) -> Rejection:
@@ -85,11 +91,15 @@ def test_rejection_names_what_is_wrong() -> None:
 
 
 def test_well_formed_frame_of_unknown_kind_is_rejected() -> None:
-    unknown_channel = Stamp(3, 0, 7, 1, 2, 11, 21).encode(b"", 1, 0, 0)
-    unknown_flag = Stamp(0, 4, 7, 1, 2, 11, 21).encode(b"", 1, 0, 0)
+    unknown_channel = Stamp(3, 7, 1, 2, 11, 21).encode(b"", 1)
+    unknown_flag = changed(6, b"\4")
 
     assert reason_of(unknown_channel) is Rejection.CHANNEL
     assert reason_of(unknown_flag) is Rejection.FLAGS
+
+
+def test_frame_with_the_acknowledgements_of_earlier_releases_is_accepted() -> None:
+    assert decode(changed(56, b"\1" * 16)) == SOME
 
 
 @settings(deadline=None, max_examples=100)

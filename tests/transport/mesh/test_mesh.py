@@ -1,23 +1,27 @@
-"""The ZeroMQ mesh among real processes: kill -9, SIGSTOP, strangers, garbage, arenas."""
+"""The mesh among real processes: kill -9, SIGSTOP, strangers, garbage, rings."""
 
 from __future__ import annotations
 
+import errno
+import os
 import random
+import resource
 import select
 import socket
 import time
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 
 import msgspec
 import pytest
 
 from conclave.transport.claim import Claimed
-from conclave.transport.mesh.arena import create_arena
 from conclave.transport.mesh.frame import Frame, Identity, Rejection, encode
 from conclave.transport.mesh.mesh import Channel, Mesh, MeshConfig, Received, Unsent
+from conclave.transport.mesh.rings import WRITERS_MAX, OutgoingRing
+from conclave.transport.mesh.traffic import Via
 from conclave.transport.mesh.zeromq import Dialer, PathTooLong, Sockets
-from conclave.transport.shared_memory.region import RegionUnusable
 from tests.support.mesh_member import (
     DEADLINE_S,
     ECHO_BYTES,
@@ -36,13 +40,6 @@ def config(directory: Path, member: int, incarnation: int, **changes: object) ->
         cluster_id=CLUSTER, member_id=member, incarnation=incarnation, directory=str(directory)
     )
     return msgspec.structs.replace(plain, **changes)
-
-
-def arenas(directory: Path, size: int) -> dict[int, str]:
-    paths = {member: str(directory / f"arena.{member}") for member in (ME, PEER)}
-    for path in paths.values():
-        create_arena(path, size)
-    return paths
 
 
 @pytest.fixture
@@ -92,7 +89,7 @@ def test_killed_peer_is_reported_unreachable(mesh: Mesh, tmp_path: Path) -> None
 def test_restarted_peer_is_reached_and_gets_nothing_of_its_predecessors(
     mesh: Mesh, tmp_path: Path
 ) -> None:
-    """Frames pile up for a stopped life, in ZeroMQ and in the kernel; then it is killed."""
+    """Frames pile up for a stopped life, in its ring; then it is killed."""
     with child(config(tmp_path, PEER, 21), mesh, ME) as former:
         echo(mesh, b"alive", Channel.APPEND)
         former.stop()
@@ -199,7 +196,7 @@ def test_stopped_peer_fills_a_bounded_queue_and_answers_all_of_it_afterwards(
 
 def frame_to(mesh: Mesh, **changes: object) -> bytes:
     """Return a frame that the mesh accepts as it is, or with some fields changed."""
-    plain = Frame(0, 0, CLUSTER, PEER, ME, 21, 11, 1, 0, 0, b"payload")
+    plain = Frame(0, CLUSTER, PEER, ME, 21, 11, 1, b"payload")
     return encode(msgspec.structs.replace(plain, **changes))
 
 
@@ -242,8 +239,6 @@ def refused_as(mesh: Mesh, directory: Path, message: bytes, reason: Rejection) -
         ({"channel": 1}, Rejection.CHANNEL),
         ({"channel": 7}, Rejection.CHANNEL),
         ({"sequence": 0}, Rejection.ORDER),
-        ({"flags": 1}, Rejection.ARENA),
-        ({"flags": 1, "payload": bytes(32)}, Rejection.ARENA),
     ],
 )
 def test_frame_that_is_not_for_us_is_refused(
@@ -334,101 +329,157 @@ def test_raw_bytes_on_every_socket_do_no_harm(mesh: Mesh, tmp_path: Path) -> Non
     assert mesh.counters.received == 7, "up, five echoes and a report"
 
 
-# ---------------------------------------------------------------------- arenas
+# ---------------------------------------------------------------------- rings
 
 
-def test_large_payloads_go_through_the_arena_and_their_slots_come_back(tmp_path: Path) -> None:
-    paths = arenas(tmp_path, 1 << 20)
-    mesh = Mesh(config(tmp_path, ME, 11, arena_paths=paths, arena_age_ms_max=60_000))
-    mesh.add_peer(PEER)
-    with child(config(tmp_path, PEER, 21, arena_paths=paths), mesh, ME):
-        echo(mesh, b"hello")
-        for number in range(40):
-            echo(mesh, b"%016d" % number + bytes(100_000), Channel.APPEND)
-    mesh.close()
-
-    assert mesh.counters.arena_sent == 40, "four times what the arena holds"
-    assert mesh.counters.arena_fallbacks == 0
+def meet(one: Mesh, two: Mesh) -> None:
+    """Let two meshes of this process learn of each other."""
+    one.add_peer(PEER)
+    two.add_peer(ME)
+    receive_until(one, lambda _: not two.receive(9) and one.connected(PEER) and two.connected(ME))
 
 
-def test_full_arena_falls_back_to_the_socket(tmp_path: Path) -> None:
-    paths = arenas(tmp_path, 256 << 10)
-    mesh = Mesh(config(tmp_path, ME, 11, arena_paths=paths, arena_age_ms_max=60_000))
-    mesh.add_peer(PEER)
-    with child(config(tmp_path, PEER, 21, arena_paths=paths), mesh, ME) as peer:
-        echo(mesh, b"hello")
+def open_rings() -> int:
+    return Path("/proc/self/maps").read_text().count("conclave-ring")
+
+
+@pytest.mark.parametrize(("mine", "theirs"), [(True, True), (True, False), (False, True)])
+def test_appends_use_a_ring_if_both_ends_do_and_all_else_uses_zeromq(
+    tmp_path: Path, mine: bool, theirs: bool
+) -> None:
+    with (
+        closing(Mesh(config(tmp_path, ME, 11, shared_memory=mine))) as one,
+        closing(Mesh(config(tmp_path, PEER, 21, shared_memory=theirs))) as two,
+    ):
+        meet(one, two)
+        ways = {}
+        for channel in Channel:
+            before = dict(one.counters.sent_via)
+            send_when_possible(one, PEER, channel, b"payload")
+            assert receive_until(two, bool) == [Received(ME, 11, channel, b"payload")]
+            ways[channel] = [via for via in Via if one.counters.sent_via[via] > before[via]]
+
+    assert ways == {
+        Channel.CONTROL: [Via.ZEROMQ],
+        Channel.APPEND: [Via.SHARED_MEMORY if mine and theirs else Via.ZEROMQ],
+        Channel.BULK: [Via.ZEROMQ],
+    }
+
+
+def test_stopped_peer_fills_its_ring_and_control_still_gets_through(
+    mesh: Mesh, tmp_path: Path
+) -> None:
+    with child(config(tmp_path, PEER, 21), mesh, ME) as peer:
+        echo(mesh, b"alive")
         peer.stop()
-        sent = sum(
-            mesh.send(PEER, Channel.BULK, b"%016d" % number + bytes(100_000)) for number in range(6)
+        taken = sum(
+            mesh.send(PEER, Channel.APPEND, b"%016d" % n + bytes(1 << 20)) for n in range(20)
         )
+        assert mesh.send(PEER, Channel.CONTROL, b"heartbeat")
         peer.resume()
-        received = receive_until(mesh, lambda batch: len(batch) == 6)
-    mesh.close()
+        received = receive_until(mesh, lambda batch: len(batch) > taken)
+        echo(mesh, bytes(1 << 20), Channel.APPEND)
 
-    assert sent == 6
-    assert (mesh.counters.arena_sent, mesh.counters.arena_fallbacks) == (2, 4)
-    assert [int(r.payload) for r in received] == list(range(6))
+    assert taken == 15, "16 MiB, with headers"
+    assert [int(r.payload) for r in received if r.channel is Channel.APPEND] == list(range(15))
 
 
-def test_slot_that_was_reused_while_its_reader_was_stopped_is_lost(tmp_path: Path) -> None:
-    paths = arenas(tmp_path, 256 << 10)
-    mesh = Mesh(config(tmp_path, ME, 11, arena_paths=paths, arena_age_ms_max=0))
-    mesh.add_peer(PEER)
-    with child(config(tmp_path, PEER, 21, arena_paths=paths), mesh, ME) as peer:
-        echo(mesh, b"hello")
-        peer.stop()
-        sent = sum(
-            mesh.send(PEER, Channel.BULK, b"%016d" % number + bytes(100_000)) for number in range(6)
-        )
-        peer.resume()
-        received = receive_until(mesh, lambda batch: len(batch) == 2)
+def test_ring_is_made_large_enough_for_the_largest_frame(tmp_path: Path) -> None:
+    with (
+        closing(Mesh(config(tmp_path, ME, 11, ring_bytes=4_096, frame_bytes_max=100_080))) as one,
+        closing(Mesh(config(tmp_path, PEER, 21))) as two,
+    ):
+        meet(one, two)
+        for _ in range(3):
+            assert one.send(PEER, Channel.APPEND, bytes(100_000))
+            assert [len(r.payload) for r in receive_until(two, bool)] == [100_000]
+
+    assert one.counters.sent_via == {Via.ZEROMQ: 0, Via.SHARED_MEMORY: 3}
+
+
+def test_damaged_frame_in_a_ring_is_refused_and_the_next_arrives(
+    mesh: Mesh, tmp_path: Path
+) -> None:
+    with child(config(tmp_path, PEER, 21), mesh, ME):
+        assert mesh.send_damaged(PEER, Channel.APPEND, b"entries", 8 * 82)
+        echo(mesh, b"next", Channel.APPEND)
         rejected = report(mesh)
-    mesh.close()
 
-    assert (sent, mesh.counters.arena_fallbacks) == (6, 0)
-    assert [int(r.payload) for r in received] == [4, 5], "the two that the arena still holds"
-    assert rejected["arena"] == 4
+    assert {reason: count for reason, count in rejected.items() if count} == {"checksum": 1}
+    assert mesh.counters.sent_via[Via.SHARED_MEMORY] == 2
 
 
-def test_slots_of_a_dead_reader_come_back_with_its_successor(tmp_path: Path) -> None:
-    paths = arenas(tmp_path, 256 << 10)
-    mesh = Mesh(config(tmp_path, ME, 11, arena_paths=paths, arena_age_ms_max=60_000))
-    mesh.add_peer(PEER)
-    with child(config(tmp_path, PEER, 21, arena_paths=paths), mesh, ME) as peer:
-        echo(mesh, b"hello")
-        peer.stop()
-        for number in range(3):
-            mesh.send(PEER, Channel.BULK, b"%016d" % number + bytes(100_000))
-    fallbacks = mesh.counters.arena_fallbacks
-    with child(config(tmp_path, PEER, 22, arena_paths=paths), mesh, ME):
-        echo(mesh, b"hello again")
-        echo(mesh, b"x" * 100_000, Channel.BULK)
-    mesh.close()
+def test_frames_of_an_ended_writer_arrive_and_then_its_rings_are_released(
+    mesh: Mesh, tmp_path: Path
+) -> None:
+    before = open_rings()
+    with closing(Mesh(config(tmp_path, PEER, 21))) as two:
+        meet(mesh, two)
+        assert all(two.send(ME, Channel.APPEND, b"%d" % n) for n in range(600))
+    received = receive_until(mesh, lambda batch: bool(batch) and open_rings() == before)
 
-    assert fallbacks == 1
-    assert mesh.counters.arena_fallbacks == 1
-    assert mesh.counters.arena_sent == 3
+    assert [int(r.payload) for r in received] == list(range(600))
+    receive_until(mesh, lambda _: not mesh.send(PEER, Channel.APPEND, b"to the dead"))
 
 
-def test_peer_that_cannot_read_our_arena_gets_everything_inline(tmp_path: Path) -> None:
-    paths = arenas(tmp_path, 1 << 20)
-    mesh = Mesh(config(tmp_path, ME, 11, arena_paths=paths))
-    mesh.add_peer(PEER)
-    blind = {PEER: paths[PEER], ME: str(tmp_path / "elsewhere")}
-    with child(config(tmp_path, PEER, 21, arena_paths=blind), mesh, ME):
-        echo(mesh, b"hello")
-        echo(mesh, b"x" * 100_000, Channel.APPEND)
-    mesh.close()
+def test_ring_that_the_system_refuses_is_reported_and_replaced_by_zeromq(tmp_path: Path) -> None:
+    failed: list[tuple[int, int | None]] = []
+    limit = resource.getrlimit(resource.RLIMIT_FSIZE)
+    with (
+        closing(
+            Mesh(
+                config(tmp_path, ME, 11, ring_bytes=2 << 30),
+                ring_failed=lambda peer, error: failed.append((peer, error.errno)),
+            )
+        ) as one,
+        closing(Mesh(config(tmp_path, PEER, 21))) as two,
+    ):
+        resource.setrlimit(resource.RLIMIT_FSIZE, (1 << 30, limit[1]))
+        try:
+            meet(one, two)
+        finally:
+            resource.setrlimit(resource.RLIMIT_FSIZE, limit)
+        send_when_possible(one, PEER, Channel.APPEND, b"entries")
 
-    assert mesh.counters.arena_sent == 0
-    assert mesh.counters.arena_fallbacks == 0
+        assert [r.payload for r in receive_until(two, bool)] == [b"entries"]
+    assert failed == [(PEER, errno.EFBIG)]
 
 
-def test_own_arena_that_cannot_be_mapped_is_an_error_at_start(tmp_path: Path) -> None:
-    with pytest.raises(RegionUnusable):
-        Mesh(config(tmp_path, ME, 11, arena_paths={ME: str(tmp_path / "none")}))
+def test_ring_of_another_cluster_is_refused_and_its_writer_notices(
+    mesh: Mesh, tmp_path: Path
+) -> None:
+    with closing(Sockets(message_bytes_max=1 << 20)) as sockets:
+        greeting = Identity(8, PEER, 21, 1_000).encode()
+        ring = OutgoingRing(f"{tmp_path}/{ME:016x}.r", greeting, 4_096, sockets)
+        receive_until(mesh, lambda _: sockets.notice() or not ring.open)
 
-    Mesh(config(tmp_path, ME, 11)).close()
+    assert mesh.counters.rejected[Rejection.CLUSTER] == 1
+
+
+@pytest.mark.parametrize("count", [0, 1, 3, 5])
+def test_descriptors_that_are_no_ring_are_closed(mesh: Mesh, tmp_path: Path, count: int) -> None:
+    reader, writer = os.pipe()
+    with socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET) as stranger:
+        stranger.connect(f"{tmp_path}/{ME:016x}.r")
+        socket.send_fds(stranger, [Identity(CLUSTER, PEER, 21, 1_000).encode()], [writer] * count)
+        os.close(writer)
+        receive_until(mesh, lambda _: len(select.select([reader, stranger], [], [], 0)[0]) == 2)
+    os.close(reader)
+
+    assert mesh.incarnation_of(PEER) == 0
+
+
+def test_connections_for_rings_are_limited(mesh: Mesh, tmp_path: Path) -> None:
+    strangers = []
+    for _ in range(WRITERS_MAX + 1):
+        strangers.append(socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET))
+        strangers[-1].connect(f"{tmp_path}/{ME:016x}.r")
+        mesh.receive(1)
+    closed = select.select(strangers, [], [], DEADLINE_S)[0]
+    for stranger in strangers:
+        stranger.close()
+
+    assert closed == strangers[-1:]
 
 
 def test_directory_with_a_long_name_is_an_error_at_start(tmp_path: Path) -> None:
