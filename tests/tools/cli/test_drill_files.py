@@ -47,3 +47,12 @@ def test_half_of_an_escaped_character_is_refused_with_its_line(run, home):
 
     assert result.exit_code == Exit.USAGE
     assert "cut.json:2: an escape from \\ud800 to \\udfff is half of a character" in result.stderr
+
+
+@pytest.mark.parametrize("name", ["mine.toml", "mine.PY"])
+def test_new_drill_is_not_written_under_a_name_that_cannot_be_read(run, home, name):
+    result = run("drill", "new", name)
+
+    assert result.exit_code == Exit.USAGE
+    assert "conclave drill new mine.yaml" in result.stderr
+    assert not (home / name).exists()

@@ -120,6 +120,12 @@ def new_command(session: Session, path: Path, origin: str) -> None:
     """Copy a drill to FILE, where you can change it."""
     from conclave.tools.drill.plan.file import write_drill
 
+    if path.suffix.lower() in (".toml", ".py"):
+        raise Failure(
+            f"a new drill is YAML, and {path} would be read as another format",
+            code=Exit.USAGE,
+            hint=f"conclave drill new {quote(str(path.with_suffix('.yaml')))}",
+        )
     lines = write_drill(find_drill(session, origin)).splitlines(keepends=True)
     # Without `name`, a drill is named after its file.
     text = "".join(line for line in lines if not line.startswith("name: "))
@@ -479,7 +485,11 @@ def reports_lines(runs: Sequence[Summary], paint: Paint) -> list[str]:
 @drill_command.command("compare", short_help="Compare reports.")
 @click.argument("a", metavar="A", shell_complete=complete_report)
 @click.argument("b", metavar="B", shell_complete=complete_report)
-@click.option("--fail", is_flag=True, help="Exit with code 10 if a figure is worse in B.")
+@click.option(
+    "--fail",
+    is_flag=True,
+    help="Exit with code 10 if a figure is worse in B, and with 12 if none can be compared.",
+)
 @pass_session
 def compare_command(session: Session, a: str, b: str, fail: bool) -> None:
     """Compare reports. A and B are folders or names, as for `conclave drill report`; separate
@@ -505,8 +515,18 @@ def compare_command(session: Session, a: str, b: str, fail: bool) -> None:
     session.result(msgspec.to_builtins(found), comparison_lines(found, session.out))
     if fail and (worse := worsened(found)):
         raise Failure(f"worse than {a}: {', '.join(worse)}", code=Exit.BUDGET)
-    if not is_decided(found):
-        session.note(
-            "nothing was decided: a figure needs five values on each side; "
-            "use more faults, or conclave drill run --repeat 5"
-        )
+    if is_decided(found):
+        return
+    void = [
+        f"all runs of {letter} are void ({', '.join(reports[-1].reasons)})"
+        for letter, reports in zip("AB", sides, strict=True)
+        if all(report.exit_code == Exit.VOID for report in reports)
+    ]
+    if void:
+        cause, hint = "\n".join(void), "run the drill again"
+    else:
+        cause = "a figure needs five values on each side"
+        hint = "use more faults, or conclave drill run --repeat 5"
+    if fail:
+        raise Failure("nothing was decided", code=Exit.VOID, cause=cause, hint=hint)
+    session.note(f"nothing was decided: {cause}; {hint}")

@@ -18,7 +18,7 @@ from conclave.tools.cli.framework.exit import Exit
 from conclave.tools.drill.report.archive import new_folder, standalone_reports
 from conclave.tools.drill.view.directory import write_report
 from tests.support.command import RunConclave, document_of
-from tests.support.drill_report import leader_kill
+from tests.support.drill_report import leader_kill, void
 
 DAY = timedelta(days=1)
 
@@ -143,10 +143,22 @@ def test_comparison_of_too_few_values_says_that_nothing_is_decided(
     short = msgspec.structs.replace(report, failovers=report.failovers[:4])
     write_report(short, home / "a")
 
-    result = run("drill", "compare", "--fail", "a", "a")
+    shown, gate = run("drill", "compare", "a", "a"), run("drill", "compare", "--fail", "a", "a")
 
-    assert result.exit_code == Exit.DONE
-    assert "a figure needs five values on each side" in result.stderr
+    assert (shown.exit_code, gate.exit_code) == (Exit.DONE, Exit.VOID)
+    for result in (shown, gate):
+        assert "a figure needs five values on each side" in result.stderr
+
+
+@pytest.mark.parametrize(("sides", "letter"), [(("void", "good"), "A"), (("good", "void"), "B")])
+def test_gate_with_a_void_side_is_void(run: RunConclave, home: Path, sides, letter) -> None:
+    write_report(void(), home / "void")
+    write_report(leader_kill(), home / "good")
+
+    result = run("drill", "compare", "--fail", *sides)
+
+    assert result.exit_code == Exit.VOID
+    assert f"all runs of {letter} are void (only 12 operations a second" in result.stderr
 
 
 def test_several_reports_become_one_junit_file(run: RunConclave, home: Path) -> None:
