@@ -44,7 +44,7 @@ def leader_loss_settings(engine: str, leader_loss: str) -> dict[str, Any]:
     if engine == "etcd" and leader_loss != "etcd":
         raise BadRequest(
             f"a real etcd cannot lose its leader in the way {leader_loss!r}",
-            hint="leave out the setting, or use --engine conclave",
+            hint="leave out the setting, or use the engine conclave",
         )
     return {"leader_loss": leader_loss, **TICKS.get(leader_loss, {})}
 

@@ -200,7 +200,9 @@ def shell_command(text: str) -> tuple[str, ...]:
         BadRequest: the text is empty, or the shell cannot read it.
     """
     if not text.strip():
-        raise BadRequest("the command is empty", hint="--run 'python service.py --port {port}'")
+        raise BadRequest(
+            "the command is empty", hint="a command such as `python service.py {port}`"
+        )
     with suppress(OSError):
         read = subprocess.run([SHELL, "-n", "-c", text], capture_output=True, check=False)
         if read.returncode:
@@ -232,7 +234,10 @@ def validate(settings: ServiceSettings) -> None:
     if settings.container:
         _validate_container(settings)
     elif not settings.run or not settings.run[0]:
-        raise BadRequest(f"service {name} has no command", hint="--run COMMAND")
+        raise BadRequest(
+            f"service {name} has no command",
+            hint=f"conclave service add {name} --run COMMAND, in a file the key `run`",
+        )
     if not 0 <= settings.port < 1 << 16:
         raise BadRequest(f"{settings.port} is no port", hint="0 chooses a free one")
     if name in settings.depends_on:
@@ -258,7 +263,7 @@ def _validate_container(settings: ServiceSettings) -> None:
     if settings.restart != "never":
         raise BadRequest(
             f"service {settings.name}: the engine decides whether it restarts a container",
-            hint="leave out --restart",
+            hint="leave out the setting `restart`",
         )
 
 

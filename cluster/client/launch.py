@@ -178,7 +178,7 @@ def _check_directory(config: ClusterConfig, paths: ClusterPaths) -> None:
     if paths.data.resolve().is_relative_to(paths.runtime.parent.resolve()):
         raise Conflict(
             f"{paths.data} is in the folder for sockets, which is emptied at each start",
-            hint="choose another directory with --data",
+            hint="choose another directory: conclave up --data DIR",
         )
     if not (paths.data / "cluster.json").exists():
         refuse_etcd(paths.data)
@@ -352,7 +352,8 @@ def make_data_folder(config: ClusterConfig, paths: ClusterPaths) -> None:
         if not is_trusted(owner) and not paths.config.exists():
             raise Conflict(
                 f"{paths.data} belongs to {user_name(owner)}, who could read the data",
-                hint=f"a new folder in it works: --data {quote(str(paths.data / config.name))}",
+                hint="a new folder in it works: "
+                f"conclave up --data {quote(str(paths.data / config.name))}",
                 data={"path": str(paths.data), "owner": owner},
             )
 

@@ -173,7 +173,7 @@ def _claim(path: Path, directory: Path) -> Claim:
         pid = int(error.holder) if error.holder.isdigit() else None
         raise Held(
             f"{directory} is in use by supervisor {pid or 'unknown'}",
-            hint="conclave status, or use another name (-c) or directory (--data)",
+            hint="conclave status, or use another name (-c), or conclave up --data DIR",
             data={"directory": str(directory), "pid": pid},
         ) from error
 

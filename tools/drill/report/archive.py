@@ -29,6 +29,7 @@ from conclave.tools.view.event_view import parse_time
 
 UNFINISHED_S: Final = 3_600.0
 """A run without a report counts as unfinished after this time without a write to its folder."""
+ELSEWHERE: Final = "conclave drill run --report-dir FOLDER, or export XDG_DATA_HOME=FOLDER"
 
 
 class Summary(msgspec.Struct, frozen=True, kw_only=True):
@@ -77,7 +78,7 @@ def new_folder(root: Path, name: str, began: datetime) -> Path:
     except UnicodeEncodeError:
         raise BadDrill(
             f"cannot keep reports in {root}: that path is not UTF-8",
-            hint="choose another folder with --report-dir",
+            hint=ELSEWHERE,
         ) from None
     stem = f"{began:%Y%m%d-%H%M%S}-{name}"
     for number in range(1, 1_000):
@@ -90,7 +91,7 @@ def new_folder(root: Path, name: str, began: datetime) -> Path:
         except OSError as error:
             raise BadDrill(
                 f"cannot keep reports in {root}: {error.strerror}",
-                hint="choose another folder with --report-dir",
+                hint=ELSEWHERE,
             ) from error
         return folder
     raise BadDrill(f"{root} already has 1,000 runs of this name and second")
