@@ -6,7 +6,8 @@ PYTEST = $(BIN)/pytest --dist loadfile --no-loadscope-reorder
 JOBS ?= 3
 
 .PHONY: up test test-fast install-check compile check format base-image screenshots proto reference bench differential drills fuzz sim sim-coverage sim-determinism sim-mutants clean
-up: .venv/installed ; $(BIN)/conclave up
+# `up` needs no packages for tests. An environment that has them has the product too.
+up: $(or $(wildcard .venv/installed),.venv/product) ; $(BIN)/conclave up
 # Compiled beforehand: where the environment forbids it later, every start would compile again.
 compile: .venv/installed ; $(BIN)/python -m compileall -q conclave conclave/*/
 # A test that fails is repeated, at most twice. If it passes then, it is listed as unsteady.
@@ -31,7 +32,7 @@ sim-determinism: .venv/installed ; $(BIN)/python -m tests.simulator --determinis
 sim-mutants: .venv/installed ; $(BIN)/python -m tests.simulator.mutants $(NUMBERS) --seeds $(or $(SEEDS),2000) $(if $(STEPS),--steps $(STEPS)) $(SIM)
 clean: ; rm -rf .venv .cache build dist *.egg-info
 
-.venv/installed: setup.cfg pyproject.toml
+.venv/product .venv/installed: setup.cfg pyproject.toml
 	$(PYTHON) -m venv .venv
-	$(BIN)/pip install --quiet --disable-pip-version-check --editable '.[test]'
+	$(BIN)/pip install --quiet --disable-pip-version-check --editable '.$(if $(findstring installed,$@),[test])'
 	touch $@

@@ -2,28 +2,39 @@
 
     wheels of all dependencies, for each Python on x86-64 and ARM64, with glibc and musl
     the lowest versions that `setup.cfg` allows, on each CPython that the classifiers name
-    the first environment again, with the newest versions: it reads what the others wrote, with
+    the oldest and the newest Python of conda-forge, which lack some system calls; the oldest takes
+        the place of this machine's, and the newest gets the newest versions by `uv tool install`
+    the oldest Python again, with the newest versions: it reads what the others wrote, with
         another binding of LevelDB
     the pytest fixture in a project whose folders and modules have common names, with the pytest of
         Debian 12 and with the newest
 
 A source distribution is built from the checkout, and a wheel from that. Each environment lives in a
-temporary folder; pip keeps its downloads in its own cache. There is one line for each environment,
-and the exit code is 1 if one of them failed.
+temporary folder; uv and conda keep their downloads in their own caches. There is one line for each
+environment, and the exit code is 1 if one of them failed. Without conda, its Pythons are skipped;
+with CI=true that is a failure.
 """
 
 from __future__ import annotations
 
+import os
 import sys
 import tempfile
 import time
 from collections.abc import Callable
+from concurrent.futures import Executor, Future, ThreadPoolExecutor
 from dataclasses import dataclass, field
 from pathlib import Path
+from threading import Lock
 
 from tests.install import foreign, platforms
-from tests.install.environment import UV, Environment, Failed, create
-from tests.install.interpreters import find_interpreter
+from tests.install.environment import UV, Environment, Failed, create, install_as_tool
+from tests.install.interpreters import (
+    CONDAS,
+    find_conda,
+    find_interpreter,
+    install_from_conda_forge,
+)
 from tests.install.tour import Tour
 from tests.install.wheel import Wheel, build_wheel
 
@@ -77,41 +88,69 @@ def main() -> int:
 
 
 def check(wheel: Wheel, directory: Path, report: Report) -> None:
-    """Try a wheel with every interpreter that is here."""
-    environments: list[Environment] = []
-    report.run("wheels for each Python and machine", lambda: platforms.check(UV, wheel, directory))
-    with Tour(directory / "home") as tour:
-        for version in wheel.pythons():
-            interpreter = find_interpreter(version)
-            if interpreter is None:
-                report.skip(f"Python {version}", "not on PATH, not below pyenv, or without venv")
-                continue
-            environment = Environment(directory / f"python{version}")
-            environments.append(environment)
-
-            def install_and_tour(
-                environment: Environment = environment, python: Path = interpreter.path
-            ) -> str:
-                create(environment, python)
-                environment.install(wheel.path, constraints=wheel.lowest_versions())
-                return tour.take(environment)
-
-            report.run(f"Python {interpreter.version}, lowest versions", install_and_tour)
-        if not environments:
+    """Try a wheel. Downloads run beside the tours, which share their data and so take turns."""
+    with ThreadPoolExecutor() as pool, Tour(directory / "home") as tour:
+        resolved = pool.submit(platforms.check, UV, wheel, directory)
+        installations = begin_installations(wheel, directory, pool, report)
+        for title, installation in installations.items():
+            report.run(title, lambda each=installation: tour.take(each.result()))
+        report.run("wheels for each Python and machine", resolved.result)
+        if not installations or installations[min(installations)].exception():
             return
-        first = environments[0]
-        project = directory / "foreign"
+        oldest = installations[min(installations)].result()
 
         def test_project(*pytest: str) -> str:
-            return foreign.check(first, project, tour.variables, *pytest)
+            return foreign.check(oldest, directory / "foreign", tour.variables, *pytest)
 
         def upgrade_and_tour() -> str:
-            first.install(wheel.path)
-            return tour.take(first)
+            oldest.install(wheel.path)
+            return tour.take(oldest)
 
         report.run("the fixture with an old pytest", lambda: test_project(*OLD_PYTEST))
-        report.run("the first environment, newest versions", upgrade_and_tour)
+        report.run("the oldest Python, newest versions", upgrade_and_tour)
         report.run("the fixture with the newest pytest", lambda: test_project("pytest"))
+
+
+def begin_installations(
+    wheel: Wheel, directory: Path, pool: Executor, report: Report
+) -> dict[str, Future[Environment]]:
+    """Begin to install the wheel for each interpreter; returns them by title, soonest first."""
+
+    def with_lowest_versions(python: Path, version: str) -> Environment:
+        environment = Environment(directory / f"python{version}")
+        create(environment, python)
+        environment.install(wheel.path, constraints=wheel.lowest_versions())
+        return environment
+
+    oldest, *_, newest = wheel.pythons()
+    conda = find_conda()
+    begun = {}
+    for version in wheel.pythons():
+        if conda and version == oldest:
+            continue  # conda-forge's takes its place
+        if found := find_interpreter(version):
+            title = f"Python {found.version}, lowest versions"
+            begun[title] = pool.submit(with_lowest_versions, found.path, version)
+        elif not (conda and version == newest):
+            report.skip(f"Python {version}", "not on PATH, not below pyenv, or without venv")
+    if conda is None:
+        outcome = "failed" if os.environ.get("CI") == "true" else "skipped"
+        report.tell(outcome, "Pythons of conda-forge", f"none of {', '.join(CONDAS)} is on PATH")
+        return begun
+
+    def download(version: str) -> Path:
+        with downloading:
+            return install_from_conda_forge(conda, version, directory / f"conda{version}")
+
+    downloading = Lock()  # both write to conda's cache
+    return begun | {
+        f"Python {oldest} of conda-forge, lowest versions": pool.submit(
+            lambda: with_lowest_versions(download(oldest), oldest)
+        ),
+        f"Python {newest} of conda-forge, uv tool install": pool.submit(
+            lambda: install_as_tool(wheel.path, download(newest), directory / "tools")
+        ),
+    }
 
 
 if __name__ == "__main__":

@@ -55,6 +55,18 @@ def create(environment: Environment, python: Path) -> None:
     run([UV, "venv", "--quiet", "--python", python, environment.path], timeout_s=INSTALL_S)
 
 
+def install_as_tool(wheel: Path, python: Path, directory: Path) -> Environment:
+    """Install with `uv tool install`, which takes the newest versions.
+
+    Raises:
+        Failed: with what uv printed.
+    """
+    places = {"UV_TOOL_DIR": str(directory), "UV_TOOL_BIN_DIR": str(directory / "bin")}
+    install = (UV, "tool", "install", "--quiet", "--no-build", "--python", python, wheel)
+    run(install, timeout_s=INSTALL_S, variables=places)
+    return Environment(directory / "conclave-cluster")
+
+
 def variables_of_user(variables: Mapping[str, str] | None) -> dict[str, str]:
     """Our environment variables without those of the checkout's environment, and some others."""
     inherited = {

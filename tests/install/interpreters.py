@@ -1,14 +1,18 @@
-"""Finds the CPythons of this machine."""
+"""Finds the CPythons of this machine, and installs those of conda-forge."""
 
 from __future__ import annotations
 
 import os
+import shutil
 import subprocess
 import sys
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
+from tests.install.environment import INSTALL_S, run
+
+CONDAS = ("micromamba", "mamba", "conda")
 PROBE = """
 import ensurepip, platform, venv
 print(platform.python_implementation(), platform.python_version())
@@ -43,3 +47,20 @@ def candidates(version: str) -> Iterator[Path]:
         yield Path(folder, program)
     pyenv = Path(os.environ.get("PYENV_ROOT") or Path.home() / ".pyenv")
     yield from sorted(pyenv.glob(f"versions/{version}.*/bin/{program}"), reverse=True)
+
+
+def find_conda() -> str | None:
+    """A program that installs packages of conda-forge."""
+    return next(filter(None, map(shutil.which, CONDAS)), None)
+
+
+def install_from_conda_forge(conda: str, version: str, prefix: Path) -> Path:
+    """Install a CPython that is built against an old libc, and so lacks some of `os` and `fcntl`.
+
+    Raises:
+        Failed: with what conda printed.
+    """
+    create = (conda, "create", "--quiet", "--yes", "--prefix", prefix)
+    channel = ("--override-channels", "--channel", "conda-forge")
+    run([*create, *channel, f"python={version}"], timeout_s=INSTALL_S)
+    return prefix / "bin" / "python"

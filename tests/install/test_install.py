@@ -2,16 +2,20 @@
 
 from __future__ import annotations
 
+import re
+import shutil
 import sys
+from concurrent.futures import ThreadPoolExecutor
 from email.parser import Parser
 from importlib import metadata
 from pathlib import Path
 
 import pytest
 
+from tests.install.__main__ import Report, begin_installations
 from tests.install.environment import Failed, run
 from tests.install.interpreters import find_interpreter
-from tests.install.wheel import Wheel, lowest_versions
+from tests.install.wheel import ROOT, Wheel, lowest_versions
 
 
 def test_lowest_versions_keep_markers_and_leave_extras_out() -> None:
@@ -57,3 +61,43 @@ def test_failed_command_tells_what_it_printed() -> None:
 def test_command_without_an_end_fails() -> None:
     with pytest.raises(Failed, match="no end after"):
         run([sys.executable, "-c", "import time; time.sleep(60)"], timeout_s=0.1)
+
+
+@pytest.mark.parametrize(
+    ("target", "stamps", "installs"),
+    [
+        ("up", [], ["'.'"]),
+        ("up", ["product"], []),
+        ("up", ["installed"], []),
+        ("check", ["product"], ["'.[test]'"]),
+    ],
+)
+def test_make_installs_packages_for_tests_only_where_needed(
+    target: str, stamps: list[str], installs: list[str], tmp_path: Path
+) -> None:
+    for name in ("Makefile", "setup.cfg", "pyproject.toml"):
+        shutil.copyfile(ROOT / name, tmp_path / name)
+    (tmp_path / ".venv").mkdir()
+    for stamp in stamps:
+        (tmp_path / ".venv" / stamp).touch()
+
+    planned = run(["make", "--dry-run", target], timeout_s=60, directory=tmp_path)
+
+    assert re.findall(r"pip install .* (\S+)", planned) == installs
+
+
+@pytest.mark.parametrize(("ci", "outcome"), [("true", "failed"), ("", "skipped")])
+def test_missing_conda_is_a_failure_only_in_ci(
+    ci: str, outcome: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys
+) -> None:
+    monkeypatch.setenv("CI", ci)
+    monkeypatch.setenv("PATH", str(tmp_path))
+    text = "".join(f"Classifier: Programming Language :: Python :: 3.{n}\n" for n in (998, 999))
+    wheel = Wheel(Path("any.whl"), Parser().parsestr(text))
+
+    with ThreadPoolExecutor() as pool:
+        assert begin_installations(wheel, tmp_path, pool, Report()) == {}
+
+    last = capsys.readouterr().out.splitlines()[-1]
+    assert last.split()[0] == outcome
+    assert last.endswith("Pythons of conda-forge: none of micromamba, mamba, conda is on PATH")

@@ -47,6 +47,7 @@ class Tour:
         """
         key = f"tour-{len(self._written)}"
         try:
+            self._conclave(environment, "doctor")
             self._conclave(environment, "up", "--ports", "auto", "--timeout", "90s")
             for earlier in self._written:
                 self._expect(environment, earlier)
@@ -62,7 +63,8 @@ class Tour:
             left = self._end_processes()
         if left:
             raise Failed(f"conclave down left processes: {', '.join(left)}")
-        return f"up, {len(self._written) - 1} earlier keys, put, kill, service, drill, top, down"
+        count = len(self._written) - 1
+        return f"doctor, up, {count} earlier keys, put, kill, service, drill, top, down"
 
     def _replace_zygote(self, environment: Environment) -> None:
         status = json.loads(self._conclave(environment, "status", "--json"))
