@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.install import names
 from tests.install.__main__ import Report, begin_installations
 from tests.install.environment import Failed, run
 from tests.install.interpreters import find_interpreter
@@ -101,3 +102,11 @@ def test_missing_conda_is_a_failure_only_in_ci(
     last = capsys.readouterr().out.splitlines()[-1]
     assert last.split()[0] == outcome
     assert last.endswith("Pythons of conda-forge: none of micromamba, mamba, conda is on PATH")
+
+
+def test_name_that_another_python_lacks_is_found(tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.setattr("os.only_here", 1, raising=False)
+    (tmp_path / "module.py").write_text("os.getpid(), os.only_here, socket.of_a_variable")
+
+    with pytest.raises(Failed, match=r"this Python lacks os\.only_here; "):
+        names.check(Path(sys.executable), tmp_path)

@@ -10,6 +10,7 @@ from typing import Self
 import psutil
 
 from conclave.tools.cli.framework.exit import Exit
+from tests.install import names
 from tests.install.environment import Environment, Failed, run, variables_of_user
 from tests.support.terminal import Terminal
 
@@ -43,8 +44,10 @@ class Tour:
         """Take the tour; returns what was done, in words.
 
         Raises:
-            Failed: a command failed, a key is lost, or a process is left.
+            Failed: Python lacks a name, a command failed, a key is lost, or a process is left.
         """
+        (package,) = environment.path.glob("lib/python*/site-packages/conclave")
+        names.check(environment.program("python"), package)
         key = f"tour-{len(self._written)}"
         try:
             self._conclave(environment, "doctor")
