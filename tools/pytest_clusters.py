@@ -18,7 +18,7 @@ from conclave.cluster.event import read_events
 from conclave.cluster.log_file import last_lines
 from conclave.tools.drill.load import DrillCluster
 from conclave.tools.view.event_view import event_line
-from conclave.tools.view.log_view import merged
+from conclave.tools.view.log_view import log_text, merged
 from conclave.tools.view.status_view import status_lines
 from conclave.tools.view.table import printable
 
@@ -90,11 +90,11 @@ def evidence(cluster: Cluster) -> list[tuple[str, str]]:
         (f"conclave events of {name}", "\n".join(map(event_line, last_events(directory)))),
         (
             f"conclave logs of {name}",
-            "\n".join(f"{line.node} {printable(line.text)}" for line in lines),
+            "\n".join(f"{line.node} {log_text(line.text)}" for line in lines),
         ),
     ]
     sections += [
-        (f"log of service {path.parent.name} of {name}", "\n".join(map(printable, last)))
+        (f"log of service {path.parent.name} of {name}", "\n".join(map(log_text, last)))
         for path in sorted(directory.glob("services/*/log"))
         if (last := last_lines(path, LOG_LINES))
     ]

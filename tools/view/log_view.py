@@ -17,6 +17,7 @@ from pathlib import Path
 from conclave.cluster.log_file import plain_line
 from conclave.cluster.process.service_log import LineTimes, growth_of, parts_of
 from conclave.tools.view.event_view import parse_time
+from conclave.tools.view.table import printable
 
 TIME = re.compile(r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d(?:[.,]\d+)?(?:Z|[+-]\d\d:?\d\d)?")
 TIME_WITHIN = 64
@@ -33,6 +34,11 @@ class LogLine:
     node: str
     number: int
     text: str = field(compare=False)
+
+
+def log_text(line: str) -> str:
+    """A line of a log as it may be printed. Stack traces are indented with tabs."""
+    return printable(line.replace("\t", "    "))
 
 
 def time_of(text: str) -> datetime | None:

@@ -19,8 +19,7 @@ from conclave.tools.cli.framework.session import Session, encode
 from conclave.tools.cli.framework.target import connect
 from conclave.tools.cli.recorded import directory_of, moment_before
 from conclave.tools.click_types import duration
-from conclave.tools.view.log_view import LogLine, Tail, merged
-from conclave.tools.view.table import printable
+from conclave.tools.view.log_view import LogLine, Tail, log_text, merged
 
 FOLLOW_EVERY_S = 0.1
 LINES = 100
@@ -143,6 +142,6 @@ def line_writer(session: Session, nodes: Sequence[str]) -> Callable[[LogLine], N
         prefix = (
             f"{paint(f'{line.node:<{width}}', colours[line.node])} │ " if len(nodes) > 1 else ""
         )
-        session.line(prefix + printable(line.text.replace("\t", "    ")))
+        session.line(prefix + log_text(line.text))
 
     return show

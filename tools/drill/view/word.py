@@ -30,7 +30,7 @@ def fit(text: str) -> str:
 def short(text: str, length_max: int) -> str:
     """Return the beginning of a text as one line, with a sign if it was cut. Its own lines are
     joined by semicolons."""
-    text = LINES.sub("; ", text.strip("\r\n"))
+    text = LINES.sub("; ", text.strip("\r\n")).replace("\t", " ")
     shown = printable(fit(text[: length_max + 1]))
     return shown if len(shown) <= length_max else shown[: length_max - 1] + "…"
 

@@ -50,6 +50,10 @@ def test_outage_that_ended_before_a_fault_does_not_tell_when_its_client_was_serv
     assert {fault.client_ms for fault in found} == {None}
 
 
+def test_tab_in_the_output_of_a_program_becomes_a_space() -> None:
+    assert short("ERROR\tno port\n\tat main", 80) == "ERROR no port; at main"
+
+
 def test_faults_count_their_moments_from_the_fault() -> None:
     report = leader_kill()
     fault, found = faults(report)[0], report.failovers[0]
