@@ -12,7 +12,7 @@ from typing import Any, cast
 import click
 
 from conclave.cluster.document import Affected
-from conclave.cluster.errors import ClusterError
+from conclave.cluster.errors import ClusterError, NoSuchNode
 from conclave.tools.cli.framework.completion import complete_selector
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session
@@ -69,6 +69,9 @@ def run_on_nodes(session: Session, command: str, **params: Any) -> None:
     try:
         affected = cast(Affected, connect(session).call(command, **params))
     except ClusterError as error:
+        if command == "remove" and isinstance(error, NoSuchNode):
+            others = "for a cluster: conclave rm NAME; for a service: conclave service rm NAME"
+            error.hint = "; ".join(filter(None, (error.hint, others)))
         if "failed" not in error.data:
             raise
         affected = cast(Affected, error.data)

@@ -2,17 +2,25 @@
 
 from __future__ import annotations
 
+from shlex import quote
+
 import click
 
 from conclave.cluster.client.client import known_clusters
 from conclave.tools.cli.deletion import confirm_deletion, take_down
-from conclave.tools.cli.framework.command import Command
+from conclave.tools.cli.framework.command import CONTEXT_SETTINGS, Command
+from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session, pass_session
 from conclave.tools.cli.framework.target import target_name
 from conclave.tools.click_types import duration
 
 
-@click.command("down", cls=Command, short_help="Stop a cluster, and keep its data.")
+@click.command(
+    "down",
+    cls=Command,
+    short_help="Stop a cluster, and keep its data.",
+    context_settings={**CONTEXT_SETTINGS, "allow_extra_args": True},
+)
 @click.option("--wipe", is_flag=True, help="Also delete the data, except drill reports.")
 @click.option("--yes", is_flag=True, help="Delete without asking.")
 @click.option("--all", "every", is_flag=True, help="Stop all clusters of this user.")
@@ -26,6 +34,13 @@ from conclave.tools.click_types import duration
 @pass_session
 def down_command(session: Session, wipe: bool, yes: bool, every: bool, timeout: float) -> None:
     """Stop all nodes and the supervisor. The data is kept, unless --wipe is given."""
+    if extra := click.get_current_context().args:
+        name = quote(extra[0])
+        raise Failure(
+            f"down takes no argument, and got {name}",
+            code=Exit.USAGE,
+            hint=f"for a cluster: conclave down -c {name}; for a node: conclave stop {name}",
+        )
     if wipe and not every and session.cluster is None:
         session.require_settings()  # they may name the cluster
     names = running_names() if every else [target_name(session)]

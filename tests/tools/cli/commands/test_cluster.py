@@ -113,3 +113,10 @@ def test_rm_of_a_node_names_the_command_for_nodes(run: RunConclave) -> None:
 
     assert (result.exit_code, result.stdout) == (Exit.DONE, "there is no cluster n2\n")
     assert "conclave remove n2" in result.stderr
+
+
+def test_down_of_a_node_names_the_command_for_nodes(run: RunConclave) -> None:
+    result = run("down", "n2")
+
+    assert result.exit_code == Exit.USAGE
+    assert "conclave stop n2" in result.stderr

@@ -124,3 +124,14 @@ def test_node_command_is_silent_when_told(run: RunConclave, server: ManagementSe
 
     assert run("kill", "leader", "-q").output == ""
     assert document_of(run("kill", "leader", "-q", "--json"))["done"] == ["n2"]
+
+
+def test_remove_of_a_cluster_names_the_command_for_clusters(
+    run: RunConclave, server: ManagementServer
+) -> None:
+    server.verbs["remove"] = raising(NoSuchNode("no node matches 'default'"))
+
+    result = run("remove", "default")
+
+    assert result.exit_code == Exit.NOT_RUNNING
+    assert "conclave rm NAME" in result.stderr
