@@ -12,6 +12,7 @@ from typing import Any, Literal, NotRequired, TypeAlias, TypedDict
 STATUS_SCHEMA = "conclave/status.v1"
 FAULTS_SCHEMA = "conclave/faults.v1"
 HISTORY_SCHEMA = "conclave/history.v1"
+HEALTH_SCHEMA = "conclave/health.v1"
 CLIENT = "client"
 """Stands for all etcd clients at one end of a link."""
 FaultKind: TypeAlias = Literal["link", "disk", "clock", "point", "cpu", "pause"]
@@ -21,12 +22,63 @@ PartitionShape: TypeAlias = Literal["ring", "bridge"]
 """Shapes of partitions (`cluster.link_selector`)."""
 DiskFailure: TypeAlias = Literal["full", "error"]
 FailpointAction: TypeAlias = Literal["panic", "sleep", "error"]
+HealthState: TypeAlias = Literal["healthy", "degraded", "unavailable"]
+ReasonCode: TypeAlias = Literal[
+    "down",
+    "starting",
+    "paused",
+    "silent",
+    "corrupt",
+    "out-of-touch",
+    "late",
+    "behind",
+    "no-leader",
+    "no-quorum",
+    "no-commit",
+    "alarm",
+    "unseen",
+]
 EVENT_SNAPSHOT = "snapshot"
 """Type of the first line of a followed event stream, which has `seq` and `status`."""
 
 
+class HealthReason(TypedDict):
+    """Why a member or the cluster is not healthy."""
+
+    member: str | None
+    """null = the cluster as a whole."""
+    code: ReasonCode
+    text: str
+    """A sentence for people, which names the member."""
+
+
+class MemberHealth(TypedDict):
+    """The health of one member."""
+
+    name: str
+    """The name of its node, or the ID of an external member."""
+    state: HealthState
+    """degraded: it serves late. unavailable: it is not seen to serve, or no leader does."""
+    voter: bool
+    contact_age_ms: float | None
+    """Time since it was seen in touch with the leader; null = never, or it leads."""
+
+
+class HealthDocument(TypedDict):
+    """conclave/health.v1: whether all is well."""
+
+    schema: str
+    cluster: str
+    state: HealthState
+    """degraded: the cluster serves, but there are reasons. unavailable: it does not serve."""
+    may_fail: int
+    """Number of healthy voters beyond those that a quorum needs."""
+    reasons: list[HealthReason]
+    members: list[MemberHealth]
+
+
 class Quorum(TypedDict):
-    """Voters needed for a majority, and voters that serve now."""
+    """Voters needed for a majority, and voters whose process runs."""
 
     needed: int
     up: int
@@ -66,7 +118,8 @@ def exit_reason(found: Exit) -> str:
 
 
 class RoundTrip(TypedDict):
-    """Heartbeat round trips in milliseconds; null = not measured yet."""
+    """Heartbeat round trips of the last 30 to 60 s, in milliseconds; null = not measured yet, or a
+    member at one end is unavailable."""
 
     p50_ms: float | None
     p99_ms: float | None
@@ -83,6 +136,8 @@ class NodeDocument(TypedDict):
     """leader, follower, candidate or learner; "unknown" for a node that has not reported."""
     state: str
     """stopped, starting, running, paused, stopping, exited, backoff or failed."""
+    health: NotRequired[HealthState]
+    """`StatusDocument.health` has the reasons."""
     pid: int | None
     uptime_ms: float | None
     restarts: int
@@ -94,7 +149,7 @@ class NodeDocument(TypedDict):
     leader: str | None
     """The leader that this node follows. Nodes may differ during a partition."""
     hb_age_ms: float | None
-    """Time since the last heartbeat of its leader; null for the leader."""
+    """Time since the last heartbeat of its leader; null for the leader and without a process."""
     hb_rtt: RoundTrip
     """Round trips to its peers: as the leader measures them, and for the leader the worst of its
     links."""
@@ -270,7 +325,9 @@ class StatusDocument(TypedDict):
     """Program of the nodes: conclave or etcd."""
     state: str
     """READY, DEGRADED, STARTING or DOWN. READY: a quorum serves, a leader is known, and a write was
-    committed in that leader's term."""
+    committed in that leader's term. DEGRADED: it was READY before, and is not now."""
+    health: NotRequired[HealthDocument]
+    """Missing if the supervisor is of a version without it."""
     leader: str | None
     term: int
     commit: int

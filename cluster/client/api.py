@@ -43,6 +43,7 @@ from conclave.cluster.client.service_handle import ServiceHandle
 from conclave.cluster.document import (
     Event,
     FaultDocument,
+    HealthDocument,
     PartitionShape,
     ProfileName,
     Reign,
@@ -261,6 +262,10 @@ class Cluster(Nodes):
         """The status document."""
         return self.client.status()
 
+    def health(self) -> HealthDocument:
+        """Whether all is well: `state` is healthy, degraded or unavailable, with `reasons`."""
+        return self.client.health()
+
     def events(self, since: int = 0) -> list[Event]:
         """The events after the one with the number `since`."""
         return list(self.client.events(since=since))
@@ -367,9 +372,13 @@ class Cluster(Nodes):
 
     # The cluster as a whole.
 
-    def rolling_restart(self) -> Self:
-        """Restart one node at a time, each after the previous has caught up."""
-        return self.restart("all", rolling=True)
+    def rolling_restart(self, *, force: bool = False) -> Self:
+        """Restart one node at a time, each after the previous has caught up.
+
+        Raises:
+            Degraded: it would lose the quorum, and `force` is not set.
+        """
+        return self.restart("all", rolling=True, force=force)
 
     def add(self, *, learner: bool = False, timeout: Duration = TIMEOUT_S) -> NodeHandle:
         """Add a node; returns when it has caught up. It is a voter, unless `learner` is set."""
@@ -404,7 +413,7 @@ class Cluster(Nodes):
     # Waiting.
 
     def wait(self, condition: str, timeout: Duration = TIMEOUT_S, *, for_: Duration = 0.0) -> Self:
-        """Wait until a condition, such as `ready` or `term>7`, has held for `for_`."""
+        """Wait until a condition, such as `healthy` or `term>7`, has held for `for_`."""
         with with_diagnostics(self.client):
             timeout_ms, for_ms = milliseconds(timeout), milliseconds(for_)
             self.client.wait(condition, timeout_ms=timeout_ms, for_ms=for_ms)

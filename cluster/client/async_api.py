@@ -188,6 +188,7 @@ class AsyncCluster:
     down = _answer(Cluster.down)
 
     status = _answer(Cluster.status)
+    health = _answer(Cluster.health)
     env = _answer(Cluster.env)
     events = _answer(Cluster.events)
     history = _answer(Cluster.history)

@@ -45,6 +45,7 @@ if TYPE_CHECKING:
         FailpointAction,
         FaultsChanged,
         FaultsDocument,
+        HealthDocument,
         HistoryDocument,
         NodeDocument,
         PartitionShape,
@@ -82,6 +83,10 @@ class ClusterClient:
     def status(self) -> StatusDocument:
         """The status of the whole cluster, never cached."""
         return _complete(self._get("/v1/status"))
+
+    def health(self) -> HealthDocument:
+        """Whether all is well, with the reasons if not."""
+        return cast("HealthDocument", self.call("health"))
 
     def node(self, name: str) -> NodeDocument:
         """The status of one node.
@@ -146,10 +151,22 @@ class ClusterClient:
         return self._on_nodes("stop", selectors, timeout_ms=timeout_ms)
 
     def restart(
-        self, selectors: Sequence[str], *, timeout_ms: int = 10_000, rolling: bool = False
+        self,
+        selectors: Sequence[str],
+        *,
+        timeout_ms: int = 10_000,
+        rolling: bool = False,
+        force: bool = False,
     ) -> Affected:
-        """Stop and start nodes; `rolling`: one at a time, each after the previous has caught up."""
-        return self._on_nodes("restart", selectors, timeout_ms=timeout_ms, rolling=rolling)
+        """Stop and start nodes.
+
+        Args:
+            rolling: one node at a time, each after the previous has caught up.
+            force: go on with a rolling restart that loses the quorum.
+        """
+        return self._on_nodes(
+            "restart", selectors, timeout_ms=timeout_ms, rolling=rolling, force=force
+        )
 
     def kill(
         self,
@@ -160,6 +177,7 @@ class ClusterClient:
         power_loss: bool = False,
         rolling: bool = False,
         gap_ms: int = 0,
+        force: bool = False,
     ) -> Affected:
         """Send a signal without warning. SIGKILL returns when the processes have ended.
 
@@ -167,6 +185,7 @@ class ClusterClient:
             power_loss: writes that were not synced are removed from the disks.
             rolling: one node at a time. Each is started again and has caught up before the next.
             gap_ms: pause between two nodes.
+            force: go on with a rolling kill that loses the quorum.
         """
         return self._on_nodes(
             "kill",
@@ -176,6 +195,7 @@ class ClusterClient:
             power_loss=power_loss,
             rolling=rolling,
             gap_ms=gap_ms,
+            force=force,
         )
 
     def pause(self, selectors: Sequence[str], *, for_ms: int | None = None) -> Affected:
@@ -289,8 +309,8 @@ class ClusterClient:
     def wait(self, condition: str, *, timeout_ms: int = 30_000, for_ms: int = 0) -> ConditionMet:
         """Wait until a condition holds (for `for_ms` without interruption).
 
-        Conditions: ready, leader, no-leader, converged, down, `node n2=paused`, `term>7`, `event
-        TYPE` (a future event).
+        Conditions: healthy, ready, leader, no-leader, converged, down, `node n2=paused`, `term>7`,
+        `event TYPE` (a future event).
 
         Raises:
             WaitTimeout: data has `condition` and the status at that moment.
@@ -397,6 +417,8 @@ class ClusterClient:
             deadline_ms: time limit of the call, if longer than the command's own.
         """
         given = {name: value for name, value in params.items() if value is not None}
+        if given.get("force") is False:
+            del given["force"]  # the supervisor of an earlier version refuses the parameter
         own_ms = ROLLING_MS if given.get("rolling") else given.get("timeout_ms", 0) + GRACE_MS
         deadline_ms = max(deadline_ms, own_ms, self._timeout_ms)
         body = {"id": 1, "method": method, "params": given, "deadline_ms": deadline_ms}

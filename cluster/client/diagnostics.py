@@ -40,12 +40,14 @@ def logs_of(status: StatusDocument, lines: int = LINES) -> dict[str, list[str]]:
 
 
 def status_lines(status: StatusDocument) -> list[str]:
-    """One line for the cluster and one for each node. Pure."""
+    """One line for the cluster, each node, and each reason against its health. Pure."""
+    reasons = status["health"]["reasons"] if "health" in status else []
     leader = status["leader"] or "no node"
     head = f"{status['cluster']} {status['state']}, {leader} leads, term {status['term']}"
     return [
         f"{head}, commit {status['commit']}",
         *(f"  {node_line(node)}" for node in status["nodes"]),
+        *(f"  {reason['text']}" for reason in reasons),
     ]
 
 

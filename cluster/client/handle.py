@@ -98,10 +98,16 @@ class Nodes:
         self.client.stop([nodes], timeout_ms=milliseconds(timeout))
         return self
 
-    def restart(self, nodes: str, *, rolling: bool = False, timeout: Duration = 10.0) -> Self:
-        """Stop and start nodes; returns when they serve. `rolling`: one at a time, each after the
-        previous has caught up. Nodes that do not stop within the timeout are killed."""
-        self.client.restart([nodes], timeout_ms=milliseconds(timeout), rolling=rolling)
+    def restart(
+        self, nodes: str, *, rolling: bool = False, timeout: Duration = 10.0, force: bool = False
+    ) -> Self:
+        """Stop and start nodes; returns when they serve. Those that do not stop in time are killed.
+
+        Args:
+            rolling: one node at a time, each after the previous has caught up.
+            force: go on with a rolling restart that loses the quorum.
+        """
+        self.client.restart([nodes], timeout_ms=milliseconds(timeout), rolling=rolling, force=force)
         return self
 
     def kill(
@@ -113,6 +119,7 @@ class Nodes:
         power_loss: bool = False,
         rolling: bool = False,
         gap: Duration = 0.0,
+        force: bool = False,
     ) -> Self:
         """Send a signal without warning. SIGKILL returns when the processes have ended.
 
@@ -120,6 +127,7 @@ class Nodes:
             power_loss: also remove writes that were not synced.
             rolling: one node at a time. Each is started again and has caught up before the next.
             gap: pause between two nodes.
+            force: go on with a rolling kill that loses the quorum.
         """
         self.client.kill(
             [nodes],
@@ -128,6 +136,7 @@ class Nodes:
             power_loss=power_loss,
             rolling=rolling,
             gap_ms=milliseconds(gap),
+            force=force,
         )
         return self
 

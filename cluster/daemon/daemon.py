@@ -30,7 +30,12 @@ from conclave.cluster.config import ANY_PORTS, ClusterConfig, ClusterPaths, Iden
 from conclave.cluster.daemon.directory import ClaimedDirectories, remove_recreated_logs
 from conclave.cluster.daemon.startup import ProgressPipe, Startup
 from conclave.cluster.dashboard.command import DashboardCommand
-from conclave.cluster.document import HISTORY_SCHEMA, HistoryDocument, StatusDocument
+from conclave.cluster.document import (
+    HISTORY_SCHEMA,
+    HealthDocument,
+    HistoryDocument,
+    StatusDocument,
+)
 from conclave.cluster.engine.own import Engine
 from conclave.cluster.environment import exit_message
 from conclave.cluster.environment.refusal import limit_behind, unusable, with_limit
@@ -180,6 +185,7 @@ class Daemon:
         self.events.append("cluster.starting", nodes=len(self.supervisor.nodes))
         helpers = [
             asyncio.create_task(self.supervisor.tick()),
+            asyncio.create_task(self.supervisor.health.watch()),
             asyncio.create_task(self._forker.watch()),
             asyncio.create_task(self._engine.work(self._forker.fork, self._registry.faults_path)),
             asyncio.create_task(self._start(progress, launched_at)),
@@ -216,6 +222,7 @@ class Daemon:
             return
         finally:
             progress.close()
+            self.supervisor.health.record(not self.supervisor.closing)
         with suppress(ClusterError):
             await self._member_commands.compare()
         await self._services.resume_all()
@@ -295,6 +302,7 @@ class Daemon:
         return self._stopping
 
     async def _stop_all(self, timeout_ms: int) -> None:
+        self.supervisor.health.record(False)
         self.events.append("cluster.stopping")
         self.supervisor.closing = True
         self.supervisor.faults.clear_all()
@@ -356,6 +364,10 @@ class Daemon:
             services,
             self._registry.reach_document(),
         )
+
+    def health(self) -> HealthDocument:
+        """The health at this moment."""
+        return self.supervisor.health.look()
 
     def history(self) -> HistoryDocument:
         """The leaders of all runs in the event files."""

@@ -102,9 +102,21 @@ class Startup:
         await self._supervisor.until(
             lambda: self._supervisor.readiness.ready, TIMEOUT_MS, "first write"
         )
+        await self._await_contact()
         self._phase("write")
         ms = (time.monotonic() - self._launched_at) * 1e3
         self._progress.report("ready", ms, status=status())
+
+    async def _await_contact(self) -> None:
+        """Give the nodes beyond the quorum a moment to meet the leader, so that a cluster is
+        healthy when `up` returns."""
+        health, nodes = self._supervisor.health, self._supervisor.nodes
+        deadline = time.monotonic() + health.limits.contact_ms / 1e3
+        while time.monotonic() < deadline and any(
+            reason["code"] in ("silent", "out-of-touch") and reason["member"] in nodes.names
+            for reason in health.look()["reasons"]
+        ):
+            await asyncio.sleep(0.005)
 
     async def _report_missing_members(self) -> None:
         await asyncio.sleep(LEADERLESS_S)

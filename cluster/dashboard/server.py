@@ -4,7 +4,7 @@
     GET  /hello?nonce=                        {"proof"}: this server knows the secret
     POST /session  {"token"}                  {"key", "secret"}
     GET  /ticket/…                            the path of a ticket
-    GET  /metrics, /livez, /readyz            as on the management socket
+    GET  /health, /metrics, /livez, /readyz   as on the management socket
 
     with authorization: Bearer KEY
     GET  /session                             {"key", "secret"} after a reload
@@ -49,7 +49,7 @@ POLICY = (
     "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; "
     "connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
 )
-OPEN = frozenset({"/metrics", "/livez", "/readyz"})
+OPEN = frozenset({"/health", "/metrics", "/livez", "/readyz"})
 """For Prometheus and health checks. Members publish the same without authorisation."""
 SANDBOX = "sandbox allow-scripts allow-popups"
 """For pages that a ticket opens. They must not read this page's key."""

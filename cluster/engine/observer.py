@@ -1,6 +1,7 @@
 """Writes status page and reports for an etcd, which has neither.
 
     etcd ──Maintenance.Status, 20 times a second──► page, "serving", "leader.elected", …
+         ──linearizable read at a follower, 10 times a second──► contact with the leader
          ──/metrics, every few seconds──► disk syncs and round trips on the page
 
 It runs on the supervisor's event loop and never blocks it. There is no timeout for a paused member
@@ -12,7 +13,7 @@ from __future__ import annotations
 import asyncio
 import ssl
 import time
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Container
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final, Protocol
@@ -37,9 +38,16 @@ from conclave.transport.grpc import (
 
 LOOK_S: Final = 0.05
 """Time between two requests, and so the delay until a new leader is noticed."""
+CONTACT_S: Final = 0.1
+READ_S_MAX: Final = 2.0
 METRICS_S: Final = 5.0
 RECEIVE_BYTES: Final = 64 << 10
-METHOD: Final = "/etcdserverpb.Maintenance/Status"
+STATUS: Final = "/etcdserverpb.Maintenance/Status"
+RANGE: Final = "/etcdserverpb.KV/Range"
+READ: Final = rpc.RangeRequest(key=b"health", count_only=True).SerializeToString()
+NOT_PERMITTED: Final = (Status.INVALID_ARGUMENT, Status.PERMISSION_DENIED)
+"""A read without a user or without rights. etcd checks that after the leader has confirmed it.
+Source: etcd server/etcdserver/v3_server.go (Range)."""
 
 
 class Tell(Protocol):
@@ -82,6 +90,8 @@ class Observer:
         """The first term in which this member may be leader."""
         self._campaigned = False
         """Whether it has known no leader since it led."""
+        self._followed = asyncio.Event()
+        """Set by each status that names another member as the leader."""
         self._syncs: figures.Buckets = {}
         self._trips: dict[str, dict[float, int]] = {}
         self._sync_p99_ns = 0
@@ -92,6 +102,7 @@ class Observer:
             await self._observed.clients_served.wait()
             async with asyncio.TaskGroup() as group:
                 group.create_task(self._repeat(self._ask_for_status, LOOK_S))
+                group.create_task(self._repeat(self._check_contact, 0))
                 group.create_task(self._repeat(self._ask_for_metrics, METRICS_S))
         finally:
             self._page.close()
@@ -105,6 +116,16 @@ class Observer:
     async def _connect(self) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
         return await asyncio.open_connection(self._address.host, self._address.port, ssl=self._tls)
 
+    async def _get(self, path: str) -> bytes:
+        """The whole HTTP response, with its head."""
+        reader, writer = await self._connect()
+        try:
+            # HTTP/1.0, because 1.1 would send the text in chunks.
+            writer.write(f"GET {path} HTTP/1.0\r\n\r\n".encode())
+            return await reader.read()
+        finally:
+            writer.close()
+
     # The status.
 
     async def _ask_for_status(self) -> None:
@@ -113,7 +134,7 @@ class Observer:
         client = GrpcClient(str(self._address), secure=self._tls is not None)
         try:
             while not self._observed.leaving():
-                client.unary(METHOD, b"")
+                client.unary(STATUS, b"")
                 async with asyncio.timeout(self._observed.silence_s):
                     answer = await _answer(client, reader, writer)
                 self._take(rpc.StatusResponse.FromString(answer))
@@ -139,6 +160,8 @@ class Observer:
             return
         self._last = page
         self._page.publish(page)
+        if _follows(page):
+            self._followed.set()
         self._report_changes(before, page)
 
     def _report_changes(self, before: Page | None, page: Page) -> None:
@@ -166,16 +189,41 @@ class Observer:
         if first:
             self._tell("fault.hit", fault=fault)
 
+    # The contact with the leader.
+
+    async def _check_contact(self) -> None:
+        """Repeat a linearizable read on one connection, while the member is a follower.
+
+        The status of a member that is cut off in one direction still names the leader. A read needs
+        both directions.
+        """
+        self._followed.clear()
+        await self._followed.wait()
+        reader, writer = await self._connect()
+        client = GrpcClient(str(self._address), secure=self._tls is not None)
+        try:
+            while (page := self._last) and _follows(page) and not self._observed.leaving():
+                began_ns = time.monotonic_ns()
+                # A stopping etcd waits for open requests, so none may stay open for long.
+                async with asyncio.timeout(READ_S_MAX):
+                    if page.is_learner:  # it refuses reads, but its /health makes one
+                        response = await self._get("/health?exclude=NOSPACE")
+                        confirmed = response.split(maxsplit=2)[1:2] == [b"200"]
+                    else:
+                        client.unary(RANGE, READ)
+                        await _answer(client, reader, writer, also=NOT_PERMITTED)
+                        confirmed = True
+                if confirmed:
+                    now_ns = time.monotonic_ns()
+                    self._page.link(page.leader).record_exchange(now_ns, now_ns - began_ns)
+                await asyncio.sleep(CONTACT_S)
+        finally:
+            writer.close()
+
     # The metrics.
 
     async def _ask_for_metrics(self) -> None:
-        reader, writer = await self._connect()
-        try:
-            # HTTP/1.0, because 1.1 would send the text in chunks.
-            writer.write(b"GET /metrics HTTP/1.0\r\n\r\n")
-            text = await reader.read()
-        finally:
-            writer.close()
+        text = await self._get("/metrics")
         with suppress(ValueError):  # another release may have another format
             self._take_syncs(figures.buckets(text, figures.SYNCS).get("", {}))
             self._take_trips(figures.buckets(text, figures.ROUND_TRIPS))
@@ -197,10 +245,17 @@ class Observer:
         self._trips = now
 
 
+def _follows(page: Page) -> bool:
+    return page.leader != 0 and page.role != Role.LEADER
+
+
 async def _answer(
-    client: GrpcClient, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
+    client: GrpcClient,
+    reader: asyncio.StreamReader,
+    writer: asyncio.StreamWriter,
+    also: Container[int] = (),
 ) -> bytes:
-    """The response to the one open call.
+    """The response to the one open call. It is empty if the call fails with a status in `also`.
 
     Raises:
         ConnectionLost: the connection ended first.
@@ -219,5 +274,7 @@ async def _answer(
                     answer = message
                 case CallEnded(_, Status.OK) if answer is not None:
                     return answer
+                case CallEnded(_, status) if status in also:
+                    return b""
                 case CallEnded() | ConnectionClosed():
                     raise ConnectionLost

@@ -1,4 +1,4 @@
-"""The commands for the cluster as a whole: ping, status, resolve, transfer, wait and down."""
+"""The commands for the whole cluster: ping, status, health, resolve, transfer, wait and down."""
 
 from __future__ import annotations
 
@@ -42,6 +42,7 @@ class ClusterCommands:
         commands.register(
             ping=self._ping,
             status=self._status,
+            health=self._health,
             resolve=self._resolve,
             transfer=self._transfer,
             wait=self._wait,
@@ -54,6 +55,9 @@ class ClusterCommands:
 
     async def _status(self, _: Params) -> Result:
         return self._daemon.status()
+
+    async def _health(self, _: Params) -> Result:
+        return self._supervisor.health.look()
 
     async def _resolve(self, params: Resolve) -> Result:
         names = resolve(params.selector, self._commands.candidates(), self._commands.random)

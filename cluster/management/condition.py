@@ -1,7 +1,7 @@
 """Conditions of `wait`: predicates of the status, or a future event. No I/O.
 
-ready   leader   no-leader   converged   down   node n2=paused   service lockd=running
-term>7  event leader.elected
+healthy   ready   leader   no-leader   converged   down   node n2=paused   service lockd=running
+term>7    event leader.elected
 """
 
 from __future__ import annotations
@@ -30,8 +30,8 @@ LIVE_WORDS = frozenset(state.value for state in LIVE)
 DOWN_WORDS = frozenset(state.value for state in DOWN)
 STATE_WORDS = frozenset({state.value for state in State} | {"down"})
 HINT = (
-    "ready, leader, no-leader, converged, down, node n2=paused, service lockd=running, term>7, "
-    "event TYPE"
+    "healthy, ready, leader, no-leader, converged, down, node n2=paused, service lockd=running, "
+    "term>7, event TYPE"
 )
 
 
@@ -127,6 +127,7 @@ class Converged:
 
 
 WORDS: dict[str, Callable[[StatusDocument], bool]] = {
+    "healthy": lambda status: status["health"]["state"] == "healthy",
     "ready": lambda status: status["state"] == "READY",
     "leader": lambda status: status["leader"] is not None,
     "no-leader": lambda status: status["leader"] is None,

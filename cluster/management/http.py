@@ -2,7 +2,7 @@
 
     GET  /v1/status  /v1/nodes/{n}  /v1/nodes/{n}/log  /v1/faults  /v1/history  /v1/trend?since_ms=
     GET  /v1/events?since=&follow=1&status_ms=
-    GET  /metrics  /livez  /readyz
+    GET  /health  /metrics  /livez  /readyz
     POST /v1/rpc     {"id", "method", "params", "deadline_ms"} → {"id", "ok", "result" | "error"}
 
 The socket has mode 0600 in a directory of mode 0700. In addition, the kernel is asked for the user
@@ -27,6 +27,7 @@ import msgspec
 from conclave.cluster.document import (
     EVENT_SNAPSHOT,
     Event,
+    HealthDocument,
     HistoryDocument,
     StatusDocument,
     faults_document,
@@ -67,6 +68,9 @@ class ClusterApi(Protocol):
 
     def status(self) -> StatusDocument:
         """The status document."""
+
+    def health(self) -> HealthDocument:
+        """The health document."""
 
     def history(self) -> HistoryDocument:
         """The history of leaders."""
@@ -111,8 +115,9 @@ class ManagementSocket:
             "/metrics": lambda _, response: response.respond(
                 200, [METRICS_TYPE], self._api.metrics()
             ),
-            "/livez": lambda _, response: send_health(response, self._api.alive()),
-            "/readyz": lambda _, response: send_health(response, self._api.ready()),
+            "/health": self._health,
+            "/livez": lambda _, response: send_check(response, self._api.alive()),
+            "/readyz": lambda _, response: send_check(response, self._api.ready()),
         }
         self._node_gets: dict[str, Callable[[str, Responder], None]] = {
             "": lambda name, response: send_json(response, 200, self._node(name)),
@@ -204,6 +209,10 @@ class ManagementSocket:
         else:
             send_json(response, 200, {"id": envelope.id, "ok": True, "result": result})
 
+    def _health(self, _: Request, response: Responder) -> None:
+        health = self._api.health()
+        send_json(response, 200 if health["state"] == "healthy" else 503, health)
+
     def _faults(self, _: Request, response: Responder) -> None:
         status = self._api.status()
         send_json(response, 200, faults_document(status["faults"], status["uptime_ms"]))
@@ -225,8 +234,8 @@ class ManagementSocket:
         stream.begin(self._api.events, since, every_ms)
 
     def _snapshot(self) -> Event:
-        api = self._api
-        return {"type": EVENT_SNAPSHOT, "seq": api.events.seq, "status": api.status()}
+        status = self._api.status()  # first, because it may record a change of the health
+        return {"type": EVENT_SNAPSHOT, "seq": self._api.events.seq, "status": status}
 
 
 class Stream:
@@ -377,6 +386,6 @@ def unexpected_error(what: str, error: Exception) -> ClusterError:
     )
 
 
-def send_health(response: Responder, well: bool) -> None:
-    """Answer a health check in the form that etcd uses."""
+def send_check(response: Responder, well: bool) -> None:
+    """Answer /livez or /readyz in the form that etcd uses."""
     response.respond(200 if well else 503, [TEXT_TYPE], b"ok\n" if well else b"not ok\n")

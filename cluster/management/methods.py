@@ -29,6 +29,7 @@ AFFECTED, CHANGED = document.Affected, document.FaultsChanged
 SECTIONS: Mapping[str, Mapping[str, Method]] = {
     "Cluster": {
         "status": Method(Params, document.StatusDocument, "As `GET /v1/status`."),
+        "health": Method(Params, document.HealthDocument, "The document of `GET /health`."),
         "history": Method(Params, document.HistoryDocument, "As `GET /v1/history`."),
         "ping": Method(Params, "pid uptime_ms", "Check that the supervisor answers."),
         "wait": Method(params.Wait, document.ConditionMet),

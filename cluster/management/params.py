@@ -95,7 +95,10 @@ class RestartNodes(OnNodes, frozen=True):
     timeout_ms: Milliseconds = 10_000
     """Kill the nodes after this time."""
     rolling: bool = False
-    """One node at a time, each after the previous has caught up."""
+    """One node at a time, each after the previous has caught up. Refused if the others are not a
+    healthy quorum."""
+    force: bool = False
+    """Go on with a rolling restart that loses the quorum."""
 
 
 class Kill(OnNodes, frozen=True):
@@ -108,9 +111,12 @@ class Kill(OnNodes, frozen=True):
     restart_after_ms: Milliseconds | None = None
     """Start the nodes again after this time."""
     rolling: bool = False
-    """One node at a time. Each is started again and has caught up before the next."""
+    """One node at a time. Each is started again and has caught up before the next. Refused if
+    the others are not a healthy quorum."""
     gap_ms: Milliseconds = 0
     """Pause between two nodes of a rolling kill."""
+    force: bool = False
+    """Go on with a rolling kill that loses the quorum."""
 
 
 class Pause(OnNodes, frozen=True):
@@ -165,7 +171,7 @@ class Wait(Params, frozen=True):
     """Wait until a condition holds."""
 
     condition: str
-    """`ready`, `leader`, `no-leader`, `converged`, `down`, `node n2=paused`, `service
+    """`healthy`, `ready`, `leader`, `no-leader`, `converged`, `down`, `node n2=paused`, `service
     lockd=running`, `term>7` or `event TYPE`, a future event."""
     timeout_ms: Milliseconds = 30_000
     """Give up after this time."""

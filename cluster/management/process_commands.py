@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import signal
 import time
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Sequence
 from typing import Protocol
 
 from conclave.cluster.document import AnswersDocument
@@ -26,6 +26,7 @@ from conclave.cluster.management.params import (
     Start,
     Stop,
 )
+from conclave.cluster.management.rolling import Rolling
 from conclave.cluster.process.process import KILL_TIMEOUT_MS, START_TIMEOUT_MS, Process, Waves
 from conclave.cluster.services.service import Service
 from conclave.cluster.supervisor.table import Node
@@ -103,17 +104,24 @@ class ProcessCommands:
 
     async def _restart(self, params: RestartNodes) -> Result:
         nodes = self._supervisor.nodes
+        rolling = Rolling(self._commands, "restarted", force=params.force)
 
         async def act(process: Process) -> bool:
-            was_down = not process.live
             await self._commands.keeper_of(process).restart(process, params.timeout_ms)
+            return True
+
+        async def roll(node: Node) -> bool:
+            await rolling.check(node)
+            await rolling.hand_over(node)
+            was_down = not node.live
+            await act(node)
             more_needed = was_down and nodes.voters_up < nodes.quorum_needed
-            if params.rolling and not more_needed:
-                await self._converged()
+            if not more_needed:
+                await rolling.caught_up(node)
             return True
 
         if params.rolling:
-            each = in_turn(act, "restarted")
+            each = rolling.in_turn(roll)
             return await self._commands.on_each(params, each, one_by_one, harmful=True)
         return await self._commands.on_each(params, act, self._starting, harmful=True)
 
@@ -131,15 +139,32 @@ class ProcessCommands:
                 return sent
             return await self._end_at_once(process, params)
 
+        rolling = Rolling(self._commands, "killed", force=params.force)
+
+        async def roll(node: Node) -> bool:
+            await rolling.check(node)
+            life = node.starts
+            if not await act(node):
+                return False
+            await self._supervisor.until(
+                lambda: node.starts > life,
+                START_TIMEOUT_MS + (params.restart_after_ms or 0),
+                f"restart of {node.name}",
+            )
+            await self._supervisor.ready(node)
+            await rolling.caught_up(node)
+            await asyncio.sleep(params.gap_ms / 1e3)
+            return True
+
         if params.rolling:
-            each = in_turn(act, "killed")
+            each = rolling.in_turn(roll)
             return await self._commands.on_each(params, each, one_by_one, harmful=True)
         return await self._commands.on_each(params, act, harmful=True)
 
     async def _end_at_once(self, process: Process, params: Kill) -> bool:
         """Kill a process, with its power loss and restart; False = there is none."""
         keeper = self._commands.keeper_of(process)
-        child, life, failures = process.child, process.starts, list[ClusterError]()
+        child, failures = process.child, list[ClusterError]()
 
         def lose_power() -> None:
             try:
@@ -164,15 +189,6 @@ class ProcessCommands:
         )
         for failure in failures:
             raise failure
-        if params.rolling:
-            await keeper.until(
-                lambda: process.starts > life,
-                START_TIMEOUT_MS + (after_ms or 0),
-                f"restart of {process.name}",
-            )
-            await keeper.ready(process)
-            await self._converged()
-            await asyncio.sleep(params.gap_ms / 1e3)
         return True
 
     def _starting(self, processes: Sequence[Process]) -> Waves[Process]:
@@ -187,10 +203,6 @@ class ProcessCommands:
     def _stopping(self, processes: Sequence[Process]) -> Waves[Process]:
         """The reverse order."""
         return self._starting(processes)[::-1]
-
-    async def _converged(self) -> None:
-        timeout_ms = START_TIMEOUT_MS
-        await self._commands.call("wait", {"condition": "converged", "timeout_ms": timeout_ms})
 
     async def _pause(self, params: Pause) -> Result:
         async def act(process: Process) -> bool:
@@ -271,25 +283,3 @@ def ending_signal(name: str) -> signal.Signals:
     if number in STOPS:
         raise BadRequest(f"{number.name} only pauses a process", hint="conclave pause")
     return number
-
-
-def in_turn(
-    act: Callable[[Process], Awaitable[bool]], done: str
-) -> Callable[[Process], Awaitable[bool]]:
-    """An action that is refused for the other running ones if one does not come back from it,
-    because the cluster could lose its quorum. `done` says in the refusal what the action does."""
-    away = ""
-
-    async def act_if_none_is_away(process: Process) -> bool:
-        nonlocal away
-        if away and process.live:
-            raise ClusterError(f"not {done}, because {away} has not recovered")
-        try:
-            return await act(process)
-        except NoSuchNode:  # removed in the meantime
-            raise
-        except ClusterError:
-            away = away or process.name
-            raise
-
-    return act_if_none_is_away

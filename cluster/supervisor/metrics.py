@@ -20,7 +20,14 @@ from prometheus_client.core import (
 from prometheus_client.metrics_core import Metric
 from prometheus_client.registry import Collector
 
-from conclave.cluster.document import FaultKind, NodeDocument, ServiceDocument, StatusDocument
+from conclave.cluster.document import (
+    FaultKind,
+    HealthDocument,
+    HealthState,
+    NodeDocument,
+    ServiceDocument,
+    StatusDocument,
+)
 from conclave.cluster.supervisor.status import STATE_WORDS
 from conclave.transport.mesh.traffic import Via
 
@@ -59,6 +66,7 @@ class _Page(Collector):
 
     def collect(self) -> Iterable[Metric]:
         yield from _cluster(self._status)
+        yield from _health(self._status["health"])
         yield from _nodes(self._status["nodes"])
         yield from _services(self._status["services"])
         yield from _links(self._status)
@@ -82,7 +90,7 @@ def _cluster(status: StatusDocument) -> Iterable[Metric]:
         ("conclave_term", "Highest known Raft term.", status["term"]),
         ("conclave_commit_index", "Highest known commit index.", status["commit"]),
         ("conclave_quorum_needed", "Voters of a majority.", status["quorum"]["needed"]),
-        ("conclave_quorum_up", "Voters that serve.", status["quorum"]["up"]),
+        ("conclave_quorum_up", "Voters whose process runs.", status["quorum"]["up"]),
         (
             "conclave_supervisor_loop_lag_seconds",
             "Worst lateness of the last second.",
@@ -103,8 +111,28 @@ def _cluster(status: StatusDocument) -> Iterable[Metric]:
     )
 
 
+def _health(health: HealthDocument) -> Iterable[Metric]:
+    cluster = GaugeMetricFamily("conclave_health", "1 for the present health.", labels=["state"])
+    members = GaugeMetricFamily(
+        "conclave_member_health", "1 for the present health.", labels=["member", "state"]
+    )
+    for state in get_args(HealthState):
+        cluster.add_metric([state], float(health["state"] == state))
+        for member in health["members"]:
+            members.add_metric([member["name"], state], float(member["state"] == state))
+    reasons = GaugeMetricFamily(
+        "conclave_health_reason", "1 for each present reason.", labels=["member", "code"]
+    )
+    for labels in sorted({(each["member"] or "", each["code"]) for each in health["reasons"]}):
+        reasons.add_metric(labels, 1)
+    yield from (cluster, members, reasons)
+    yield GaugeMetricFamily(
+        "conclave_health_may_fail", "Healthy voters beyond a quorum.", health["may_fail"]
+    )
+
+
 def _nodes(nodes: list[NodeDocument]) -> Iterable[Metric]:
-    up = GaugeMetricFamily("conclave_node_up", "The node serves.", labels=["node"])
+    up = GaugeMetricFamily("conclave_node_up", "The node's process runs.", labels=["node"])
     leads = GaugeMetricFamily(
         "conclave_node_is_leader", "The node reports to be leader.", labels=["node"]
     )
@@ -150,10 +178,10 @@ def _services(services: list[ServiceDocument]) -> Iterable[Metric]:
 
 
 def _links(status: StatusDocument) -> Iterable[Metric]:
-    trips = GaugeMetricFamily(
+    trips = Metric(
         "conclave_heartbeat_rtt_seconds",
-        "Heartbeat round trips of the last half minute to minute; quantile 1 is the maximum.",
-        labels=["from", "to", "quantile"],
+        "Heartbeat round trips of the last 30 to 60 s; quantile 1 is the maximum.",
+        "summary",
     )
     counts = CounterMetricFamily(
         "conclave_heartbeat_rtt_samples", "Round trips measured.", labels=["from", "to"]
@@ -164,7 +192,8 @@ def _links(status: StatusDocument) -> Iterable[Metric]:
         for field, quantile in QUANTILES.items():
             value = link[field]  # type: ignore[literal-required]
             if value is not None:
-                trips.add_metric([*ends, quantile], value / 1e3)
+                labels = {"from": link["from"], "to": link["to"], "quantile": quantile}
+                trips.add_sample(trips.name, labels, value / 1e3)
     yield from (trips, counts)
 
 

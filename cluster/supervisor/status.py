@@ -1,8 +1,7 @@
 """Builds the status document from the process table, the nodes' status pages and the events.
 
 Nothing is cached and no node is asked. Nodes write their figures to shared memory, so a paused or
-dead node causes no timeout and shows its last figures with their age. Pure except for reading the
-pages.
+dead node causes no timeout and shows its last figures with their age.
 """
 
 from __future__ import annotations
@@ -14,6 +13,7 @@ from dataclasses import dataclass
 from conclave.cluster.config import ClusterConfig, ClusterPaths
 from conclave.cluster.document import (
     STATUS_SCHEMA,
+    HealthState,
     LinkDocument,
     NodeDocument,
     ReachDocument,
@@ -80,7 +80,9 @@ def status_document(
     readings = [read_node(node, now_ns, usage.get(node.name, NOTHING)) for node in nodes]
     now_ms = supervisor.events.now_ms()
     leadership = supervisor.readiness.leadership
-    links = _links(supervisor, readings)
+    health = supervisor.health.look()
+    states = {member["name"]: member["state"] for member in health["members"]}
+    links = _links(supervisor, readings, states)
     commit = max((reading.status.commit for reading in readings if reading.status), default=0)
     faults = supervisor.faults.documents()
     external_up = nodes.external_members_up()
@@ -89,6 +91,7 @@ def status_document(
         "cluster": supervisor.config.name,
         "engine": supervisor.config.engine,
         "state": state_word(supervisor),
+        "health": health,
         "leader": leadership.leader,
         "term": max(
             [leadership.term, *(reading.status.term for reading in readings if reading.status)]
@@ -113,7 +116,10 @@ def status_document(
         "tls": tls,
         "directory": str(paths.data),
         "settings": settings_of(supervisor.config),
-        "nodes": [_node(supervisor, reading, commit, links, now_ns) for reading in readings],
+        "nodes": [
+            _node(supervisor, each, states[each.node.name], commit, links, now_ns)
+            for each in readings
+        ],
         "external_members": [
             {"id": f"{member:x}", "learner": learner, "up": member in external_up}
             for member, learner in sorted(nodes.external_members.items())
@@ -155,6 +161,7 @@ def state_word(supervisor: Supervisor) -> str:
 def _node(
     supervisor: Supervisor,
     reading: NodeReading,
+    health: HealthState,
     commit: int,
     links: list[LinkDocument],
     now_ns: int,
@@ -167,6 +174,7 @@ def _node(
         "id": f"{node.member_id:x}",
         "role": role,
         "state": node.state.value,
+        "health": health,
         "pid": node.pid,
         "uptime_ms": round(now_ms - node.started_ms, 3) if node.live else None,
         "restarts": node.restarts,
@@ -175,7 +183,7 @@ def _node(
         "lag": max(0, commit - page.applied) if page else None,
         "term": page.term if page else None,
         "leader": _name(supervisor, page.leader) if page and page.leader else None,
-        "hb_age_ms": None if role == "leader" else _heartbeat_age_ms(reading),
+        "hb_age_ms": None if role == "leader" or not node.live else _heartbeat_age_ms(reading),
         "hb_rtt": _round_trip(supervisor.readiness.leadership.leader, node.name, links),
         "fsync_p99_ms": _milliseconds(page.sync_p99_ns) if page else None,
         "write_p50_ms": _milliseconds(page.write_p50_ns) if page else None,
@@ -250,20 +258,26 @@ def _name(supervisor: Supervisor, member: int) -> str:
     return supervisor.nodes.name_of(member) or f"{member:x}"
 
 
-def _links(supervisor: Supervisor, readings: list[NodeReading]) -> list[LinkDocument]:
-    return [
-        {
-            "from": reading.node.name,
-            "to": _name(supervisor, link.peer),
-            "p50_ms": _rounded(link.p50_ms),
-            "p99_ms": _rounded(link.p99_ms),
-            "max_ms": _rounded(link.max_ms),
+def _links(
+    supervisor: Supervisor, readings: list[NodeReading], states: Mapping[str, HealthState]
+) -> list[LinkDocument]:
+    """The links. Those of an unavailable or removed member have no round trips."""
+    present = {name for name, state in states.items() if state != "unavailable"}
+
+    def document(sender: str, link: LinkFigures) -> LinkDocument:
+        to = _name(supervisor, link.peer)
+        shown = sender in present and to in present
+        return {
+            "from": sender,
+            "to": to,
+            "p50_ms": _rounded(link.p50_ms) if shown else None,
+            "p99_ms": _rounded(link.p99_ms) if shown else None,
+            "max_ms": _rounded(link.max_ms) if shown else None,
             "age_ms": _rounded(link.age_ms),
             "count": link.count,
         }
-        for reading in readings
-        for link in reading.links
-    ]
+
+    return [document(reading.node.name, link) for reading in readings for link in reading.links]
 
 
 def _faults(node: Node, page: NodeStatus | None) -> list[str]:

@@ -28,6 +28,7 @@ from conclave.cluster.process.restart_policy import Decision, decide
 from conclave.cluster.process.throttle import Throttle
 from conclave.cluster.process.zygote import ForkedChild
 from conclave.cluster.supervisor.exit_cause import NOTHING, cause_of
+from conclave.cluster.supervisor.health_monitor import HealthMonitor
 from conclave.cluster.supervisor.memory import MemoryKills
 from conclave.cluster.supervisor.readiness import Probe, Readiness
 from conclave.cluster.supervisor.table import Node, Table
@@ -68,6 +69,7 @@ class Supervisor(Processes[Node]):
         self._post_faults = post_faults
         self.faults = ActiveFaults(events, self._publish_faults, self.nodes.fault_hits)
         self.readiness = Readiness(self.nodes, events, self.faults, probe, self._spawn)
+        self.health = HealthMonitor(config, self.nodes, self.readiness, events)
         self.loop_lag_ms = 0.0
         self._fork_node = fork
         self.changed_at = 0

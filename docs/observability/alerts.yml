@@ -2,6 +2,29 @@
 groups:
   - name: conclave
     rules:
+      - alert: ConclaveSupervisorDown
+        # Without the supervisor there are no metrics for the other rules.
+        expr: up{job="conclave"} == 0 or absent(up{job="conclave"})
+        for: 30s
+        labels: { severity: critical }
+        annotations:
+          summary: The supervisor does not answer. The whole cluster has ended, or its port is closed.
+          next: conclave ls; conclave up; conclave dashboard --port 2378 --no-open
+      - alert: ConclaveUnavailable
+        expr: conclave_health{state="unavailable"} == 1
+        for: 10s
+        labels: { severity: critical }
+        annotations:
+          summary: The cluster does not serve.
+          next: conclave health
+      - alert: ConclaveDegraded
+        # Also while it alternates between degraded and unavailable.
+        expr: conclave_health{state="healthy"} == 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: A member is not healthy, or an alarm is raised.
+          next: conclave health
       - alert: ConclaveNoLeader
         expr: conclave_has_leader == 0
         for: 10s
@@ -21,7 +44,7 @@ groups:
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.node }} does not serve."
+          summary: "{{ $labels.node }} does not run."
           next: conclave logs {{ $labels.node }}; conclave start {{ $labels.node }}
       - alert: ConclaveManyElections
         expr: increase(conclave_leader_elections_total[5m]) > 3

@@ -133,6 +133,7 @@ class StatusWriter:
                 is_learner=int(parts.is_learner),
                 commit=core.commit,
                 applied=core.applied,
+                last_index=core.last_index,
                 loop_lateness_p99_ns=self._lateness_p99_ns,
                 sync_p99_ns=syncs.p99_us * 1000,
                 alarms=sum({1 << (kind - 1) for kind in raised & ALARMS.keys()}),

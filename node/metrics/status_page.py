@@ -76,6 +76,8 @@ class NodeStatus(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     zeromq_frames: int = 0
     shared_memory_frames: int = 0
     """Frames that this process has sent to its peers on each way."""
+    last_index: int = 0
+    """The end of its log."""
 
 
 class LinkFigures(msgspec.Struct, frozen=True, kw_only=True, gc=False):
@@ -92,6 +94,8 @@ class LinkFigures(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     """Time since the last heartbeat was sent to the peer."""
     count: int
     """Round trips measured since the process started."""
+    recent_ms: float | None = None
+    """The shorter of the last two round trips, so that a single delay does not count."""
 
 
 class Window(msgspec.Struct, frozen=True, gc=False):
@@ -123,6 +127,7 @@ class _Heartbeats(msgspec.Struct, frozen=True, gc=False):
     window_began_ns: int
     max_now_ns: int
     max_before_ns: int
+    recent_ns: int
 
 
 PUBLISH_NS: Final = 10_000_000
@@ -162,13 +167,19 @@ class LinkHistogram:
         self._before = [0] * BUCKETS
         self._max_now_ns = 0
         self._max_before_ns = 0
+        self._latest_ns = 0
+        self._recent_ns = 0
         self._publish_at_ns = 0
+        self._publish_sent_at_ns = 0
         self._publish()
 
     def record_sent(self, now_ns: int) -> None:
         """A heartbeat was sent to the peer."""
         self._sent_at_ns = now_ns
-        self._publish_if_due(now_ns)
+        # Limited on its own. Otherwise the answer would be shown only with the next heartbeat.
+        if now_ns >= self._publish_sent_at_ns:
+            self._publish_sent_at_ns = now_ns + PUBLISH_NS
+            self._publish()
 
     def record_heard(self, now_ns: int) -> None:
         """A heartbeat has arrived from the peer."""
@@ -177,8 +188,13 @@ class LinkHistogram:
 
     def record_rtt(self, now_ns: int, round_trip_ns: int) -> None:
         """The answer to a heartbeat has arrived."""
-        self._heard_at_ns = now_ns
         self._count_round_trip(now_ns, round_trip_ns)
+        self.record_exchange(now_ns, round_trip_ns)
+
+    def record_exchange(self, now_ns: int, round_trip_ns: int) -> None:
+        """The peer has answered. The time does not count for the percentiles."""
+        self._heard_at_ns = now_ns
+        self._recent_ns, self._latest_ns = min(self._latest_ns, round_trip_ns), round_trip_ns
         self._publish_if_due(now_ns)
 
     def record_probe(self, now_ns: int, round_trip_ns: int) -> None:
@@ -217,6 +233,7 @@ class LinkHistogram:
             self._window_began_ns,
             self._max_now_ns,
             self._max_before_ns,
+            self._recent_ns,
         )
         self._writer.update(self.section, (*head, *self._now, *self._before))
 
@@ -385,6 +402,7 @@ class StatusPageReader:
             age_ms=_age_ms(head.heard_at_ns, now_ns),
             sent_age_ms=_age_ms(head.sent_at_ns, now_ns),
             count=head.count,
+            recent_ms=head.recent_ns / 1e6 if head.recent_ns else None,
         )
 
 

@@ -118,7 +118,7 @@ class LinkMeter(Protocol):
         """The answer to a heartbeat has arrived from `peer`."""
 
     def heard(self, peer: int, now_ns: int) -> None:
-        """A heartbeat has arrived from `peer`."""
+        """A heartbeat has arrived from `peer`, or its first message of a term about the log."""
 
     def drop_link(self, peer: int) -> None:
         """Forget a member that was removed."""
@@ -164,6 +164,8 @@ class Peers:
         self._states = states
         self._stale_ns = stale_ns
         self._echoes: dict[int, int] = {}
+        self._terms: dict[int, int] = {}
+        """The latest term in which each peer has used the append channel."""
         self.round_trips: dict[int, Histogram] = {}
         """Heartbeat times by peer."""
         self.undecodable = 0
@@ -210,6 +212,10 @@ class Peers:
                 messages.append(message)
         if received.channel is Channel.CONTROL:
             messages = self._note_heartbeats(sender, parcel, messages, now_ns)
+        elif messages and messages[0].term > self._terms.get(sender, 0):
+            # A new leader is seen to be in touch at once, not only with its first heartbeat.
+            self._terms[sender] = messages[0].term
+            self._links.heard(sender, now_ns)
         return messages, parcel.calls
 
     def durations(self, peer: int) -> Durations:

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import os
 import re
+import signal
 from collections.abc import Callable, Iterator
 
 import pytest
@@ -61,6 +63,24 @@ def test_page_shows_the_leader_and_follows_when_it_is_killed(
     expect(page.locator("ol.events")).to_contain_text("leader.elected")
     cost = re.compile(f"^{leader} killed → {successor} leads after .* → clients write after ")
     expect(page.locator(".last-fault")).to_have_text(cost)
+
+
+def test_page_shows_the_health_first_and_none_without_contact(
+    page: Page, cluster: LiveCluster
+) -> None:
+    health, follower = page.locator("#view > :first-child"), cluster.followers[0]
+    expect(health).to_have_text("healthy, 1 member may fail")
+
+    cluster.client.pause([follower])
+    expect(health).to_have_text(f"degraded, no member may fail{follower} is paused")
+
+    supervisor = cluster.status()["supervisor"]["pid"]
+    os.kill(supervisor, signal.SIGSTOP)
+    try:
+        expect(health).to_have_text("health unknown")
+    finally:
+        os.kill(supervisor, signal.SIGCONT)
+    expect(health).to_contain_text("degraded")
 
 
 def test_buttons_do_what_they_say(page: Page, cluster: LiveCluster) -> None:

@@ -16,7 +16,7 @@ from random import Random
 from typing import Any
 
 from conclave.cluster.config import ClusterConfig, Identity, load, save
-from conclave.cluster.document import HistoryDocument, StatusDocument
+from conclave.cluster.document import HealthDocument, HistoryDocument, StatusDocument
 from conclave.cluster.errors import BadRequest, Conflict, NoSuchNode, StartFailed
 from conclave.cluster.event import EventLog, read_events
 from conclave.cluster.link_selector import resolve_links
@@ -279,6 +279,10 @@ class DaemonPort:
         """All nodes are down."""
         return _status()
 
+    def health(self) -> HealthDocument:
+        """Unavailable."""
+        return self._verbs.supervisor.health.look()
+
     def history(self) -> HistoryDocument:
         """There was no leader."""
         return {"schema": "conclave/history.v1", "cluster": "default", "reigns": []}
@@ -445,6 +449,7 @@ def http_seeds() -> Iterator[bytes]:
     ):
         yield b"GET /v1/%s HTTP/1.1\r\nHost: a\r\n\r\n" % path.encode()
     yield b"HEAD /metrics HTTP/1.1\r\nHost: a\r\n\r\n"
+    yield b"GET /health HTTP/1.0\r\n\r\n"
     yield b"GET /readyz HTTP/1.0\r\n\r\n"
     body = next(rpc_seeds())
     yield b"POST /v1/rpc HTTP/1.1\r\nHost: a\r\nContent-Length: %d\r\n\r\n" % len(body) + body

@@ -1,10 +1,10 @@
 """A small program for the supervisor to run: it speaks the report protocol, without etcd or Raft.
 
-The "leader" is the process that holds a lock in the run directory. A "write" is a byte that the
-client port returns. The file `orders` beside the data directory changes its behaviour: "refuse"
-(quarantined, exit 71), "crash" (exit 1), "late" (serves after LATE_S), "stubborn" (ignores
-SIGTERM), "nameless" (publishes its name only when the file has changed). After SIGUSR1 it reports
-that it stepped down, and no longer updates its status page.
+The "leader" is the process that holds a lock in the run directory, and writes its term and ID into
+that file. A "write" is a byte that the client port returns. The file `orders` beside the data
+directory changes its behaviour: "refuse" (quarantined, exit 71), "crash" (exit 1), "late" (serves
+after LATE_S), "stubborn" (ignores SIGTERM), "nameless" (publishes its name only when the file has
+changed). After SIGUSR1 it reports that it stepped down, and no longer updates its status page.
 """
 
 from __future__ import annotations
@@ -92,7 +92,7 @@ class Child:
         except BlockingIOError:
             return
         self.term = int(os.pread(self.lock, 20, 0) or b"0") + 1
-        os.pwrite(self.lock, b"%d" % self.term, 0)
+        os.pwrite(self.lock, b"%20d%20d" % (self.term, self.config.member_id), 0)
         self.leads = True
         self.report("leader.elected", term=self.term)
 
@@ -100,6 +100,7 @@ class Child:
         if self.silent:
             return
         now_ns = time.monotonic_ns()
+        leader = int(os.pread(self.lock, 20, 20) or b"0")
         self.page.publish(
             NodeStatus(
                 pid=os.getpid(),
@@ -109,6 +110,7 @@ class Child:
                 updated_at_ns=now_ns,
                 role=Role.LEADER if self.leads else Role.FOLLOWER,
                 term=self.term,
+                leader=leader,
                 commit=7,
                 applied=7,
             )
@@ -116,6 +118,8 @@ class Child:
         for peer in self.config.members:
             if peer.id != self.config.member_id and self.leads:
                 self.page.answered(peer.id, now_ns, 300_000)
+        if leader and not self.leads:
+            self.page.heard(leader, now_ns)
 
     def report(self, event: str, **facts: object) -> None:
         os.write(self.report_fd, json.dumps({"event": event, **facts}).encode() + b"\n")

@@ -32,6 +32,7 @@ class RoundTripRecord:
 
     def __init__(self) -> None:
         self.round_trips: dict[int, list[int]] = {}
+        self.heard_at: dict[int, int] = {}
         self.dropped: list[int] = []
 
     def sent(self, peer: int, now_ns: int) -> None:
@@ -41,7 +42,7 @@ class RoundTripRecord:
         self.round_trips.setdefault(peer, []).append(round_trip_ns)
 
     def heard(self, peer: int, now_ns: int) -> None:
-        pass
+        self.heard_at[peer] = now_ns
 
     def drop_link(self, peer: int) -> None:
         self.dropped.append(peer)

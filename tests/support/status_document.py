@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from typing import Any
 
-from conclave.cluster.document import STATUS_SCHEMA, NodeDocument, StatusDocument
+from conclave.cluster.document import STATUS_SCHEMA, HealthDocument, NodeDocument, StatusDocument
+from conclave.cluster.state import State
+from conclave.cluster.supervisor.health import ClusterFacts, Limits, MemberFacts, judge
 
 
 def node_document(name: str, **facts: Any) -> NodeDocument:
@@ -13,6 +15,7 @@ def node_document(name: str, **facts: Any) -> NodeDocument:
         "id": "8e9e05c52164694d",
         "role": "follower",
         "state": "running",
+        "health": "healthy",
         "pid": 24112,
         "uptime_ms": 252_000.0,
         "restarts": 0,
@@ -38,6 +41,20 @@ def node_document(name: str, **facts: Any) -> NodeDocument:
     return {**healthy, **facts}  # type: ignore[typeddict-item]
 
 
+def member_facts(name: str, **facts: Any) -> MemberFacts:
+    """A member that is well, and follows n2."""
+    well = {"process": State.RUNNING, "report_age_ms": 12.0, "follows": "n2", "contact_age_ms": 8.2}
+    return MemberFacts(name=name, **(well | facts))
+
+
+def health_document(size: int = 3, /, **facts: Any) -> HealthDocument:
+    """The verdict on n1, n2 (leader), … with some facts replaced: `n3={"corrupt": True}`."""
+    names = [f"n{number}" for number in range(1, size + 1)]
+    members = [member_facts(name, **facts.pop(name, {})) for name in names]
+    cluster = {"name": "default", "leader": "n2", "leader_committed": True, "members": members}
+    return judge(ClusterFacts(**(cluster | facts)), Limits(election_ms=500))
+
+
 def status_document(*nodes: NodeDocument, **facts: Any) -> StatusDocument:
     """A ready cluster of these nodes, or of n1, n2 (leader), n3, with some facts replaced."""
     chosen = list(nodes) or [
@@ -50,6 +67,7 @@ def status_document(*nodes: NodeDocument, **facts: Any) -> StatusDocument:
         "engine": "conclave",
         "cluster": "default",
         "state": "READY",
+        "health": health_document(),
         "leader": "n2",
         "term": 7,
         "commit": 18204,

@@ -19,7 +19,7 @@ from conclave.tools.cli.framework.session import Session
 from conclave.tools.signals import leave_signals, take_signals
 
 SECTIONS = {
-    "Cluster": ("up", "down", "run", "ls", "rm", "status", "wait", "env"),
+    "Cluster": ("up", "down", "run", "ls", "rm", "status", "health", "wait", "env"),
     "Nodes": (
         *("start", "stop", "restart", "kill", "pause", "resume", "transfer"),
         *("add", "promote", "remove", "replace"),

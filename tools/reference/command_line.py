@@ -87,6 +87,7 @@ DOCUMENTS = (
     Document("ls", "ls", "clusters"),
     Document("rm", "rm", "cluster removed"),
     Document("status", "status", keys_of(document.StatusDocument)),
+    Document("health", "health", keys_of(document.HealthDocument)),
     Document("wait", "wait", keys_of(document.ConditionMet)),
     Document("env", "env", "variables? unset?"),
     Document("kube up", "kube-up", "cluster version server kubeconfig services"),

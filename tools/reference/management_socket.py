@@ -43,6 +43,8 @@ ROUTES: Mapping[str, str] = {
     "/v1/trend": "one [Sample](#sample) per second of the last 15 minutes, one per line; "
     "`?since_ms=N`: only those after `t_ms` N",
     "/v1/rpc": "runs a [method](#methods)",
+    "/health": "[HealthDocument](#healthdocument), with status 200 while the cluster is healthy, "
+    "else 503",
     "/metrics": "Prometheus text",
     "/livez": "status 200 while the supervisor can start nodes, else 503",
     "/readyz": "status 200 while a quorum serves and the leader has committed a write, else 503",
@@ -74,7 +76,9 @@ EVENTS: Mapping[str, str] = {
     "cluster.stopping, cluster.stopped": "end of the cluster",
     "cluster.saved, cluster.restored": "`name` of the saved state",
     "leader.elected, leader.regained, leader.lost": "`term`; `lost` also has its `cause`",
-    "quorum.lost, quorum.regained": "`up` voters serve, `needed` are a majority",
+    "quorum.lost, quorum.regained": "`up` voters run, `needed` are a majority",
+    "health.healthy, health.degraded, health.unavailable": "the health or its `reasons` have "
+    "changed; `may_fail` more members may fail",
     "node.starting, node.spawned, node.serving": "start of a node",
     "node.signalled, node.stopping, node.exited": "end of a node; `exited` has the keys of "
     "[Exit](#exit)",
@@ -267,7 +271,7 @@ def summary_of(kind: type) -> str:
     return summary(kind) if kind is not document.LinkDocument else LINK
 
 
-LINK = "Heartbeat round trips from one node to another."
+LINK = "Heartbeat round trips of the last 30 to 60 s from one node to another."
 
 
 def document_table(kind: type) -> str:

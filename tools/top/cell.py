@@ -13,49 +13,59 @@ from rich.text import Text
 from conclave.cluster.document import Event, NodeDocument, Sample, StatusDocument
 from conclave.tools.quantity import format_bytes, format_duration, format_measured
 from conclave.tools.view.event_view import colour_of, facts_of, parse_time
+from conclave.tools.view.health_view import HEALTH_COLOURS, quorum_text, reason_lines, verdict
 from conclave.tools.view.status_view import NONE, number
 from conclave.tools.view.table import printable
 
-NODE_COLUMNS = ("NODE", "ROLE", "STATE", "APPLIED", "LAG", "HB RTT", "WRITE p99", "CPU", "RSS")
+NODE_COLUMNS = ("NODE", "ROLE", "STATE", "HEALTH", "APPLIED", "LAG", "WRITE p99", "CPU", "RSS")
 SHOWN_S = 60
 STATE_STYLES = {"running": "", "paused": "yellow", "starting": "yellow", "stopping": "yellow"}
 CUT = "blocked"
 
 
 def headline(status: StatusDocument) -> Text:
-    """The first line: the state of the cluster."""
-    quorum = status["quorum"]
-    ready = status["state"] == "READY"
+    """Two lines about the cluster, its health first, and a line for each reason."""
+    health = status.get("health")
     text = Text(no_wrap=True, overflow="ellipsis")
-    text.append(f"{printable(status['cluster'])} ", "bold")
-    text.append(status["state"], "bold green" if ready else "bold red")
-    leader = printable(status["leader"] or NONE)
+    text.append(f"{printable(status['cluster'])}  ", "bold")
+    if health is not None:
+        text.append(f"{verdict(health)}  ", f"bold {HEALTH_COLOURS.get(health['state'], '')}")
+    text.append(status["state"], "" if status["state"] == "READY" else "bold red")
+    text.append(f"  {quorum_text(status['quorum'])}\n")
     parts = [
-        f"leader {leader}",
+        f"leader {printable(status['leader'] or NONE)}",
         f"term {number(status['term'])}",
         f"commit {number(status['commit'])}",
-        f"up {quorum['up']}/{quorum['voters']}",
         f"leaderless {status['leaderless_ms'] / 1e3:.1f} s",
-        format_duration(status["uptime_ms"]),
+        f"uptime {format_duration(status['uptime_ms'])}",
     ]
-    return text.append("  " + "  ".join(parts))
+    text.append("  ".join(parts))
+    for line in reason_lines(health) if health else ():
+        text.append(f"\n{line}", "yellow")
+    return text
 
 
 def node_row(node: NodeDocument) -> list[Text]:
     """The cells of `NODE_COLUMNS`."""
     state = " ".join([node["state"], *(word for word in node["faults"] if word != "pause")])
-    cpu, memory, trip = node["cpu_percent"], node["rss_bytes"], node["hb_rtt"]["p50_ms"]
+    cpu, memory, health = node["cpu_percent"], node["rss_bytes"], node.get("health", NONE)
     return [
         Text(printable(node["name"]), "bold"),
         Text(printable(node["role"]), "bold green" if node["role"] == "leader" else ""),
         Text(printable(state), STATE_STYLES.get(node["state"], "red")),
+        Text(printable(health), HEALTH_COLOURS.get(health, "")),
         Text(number(node["applied"]), justify="right"),
         Text(number(node["lag"]), justify="right"),
-        Text(format_measured(trip), justify="right"),
         Text(format_measured(node["write_p99_ms"]), justify="right"),
         Text(NONE if cpu is None else f"{cpu:.0f}%", justify="right"),
         Text(NONE if memory is None else format_bytes(memory), justify="right"),
     ]
+
+
+def unseen_row(node: NodeDocument) -> list[Text]:
+    """The cells of a node while its supervisor does not answer."""
+    rest = [Text("unknown" if title == "STATE" else NONE, "dim") for title in NODE_COLUMNS[1:]]
+    return [Text(printable(node["name"]), "bold"), *rest]
 
 
 def link_rows(status: StatusDocument) -> list[list[Text]]:

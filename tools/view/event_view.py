@@ -17,8 +17,18 @@ from conclave.tools.view.table import columns, printable
 
 KNOWN_FIELDS = frozenset({"seq", "ts", "t_ms", "type", "node"})
 YEARS = (1970, 9999)
-ALARMING = ("lost", "exited", "failed", "quarantined", "crashed", "corrupt", "differs")
-GOOD = ("elected", "regained", "serving", "ready")
+ALARMING = (
+    "lost",
+    "exited",
+    "failed",
+    "quarantined",
+    "crashed",
+    "corrupt",
+    "differs",
+    "degraded",
+    "unavailable",
+)
+GOOD = ("elected", "regained", "serving", "ready", "healthy")
 
 
 def wanted(event: Event, types: Sequence[str], since: datetime | None) -> bool:

@@ -1,4 +1,4 @@
-"""The output of `conclave status`: a headline, a row per node, and problems with their next step.
+"""The output of `conclave status`: the health, a row per node, and problems with their next step.
 
 An unknown figure is `-`. A figure of a node that does not report, such as a paused one, has its
 age.
@@ -12,6 +12,12 @@ from typing import TYPE_CHECKING, TypeAlias
 from conclave.tools.quantity import format_bytes, format_duration, format_measured
 from conclave.tools.view.colour import PLAIN, Paint
 from conclave.tools.view.fault_view import faults_by_node
+from conclave.tools.view.health_view import (
+    HEALTH_COLOURS,
+    painted_verdict,
+    quorum_text,
+    reason_lines,
+)
 from conclave.tools.view.reach_view import reach_lines
 from conclave.tools.view.service_view import service_lines
 from conclave.tools.view.table import columns, printable
@@ -21,6 +27,7 @@ if TYPE_CHECKING:
 
 NONE = "-"
 STALE_MS = 1_000
+RTT_WINDOW = "(last 30-60s)"
 CALM = frozenset({"running"})
 """States in small letters. All others need attention, and are in capitals."""
 ENDED = frozenset({"exited", "failed", "backoff"})
@@ -46,6 +53,8 @@ def status_lines(
     injected = faults_by_node(document)
     nodes = [with_faults(node, injected[node["name"]]) for node in document["nodes"]]
     lines = [headline(document, paint)]
+    if "health" in document:
+        lines += reason_lines(document["health"])
     split = split_view(nodes)
     if split:
         lines.append(paint(f"split view: {split}", "yellow"))
@@ -72,19 +81,20 @@ def with_faults(node: NodeDocument, injected: list[str]) -> NodeDocument:
 
 
 def headline(document: StatusDocument, paint: Paint) -> str:
-    """The first line: the state of the cluster."""
+    """The first line: the health and the state of the cluster."""
     state, quorum, elections = document["state"], document["quorum"], document["elections"]
     noun = "election" if elections == 1 else "elections"
     parts = [
         paint(printable(document["cluster"]), "bold"),
+        *([painted_verdict(document["health"], paint)] if "health" in document else []),
         paint(state, STATE_COLOURS.get(state.lower(), ""), "bold"),
         *([] if document["engine"] == "conclave" else [f"engine {printable(document['engine'])}"]),
         f"leader {printable(document['leader'] or NONE)}",
         f"term {number(document['term'])}",
         f"commit {number(document['commit'])}",
-        f"quorum {quorum['needed']}/{quorum['voters']} up {quorum['up']}",
+        quorum_text(quorum),
         f"leaderless {document['leaderless_ms'] / 1000:.2f} s total ({elections} {noun})",
-        f"up {format_duration(document['uptime_ms'])}",
+        f"uptime {format_duration(document['uptime_ms'])}",
     ]
     return "  ".join(parts)
 
@@ -171,6 +181,12 @@ def state_cell(node: NodeDocument, paint: Paint) -> str:
     return paint(printable(text), STATE_COLOURS.get(state, ""))
 
 
+def health_cell(node: NodeDocument, paint: Paint) -> str:
+    """The health of the node. The supervisor of an earlier version does not judge it."""
+    health = printable(node.get("health") or NONE)
+    return paint(health, HEALTH_COLOURS.get(health, ""))
+
+
 def role_cell(node: NodeDocument, paint: Paint) -> str:
     """The role of the node."""
     role = printable(node["role"])
@@ -219,6 +235,7 @@ COLUMNS: Sequence[tuple[str, Cell]] = (
     ("NODE", lambda node, _: printable(node["name"])),
     ("ROLE", role_cell),
     ("STATE", state_cell),
+    ("HEALTH", health_cell),
     ("PID", pid_cell),
     ("UPTIME", uptime_cell),
     ("RESTARTS", lambda node, _: str(node["restarts"])),
@@ -227,7 +244,7 @@ COLUMNS: Sequence[tuple[str, Cell]] = (
     ("APPLIED", applied_cell),
     ("LAG", lambda node, _: number(node["lag"])),
     ("HB-AGE", lambda node, _: format_measured(node["hb_age_ms"])),
-    ("HB RTT p50/p99", rtt_cell),
+    (f"HB RTT p50/p99 {RTT_WINDOW}", rtt_cell),
     ("FSYNC p99", lambda node, _: format_measured(node["fsync_p99_ms"])),
     ("CPU", cpu_cell),
     ("RSS", rss_cell),
@@ -241,7 +258,8 @@ def link_lines(links: Sequence[LinkDocument], paint: Paint) -> list[str]:
     """The table of links, with the round trips of heartbeats."""
     if not links:
         return []
-    rows = [[paint(title, "bold") for title in ("LINK", "p50", "p99", "MAX", "AGE", "COUNT")]]
+    titles = ("LINK", "p50", "p99", f"MAX {RTT_WINDOW}", "AGE", "COUNT")
+    rows = [[paint(title, "bold") for title in titles]]
     rows += [
         [
             printable(f"{link['from']}→{link['to']}"),

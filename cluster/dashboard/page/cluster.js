@@ -1,9 +1,10 @@
-// The view "Cluster": the last fault, nodes, links, events and charts.
+// The view "Cluster": the health, the last fault, nodes, links, events and charts.
 
 import { makeCharts } from "./charts.js";
 import { make, section, write } from "./dom.js";
 import { makeEvents } from "./events.js";
 import { count, duration } from "./format.js";
+import { makeHealth } from "./health.js";
 import { makeLastFault } from "./last_fault.js";
 import { makeLinks } from "./links.js";
 import { makeNodes } from "./nodes.js";
@@ -20,6 +21,7 @@ export function open(place, context) {
   const details = make("div");
   const legend = make("p.legend", {}, ["heartbeat", "impaired", "cut"].map((kind) => make("span", { "data-kind": kind }, LEGEND[kind])));
   const [ring, links, charts, events] = [makeRing(), makeLinks(context), makeCharts(context), makeEvents()];
+  const health = makeHealth();
   const lastFault = makeLastFault();
   const nodes = makeNodes(context, select);
   const services = makeServices(context);
@@ -33,6 +35,7 @@ export function open(place, context) {
   }
 
   place.append(
+    health.element,
     headline,
     lastFault.element,
     make("div.overview", {}, make("div", {}, ring.element, legend), make("div", {}, section("nodes-now", "Nodes", nodes.element), services.element)),
@@ -40,13 +43,14 @@ export function open(place, context) {
     make(
       "div.beside",
       {},
-      section("links", "Links", make("p.note", {}, "The leader's heartbeats: round trips, median / p99. A click cuts a link, another heals it. ", heal), links.element),
+      section("links", "Links", make("p.note", {}, "The leader's heartbeats: round trips of the last 30 to 60 s, median / p99. A click cuts a link, another heals it. ", heal), links.element),
       section("story", "Events", events.element),
     ),
     section("trend", "The last 15 minutes", charts.element),
   );
   const unsubscribe = context.feed.subscribe((feed) => {
     events.redraw(feed);
+    health.redraw(feed);
     lastFault.redraw(feed);
     if (!feed.status) return;
     write(headline, sentence(feed.status));
@@ -64,7 +68,7 @@ function sentence(status) {
   const { quorum, elections } = status;
   return [
     `${status.leader ?? "no node"} leads in term ${count(status.term)}`,
-    `${quorum.up} of ${quorum.voters} voters are up, ${quorum.needed} are needed`,
+    `${quorum.up} of ${quorum.voters} voters up, ${quorum.needed} needed`,
     `${count(status.commit)} entries committed`,
     `${elections} ${elections === 1 ? "election" : "elections"}, ${duration(status.leaderless_ms)} without a leader`,
     `up for ${duration(status.uptime_ms)}`,

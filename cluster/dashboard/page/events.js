@@ -6,8 +6,8 @@ import { clock } from "./format.js";
 const ALL = "all";
 const KNOWN = new Set(["seq", "ts", "t_ms", "type", "node"]);
 const PAGE = 100;
-const BAD = /lost|exited|failed|quarantined|corrupt|differs|refused/;
-const GOOD = /elected|regained|serving|ready/;
+const BAD = /lost|exited|failed|quarantined|corrupt|differs|refused|degraded|unavailable/;
+const GOOD = /elected|regained|serving|ready|healthy/;
 
 export function makeEvents() {
   const list = make("ol.events", { reversed: true });

@@ -6,6 +6,7 @@
 import { Refused } from "./session.js";
 
 const STATUS_MS = 250;
+const SILENCE_MS = 3000; // a supervisor that hangs does not end the stream
 const EVENTS_MAX = 5000;
 const RETRY_MS = [250, 500, 1000, 2000];
 
@@ -62,13 +63,19 @@ export class Feed {
     const reader = answer.body.pipeThrough(new TextDecoderStream()).getReader();
     let rest = "";
     for (;;) {
-      const { value, done } = await reader.read();
+      const silence = setTimeout(() => this.#notHeard(), SILENCE_MS);
+      const { value, done } = await reader.read().finally(() => clearTimeout(silence));
       if (done) return;
       const lines = (rest + value).split("\n");
       rest = lines.pop();
       for (const line of lines) this.#take(JSON.parse(line));
       this.#tell();
     }
+  }
+
+  #notHeard() {
+    [this.connected, this.problem] = [false, "the supervisor does not answer"];
+    this.#tell();
   }
 
   #take(event) {

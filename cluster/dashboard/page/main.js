@@ -39,9 +39,10 @@ function show() {
 function tell({ status, connected, problem }) {
   const connection = document.getElementById("connection");
   connection.classList.toggle("lost", !connected);
-  const state = status && `${status.cluster}: ${status.state}, ${status.leader ? `${status.leader} leads` : "no leader"}`;
+  const word = status?.health?.state ?? status?.state;  // a supervisor of an earlier version has no health
+  const state = status && `${status.cluster}: ${word}, ${status.leader ? `${status.leader} leads` : "no leader"}`;
   write(connection, connected ? state : problem || "connecting");
-  document.title = `${status?.cluster ?? "conclave"}: ${connected ? status.state : "no contact"}`;
+  document.title = `${status?.cluster ?? "conclave"}: ${connected ? word : "no contact"}`;
 }
 
 // Show a notice for a few seconds, an error for longer.

@@ -4,7 +4,7 @@ import { align, make, scroll, write } from "./dom.js";
 import { bytes, count, milliseconds, percent } from "./format.js";
 import { nodeButtons } from "./commands.js";
 
-const TITLES = ["Node", "Role", "State", "Log", "Write p99", "Sync p99", "CPU", "Memory", "Actions"];
+const TITLES = ["Node", "Role", "State", "Health", "Log", "Write p99", "Sync p99", "CPU", "Memory", "Actions"];
 const WINDOW_MIN = 20;  // minimum range of the bars, in entries
 
 export function makeNodes(context, select) {
@@ -22,12 +22,14 @@ export function makeNodes(context, select) {
   }
 
   function update(row, { node, first, last }) {
-    const [, role, state, log, writes, syncs, cpu, memory] = row.cells;
+    const [, role, state, health, log, writes, syncs, cpu, memory] = row.cells;
     const running = node.state === "running";
     row.dataset.role = running ? node.role : "";
     row.dataset.state = node.state;
     write(role, running ? node.role : "-");  // the last one it had is not true any more
     write(state, [node.state, ...node.faults.filter((fault) => fault !== "pause")].join(", "));
+    write(health, node.health ?? "-");
+    health.dataset.health = node.health;
     placeBar(log, node, first, last);
     write(writes, milliseconds(node.write_p99_ms));
     write(syncs, milliseconds(node.fsync_p99_ms));

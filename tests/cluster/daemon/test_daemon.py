@@ -23,6 +23,7 @@ from conclave.cluster.errors import (
     NoSuchNode,
     NotRunning,
     Stopping,
+    Unsafe,
     WaitTimeout,
 )
 from conclave.cluster.event import read_events
@@ -447,6 +448,45 @@ def test_restart_rolling_begins_with_the_nodes_that_are_down(daemon: Daemon) -> 
 
     assert daemon.client.restart(["all"], rolling=True)["done"] == ["n3", "n1", "n2"]
     assert not daemon.events("quorum.lost")
+
+
+@pytest.mark.parametrize("command", ["restart", "kill"])
+@pytest.mark.parametrize(("fault", "reason"), [("kill", "is down"), ("pause", "is paused")])
+def test_rolling_command_refuses_to_take_the_quorum(
+    daemon: Daemon, command: str, fault: str, reason: str
+) -> None:
+    getattr(daemon.client, fault)(["n3"])
+
+    with pytest.raises(Unsafe) as refused:
+        getattr(daemon.client, command)(["n1", "n2"], rolling=True)
+
+    assert [f"n3 {reason}" in text for text in refused.value.data["failed"].values()] == [True] * 2
+    assert "--force" in refused.value.hint
+    assert not daemon.events("quorum.lost")
+
+
+@pytest.mark.parametrize("command", ["restart", "kill"])
+def test_rolling_command_takes_the_quorum_by_force(daemon: Daemon, command: str) -> None:
+    daemon.client.kill(["n3"])
+
+    answer = getattr(daemon.client, command)(["n1", "n2"], rolling=True, force=True)
+
+    assert answer["done"] == ["n1", "n2"]
+    assert len(daemon.events("quorum.lost")) == 2
+
+
+@pytest.mark.parametrize("size", [1, 2])
+def test_rolling_restart_of_one_or_two_voters_needs_no_force(tmp_path: Path, size: int) -> None:
+    with Daemon(tmp_path, nodes=size) as daemon:
+        assert len(daemon.client.restart(["all"], rolling=True)["done"]) == size
+
+
+def test_rolling_restart_goes_on_beside_a_paused_node_of_five(tmp_path: Path) -> None:
+    with Daemon(tmp_path, nodes=5) as daemon:
+        daemon.client.pause(["n5"])
+
+        assert daemon.client.restart(["n1", "n2"], rolling=True)["done"] == ["n1", "n2"]
+        assert not daemon.events("quorum.lost")
 
 
 def test_start_of_a_running_node_changes_nothing(daemon: Daemon) -> None:

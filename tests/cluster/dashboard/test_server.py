@@ -125,6 +125,7 @@ def test_guest_sees_and_does_what_the_management_socket_does(guest: Guest) -> No
 def test_metrics_need_no_key(guest: Guest) -> None:
     assert b"conclave_has_leader" in Guest(guest.port).ask("GET", "/metrics").body
     assert Guest(guest.port).ask("GET", "/readyz").body == b"ok\n"
+    assert Guest(guest.port).ask("GET", "/health").document["schema"] == "conclave/health.v1"
 
 
 def test_server_proves_that_it_knows_the_secret(guest: Guest) -> None:

@@ -30,7 +30,8 @@ NOBODY = 65_534
 
 @pytest.fixture(scope="module")
 def daemon(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Daemon]:
-    with Daemon(tmp_path_factory.mktemp("management"), nodes=1) as running:
+    # A long election timeout, so that a busy machine adds no events about health.
+    with Daemon(tmp_path_factory.mktemp("management"), nodes=1, election_ticks=6_000) as running:
         yield running
 
 
@@ -68,6 +69,8 @@ def test_unknown_path_is_answered_with_all_paths(daemon: Daemon) -> None:
 def test_health_says_ok(daemon: Daemon) -> None:
     assert ask(daemon, "GET", "/livez") == (200, b"ok\n")
     assert ask(daemon, "GET", "/readyz") == (200, b"ok\n")
+    status, content = ask(daemon, "GET", "/health")
+    assert (status, json.loads(content)["state"]) == (200, "healthy")
 
 
 @pytest.mark.parametrize(

@@ -219,6 +219,23 @@ def test_heartbeats_of_reads_update_the_page_together(path: str) -> None:
     assert (before, only_link(path, SECOND).count) == (1, 101)
 
 
+def test_answer_is_shown_at_once_after_its_heartbeat(path: str) -> None:
+    page = StatusPage(path)
+    page.sent(7, SECOND)
+    page.answered(7, SECOND + MS, MS)
+
+    assert only_link(path, SECOND + 2 * MS).age_ms == 1.0
+
+
+def test_recent_round_trip_ignores_a_single_delay(path: str) -> None:
+    page, recent = StatusPage(path), []
+    for at, trip_ms in enumerate((1, 900, 800, 2), 1):
+        page.answered(7, at * SECOND, trip_ms * MS)
+        recent.append(only_link(path, at * SECOND).recent_ms)
+
+    assert recent == [None, 1.0, 800.0, 2.0]
+
+
 def test_private_page_leaves_nothing_open() -> None:
     """A member without a supervisor writes a page that ends with the process."""
     open_before = len(os.listdir("/proc/self/fd"))

@@ -215,6 +215,18 @@ def test_round_trip_is_measured_by_the_echo() -> None:
     assert sum(leader.peers.durations(3).counts) == 0
 
 
+def test_only_the_first_append_of_a_term_counts_as_a_heartbeat() -> None:
+    """Later ones would hide heartbeats that are lost or too old."""
+    leader, follower, heard_at = Wire(1), Wire(2), []
+    for at, term in enumerate((3, 3, 4)):
+        leader.peers.send([Append(1, 2, term, 0, 0, 0, [])], at)
+        [frame] = leader.received()
+        follower.peers.open(frame, at)
+        heard_at.append(follower.links.heard_at[1])
+
+    assert heard_at == [0, 0, 2]
+
+
 def test_echo_is_used_once() -> None:
     """A read round causes extra answers, which must not count for an older heartbeat."""
     leader, follower = Wire(1), Wire(2)

@@ -24,6 +24,7 @@ SERVICE = {"name": "sleeper", "run": ["sleep", "1000"], "directory": "/tmp"}
 CALLS: list[tuple[str, dict[str, Any]]] = [
     ("ping", {}),
     ("status", {}),
+    ("health", {}),
     ("history", {}),
     ("wait", {"condition": "ready"}),
     ("dashboard", {}),

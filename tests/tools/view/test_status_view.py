@@ -8,7 +8,7 @@ import pytest
 
 from conclave.cluster.document import Exit, LinkDocument, NodeDocument, StatusDocument
 from conclave.tools.view.status_view import status_lines
-from tests.support.status_document import node_document, status_document
+from tests.support.status_document import health_document, node_document, status_document
 
 THIN = "\N{NARROW NO-BREAK SPACE}"
 
@@ -27,14 +27,30 @@ def test_status_lines_headline_and_row() -> None:
     lines = status_lines(status_document())
 
     assert lines[0] == (
-        f"default  READY  leader n2  term 7  commit 18{THIN}204  quorum 2/3 up 3"
-        "  leaderless 0.31 s total (2 elections)  up 4m12s"
+        f"default  healthy, 1 member may fail  READY  leader n2  term 7  commit 18{THIN}204"
+        "  3 of 3 voters up, 2 needed  leaderless 0.31 s total (2 elections)  uptime 4m12s"
     )
     assert lines[1].split()[:3] == ["NODE", "ROLE", "STATE"]
     assert " ".join(row_of(lines, "n1").split()) == (
-        "n1 follower running 24112 4m12s 0 18 204 0 8.2 ms 0.21 / 0.9 ms 1.8 ms 2% 61M"
+        "n1 follower running healthy 24112 4m12s 0 18 204 0 8.2 ms 0.21 / 0.9 ms 1.8 ms 2% 61M"
         " 127.0.0.1:2379 -"
     )
+
+
+def test_status_lines_begin_with_the_health_and_its_reasons() -> None:
+    document = status_document(health=health_document(5, n3={"report_age_ms": None}))
+
+    first, second, *_ = status_lines(document)
+
+    assert first.startswith("default  degraded, 1 member may fail  READY")
+    assert second == "  n3 has not reported yet"
+
+
+def test_status_lines_of_an_earlier_supervisor_claim_no_health() -> None:
+    document = status_document(node_document("n1"))
+    del document["health"], document["nodes"][0]["health"]
+
+    assert "healthy" not in "".join(status_lines(document))
 
 
 @pytest.mark.parametrize(

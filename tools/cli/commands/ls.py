@@ -42,6 +42,7 @@ def known_document(known: KnownCluster) -> dict[str, Any]:
         "name": known.name,
         "state": known.state,
         "health": status["state"] if status else None,
+        "health_state": status["health"]["state"] if status and "health" in status else None,
         "nodes": len(status["nodes"]) if status else stored_size(known),
         "leader": status["leader"] if status else None,
         "uptime_ms": status["uptime_ms"] if status else None,
@@ -73,7 +74,7 @@ def known_lines(session: Session, rows: list[dict[str, Any]]) -> list[str]:
             [
                 printable(row["name"]),
                 paint(row["state"], STATE_COLOURS[row["state"]]),
-                row["health"] or NONE,
+                row["health_state"] or row["health"] or NONE,
                 str(row["nodes"] or NONE),
                 row["leader"] or NONE,
                 NONE if row["uptime_ms"] is None else format_duration(row["uptime_ms"]),

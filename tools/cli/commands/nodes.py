@@ -46,6 +46,9 @@ def signal_name(text: str) -> str:
         raise click.BadParameter(f"there is no signal {text!r}", param_hint="--signal") from None
 
 
+force_option = click.option(
+    "--force", is_flag=True, help="With --rolling: go on although the quorum will be lost."
+)
 start_command = _command(
     "start",
     "Start nodes that are down.",
@@ -64,10 +67,12 @@ restart_command = _command(
     "restart",
     "Stop nodes and start them again.",
     "Stop nodes and services as `conclave stop` does, and start them. Those that are down are "
-    "started.",
+    "started.\n\n"
+    "--rolling refuses a node if the others are not a healthy quorum.",
     click.option(
         "--rolling", is_flag=True, help="One by one: wait for each until it has caught up."
     ),
+    force_option,
     stop_timeout_option,
 )
 kill_command = _command(
@@ -92,6 +97,7 @@ kill_command = _command(
     click.option(
         "--gap", "gap_ms", type=whole_duration, default="0", help="Time between two nodes."
     ),
+    force_option,
 )
 pause_command = _command(
     "pause",

@@ -41,7 +41,7 @@ if TYPE_CHECKING:
 def status_command(ctx: click.Context, watch: float | None, output: str) -> None:
     """Show the state of the cluster and its nodes.
 
-    The exit code is 6 unless the state is READY.
+    The exit code is 6 unless the state is READY. For one by the health, use `conclave health`.
     """
     session = ctx.ensure_object(Session)
     client = connect(session)

@@ -22,7 +22,7 @@ from conclave.tools.view.colour import TEXT_ALONE
 @click.option("--read-only", is_flag=True, help="Disable the keys that change the cluster.")
 @pass_session
 def top_command(session: Session, refresh: float, read_only: bool) -> None:
-    """Show nodes, links and events live. Keys act on the selected node or link."""
+    """Show nodes, links and events live. Keys act on the selected node or link: ? lists them."""
     if session.json or not (sys.stdin.isatty() and sys.stdout.isatty()):
         raise Failure(
             "conclave top needs a terminal",

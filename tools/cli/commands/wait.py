@@ -31,8 +31,9 @@ from conclave.tools.quantity import format_duration
 def wait_command(
     session: Session, condition: tuple[str, ...], timeout: float, period: float
 ) -> None:
-    """Wait until COND holds: ready, leader, no-leader, converged, down, node n2=paused, service
-    NAME=running, term>7 or event TYPE. Write 'term>7' in quotes, because `>` is a redirection."""
+    """Wait until COND holds: healthy, ready, leader, no-leader, converged, down, node n2=paused,
+    service NAME=running, term>7 or event TYPE. Write 'term>7' in quotes, because `>` is a
+    redirection."""
     text = " ".join(condition)
     try:
         met = connect(session).wait(text, timeout_ms=int(timeout), for_ms=int(period))

@@ -44,6 +44,7 @@ LINKS = {
     "leader:followers": "links of the leader, for messages that it sends",
 }
 CONDITIONS = {
+    "healthy": "all members are well",
     "ready": "a leader has committed a write",
     "leader": "there is a leader",
     "no-leader": "there is no leader",
@@ -60,6 +61,7 @@ EVENT_TYPES = (
     "node.exited",
     "node.serving",
     "fault.*",
+    "health.*",
     "raft.*",
     "leader.elected",
     "leader.lost",

@@ -39,8 +39,9 @@ MEANINGS: Mapping[Exit, str] = {
     Exit.USAGE: "wrong usage, or a mistake in a file",
     Exit.NOT_RUNNING: "no such cluster or node, or it is not running",
     Exit.TIMED_OUT: "the time limit was reached",
-    Exit.PARTLY_DONE: "some nodes or requests failed",
-    Exit.DEGRADED: "the cluster is not ready, for example without a quorum",
+    Exit.PARTLY_DONE: "some nodes or requests failed; `conclave health`: degraded",
+    Exit.DEGRADED: "the cluster is not ready, for example without a quorum; "
+    "`conclave health`: unavailable",
     Exit.CONFLICT: "the state of the cluster does not allow the command",
     Exit.BUDGET: "a drill exceeded its budget",
     Exit.VIOLATED: "a drill or check found lost, repeated or stale data",

@@ -49,7 +49,7 @@ from conclave.tools.drill.plan.yaml_value import YamlValue, open_tree
 from conclave.transport.text_file import BadText, read_text
 
 SCHEMA: Final = "conclave/drill.v1"
-CONDITIONS: Final = frozenset({"ready", "leader", "no-leader", "converged", "down"})
+CONDITIONS: Final = frozenset({"healthy", "ready", "leader", "no-leader", "converged", "down"})
 """Conditions that may stand as a key: `wait: {converged: true}`."""
 REPEAT_MAX: Final = 100_000
 STEP_LISTS: Final = frozenset({"setup", "steps", "always"})

@@ -34,7 +34,7 @@ def test_ls_shows_a_running_cluster(run: RunConclave, server: ManagementServer) 
         "n2",
     )
     assert row["directory"] == str(server.directory)
-    assert run("ls").stdout.splitlines()[1].startswith("default  running  READY   3      n2 ")
+    assert run("ls").stdout.splitlines()[1].startswith("default  running  healthy  3      n2 ")
 
 
 def test_ls_tells_a_stopped_cluster_from_a_stale_one(run: RunConclave, home: Path) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import signal
 import sys
 from collections.abc import Iterator
@@ -178,7 +179,7 @@ def test_run_leaves_a_cluster_alone_that_ran_before(home: ConclaveHome) -> None:
     home.done("up", "1", "-c", "mine")
 
     assert home.done("-c", "mine", "run", "-n", "1", "--", "etcdctl", "put", "k", "v") == "OK\n"
-    assert home.done("status", "-c", "mine").startswith("mine  READY")
+    assert re.match("mine  .*  READY", home.done("status", "-c", "mine"))
     home.done("down", "-c", "mine")
 
 

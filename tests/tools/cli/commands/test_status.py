@@ -1,20 +1,24 @@
-"""status, wait and env against a management socket: what is asked, printed, and left as code."""
+"""status, health, wait and env against a management socket: requests, output and exit codes."""
 
 from __future__ import annotations
 
+import json
+
 import pytest
 
+from conclave.cluster.document import HealthDocument
 from conclave.cluster.errors import WaitTimeout
 from conclave.tools.cli.framework.exit import Exit
 from tests.support.command import RunConclave, document_of
 from tests.support.management_server import ManagementServer, raising
+from tests.support.status_document import health_document
 
 
 def test_status_of_a_ready_cluster(run: RunConclave, server: ManagementServer) -> None:
     result = run("status")
 
     assert result.exit_code == Exit.DONE
-    assert result.stdout.startswith("default  READY  leader n2")
+    assert result.stdout.startswith("default  healthy, 1 member may fail  READY  leader n2")
     assert result.stderr == ""
 
 
@@ -33,6 +37,42 @@ def test_status_of_an_unready_cluster_exits_6(
 
         assert result.exit_code == Exit.DEGRADED
         assert state in result.stdout
+
+
+@pytest.mark.parametrize(
+    ("health", "code", "printed"),
+    [
+        (health_document(5), 0, "default  healthy, 2 members may fail\n"),
+        (
+            health_document(n3={"behind_ms": 4_000}),
+            5,
+            "default  degraded, no member may fail\n  n3 is 4.0 s behind the leader's log\n",
+        ),
+        (health_document(leader=None), 6, "default  unavailable\n  no leader serves\n"),
+    ],
+)
+def test_health_prints_a_line_and_the_reasons(
+    run: RunConclave, server: ManagementServer, health: HealthDocument, code: int, printed: str
+) -> None:
+    server.verbs["health"] = lambda _: health
+
+    text, quiet, document = run("health"), run("health", "-q"), run("health", "--json")
+
+    assert [each.exit_code for each in (text, quiet, document)] == [code] * 3
+    assert (text.stdout, quiet.stdout, json.loads(document.stdout)) == (printed, "", health)
+
+
+def test_rolling_restart_sends_force_only_if_given(
+    run: RunConclave, server: ManagementServer
+) -> None:
+    """The supervisor of an earlier version refuses the parameter."""
+    server.verbs["restart"] = raising(WaitTimeout("enough"))
+
+    run("restart", "all", "--rolling")
+    run("restart", "all", "--rolling", "--force")
+
+    sent = [params for method, params in server.calls if method == "restart"]
+    assert [params.get("force") for params in sent] == [None, True]
 
 
 def test_status_alias(run: RunConclave, server: ManagementServer) -> None:

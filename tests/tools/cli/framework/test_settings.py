@@ -122,7 +122,7 @@ def test_setting_with_a_mistake_is_ignored(
     result = run("status")
 
     assert result.exit_code == Exit.DONE, result.stderr
-    assert result.stdout.startswith("default  READY")
+    assert result.stdout.startswith("default  healthy")
     assert "warning: ignored settings: " in result.stderr
     assert said in result.stderr
 

@@ -1,0 +1,22 @@
+// The health of the cluster and its reasons, in the words of `conclave health`.
+
+import { align, make, write } from "./dom.js";
+
+export function makeHealth() {
+  const [verdict, reasons] = [make("strong"), make("ul")];
+  const element = make("div.health", { role: "group", "aria-label": "Health" }, verdict, reasons);
+
+  function redraw({ status, connected }) {
+    const health = connected ? status.health : null;
+    element.dataset.health = health?.state ?? "";
+    write(verdict, health ? verdictOf(health) : "health unknown");
+    const key = ({ member, code, text }) => (member ? `${member} ${code}` : text);
+    align(reasons, health?.reasons ?? [], key, () => make("li"), (item, { text }) => write(item, text));
+  }
+
+  return { element, redraw };
+}
+
+function verdictOf({ state, may_fail }) {
+  return state === "unavailable" ? state : `${state}, ${may_fail || "no"} ${may_fail > 1 ? "members" : "member"} may fail`;
+}

@@ -1,0 +1,206 @@
+"""Judges the health of a cluster and of each member. Pure.
+
+    healthy       all members serve, are in touch with the leader and have caught up
+    degraded      the cluster serves, but a member is not healthy or an alarm is raised
+    unavailable   the cluster does not serve
+
+A member is degraded while it serves late, and unavailable while it is not seen to serve. The input
+is what members report, never the list of injected faults. A missing or old report is a reason.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+
+from conclave.cluster.document import (
+    HEALTH_SCHEMA,
+    HealthDocument,
+    HealthReason,
+    HealthState,
+    MemberHealth,
+    ReasonCode,
+)
+from conclave.cluster.state import State
+
+STILL_SERVING: frozenset[ReasonCode] = frozenset({"late", "behind", "alarm", "unseen"})
+"""Reasons that degrade. All others make a member or the cluster unavailable."""
+
+
+@dataclass(frozen=True, slots=True)
+class Limits:
+    """The times after which something is a reason. They follow from the election timeout."""
+
+    election_ms: float
+
+    @property
+    def contact_ms(self) -> float:
+        """Leaves half an election timeout to notice the silence within two."""
+        return max(1.5 * self.election_ms, 300.0)
+
+    @property
+    def report_ms(self) -> float:
+        """An idle node writes its status page every half second, whatever its timeouts are."""
+        return max(self.contact_ms, 750.0)
+
+    @property
+    def round_trip_ms(self) -> float:
+        return max(self.election_ms / 2, 100.0)
+
+    @property
+    def behind_ms(self) -> float:
+        return max(2 * self.election_ms, 1_000.0)
+
+    @property
+    def commit_ms(self) -> float:
+        """etcd's time limit of a request."""
+        return 5_000.0 + 2 * self.election_ms
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class MemberFacts:
+    """What was seen of one member. None = not seen."""
+
+    name: str
+    voter: bool = True
+    process: State | None = None
+    """None for an external member. It reports nothing, so only the leader sees it."""
+    report_age_ms: float | None = None
+    follows: str | None = None
+    contact_age_ms: float | None = None
+    """Time since messages last passed between it and the leader, in the worse direction."""
+    round_trip_ms: float | None = None
+    behind_ms: float = 0.0
+    """For how long the leader had had the oldest entry that the member had not applied."""
+    alarms: tuple[str, ...] = ()
+    corrupt: bool = False
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ClusterFacts:
+    """What was seen of the cluster at one moment."""
+
+    name: str
+    members: Sequence[MemberFacts]
+    leader: str | None
+    leader_committed: bool
+    """The leader has committed a write in its term."""
+    uncommitted_ms: float = 0.0
+    """For how long the leader has had the oldest entry that is not committed."""
+
+
+def judge(cluster: ClusterFacts, limits: Limits) -> HealthDocument:
+    """The health of the cluster and its members, with the reasons."""
+    own = {member.name: _own_reason(member, limits) for member in cluster.members}
+    leader = cluster.leader if cluster.leader in own and not own[cluster.leader] else None
+    members: list[MemberHealth] = []
+    reasons: list[HealthReason] = []
+    for member in cluster.members:
+        reason = own[member.name]
+        if reason is None and leader is not None:
+            reason = _contact_reason(member, leader, limits) or _delay_reason(member, limits)
+        found = [reason] if reason else []
+        reasons += found
+        members.append(
+            {
+                "name": member.name,
+                "state": _state(found) if leader else "unavailable",
+                "voter": member.voter,
+                "contact_age_ms": member.contact_age_ms,
+            }
+        )
+    voters = [member["state"] for member in members if member["voter"]]
+    needed = len(voters) // 2 + 1
+    general = list(_cluster_reasons(cluster, leader, voters, limits))
+    state = _state(general)
+    if state == "healthy" and reasons:
+        state = "degraded"
+    return {
+        "schema": HEALTH_SCHEMA,
+        "cluster": cluster.name,
+        "state": state,
+        "may_fail": 0 if state == "unavailable" else max(0, voters.count("healthy") - needed),
+        "reasons": general + reasons,
+        "members": members,
+    }
+
+
+def _state(reasons: Sequence[HealthReason]) -> HealthState:
+    if not reasons:
+        return "healthy"
+    return "degraded" if all(each["code"] in STILL_SERVING for each in reasons) else "unavailable"
+
+
+def _own_reason(member: MemberFacts, limits: Limits) -> HealthReason | None:
+    """Why a member cannot serve, whichever member leads."""
+    age_ms = member.report_age_ms
+    match member.process:
+        case None:
+            return None
+        case State.PAUSED:
+            return _about(member, "paused", "is paused")
+        case State.STARTING:
+            return _about(member, "starting", "is starting")
+        case State.RUNNING if age_ms is None or age_ms > limits.report_ms:
+            return _about(member, "silent", f"has not reported {_since(age_ms)}")
+        case State.RUNNING if member.corrupt:
+            return _about(member, "corrupt", "has corrupt data and refuses clients")
+        case State.RUNNING:
+            return None
+        case state:
+            return _about(member, "down", f"is down ({state.value})")
+
+
+def _contact_reason(member: MemberFacts, leader: str, limits: Limits) -> HealthReason | None:
+    if member.name == leader:
+        return None
+    age_ms = member.contact_age_ms
+    if age_ms is None or age_ms > limits.contact_ms:
+        text = f"has not been seen in touch with the leader {leader} {_since(age_ms)}"
+        return _about(member, "out-of-touch", text)
+    if member.process is not None and member.follows != leader:
+        return _about(member, "out-of-touch", f"does not follow the leader {leader}")
+    return None
+
+
+def _delay_reason(member: MemberFacts, limits: Limits) -> HealthReason | None:
+    if member.behind_ms > limits.behind_ms:
+        text = f"is {member.behind_ms / 1e3:.1f} s behind the leader's log"
+        return _about(member, "behind", text)
+    if member.round_trip_ms is not None and member.round_trip_ms > limits.round_trip_ms:
+        text = f"is late: a round trip to the leader takes {member.round_trip_ms:.0f} ms"
+        return _about(member, "late", text)
+    return None
+
+
+def _cluster_reasons(
+    cluster: ClusterFacts, leader: str | None, voters: Sequence[HealthState], limits: Limits
+) -> Iterator[HealthReason]:
+    serving, needed = len(voters) - voters.count("unavailable"), len(voters) // 2 + 1
+    if leader is None:
+        yield _general("no-leader", "no leader serves")
+    elif serving < needed:
+        yield _general("no-quorum", f"{serving} of {len(voters)} voters serve, {needed} are needed")
+    elif not cluster.leader_committed:
+        yield _general("no-commit", f"the leader {leader} has not committed a write yet")
+    elif cluster.uncommitted_ms > limits.commit_ms:
+        waited = _since(cluster.uncommitted_ms)
+        yield _general("no-commit", f"the leader {leader} has not committed a write {waited}")
+    if any(member.name == leader and member.process is None for member in cluster.members):
+        yield _general("unseen", f"the leader {leader} is an external member and reports nothing")
+    running = (member for member in cluster.members if member.process is State.RUNNING)
+    for alarm in sorted({alarm for member in running for alarm in member.alarms}):
+        yield _general("alarm", f"the alarm {alarm} is raised")
+
+
+def _about(member: MemberFacts, code: ReasonCode, text: str) -> HealthReason:
+    subject = member.name if member.process else f"the external member {member.name}"
+    return {"member": member.name, "code": code, "text": f"{subject} {text}"}
+
+
+def _general(code: ReasonCode, text: str) -> HealthReason:
+    return {"member": None, "code": code, "text": text}
+
+
+def _since(age_ms: float | None) -> str:
+    return "yet" if age_ms is None else f"for {age_ms / 1e3:.1f} s"

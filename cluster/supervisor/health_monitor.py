@@ -1,0 +1,160 @@
+"""Collects the facts that `health.judge` needs from the status pages, and records each change of
+the health as an event.
+
+Every answer about health comes from `HealthMonitor.look`, so the events agree with all of them.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from bisect import bisect_right
+from collections import deque
+from collections.abc import Mapping
+from contextlib import suppress
+
+from conclave.cluster.config import ClusterConfig
+from conclave.cluster.document import HealthDocument
+from conclave.cluster.event import EventLog
+from conclave.cluster.state import State
+from conclave.cluster.supervisor.health import ClusterFacts, Limits, MemberFacts, judge
+from conclave.cluster.supervisor.readiness import Readiness
+from conclave.cluster.supervisor.table import Node, Table
+from conclave.node.metrics.status_page import AlarmFlag, LinkFigures, NodeStatus
+
+ETCD_ELECTION_MS = 1_000
+"""etcd's default. The election timeout of a target is not known."""
+MARKS_MAX = 1_000
+
+
+class LogGrowth:
+    """When the leader's log reached which index. A lag in entries says little, because it grows
+    with the load. This turns it into a time."""
+
+    def __init__(self, step_ms: float) -> None:
+        self._step_ns = step_ms * 1e6
+        self._marks: deque[tuple[int, int]] = deque(maxlen=MARKS_MAX)
+        """Index and monotonic nanoseconds. Both increase, the time by at least a step."""
+
+    def note(self, index: int, at_ns: int) -> None:
+        """The log ends at `index`. It shrinks with a new leader or a restored state."""
+        marks = self._marks
+        while marks and marks[-1][0] > index:
+            marks.pop()
+        if not marks or (index > marks[-1][0] and at_ns - marks[-1][1] >= self._step_ns):
+            marks.append((index, at_ns))
+
+    def waited_ms(self, done: int, at_ns: int) -> float:
+        """For how long the log had had an entry after `done` at a moment, at least."""
+        after = bisect_right(self._marks, done, key=lambda mark: mark[0])
+        return max(0, at_ns - self._marks[after][1]) / 1e6 if after < len(self._marks) else 0.0
+
+
+class HealthMonitor:
+    """The health of one cluster."""
+
+    def __init__(
+        self, config: ClusterConfig, nodes: Table, readiness: Readiness, events: EventLog
+    ) -> None:
+        election_ms = config.tick_ms * config.election_ticks
+        self.limits = Limits(ETCD_ELECTION_MS if config.target else election_ms)
+        self._config = config
+        self._nodes = nodes
+        self._readiness = readiness
+        self._events = events
+        self._growth = LogGrowth(self.limits.behind_ms / 20)
+        self._recording = False
+        self._recorded: object = None
+
+    def record(self, wanted: bool) -> None:
+        """Begin or end the events. A cluster that starts or stops has none about its health."""
+        self._recording = wanted
+        self.look()
+
+    def look(self) -> HealthDocument:
+        """The health at this moment."""
+        health = judge(self._facts(), self.limits)
+        reasons = health["reasons"]
+        essence = health["state"], health["may_fail"], [(r["member"], r["code"]) for r in reasons]
+        if self._recording and essence != self._recorded:
+            self._recorded = essence
+            self._events.append(
+                f"health.{health['state']}",
+                may_fail=health["may_fail"],
+                reasons="; ".join(reason["text"] for reason in reasons),
+            )
+        return health
+
+    async def watch(self) -> None:
+        """Look after each event, and often enough to notice silence, until cancelled."""
+        news = asyncio.Event()
+        self._events.follow(lambda _: news.set())
+        while True:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(self.limits.contact_ms / 4 / 1e3):
+                    await news.wait()
+            self.look()
+            news.clear()
+
+    def _facts(self) -> ClusterFacts:
+        nodes, leadership, now_ns = self._nodes, self._readiness.leadership, time.monotonic_ns()
+        pages = {node.name: node.page.status() for node in nodes}
+        leader, leader_page = nodes.get(leadership.leader), pages.get(leadership.leader or "")
+        of_leader = _links(leader, now_ns) if leader else {}
+        uncommitted_ms = 0.0
+        if leader_page is not None:
+            at_ns = leader_page.updated_at_ns
+            self._growth.note(max(leader_page.last_index, leader_page.commit), at_ns)
+            uncommitted_ms = self._growth.waited_ms(leader_page.commit, at_ns)
+        members = [self._node_facts(node, pages[node.name], of_leader, now_ns) for node in nodes]
+        for member, learner in sorted(nodes.external_members.items()):
+            link = of_leader.get(member)
+            members.append(
+                MemberFacts(
+                    name=f"{member:x}",
+                    voter=not learner,
+                    contact_age_ms=_contact_age_ms([link]),
+                    round_trip_ms=link.recent_ms if link else None,
+                )
+            )
+        return ClusterFacts(
+            name=self._config.name,
+            members=members,
+            leader=leadership.leader,
+            leader_committed=self._readiness.ready_term == leadership.term,
+            uncommitted_ms=uncommitted_ms,
+        )
+
+    def _node_facts(
+        self, node: Node, page: NodeStatus | None, of_leader: Mapping[int, LinkFigures], now_ns: int
+    ) -> MemberFacts:
+        process = State.EXITED if node.kill_sent and node.live else node.state
+        if page is None:
+            return MemberFacts(name=node.name, voter=not node.learner, process=process)
+        leader = self._nodes.get(self._readiness.leadership.leader)
+        ends = [_links(node, now_ns).get(leader.member_id if leader else page.leader)]
+        # A real etcd is observed at the follower alone, with reads that pass both directions.
+        if leader is not None and self._config.engine != "etcd":
+            ends.append(of_leader.get(node.member_id))
+        return MemberFacts(
+            name=node.name,
+            voter=not node.learner,
+            process=process,
+            report_age_ms=(now_ns - page.updated_at_ns) / 1e6,
+            follows=self._nodes.name_of(page.leader) or f"{page.leader:x}" if page.leader else None,
+            contact_age_ms=None if node is leader else _contact_age_ms(ends),
+            round_trip_ms=ends[-1].recent_ms if ends[-1] else None,
+            behind_ms=self._growth.waited_ms(page.applied, page.updated_at_ns),
+            alarms=tuple(str(flag.name) for flag in AlarmFlag if page.alarms & flag),
+            corrupt=bool(page.corrupt),
+        )
+
+
+def _links(node: Node, now_ns: int) -> dict[int, LinkFigures]:
+    return {link.peer: link for link in node.page.links(now_ns)}
+
+
+def _contact_age_ms(ends: list[LinkFigures | None]) -> float | None:
+    """The longest silence at the ends of a link; None = an end has never heard the other."""
+    ages = [end.age_ms for end in ends if end is not None and end.age_ms is not None]
+    return round(max(ages), 3) if len(ages) == len(ends) else None

@@ -1,0 +1,226 @@
+"""Health and rolling restarts of real clusters, on both engines."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import os
+import shutil
+import signal
+import subprocess
+from collections.abc import Callable
+
+import pytest
+
+from conclave.cluster.client.api import Cluster
+from conclave.cluster.client.async_api import AsyncCluster
+from conclave.cluster.client.unix_http import request
+from conclave.cluster.document import HealthDocument
+from conclave.cluster.errors import Unsafe
+from conclave.node.client.etcd_client import ClientError, EtcdClient
+from conclave.node.proto import rpc
+from tests.e2e.conftest import on_every_engine
+from tests.support.live_cluster import DEADLINE_S, LiveCluster
+
+pytestmark = pytest.mark.e2e
+on_own_engine = pytest.mark.parametrize("shared", ["conclave"], indirect=True)
+"""Shares the cluster of `on_every_engine`, instead of starting a third."""
+
+
+@pytest.fixture
+def healthy(cluster: LiveCluster) -> LiveCluster:
+    cluster.client.wait("healthy")
+    return cluster
+
+
+def await_reasons(cluster: LiveCluster, *reasons: tuple[str | None, str]) -> HealthDocument:
+    """The first health with exactly these reasons. A busy machine adds others for a moment."""
+    seen: list[HealthDocument] = []
+
+    def found() -> bool:
+        seen[:] = [cluster.client.health()]
+        return tuple((each["member"], each["code"]) for each in seen[0]["reasons"]) == reasons
+
+    cluster.await_true(found, f"the reasons {reasons}")
+    return seen[0]
+
+
+def pids(cluster: LiveCluster) -> list[int | None]:
+    return [node["pid"] for node in cluster.status()["nodes"]]
+
+
+@on_every_engine
+@pytest.mark.parametrize("way", ["{leader}-{node}", "{leader}:{node}", "{node}:{leader}"])
+def test_follower_that_is_cut_off_degrades_the_cluster(healthy: LiveCluster, way: str) -> None:
+    node = healthy.followers[0]
+
+    healthy.client.link([way.format(leader=healthy.leader, node=node)], blocked=True)
+
+    health = await_reasons(healthy, (node, "out-of-touch"))
+    assert (health["state"], health["may_fail"]) == ("degraded", 0)
+
+
+@on_every_engine
+def test_process_that_hangs_unasked_is_silent(healthy: LiveCluster) -> None:
+    node = healthy.followers[0]
+    pid = healthy.pid(node)
+
+    os.kill(pid, signal.SIGSTOP)
+    try:
+        assert await_reasons(healthy, (node, "silent"))["state"] == "degraded"
+    finally:
+        os.kill(pid, signal.SIGCONT)
+
+
+@on_every_engine
+def test_every_door_shows_a_dead_node(
+    healthy: LiveCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    node, since = healthy.followers[0], healthy.last_event()
+    monkeypatch.setenv("XDG_RUNTIME_DIR", str(healthy.home.runtime))
+    python = Cluster(healthy.name)
+    reason = f"{node} is down (exited)"
+
+    def route() -> tuple[int, str]:
+        answer = request(healthy.runtime / "ctl.sock", "GET", "/health", timeout_s=DEADLINE_S)
+        return answer.status, json.loads(answer.body())["state"]
+
+    def command() -> tuple[int, str]:
+        ran = healthy.home("health", "-c", healthy.name)
+        return ran.returncode, ran.stdout
+
+    healthy.client.kill([node])
+
+    printed = f"{healthy.name}  degraded, no member may fail\n  {reason}\n"
+    doors: dict[str, Callable[[], bool]] = {
+        "command": lambda: command() == (5, printed),
+        "route": lambda: route() == (503, "degraded"),
+        "status": lambda: healthy.status()["health"]["state"] == "degraded",
+        "Python": lambda: python.health()["state"] == "degraded",
+        "asyncio": lambda: asyncio.run(AsyncCluster(python).health())["state"] == "degraded",
+        "metrics": lambda: 'conclave_health{state="degraded"} 1.0' in python.metrics(),
+        "events": lambda: (
+            reason in [e["reasons"] for e in healthy.events(since, "health.degraded")]
+        ),
+    }
+    for door, shows in doors.items():
+        healthy.await_true(shows, door)
+    assert healthy.home("wait", "healthy", "--timeout", "100ms", "-c", healthy.name).returncode == 4
+    row, links = healthy.node(node), healthy.status()["links"]
+    assert (row["health"], row["hb_age_ms"], row["hb_rtt"]["p50_ms"]) == ("unavailable", None, None)
+    assert not any(link["p50_ms"] for link in links if node in (link["from"], link["to"]))
+
+    since = healthy.last_event()
+    healthy.client.start([node])
+
+    assert healthy.await_event(since, "health.healthy")["may_fail"] == 1
+    healthy.await_true(lambda: route() == (200, "healthy"), "route")
+
+
+@on_every_engine
+def test_rolling_restart_refuses_right_after_a_cut(healthy: LiveCluster) -> None:
+    """The member still looks healthy when the command arrives."""
+    ill, other = healthy.followers
+    before = pids(healthy)
+    healthy.client.partition([[ill]])
+
+    with pytest.raises(Unsafe, match=f"quorum would be lost: .*{ill} has not been seen in touch"):
+        healthy.client.restart([other, healthy.leader], rolling=True)
+
+    assert pids(healthy) == before
+
+
+@on_every_engine
+def test_rolling_restart_of_a_healthy_cluster_keeps_the_quorum(healthy: LiveCluster) -> None:
+    since, before = healthy.last_event(), pids(healthy)
+
+    healthy.client.restart(["all"], rolling=True)
+
+    assert set(pids(healthy)).isdisjoint(before)
+    assert healthy.events(since, "quorum.lost") == []
+
+
+@on_own_engine
+def test_rolling_restart_spares_a_leader_whose_followers_cannot_talk(healthy: LiveCluster) -> None:
+    leader, before = healthy.leader, pids(healthy)
+    healthy.client.link(["-".join(healthy.followers)], blocked=True)
+
+    with pytest.raises(Unsafe, match="quorum would be lost"):
+        healthy.client.restart([leader], rolling=True)
+
+    assert pids(healthy) == before
+
+
+@on_own_engine
+def test_follower_on_a_slow_link_is_late(healthy: LiveCluster) -> None:
+    node = healthy.followers[0]
+
+    healthy.client.link([f"{healthy.leader}-{node}"], delay_ms=150)
+
+    assert await_reasons(healthy, (node, "late"))["state"] == "degraded"
+
+
+@on_own_engine
+def test_follower_with_a_slow_disk_is_behind(healthy: LiveCluster) -> None:
+    node = healthy.followers[0]
+    healthy.client.slow([node], fsync_ms=2_500)
+
+    def behind() -> bool:
+        with EtcdClient([healthy.endpoint(healthy.leader)]) as client:
+            client.put(rpc.PutRequest(key=b"key"))
+        reasons = healthy.client.health()["reasons"]
+        return (node, "behind") in [(each["member"], each["code"]) for each in reasons]
+
+    healthy.await_true(behind, f"{node} is behind")
+
+
+@on_own_engine
+def test_writes_that_no_follower_stores_are_seen(healthy: LiveCluster) -> None:
+    """Heartbeats go on, and the commit index stays the same everywhere."""
+    leader, followers = healthy.leader, healthy.followers
+    healthy.client.slow(followers, fsync_ms=5_000)
+
+    with (
+        EtcdClient([healthy.endpoint(leader)], timeout_s=0.5) as client,
+        pytest.raises(ClientError),
+    ):
+        client.put(rpc.PutRequest(key=b"key"))
+
+    await_reasons(healthy, *((name, "behind") for name in healthy.names))
+
+
+@on_own_engine
+def test_cluster_without_a_quorum_is_unavailable(healthy: LiveCluster) -> None:
+    healthy.client.kill(healthy.followers)
+
+    ran = healthy.home("health", "--json", "-c", healthy.name)
+
+    assert (ran.returncode, json.loads(ran.stdout)["state"]) == (6, "unavailable")
+
+
+@on_own_engine
+@pytest.mark.skipif(not shutil.which("promtool"), reason="needs promtool")
+def test_promtool_accepts_the_metrics_of_the_supervisor(healthy: LiveCluster) -> None:
+    healthy.client.pause(healthy.followers[:1])
+    healthy.await_true(lambda: "quantile=" in healthy.client.metrics(), "round trips")
+
+    command, text = ["promtool", "check", "metrics"], healthy.client.metrics()
+    ran = subprocess.run(command, input=text, capture_output=True, text=True, check=False)
+
+    assert (ran.returncode, ran.stdout + ran.stderr) == (0, "")
+
+
+@on_every_engine
+def test_learner_that_is_cut_off_degrades_the_cluster(healthy: LiveCluster) -> None:
+    """A learner never campaigns, so it goes on naming its leader."""
+    learner = healthy.client.add(learner=True)["node"]
+    try:
+        healthy.client.wait("healthy")
+
+        healthy.client.partition([[learner]])
+
+        health = await_reasons(healthy, (learner, "out-of-touch"))
+        assert (health["state"], health["may_fail"]) == ("degraded", 1)
+    finally:
+        healthy.client.heal()
+        healthy.client.remove([learner])

@@ -1,0 +1,43 @@
+"""Health and quorum in the words that `health`, `status` and `top` share."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import TYPE_CHECKING
+
+from conclave.tools.view.colour import PLAIN, Paint
+from conclave.tools.view.table import printable
+
+if TYPE_CHECKING:
+    from conclave.cluster.document import HealthDocument, Quorum
+
+HEALTH_COLOURS: Mapping[str, str] = {"healthy": "green", "degraded": "yellow", "unavailable": "red"}
+
+
+def health_lines(health: HealthDocument, paint: Paint = PLAIN) -> list[str]:
+    """The output of `conclave health`."""
+    name = paint(printable(health["cluster"]), "bold")
+    return [f"{name}  {painted_verdict(health, paint)}", *reason_lines(health)]
+
+
+def verdict(health: HealthDocument) -> str:
+    """`healthy, 1 member may fail`."""
+    state, count = printable(health["state"]), health["may_fail"]
+    if state == "unavailable":
+        return state
+    return f"{state}, {count or 'no'} member{'s' if count > 1 else ''} may fail"
+
+
+def painted_verdict(health: HealthDocument, paint: Paint) -> str:
+    """The verdict in the colour of its state."""
+    return paint(verdict(health), HEALTH_COLOURS.get(health["state"], ""), "bold")
+
+
+def reason_lines(health: HealthDocument) -> list[str]:
+    """One indented line per reason."""
+    return [f"  {printable(reason['text'])}" for reason in health["reasons"]]
+
+
+def quorum_text(quorum: Quorum) -> str:
+    """`3 of 3 voters up, 2 needed`."""
+    return f"{quorum['up']} of {quorum['voters']} voters up, {quorum['needed']} needed"
