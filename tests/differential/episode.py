@@ -1,19 +1,31 @@
-"""One episode at all sides at once: the same steps, and where the answers part."""
+"""One episode: its transcript at each side, and the first place where transcripts differ."""
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Sequence
-from contextlib import ExitStack
+from collections.abc import Mapping, Sequence
+from contextlib import closing
 from dataclasses import dataclass, field
 from typing import Any
 
 from conclave.node.proto import rpc
 from tests.differential.observer import Observer
-from tests.differential.side import Answer, Side
+from tests.differential.side import Answer, Side, release
 from tests.differential.step import Ask, Step, Watch, groups, line, whole_state
 from tests.support.api_client import Failed
 from tests.support.etcd_messages import earlier_order
+
+
+@dataclass(frozen=True)
+class Transcript:
+    """Everything that one side said in an episode."""
+
+    version: str
+    """Of the server."""
+    answers: list[Answer]
+    """One for each step of `asked`."""
+    stories: dict[str, list[str]]
+    """The events and other responses, by watcher."""
 
 
 @dataclass(frozen=True)
@@ -42,6 +54,13 @@ class Experience:
     outcomes: Counter[str] = field(default_factory=Counter)
     """Kind of request and how it ended, at the first side."""
 
+    def add(self, steps: Sequence[Step], transcript: Transcript) -> None:
+        """Count an episode."""
+        watches = [step.request for step in steps if isinstance(step, Watch)]
+        self.steps += len(watches) + len(transcript.answers)
+        self.outcomes.update(f"Watch {each.WhichOneof('request_union')}" for each in watches)
+        self.outcomes.update(map(outcome, asked(steps), transcript.answers))
+
     def table(self) -> str:
         """Lines for people."""
         lines = [f"{count:>8}  {name}" for name, count in sorted(self.outcomes.items())]
@@ -52,68 +71,47 @@ class Experience:
 def compare(
     sides: Sequence[Side], steps: Sequence[Step], experience: Experience
 ) -> Difference | None:
-    """Run an episode; the first difference.
+    """Run an episode at each side, and return the first difference.
 
     Raises:
         Disturbed: a side could not answer for a while, so nothing can be said.
     """
-    with ExitStack() as stack:
-        observers: list[Observer] = []
-        for side in sides:
-            side.begin()
-        for side in sides:
-            observers.append(Observer(side))
-            stack.callback(observers[-1].close)
+    transcripts = {side.name: run(side, steps) for side in sides}
+    experience.add(steps, transcripts[sides[0].name])
+    return difference(steps, transcripts)
+
+
+def asked(steps: Sequence[Step]) -> list[Ask]:
+    """Return the steps that have an answer, with those that end every episode."""
+    return [step for step in (*steps, *whole_state()) if isinstance(step, Ask)]
+
+
+def run(side: Side, steps: Sequence[Step]) -> Transcript:
+    """Run an episode at one side."""
+    side.begin()
+    answers: list[Answer] = []
+    with closing(Observer(side)) as observer:
         for group in groups([*steps, *whole_state()]):
-            found = _together(sides, observers, group, experience)
-            if found is not None:
-                return found
-        for observer in observers:
-            observer.settle()
-        return _parting_stories(sides, observers)
+            if isinstance(group[0], Watch):
+                side.catch_up()
+                observer.request(group[0].stream, group[0].request)
+            else:
+                answers += _ask_together(side, observer, group)
+        observer.settle()
+        return Transcript(side.version, answers, dict(observer.stories()))
 
 
-def _together(
-    sides: Sequence[Side],
-    observers: Sequence[Observer],
-    group: Sequence[Step],
-    experience: Experience,
-) -> Difference | None:
-    """Do one step, or some whose order is no matter."""
-    if isinstance(group[0], Watch):
-        for side, observer in zip(sides, observers, strict=True):
-            side.catch_up()
-            observer.request(group[0].stream, group[0].request)
-        experience.outcomes[f"Watch {group[0].request.WhichOneof('request_union')}"] += 1
-        experience.steps += 1
-        return None
-    asked = [step for step in group if isinstance(step, Ask)]
-    _prepare(sides, observers, asked)
-    pending = [[side.send(step) for step in asked] for side in sides]
-    answers = [
-        [side.receive(each) for each in mine] for side, mine in zip(sides, pending, strict=True)
-    ]
-    for step, *told in zip(asked, *answers, strict=True):
-        experience.steps += 1
-        experience.outcomes[outcome(step, told[0])] += 1
-        if not all(_agree(step, told[0], answer) for answer in told):
-            said = {side.name: _said(answer) for side, answer in zip(sides, told, strict=True)}
-            kind = " / ".join(outcome(step, answer) for answer in told)
-            return Difference(str(step), said, kind)
-    for observer, mine in zip(observers, answers, strict=True):
-        for step, answer in zip(asked, mine, strict=True):
-            _note(observer, step, answer)
-    return None
-
-
-def _prepare(sides: Sequence[Side], observers: Sequence[Observer], asked: Sequence[Ask]) -> None:
-    if any(step.local for step in asked):
-        for side in sides:
-            side.catch_up()
-    if isinstance(asked[0].request, rpc.CompactionRequest):
+def _ask_together(side: Side, observer: Observer, group: Sequence[Ask]) -> list[Answer]:
+    if any(step.local for step in group):
+        side.catch_up()
+    if isinstance(group[0].request, rpc.CompactionRequest):
         # A watcher of history must have read it first, and servers differ in speed.
-        for observer in observers:
-            observer.settle()
+        observer.settle()
+    pending = [side.send(step) for step in group]
+    answers = [side.receive(each) for each in pending]
+    for step, answer in zip(group, answers, strict=True):
+        _note(observer, step, answer)
+    return answers
 
 
 def _note(observer: Observer, step: Ask, answer: Answer) -> None:
@@ -125,15 +123,19 @@ def _note(observer: Observer, step: Ask, answer: Answer) -> None:
         observer.compacted = step.request.revision
 
 
-def _parting_stories(sides: Sequence[Side], observers: Sequence[Observer]) -> Difference | None:
-    stories = [dict(observer.stories()) for observer in observers]
-    for subject in sorted(set().union(*stories)):
-        told = [mine.get(subject, []) for mine in stories]
-        if any(story != told[0] for story in told):
-            said = {
-                side.name: "".join(f"\n    {each}" for each in story)
-                for side, story in zip(sides, told, strict=True)
-            }
+def difference(steps: Sequence[Step], transcripts: Mapping[str, Transcript]) -> Difference | None:
+    """Return the first difference between transcripts. The first one is the model."""
+    model, *_ = transcripts.values()
+    answers = [transcript.answers for transcript in transcripts.values()]
+    for step, *told in zip(asked(steps), *answers, strict=True):
+        if not all(_agree(step, told[0], answer, model.version) for answer in told):
+            said = dict(zip(transcripts, map(_said, told), strict=True))
+            kind = " / ".join(outcome(step, answer) for answer in told)
+            return Difference(str(step), said, kind)
+    for subject in sorted({name for each in transcripts.values() for name in each.stories}):
+        stories = {name: each.stories.get(subject, []) for name, each in transcripts.items()}
+        if any(story != model.stories.get(subject, []) for story in stories.values()):
+            said = {name: "".join(f"\n    {x}" for x in story) for name, story in stories.items()}
             return Difference(subject, said, "what watchers are told")
     return None
 
@@ -144,9 +146,10 @@ def outcome(step: Ask, answer: Answer) -> str:
     return f"{name}: {answer.text if isinstance(answer, Failed) else 'ok'}"
 
 
-def _agree(step: Ask, first: Answer, other: Answer) -> bool:
+def _agree(step: Ask, first: Answer, other: Answer, version: str) -> bool:
     return first == other or (
-        isinstance(first, Failed)
+        release(version) < (3, 6)
+        and isinstance(first, Failed)
         and isinstance(other, Failed)
         and earlier_order(step.request, first.text, other.text)
     )

@@ -4,7 +4,7 @@ An episode is a function of its seed and length alone. Revisions are drawn aroun
 episode has probably reached, on both sides of every limit.
 
 Left out is what a real etcd answers by the clock (leases that expire), and what the etcd that can
-be had for tests (3.5.1) answers differently from the one that is the model (3.6): sort options
+be had for tests (3.5.1) answers differently from the one that is the model (3.7): sort options
 that do not exist, which it takes for others, and watches from revisions below 0.
 """
 

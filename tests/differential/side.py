@@ -53,8 +53,8 @@ class Side:
         self._clients = [ApiClient(endpoint) for endpoint in endpoints]
         self._turn = 0
         self.numbering = Numbering(0)
-        self._older = False
-        """Whether the server is an etcd before 3.7."""
+        self.version = ""
+        """Of the server; known after `begin`."""
 
     @property
     def home(self) -> ApiClient:
@@ -75,7 +75,7 @@ class Side:
         self.numbering = Numbering(0)
         self._turn = 0
         status = self.home.call(STATUS, rpc.StatusRequest(), rpc.StatusResponse)
-        self._older = [int(part) for part in status.version.split(".")[:2]] < [3, 7]
+        self.version = status.version
         self._done(rpc.DeleteRangeRequest(key=b"\0", range_end=b"\0"))
         self.catch_up()
         for lease in self._done(rpc.LeaseLeasesRequest()).leases:
@@ -118,7 +118,7 @@ class Side:
         answer = CALLS[type(pending.request)][1].FromString(message)
         if isinstance(answer, rpc.LeaseGrantResponse) and not _asked_id(pending.request):
             self.numbering.choose(answer.ID)
-        if self._older:
+        if release(self.version) < (3, 7):
             leave_leases_out(pending.request, answer)
         return plain(self.numbering.from_server(answer))
 
@@ -126,6 +126,11 @@ class Side:
         answer = self.receive(self.send(Ask(request)))
         assert not isinstance(answer, Failed), (self.name, request, answer)
         return answer
+
+
+def release(version: str) -> tuple[int, ...]:
+    """Return the major and minor number of a version."""
+    return tuple(map(int, version.split(".")[:2]))
 
 
 def plain(answer: Message) -> Message:

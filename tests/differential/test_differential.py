@@ -1,27 +1,29 @@
 """What conclave answers to requests drawn at random, beside a real etcd.
 
-A short run of what `make differential` does at length. A failure prints the shortest sequence of
-requests that parts the two; its seed repeats it.
+The model is etcd 3.7.1, whose answers are recorded. Other seeds go to the etcd on PATH, in a short
+run of what `make differential` does at length.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator
-from contextlib import ExitStack
+from contextlib import closing
+from pathlib import Path
 
 import pytest
 
 from conclave.node.proto import rpc
 from tests.differential.campaign import campaign
+from tests.differential.episode import Experience, difference, run
 from tests.differential.generator import Generator
+from tests.differential.recording import FILE, SEEDS, recorded
 from tests.differential.side import Pending, Side
 from tests.differential.step import Ask, Watch
 from tests.support.api_member import ApiMember, ServedMember
 from tests.support.etcd_process import running_etcd
 from tests.support.live_cluster import running_cluster
 
-ON_A_MEMBER = 3_000
-ON_A_CLUSTER = 600
+ON_A_MEMBER = 1_500
 
 MUST_HAPPEN = {
     "Put: ok",
@@ -63,7 +65,7 @@ MUST_HAPPEN = {
 
 
 @pytest.fixture(scope="module")
-def etcd(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Side]:
+def etcd(clusters: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Side]:
     with running_etcd(tmp_path_factory.mktemp("etcd")) as process:
         side = Side("etcd", [process.address])
         yield side
@@ -78,24 +80,43 @@ def member() -> Iterator[Side]:
         side.close()
 
 
-def test_member_answers_as_etcd(etcd: Side, member: Side) -> None:
-    experience = campaign([etcd, member], ON_A_MEMBER, first=1)
+def replay(side: Side, seeds: range) -> Experience:
+    """Run recorded episodes. Fail at the first answer that is not the recorded one."""
+    experience = Experience()
+    for seed, steps, model in recorded(seeds):
+        found = difference(steps, {"etcd": model, side.name: run(side, steps)})
+        assert found is None, f"seed {seed}: {found}"
+        experience.add(steps, model)
+    return experience
 
-    assert experience.steps >= ON_A_MEMBER
-    assert set(experience.outcomes) >= MUST_HAPPEN
+
+def test_recording_is_small_and_of_the_etcd_that_conclave_claims_to_be(member: Side) -> None:
+    member.begin()
+
+    assert {model.version for _, _, model in recorded(SEEDS)} == {member.version}
+    assert FILE.stat().st_size < 2_000_000
+
+
+def test_member_answers_as_the_recorded_etcd(member: Side) -> None:
+    assert set(replay(member, SEEDS).outcomes) >= MUST_HAPPEN
 
 
 @pytest.mark.e2e
-def test_cluster_answers_as_etcd(etcd: Side, tmp_path_factory: pytest.TempPathFactory) -> None:
+@pytest.mark.smoke
+def test_cluster_answers_as_the_recorded_etcd(tmp_path: Path) -> None:
     """Writes go round the members; what a member answers by itself is asked after catching up."""
-    directory = tmp_path_factory.mktemp("cluster")
-    with running_cluster(directory, "differential") as cluster, ExitStack() as stack:
-        conclave = Side("conclave", cluster.endpoints)
-        stack.callback(conclave.close)
+    no_election = ("--election-timeout", "3000")
+    with (
+        running_cluster(tmp_path, "differential", 3, *no_election) as cluster,
+        closing(Side("conclave", cluster.endpoints)) as conclave,
+    ):
+        assert replay(conclave, SEEDS[:10]).steps >= 600
 
-        experience = campaign([etcd, conclave], ON_A_CLUSTER, first=10_001)
 
-        assert experience.steps >= ON_A_CLUSTER
+def test_member_answers_as_a_running_etcd(etcd: Side, member: Side) -> None:
+    experience = campaign([etcd, member], ON_A_MEMBER, first=10_001)
+
+    assert experience.steps >= ON_A_MEMBER
 
 
 class Careless(Side):
@@ -106,6 +127,15 @@ class Careless(Side):
             request = rpc.DeleteRangeRequest(key=step.request.key, range_end=step.request.range_end)
             return super().send(Ask(request))
         return super().send(step)
+
+
+def test_wrong_answer_differs_from_the_recording() -> None:
+    with (
+        ServedMember(ApiMember()) as served,
+        closing(Careless("careless", [served.address])) as careless,
+        pytest.raises(AssertionError, match=r"DeleteRangeRequest.*prev_kv: true"),
+    ):
+        replay(careless, SEEDS)
 
 
 def test_difference_is_told_in_few_steps(etcd: Side) -> None:
