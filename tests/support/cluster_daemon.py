@@ -25,7 +25,7 @@ import psutil
 
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.config import NODES_MAX, ClusterConfig, paths_of
-from conclave.cluster.errors import WaitTimeout
+from conclave.cluster.errors import ClusterError, WaitTimeout
 from tests.support.ports import free_block
 from tests.support.process_end import wait_ended
 
@@ -116,6 +116,16 @@ class Daemon:
             with suppress(WaitTimeout):
                 self.client.wait(f"event {kind}", timeout_ms=LOOK_MS)
         return found[0]
+
+    def until_it_answers(self) -> None:
+        """Wait for the management socket. Its file exists a moment before it accepts clients."""
+        deadline = time.monotonic() + PATIENCE_S
+        while True:
+            with suppress(ClusterError):
+                self.client.ping()
+                return
+            assert time.monotonic() < deadline, "the supervisor does not answer"
+            time.sleep(0.01)
 
     def repair(self) -> Self:
         """Resume, start and wait for all nodes, so that the next test can use the cluster."""
