@@ -7,7 +7,7 @@ import signal
 import pytest
 from hypothesis import settings
 
-pytest_plugins = ["tests.support.time_limit"]
+pytest_plugins = ["tests.support.marks", "tests.support.skips", "tests.support.time_limit"]
 
 settings.register_profile("suite", deadline=None)  # no test passes or fails by the clock
 settings.load_profile("suite")
@@ -39,20 +39,6 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         default=2,
         help="how many seeds the tests of damaged and crashed stores take",
     )
-
-
-def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
-    """Show why tests failed that were repeated. Those that passed then are listed as unsteady."""
-    repeated = terminalreporter.getreports("rerun")
-    if repeated:
-        terminalreporter.section("first failures of repeated tests")
-        for report in repeated:
-            terminalreporter.line(f"{report.nodeid}\n{report.longreprtext}")
-    passed = {report.nodeid for report in terminalreporter.getreports("passed")}
-    if unsteady := sorted(passed.intersection(report.nodeid for report in repeated)):
-        terminalreporter.section("unsteady tests")
-        for name in unsteady:
-            terminalreporter.line(name)
 
 
 @pytest.fixture

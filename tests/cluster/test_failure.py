@@ -62,6 +62,7 @@ def test_defect_of_the_supervisor_is_told_as_one(ask: Callable[[ClusterClient], 
     assert not isinstance(failure.value, NotRunning)
 
 
+@pytest.mark.e2e
 def test_deleted_data_directory_ends_the_cluster_and_is_told(tmp_path: Path) -> None:
     data = tmp_path / "data"
     with Daemon(data, nodes=1) as daemon:
@@ -82,6 +83,7 @@ def test_deleted_data_directory_ends_the_cluster_and_is_told(tmp_path: Path) -> 
         assert exit_message.read(daemon.paths.runtime) == ""
 
 
+@pytest.mark.e2e
 def test_node_without_a_place_to_start_in_is_told_and_harms_nothing(tmp_path: Path) -> None:
     with Daemon(tmp_path, nodes=1) as daemon:
         daemon.client.kill(["n1"])

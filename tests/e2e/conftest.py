@@ -48,7 +48,7 @@ def orderly_end() -> Iterator[None]:
 
 @pytest.fixture(scope="module")
 def shared(
-    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
+    clusters: None, request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[LiveCluster]:
     """Three nodes shared by the tests of a module. A parameter selects the engine."""
     name, engine = cluster_name(request), getattr(request, "param", "conclave")
@@ -64,7 +64,9 @@ def cluster(shared: LiveCluster) -> Iterator[LiveCluster]:
 
 
 @pytest.fixture
-def fresh(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Callable[..., LiveCluster]]:
+def fresh(
+    clusters: None, request: pytest.FixtureRequest, tmp_path: Path
+) -> Iterator[Callable[..., LiveCluster]]:
     """Return a function that starts a cluster for this test: `fresh(size)`."""
     name = cluster_name(request)
     with ExitStack() as stack:
@@ -78,7 +80,7 @@ def fresh(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Callable[.
 
 
 @pytest.fixture(scope="module")
-def etcd(tmp_path_factory: pytest.TempPathFactory) -> Iterator[EtcdCluster]:
+def etcd(clusters: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[EtcdCluster]:
     """Three members of a real etcd, with a long election timeout for busy machines."""
     directory = tmp_path_factory.mktemp("etcd")
     with EtcdCluster(directory, flags=[*ETCD_FLAGS, "--election-timeout=3000"]) as running:
@@ -87,7 +89,7 @@ def etcd(tmp_path_factory: pytest.TempPathFactory) -> Iterator[EtcdCluster]:
 
 @pytest.fixture(scope="module", params=["conclave", "etcd"])
 def server(
-    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
+    clusters: None, request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[JudgedServer]:
     """conclave, then a real etcd, each shared by the tests of a module."""
     directory = tmp_path_factory.mktemp(request.param)

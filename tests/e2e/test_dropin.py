@@ -38,14 +38,14 @@ INSECURE = "serving client traffic insecurely; this is strongly discouraged!"
 
 
 @pytest.fixture
-def fixture(tmp_path: Path) -> Iterator[Fixture]:
+def fixture(clusters: None, tmp_path: Path) -> Iterator[Fixture]:
     fixture = Fixture(tmp_path)
     yield fixture
     fixture.close()
 
 
 @pytest.fixture(params=[CONCLAVE, ETCD], ids=["conclave", "etcd"])
-def either(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Fixture]:
+def either(clusters: None, request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Fixture]:
     fixture = Fixture(tmp_path, request.param)
     yield fixture
     fixture.close()
@@ -79,7 +79,7 @@ class Standing:
 
 
 @pytest.fixture(scope="module")
-def standing(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Standing]:
+def standing(clusters: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Standing]:
     with closing(Standing(tmp_path_factory.mktemp("standing"))) as standing:
         yield standing
 
@@ -117,6 +117,7 @@ def test_member_ignores_the_signals_of_users(either: Fixture, seat: Seat, number
     assert started.ended() == TERMINATED
 
 
+@pytest.mark.e2e
 def test_ids_are_those_that_etcd_computes(tmp_path: Path) -> None:
     """With equal flags, both programs have the same IDs."""
     seats, ids = Seat("m1"), []
@@ -208,6 +209,7 @@ REFUSED = {
 
 
 @pytest.mark.parametrize("flags", REFUSED)
+@pytest.mark.e2e
 def test_refused_flags_have_etcds_exit_code(
     tmp_path: Path, capfd: pytest.CaptureFixture[str], flags: str
 ) -> None:
@@ -221,6 +223,7 @@ def test_refused_flags_have_etcds_exit_code(
         assert "/nowhere/" not in words[0] or ": no such file or directory" in said
 
 
+@pytest.mark.e2e
 def test_wrong_value_in_a_configuration_file_has_etcds_exit_code(
     tmp_path: Path, capfd: pytest.CaptureFixture[str]
 ) -> None:
@@ -261,6 +264,7 @@ def test_data_is_in_a_directory_by_name_and_stays(fixture: Fixture, seat: Seat) 
     assert first_ids["cluster-id"] == later_ids["cluster-id"]
 
 
+@pytest.mark.e2e
 def test_data_of_etcd_is_refused_and_left_alone(tmp_path: Path, seat: Seat) -> None:
     etcd, fixture = Fixture(tmp_path, ETCD), Fixture(tmp_path)
     try:

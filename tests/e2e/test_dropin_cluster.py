@@ -26,14 +26,14 @@ BIG = 3 << 20
 
 
 @pytest.fixture
-def fixture(tmp_path: Path) -> Iterator[Fixture]:
+def fixture(clusters: None, tmp_path: Path) -> Iterator[Fixture]:
     fixture = Fixture(tmp_path)
     yield fixture
     fixture.close()
 
 
 @pytest.fixture
-def trio(fixture: Fixture) -> Trio:
+def trio(clusters: None, fixture: Fixture) -> Trio:
     return Trio(fixture)
 
 
@@ -52,6 +52,7 @@ def test_members_find_each_other_and_agree(trio: Trio) -> None:
     assert [row["health"] for row in healthy] == [True, True, True]
 
 
+@pytest.mark.e2e
 def test_ids_are_those_of_three_etcds(tmp_path: Path) -> None:
     fixture, etcds = Fixture(tmp_path), Fixture(tmp_path / "etcd", ETCD)
     etcds.directory.mkdir()
@@ -296,6 +297,7 @@ def test_member_at_the_old_place_of_another_is_not_taken_for_it(trio: Trio) -> N
         written(client, "a", "1")
 
 
+@pytest.mark.e2e
 def test_large_requests_travel_whole(fixture: Fixture) -> None:
     """These members have no shared memory, so all data goes through sockets."""
     trio = Trio(fixture, f"--max-request-bytes={2 * BIG}")

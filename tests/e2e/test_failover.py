@@ -61,6 +61,7 @@ def test_leader_of_a_real_etcd_is_replaced(cluster: LiveCluster, deed: Deed) -> 
     assert writers.acknowledged.keys() <= kept
 
 
+@pytest.mark.smoke
 @pytest.mark.parametrize("deed", [kill, kill_unasked, stop, pause, transfer])
 def test_leader_is_replaced_and_nothing_is_lost(cluster: LiveCluster, deed: Deed) -> None:
     """Clients of the other nodes only wait longer. Clients of all nodes continue elsewhere."""
@@ -102,6 +103,7 @@ def test_follower_refuses_to_transfer_leadership(cluster: LiveCluster) -> None:
     assert refused == Failed(9, "etcdserver: not leader")
 
 
+@pytest.mark.smoke
 def test_no_quorum_acknowledges_nothing_and_comes_back(cluster: LiveCluster) -> None:
     leader = cluster.leader
     survivor = cluster.followers[0]

@@ -72,7 +72,7 @@ class Mirroring:
 
 
 @pytest.fixture
-def ground(tmp_path: Path) -> Iterator[Ground]:
+def ground(clusters: None, tmp_path: Path) -> Iterator[Ground]:
     with ExitStack() as stack:
         yield Ground(tmp_path, stack)
 
@@ -217,6 +217,7 @@ def test_copy_that_was_killed_goes_on_behind_its_last_page(
     assert second.steps()[0]["revision"] == first.steps()[0]["revision"]
 
 
+@pytest.mark.e2e
 def test_leader_of_the_destination_may_die(ground: Ground) -> None:
     seat = ground.single(ETCD)
     trio = Trio(ground.fixture(CONCLAVE))

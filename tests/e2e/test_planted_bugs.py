@@ -68,7 +68,13 @@ steps:
 @pytest.mark.parametrize(
     ("bug", "drill", "count"),
     [
-        pytest.param(ANSWERS_BEFORE_ITS_SYNC, POWER_LOSS, "lost", id="answers before its sync"),
+        pytest.param(
+            ANSWERS_BEFORE_ITS_SYNC,
+            POWER_LOSS,
+            "lost",
+            id="answers before its sync",
+            marks=pytest.mark.smoke,
+        ),
         pytest.param(READS_WITHOUT_ASKING, PAUSE, "stale", id="reads without asking"),
     ],
 )

@@ -39,6 +39,7 @@ def test_cluster_has_exactly_its_processes(cluster: LiveCluster) -> None:
     assert {names[node] for node in cluster.names} == {"conclave-n1", "conclave-n2", "conclave-n3"}
 
 
+@pytest.mark.smoke
 def test_kill_9_of_every_process_loses_nothing(cluster: LiveCluster) -> None:
     with Writers(cluster.endpoints, prefix="power") as writers:
         writers.more(100)
@@ -97,6 +98,7 @@ def watched(
         cluster.close()
 
 
+@pytest.mark.smoke
 def test_power_cut_of_the_whole_host_loses_nothing(
     watched: Watched, request: pytest.FixtureRequest
 ) -> None:

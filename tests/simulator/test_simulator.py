@@ -1,11 +1,13 @@
-"""Runs the first seeds and all saved ones, and tests the simulator itself."""
+"""Runs the first seeds, some new ones and all saved ones, and tests the simulator itself."""
 
 from __future__ import annotations
 
 import multiprocessing
+import zlib
 from collections import Counter
 from collections.abc import Iterator
 from concurrent.futures import Future, ProcessPoolExecutor
+from pathlib import Path
 
 import pytest
 
@@ -42,12 +44,14 @@ def batches() -> Iterator[dict[int, Future[list[Result]]]]:
         pool.shutdown(cancel_futures=True)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("first", range(0, SEEDS, PART))
 def test_seeds_hold(first: int, batches: dict[int, Future[list[Result]]]) -> None:
     for result in batches[first].result():
         assert_holds(result)
 
 
+@pytest.mark.slow
 def test_seeds_are_not_void_and_reach_everything_that_the_core_notes(
     batches: dict[int, Future[list[Result]]],
 ) -> None:
@@ -59,6 +63,19 @@ def test_seeds_are_not_void_and_reach_everything_that_the_core_notes(
 
     assert sum(result.void for result in results) <= SEEDS // 30
     assert {kind.name for kind in NoteKind} <= {mark.partition(":")[0] for mark in marks}
+
+
+def new_seeds(count: int) -> range:
+    """Return seeds that follow from the nodes' source: each change meets new runs, and a test run
+    can be repeated."""
+    files = sorted((Path(__file__).parents[2] / "node").rglob("*.py"))
+    first = zlib.crc32(b"".join(map(Path.read_bytes, files))) % 1_000_000 * count
+    return range(SEEDS + first, SEEDS + first + count)
+
+
+@pytest.mark.parametrize("seed", new_seeds(8))
+def test_new_seed_holds(seed: int) -> None:
+    assert_holds(simulate(plan_of(seed, STEPS)))
 
 
 @pytest.mark.parametrize("saved", SAVED, ids=lambda saved: f"{saved.seed}: {saved.why}")

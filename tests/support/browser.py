@@ -6,7 +6,6 @@ expects one removes it from `complaints`.
 
 from __future__ import annotations
 
-import os
 import shutil
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -24,12 +23,10 @@ SIZE = {"width": 1280, "height": 900}
 
 
 def find_browser() -> str:
-    """The program; without one the test is skipped, or fails where one is required."""
+    """The program; without one the test is skipped."""
     for name in PROGRAMS:
         if path := shutil.which(name):
             return path
-    if os.environ.get("BROWSER_REQUIRED"):
-        pytest.fail(f"none of {', '.join(PROGRAMS)} is installed")
     pytest.skip(f"none of {', '.join(PROGRAMS)} is installed")
 
 

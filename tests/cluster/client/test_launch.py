@@ -26,7 +26,7 @@ HANG_S = 120.0
 
 
 @pytest.fixture(scope="module")
-def running(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Daemon]:
+def running(clusters: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Daemon]:
     with Daemon(tmp_path_factory.mktemp("launch") / "data") as daemon:
         yield daemon
 
@@ -140,6 +140,7 @@ def test_launch_into_a_place_that_cannot_be_written_is_told(daemon: Daemon, tmp_
         list(launch(ClusterConfig(name="other", directory=str(tmp_path / "file" / "data"))))
 
 
+@pytest.mark.e2e
 def test_launch_with_an_unusable_runtime_directory_is_told(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 import signal
 import socket
-import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -35,7 +34,7 @@ WAIT_MS = 20_000
 
 
 @pytest.fixture(scope="module")
-def running(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Daemon]:
+def running(clusters: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Daemon]:
     with Daemon(tmp_path_factory.mktemp("shared")) as daemon:
         yield daemon
 
@@ -63,6 +62,7 @@ def test_up_tells_its_phases(daemon: Daemon) -> None:
     assert [node["state"] for node in status["nodes"]] == ["running"] * 3
 
 
+@pytest.mark.e2e
 def test_up_with_a_quorum_is_ready_and_names_the_missing(tmp_path: Path) -> None:
     orders(tmp_path, "n3", "refuse")
     with Daemon(tmp_path) as daemon:
@@ -81,12 +81,12 @@ def test_up_with_a_quorum_is_ready_and_names_the_missing(tmp_path: Path) -> None
     }
 
 
+@pytest.mark.e2e
 def test_cluster_is_ready_only_when_it_knows_its_nodes_by_name(tmp_path: Path) -> None:
     """Before that, etcd refuses to add a member."""
     orders(tmp_path, "n1", "nameless")
     with Daemon(tmp_path, nodes=1, wait=False) as daemon:
-        while not daemon.paths.socket.exists():
-            time.sleep(0.01)
+        daemon.until_it_answers()
         daemon.until("leader.elected")
         with pytest.raises(WaitTimeout):
             daemon.client.wait("ready", timeout_ms=500)
@@ -95,6 +95,7 @@ def test_cluster_is_ready_only_when_it_knows_its_nodes_by_name(tmp_path: Path) -
         daemon.client.wait("ready", timeout_ms=WAIT_MS)
 
 
+@pytest.mark.e2e
 def test_up_without_a_quorum_fails_and_says_why(tmp_path: Path) -> None:
     orders(tmp_path, "n2", "crash")
     orders(tmp_path, "n3", "crash")
@@ -107,6 +108,7 @@ def test_up_without_a_quorum_fails_and_says_why(tmp_path: Path) -> None:
     assert status["state"] != "READY"
 
 
+@pytest.mark.e2e
 def test_up_expects_an_empty_directory_only_once(tmp_path: Path) -> None:
     """A member that has served must not begin anew when its directory is gone."""
     with Daemon(tmp_path) as daemon:
@@ -120,6 +122,7 @@ def test_up_expects_an_empty_directory_only_once(tmp_path: Path) -> None:
     assert set(second.values()) == {False}
 
 
+@pytest.mark.e2e
 def test_up_again_keeps_ids_and_ports(tmp_path: Path) -> None:
     with Daemon(tmp_path) as daemon:
         before = daemon.client.status()
@@ -132,6 +135,7 @@ def test_up_again_keeps_ids_and_ports(tmp_path: Path) -> None:
     assert after["endpoints"] == before["endpoints"]
 
 
+@pytest.mark.e2e
 def test_up_with_another_size_is_refused(tmp_path: Path) -> None:
     with Daemon(tmp_path, nodes=1):
         pass
@@ -143,6 +147,7 @@ def test_up_with_another_size_is_refused(tmp_path: Path) -> None:
 # One owner.
 
 
+@pytest.mark.e2e
 def test_second_supervisor_on_the_directory_is_refused(daemon: Daemon) -> None:
     with Daemon(daemon.paths.data, name="other") as second:
         error = second.progress[-1]["error"]
@@ -154,6 +159,7 @@ def test_second_supervisor_on_the_directory_is_refused(daemon: Daemon) -> None:
     assert daemon.client.status()["state"] == "READY"
 
 
+@pytest.mark.e2e
 def test_second_supervisor_of_the_name_is_refused(daemon: Daemon, tmp_path: Path) -> None:
     elsewhere = tmp_path / "elsewhere"
     with Daemon(elsewhere, runtime=daemon.runtime) as second:
@@ -173,6 +179,7 @@ def open_files(pid: int) -> list[str]:
     return [os.readlink(link) for link in Path(f"/proc/{pid}/fd").iterdir()]
 
 
+@pytest.mark.e2e
 def test_lock_names_its_holder_as_long_as_it_lives(tmp_path: Path) -> None:
     with Daemon(tmp_path, nodes=1) as daemon:
         assert holder(daemon.paths.pid) == daemon.process.pid
@@ -252,6 +259,7 @@ def test_restart_after_a_signal_that_ends_nothing_is_refused(daemon: Daemon) -> 
         daemon.client.kill(["n2"], signal="SIGWINCH", restart_after_ms=1)
 
 
+@pytest.mark.e2e
 def test_node_policy_on_failure_starts_it_again(tmp_path: Path) -> None:
     with Daemon(tmp_path, nodes=1, restart_policy="on-failure") as daemon:
         os.kill(daemon.node("n1")["pid"], signal.SIGKILL)
@@ -262,6 +270,7 @@ def test_node_policy_on_failure_starts_it_again(tmp_path: Path) -> None:
         assert daemon.events("node.backoff")[0]["after_ms"] == 100
 
 
+@pytest.mark.e2e
 def test_node_policy_starts_a_paused_one_again(tmp_path: Path) -> None:
     """The resume that was to come is no restart that was to come."""
     with Daemon(tmp_path, restart_policy="on-failure") as daemon:
@@ -272,6 +281,7 @@ def test_node_policy_starts_a_paused_one_again(tmp_path: Path) -> None:
         daemon.client.wait("node n2=running", timeout_ms=WAIT_MS)
 
 
+@pytest.mark.e2e
 def test_kill_of_a_node_in_backoff_leaves_its_restart(tmp_path: Path) -> None:
     with Daemon(tmp_path, restart_policy="on-failure", nodes=1) as daemon:
         os.kill(daemon.node("n1")["pid"], signal.SIGKILL)
@@ -282,6 +292,7 @@ def test_kill_of_a_node_in_backoff_leaves_its_restart(tmp_path: Path) -> None:
         daemon.client.wait("ready", timeout_ms=WAIT_MS)
 
 
+@pytest.mark.e2e
 def test_node_policy_gives_up_on_a_quarantined_one(tmp_path: Path) -> None:
     orders(tmp_path, "n3", "refuse")
     with Daemon(tmp_path, restart_policy="always") as daemon:
@@ -318,6 +329,7 @@ def test_zygote_killed_is_replaced_and_takes_no_node_along(daemon: Daemon) -> No
     assert daemon.node("n2")["state"] == "running"
 
 
+@pytest.mark.e2e
 def test_supervisor_killed_leaves_nothing(tmp_path: Path) -> None:
     with Daemon(tmp_path) as daemon:
         # A paused node cannot hear that its lifeline has ended.
@@ -335,6 +347,7 @@ def test_supervisor_killed_leaves_nothing(tmp_path: Path) -> None:
             assert second.phases[-1] == "ready"
 
 
+@pytest.mark.e2e
 def test_supervisor_sweeps_what_dead_ones_left(tmp_path: Path) -> None:
     with Daemon(tmp_path / "one", name="one", nodes=1) as dead:
         dead.process.kill()
@@ -344,6 +357,7 @@ def test_supervisor_sweeps_what_dead_ones_left(tmp_path: Path) -> None:
             assert not dead.paths.runtime.exists()
 
 
+@pytest.mark.e2e
 def test_zygote_and_supervisor_killed_at_once_leave_nothing(tmp_path: Path) -> None:
     with Daemon(tmp_path, nodes=1) as daemon:
         daemon.client.pause(["n1"])
@@ -360,6 +374,7 @@ def test_zygote_and_supervisor_killed_at_once_leave_nothing(tmp_path: Path) -> N
 
 
 @pytest.mark.parametrize(("command", "done"), [("kill", "killed"), ("restart", "restarted")])
+@pytest.mark.e2e
 def test_rolling_command_spares_the_others_if_one_does_not_come_back(
     tmp_path: Path, command: str, done: str
 ) -> None:
@@ -372,6 +387,7 @@ def test_rolling_command_spares_the_others_if_one_does_not_come_back(
         assert [daemon.node(name)["pid"] for name in ("n2", "n3")] == pids
 
 
+@pytest.mark.e2e
 def test_rolling_restart_starts_all_nodes_that_are_down(tmp_path: Path) -> None:
     with Daemon(tmp_path) as daemon:
         pid = daemon.node("n3")["pid"]
@@ -393,6 +409,7 @@ def test_stop_drains_and_shows_as_stopped(daemon: Daemon) -> None:
     assert daemon.client.stop(["n2"])["unchanged"] == ["n2"]
 
 
+@pytest.mark.e2e
 def test_stop_stubborn_node_is_killed_after_the_time_out(tmp_path: Path) -> None:
     orders(tmp_path, "n1", "stubborn")
     with Daemon(tmp_path, nodes=1) as daemon:
@@ -476,11 +493,13 @@ def test_rolling_command_takes_the_quorum_by_force(daemon: Daemon, command: str)
 
 
 @pytest.mark.parametrize("size", [1, 2])
+@pytest.mark.e2e
 def test_rolling_restart_of_one_or_two_voters_needs_no_force(tmp_path: Path, size: int) -> None:
     with Daemon(tmp_path, nodes=size) as daemon:
         assert len(daemon.client.restart(["all"], rolling=True)["done"]) == size
 
 
+@pytest.mark.e2e
 def test_rolling_restart_goes_on_beside_a_paused_node_of_five(tmp_path: Path) -> None:
     with Daemon(tmp_path, nodes=5) as daemon:
         daemon.client.pause(["n5"])
@@ -516,6 +535,7 @@ def test_start_of_a_quarantined_node_names_the_way_back(daemon: Daemon) -> None:
     assert failure.value.hint == daemon.node("n3")["hint"] == "conclave replace n3"
 
 
+@pytest.mark.e2e
 def test_majority_in_quarantine_names_the_snapshot(tmp_path: Path) -> None:
     with Daemon(tmp_path) as daemon:
         daemon.client.stop(["n1", "n2"])
@@ -681,6 +701,7 @@ def test_metrics_show_every_node(daemon: Daemon) -> None:
 # Going down.
 
 
+@pytest.mark.e2e
 def test_down_ends_all_and_keeps_the_data(tmp_path: Path) -> None:
     with Daemon(tmp_path) as daemon:
         below = daemon.descendants()
@@ -692,6 +713,7 @@ def test_down_ends_all_and_keeps_the_data(tmp_path: Path) -> None:
         assert load(tmp_path / "cluster.json") is not None
 
 
+@pytest.mark.e2e
 def test_down_lets_nothing_start_any_more(tmp_path: Path) -> None:
     orders(tmp_path, "n1", "stubborn")
     with Daemon(tmp_path) as daemon, ThreadPoolExecutor(1) as shell:
@@ -705,6 +727,7 @@ def test_down_lets_nothing_start_any_more(tmp_path: Path) -> None:
         assert daemon.wait() == 0
 
 
+@pytest.mark.e2e
 def test_down_wipe_deletes_only_what_is_ours(tmp_path: Path) -> None:
     (tmp_path / "notes.txt").write_text("mine")
     with Daemon(tmp_path, nodes=1) as daemon:
@@ -714,6 +737,7 @@ def test_down_wipe_deletes_only_what_is_ours(tmp_path: Path) -> None:
     assert [path.name for path in tmp_path.iterdir()] == ["notes.txt"]
 
 
+@pytest.mark.e2e
 def test_terminated_supervisor_stops_its_nodes_in_good_order(tmp_path: Path) -> None:
     with Daemon(tmp_path) as daemon:
         daemon.process.terminate()
@@ -725,6 +749,7 @@ def test_terminated_supervisor_stops_its_nodes_in_good_order(tmp_path: Path) -> 
     assert events[-1]["type"] == "cluster.stopped"
 
 
+@pytest.mark.e2e
 def test_service_added_at_once_joins_those_of_the_last_run(tmp_path: Path) -> None:
     with Daemon(tmp_path) as daemon:
         daemon.client.add_service(build_settings("old", "sleep 1000"))

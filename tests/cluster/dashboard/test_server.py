@@ -66,7 +66,7 @@ def invited(daemon: Daemon, **params: Any) -> Guest:
 
 
 @pytest.fixture(scope="module")
-def daemon(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Daemon]:
+def daemon(clusters: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Daemon]:
     with Daemon(tmp_path_factory.mktemp("dashboard"), nodes=1) as running:
         yield running
 
@@ -226,6 +226,7 @@ def test_own_drills_are_offered_by_the_command_line_only(
     assert [row["file"] for row in own()] == ["drills/yours.yaml"]
 
 
+@pytest.mark.e2e
 def test_dashboard_returns_with_the_cluster_until_it_is_closed(tmp_path: Path) -> None:
     with Daemon(tmp_path, nodes=1) as daemon:
         guest = invited(daemon)
@@ -254,6 +255,7 @@ def test_port_that_is_taken_leaves_the_dashboard_where_it_was(daemon: Daemon, gu
     assert guest.ask("GET", "/v1/status").status == 200
 
 
+@pytest.mark.e2e
 def test_damaged_note_counts_as_none(tmp_path: Path) -> None:
     (tmp_path / "dashboard.json").write_bytes(b'{"port": "here"')
 

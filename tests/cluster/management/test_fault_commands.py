@@ -23,7 +23,7 @@ from tests.support.cluster_daemon import PATIENCE_S, Daemon
 
 
 @pytest.fixture(scope="module")
-def running(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Daemon]:
+def running(clusters: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Daemon]:
     with Daemon(tmp_path_factory.mktemp("shared")) as daemon:
         yield daemon
 
@@ -313,6 +313,7 @@ def test_cpu_share_of_next_to_nothing_still_lets_a_node_stop(daemon: Daemon) -> 
     assert daemon.node("n2")["exit"]["code"] == 0
 
 
+@pytest.mark.e2e
 def test_killed_supervisor_takes_a_held_node_along(tmp_path: Path) -> None:
     with Daemon(tmp_path) as daemon:
         daemon.client.slow(["all"], cpu=0.01)

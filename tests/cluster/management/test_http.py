@@ -29,7 +29,7 @@ NOBODY = 65_534
 
 
 @pytest.fixture(scope="module")
-def daemon(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Daemon]:
+def daemon(clusters: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Daemon]:
     # A long election timeout, so that a busy machine adds no events about health.
     with Daemon(tmp_path_factory.mktemp("management"), nodes=1, election_ticks=6_000) as running:
         yield running
@@ -233,6 +233,7 @@ for _ in range(20):
 
 
 @pytest.mark.skipif(os.getuid() != 0, reason="only root can become another user")
+@pytest.mark.e2e
 def test_other_user_is_refused_even_with_the_modes_open(tmp_path: Path) -> None:
     with Daemon(tmp_path, nodes=1) as daemon:
         for path in (daemon.runtime, daemon.runtime / "conclave", daemon.paths.runtime):

@@ -20,6 +20,7 @@ from tests.cluster.resources.test_ports import HOST
 from tests.support.cluster_daemon import Daemon
 
 
+@pytest.mark.e2e
 def test_last_node_stays(tmp_path: Path) -> None:
     with Daemon(tmp_path, nodes=1) as daemon:
         with pytest.raises(ClusterError, match="the last node cannot be removed"):
@@ -28,6 +29,7 @@ def test_last_node_stays(tmp_path: Path) -> None:
         assert daemon.client.status()["state"] == "READY"
 
 
+@pytest.mark.e2e
 def test_change_without_a_quorum_is_refused_at_once(tmp_path: Path) -> None:
     with Daemon(tmp_path) as daemon:
         daemon.client.kill(["n1", "n2"])
@@ -36,6 +38,7 @@ def test_change_without_a_quorum_is_refused_at_once(tmp_path: Path) -> None:
             daemon.client.add()
 
 
+@pytest.mark.e2e
 def test_unknown_parameter_is_refused(tmp_path: Path) -> None:
     with Daemon(tmp_path, nodes=1) as daemon, pytest.raises(BadRequest):
         daemon.client.call("add", lerner=True)

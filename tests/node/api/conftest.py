@@ -20,7 +20,7 @@ def served() -> Iterator[ServedMember]:
 
 
 @pytest.fixture(scope="module")
-def etcd(tmp_path_factory: pytest.TempPathFactory) -> Iterator[EtcdProcess]:
+def etcd(clusters: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[EtcdProcess]:
     """A new etcd for the tests of a module."""
     with running_etcd(tmp_path_factory.mktemp("etcd")) as running:
         yield running

@@ -111,7 +111,7 @@ class Guarded:
 
 
 @pytest.fixture(scope="module")
-def theirs(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Guarded]:
+def theirs(clusters: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Guarded]:
     with running_etcd(tmp_path_factory.mktemp("etcd")) as etcd, ApiClient(etcd.address) as client:
         yield Guarded(client)
 

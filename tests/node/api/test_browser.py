@@ -132,6 +132,7 @@ def test_etcds_rules_are_the_default_of_a_single_member(served: ServedMember) ->
     assert ask(served.address, headers)[:2] == (200, "*")
 
 
+@pytest.mark.e2e
 def test_listed_hosts_are_those_of_etcd(tmp_path: Path) -> None:
     limits = Limits(host_whitelist=("a.example", "::1"))
     names = ["a.example", "a.example:1", "[::1]:2379", "b.example", "127.0.0.1:1", "localhost"]

@@ -137,7 +137,7 @@ def test_next_headers_are_understood_after_some_that_were_too_large() -> None:
 
 
 @pytest.fixture(scope="module")
-def etcd(tmp_path_factory: pytest.TempPathFactory) -> Iterator[EtcdProcess]:
+def etcd(clusters: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[EtcdProcess]:
     with running_etcd(tmp_path_factory.mktemp("etcd"), "--max-request-bytes=2000") as running:
         yield running
 

@@ -367,6 +367,7 @@ def test_alarms_are_shown(served: ServedMember, client: ApiClient) -> None:
 TIMES = "grpc_server_handling_seconds"
 
 
+@pytest.mark.e2e
 def test_time_of_calls_is_measured_when_asked_for(tmp_path: Path) -> None:
     counts = []
     bounds = []

@@ -139,6 +139,7 @@ def secure_etcd(directory: Path, files: ServerFiles | None) -> Iterator[int]:
 
 @pytest.mark.filterwarnings("ignore:ssl.TLSVersion:DeprecationWarning")
 @pytest.mark.parametrize("kind", ["plain", "TLS", "trusted-ca-file", "client-cert-auth"])
+@pytest.mark.e2e
 def test_the_same_clients_are_let_in(cast: Cast, kind: str, tmp_path: Path) -> None:
     files = server_files(cast, kind)
     new_protocol = CLIENTS["plain" if kind == "plain" else "shows its own"]

@@ -19,7 +19,7 @@ FAST = ("--unsafe-no-fsync", "--heartbeat-interval=20", "--election-timeout=200"
 
 
 @pytest.fixture(scope="module")
-def etcd(tmp_path_factory: pytest.TempPathFactory) -> Iterator[EtcdCluster]:
+def etcd(clusters: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[EtcdCluster]:
     with EtcdCluster(tmp_path_factory.mktemp("etcd"), 3, FAST) as cluster:
         yield cluster
 

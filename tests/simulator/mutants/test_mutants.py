@@ -37,6 +37,7 @@ def test_catalogue_is_complete_and_says_what_catches_each() -> None:
         assert mutant.caught_by, mutant.number
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("number", FRAGILE)
 def test_fragile_mutant_dies_soon(number: int) -> None:
     state = try_seeds(Search(number), SEEDS, None)

@@ -23,6 +23,7 @@ FAST = ["--unsafe-no-fsync", "--heartbeat-interval=20", "--election-timeout=200"
 ATTEMPT_SECONDS = 1.0
 
 
+@pytest.mark.e2e
 def test_waiting_for_a_write_keeps_the_store_empty(tmp_path: Path) -> None:
     with EtcdCluster(tmp_path, flags=FLAGS) as cluster, ThreadPoolExecutor() as pool:
         with stopped(followers(cluster)):
@@ -36,6 +37,7 @@ def test_waiting_for_a_write_keeps_the_store_empty(tmp_path: Path) -> None:
             assert client.range(everything).header.revision == 1
 
 
+@pytest.mark.e2e
 def test_restored_cluster_has_the_keys_of_the_snapshot(tmp_path: Path) -> None:
     snapshot = tmp_path / "snapshot.db"
     with EtcdCluster(tmp_path, 2, FAST) as cluster:
@@ -52,6 +54,7 @@ def test_restored_cluster_has_the_keys_of_the_snapshot(tmp_path: Path) -> None:
             assert [pair.key for pair in found.kvs] == [b"before"]
 
 
+@pytest.mark.e2e
 def test_version_of_the_newest_etcd(tmp_path: Path) -> None:
     path, version = newest_etcd([])
 

@@ -27,7 +27,7 @@ FAST = ("--unsafe-no-fsync", "--heartbeat-interval=20", "--election-timeout=200"
 
 
 @pytest.fixture(scope="module")
-def etcd(tmp_path_factory: pytest.TempPathFactory) -> Iterator[EtcdCluster]:
+def etcd(clusters: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[EtcdCluster]:
     with EtcdCluster(tmp_path_factory.mktemp("etcd"), 1, FAST) as cluster:
         yield cluster
 
@@ -164,6 +164,7 @@ def test_connection_lost_early_reconnects() -> None:
         assert asyncio.run(begin()) == 0
 
 
+@pytest.mark.e2e
 def test_comparison_of_etcd_with_itself() -> None:
     loads = [Load(workload=each, clients=2) for each in ("put", "mixed", "watch")]
 
@@ -180,6 +181,7 @@ def test_comparison_of_etcd_with_itself() -> None:
     assert all(len(row.ratios) == 2 for row in rows if row.unit == "1/s")
 
 
+@pytest.mark.e2e
 def test_comparison_for_test_suites() -> None:
     rows = compare_for_tests((ProgramSide(1), EtcdSide(FAST, 1)), rounds=1, keys=100)
 

@@ -18,6 +18,7 @@ FAST = ["--unsafe-no-fsync"]
 
 
 @pytest.mark.parametrize("work", ["put", "transaction"])
+@pytest.mark.e2e
 def test_every_member_gets_writes_and_every_watcher_sees_them(work: Work) -> None:
     with EtcdSide(FAST) as side:
         waits = run_one_client(side.endpoints, work, 0.3, b"one/", watched=True)

@@ -24,7 +24,7 @@ LOOK_S = 0.05
 
 
 @pytest.fixture(scope="module")
-def daemon(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Daemon]:
+def daemon(clusters: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Daemon]:
     with Daemon(tmp_path_factory.mktemp("top"), nodes=3) as running:
         yield running
 
@@ -225,6 +225,7 @@ def test_lost_supervisor_is_said(daemon: Daemon) -> None:
     asyncio.run(scenario())
 
 
+@pytest.mark.e2e
 def test_top_runs_on_a_terminal_without_colours(tmp_path_factory: pytest.TempPathFactory) -> None:
     with Daemon(tmp_path_factory.mktemp("top"), nodes=1) as daemon:
         environment = {**os.environ, **daemon.environment, "NO_COLOR": "1"}

@@ -4,19 +4,22 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
+
 from conclave.tools.bench.etcd import free_ports
 from conclave.tools.cli.framework.exit import Exit
 from tests.support.command import RunConclave, document_of, error_of
 from tests.support.etcd_process import running_etcd
+from tests.support.timing import assert_passed
 
 
+@pytest.mark.e2e
 def test_check_finds_a_real_etcd_in_order(run: RunConclave, tmp_path: Path) -> None:
     with running_etcd(tmp_path) as etcd:
         result = run("check", "--for", "1s", "--endpoints", etcd.address, "--json")
 
     report = document_of(result)
-    # A machine that is too busy for the load says nothing about etcd, and the verdict says so.
-    assert result.exit_code in (Exit.DONE, Exit.VOID)
+    assert_passed(result.exit_code, report["reasons"])
     assert {check["result"] for check in report["checks"]} == {"ok"}
     assert report["operations"]["acked"] > 0
 

@@ -19,6 +19,7 @@ from tests.support.live_cluster import processes_in
 from tests.support.ports import free_block
 from tests.support.process_end import wait_ended
 from tests.support.terminal import Terminal
+from tests.support.timing import assert_passed
 
 pytestmark = pytest.mark.e2e
 
@@ -142,8 +143,10 @@ def test_run_ends_a_service_after_its_drill(home: ConclaveHome) -> None:
     _, err = process.communicate(timeout=5 * DEADLINE_S)
     (path,) = home.directory.glob("data/conclave/drills/*-short")
 
-    (service,) = load_report(path).services
-    assert process.returncode in (Exit.DONE, Exit.VOID), err  # a busy machine is no failure
+    report = load_report(path)
+    (service,) = report.services
+    assert process.returncode == report.exit_code, err
+    assert_passed(report.exit_code, report.reasons)
     assert (service.name, service.outcome, service.probes > 0) == ("cmd", "passed", True)
 
 

@@ -6,6 +6,8 @@ import asyncio
 from contextlib import suppress
 from pathlib import Path
 
+import pytest
+
 from conclave.tools.bench.endpoint import parse_endpoints
 from conclave.tools.check import read_history
 from conclave.tools.check.history import WatchEnded
@@ -63,6 +65,7 @@ async def record_with_a_held_watch(address: str, recorder: Recorder) -> tuple[in
     return watcher.shown, final_read.missing
 
 
+@pytest.mark.e2e
 def test_change_without_time_to_arrive_is_late_and_not_lost(tmp_path: Path) -> None:
     with running_etcd(tmp_path) as etcd, open(tmp_path / "history", "w+b") as file:
         shown, missing = asyncio.run(record_with_a_held_watch(etcd.address, Recorder(file)))

@@ -56,6 +56,7 @@ def until(probe: Probe, holds: Callable[[Live], bool]) -> None:
         sleep(0.02)
 
 
+@pytest.mark.e2e
 def test_real_etcd_passes_the_checks(tmp_path: Path) -> None:
     with running_etcd(tmp_path) as etcd, Probe.start(LIGHT, [etcd.address], tmp_path, 1) as probe:
         until(probe, lambda live: live.acked_per_s > 50)
@@ -70,6 +71,7 @@ def test_real_etcd_passes_the_checks(tmp_path: Path) -> None:
     assert len(history.hashes) == 1
 
 
+@pytest.mark.e2e
 def test_killed_leader_leaves_a_gap_and_nothing_else(tmp_path: Path) -> None:
     with (
         running_cluster(tmp_path / "cluster", "probe", 3, *PATIENT) as cluster,
@@ -96,6 +98,7 @@ def test_killed_leader_leaves_a_gap_and_nothing_else(tmp_path: Path) -> None:
     assert len(history.hashes) == 3
 
 
+@pytest.mark.e2e
 def test_failing_client_uses_the_next_endpoint(tmp_path: Path) -> None:
     closed = f"127.0.0.1:{free_ports(1)[0]}"
     with (
@@ -119,6 +122,7 @@ def test_endpoint_without_a_server_is_reported(tmp_path: Path) -> None:
         Probe.start(LIGHT, [closed], tmp_path, 1)
 
 
+@pytest.mark.e2e
 def test_keys_of_the_run_are_deleted(tmp_path: Path) -> None:
     with running_etcd(tmp_path) as etcd:
         with Probe.start(LIGHT, [etcd.address], tmp_path, 1) as probe:
@@ -131,6 +135,7 @@ def test_keys_of_the_run_are_deleted(tmp_path: Path) -> None:
     assert left.count == 0
 
 
+@pytest.mark.e2e
 def test_keys_are_deleted_if_the_owner_dies_with_an_answer_unread(tmp_path: Path) -> None:
     """The probe then reads an error instead of the end of its input."""
     with running_etcd(tmp_path) as etcd:
@@ -148,6 +153,7 @@ def test_keys_are_deleted_if_the_owner_dies_with_an_answer_unread(tmp_path: Path
     assert left.count == 0
 
 
+@pytest.mark.e2e
 def test_probe_logs_in_again_where_its_token_is_not_known(tmp_path: Path) -> None:
     """A member that has restarted has forgotten the tokens of its users."""
     with running_etcd(tmp_path) as etcd:
@@ -164,6 +170,7 @@ def test_probe_logs_in_again_where_its_token_is_not_known(tmp_path: Path) -> Non
 
 
 @pytest.mark.parametrize("waiting", [False, True])
+@pytest.mark.e2e
 def test_probe_ends_with_its_owner(tmp_path: Path, waiting: bool) -> None:
     """It also ends during a long wait, and if its owner was killed."""
     with running_etcd(tmp_path) as etcd:

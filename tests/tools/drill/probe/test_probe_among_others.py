@@ -53,6 +53,7 @@ def another_program(endpoint: str, *, compacts: bool) -> Iterator[list[int]]:
 
 
 @pytest.mark.parametrize("compacts", [False, True])
+@pytest.mark.e2e
 def test_shared_etcd_passes_the_checks(tmp_path: Path, compacts: bool) -> None:
     with (
         running_etcd(tmp_path) as etcd,

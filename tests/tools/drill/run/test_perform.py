@@ -35,7 +35,7 @@ LONG_MS = 600_000.0
 
 
 @pytest.fixture(scope="module")
-def shared(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Daemon]:
+def shared(clusters: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Daemon]:
     """A supervisor with three nodes."""
     with Daemon(tmp_path_factory.mktemp("perform"), nodes=3) as running:
         yield running

@@ -1,0 +1,88 @@
+"""A pytest plug-in that keeps the marks of tests true.
+
+e2e      The test starts a cluster, a server or a container. A fixture that does so requests the
+         fixture `clusters`, which gives the mark to all its tests. A test that starts one without
+         the mark fails.
+smoke    One of the few tests with the mark `e2e` that `make test` runs.
+timing   The test judges a duration with `assert_within`. It is repeated if that fails, and for no
+         other failure. No other test is repeated.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import sys
+from collections.abc import Generator
+from typing import Any
+
+import pytest
+
+from tests.support.timing import TooSlow
+
+TIMING_TESTS_MAX = 29
+STARTS_CLUSTER = re.compile(
+    r"""
+      start\.py\ conclave\.cluster(\.client\.fork_server)?(\ |$)
+    | -m\ tests\.support\.cluster_daemon
+    | (-m\ conclave\.tools\.cli|/conclave)\ (up|run|drill\ (run|service|chaos)|kube\ up)\b
+    | (-m\ conclave\.tools\.etcd|/(conclave-)?etcd)\ .*--data-dir
+    | \bpodman\ (run|create|build)\b
+    """,
+    re.VERBOSE,
+)
+"""Matches a command line."""
+
+_started: list[str] = []
+
+
+@pytest.fixture(scope="session")
+def clusters() -> None:
+    """Request this from a fixture that starts clusters."""
+
+
+def pytest_configure() -> None:
+    sys.addaudithook(_note_cluster)
+
+
+def _note_cluster(event: str, details: tuple[Any, ...]) -> None:
+    if event in ("subprocess.Popen", "os.posix_spawn"):
+        line = " ".join(map(os.fsdecode, details[1]))
+        if STARTS_CLUSTER.search(line) and "--help" not in line:
+            _started.append(line)
+
+
+@pytest.hookimpl(tryfirst=True)  # before `-m` selects
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    for item in items:
+        if "clusters" in getattr(item, "fixturenames", ()):
+            item.add_marker("e2e")
+        if item.get_closest_marker("flaky"):
+            raise pytest.UsageError(f"{item.nodeid}: only tests with the mark `timing` repeat")
+    timing = [item for item in items if item.get_closest_marker("timing")]
+    if len(timing) > TIMING_TESTS_MAX:
+        raise pytest.UsageError(f"{len(timing)} tests have the mark `timing`: that is too many")
+    for item in timing:
+        item.add_marker(pytest.mark.flaky(reruns=2, only_rerun=[TooSlow.__name__]))
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_makereport(
+    item: pytest.Item,
+) -> Generator[None, pytest.TestReport, pytest.TestReport]:
+    report = yield
+    if _started and report.passed and not item.get_closest_marker("e2e"):
+        report.outcome = "failed"
+        report.longrepr = (
+            f"This test starts a cluster: {_started[0]}\n"
+            "Let its fixture request `clusters`, or give it the mark `e2e`."
+        )
+    _started.clear()
+    return report
+
+
+def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
+    if repeated := terminalreporter.getreports("rerun"):
+        terminalreporter.section("repeated for their duration")
+        for report in repeated:
+            terminalreporter.line(f"{report.nodeid}: {report.longrepr.reprcrash.message}")

@@ -1,0 +1,103 @@
+"""The rules of the suite itself: repetitions, the mark `e2e`, and skips in CI."""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+SUITE = """
+import subprocess
+
+import pytest
+
+from tests.support.timing import assert_within
+
+attempts = {"slow": 0, "wrong": 0, "unmarked": 0}
+
+
+def attempt(name):
+    attempts[name] += 1
+    return attempts[name]
+
+
+@pytest.mark.timing
+def test_slow_once():
+    assert_within(1 / attempt("slow"), 0.5, "the answer")
+
+
+@pytest.mark.timing
+def test_wrong_once():
+    assert attempt("wrong") > 1
+
+
+def test_slow_once_without_mark():
+    assert_within(1 / attempt("unmarked"), 0.5, "the answer")
+
+
+def start():
+    subprocess.run(["true", "-m", "conclave.tools.cli", "up"])
+
+
+@pytest.fixture
+def cluster(clusters):
+    start()
+
+
+def test_cluster_of_fixture(cluster):
+    pass
+
+
+def test_cluster_without_mark():
+    start()
+
+
+def test_skipped():
+    pytest.skip("needs a tape drive")
+"""
+
+
+def run(directory: Path, *options: str) -> subprocess.CompletedProcess[str]:
+    (directory / "test_it.py").write_text(SUITE)
+    plugins = ["no:cacheprovider", "tests.support.marks", "tests.support.skips"]
+    return subprocess.run(
+        [sys.executable, "-m", "pytest", "-v", *(f"-p{x}" for x in plugins), *options, directory],
+        cwd=Path(__file__).parents[2],
+        capture_output=True,
+        text=True,
+    )
+
+
+@pytest.fixture(scope="module")
+def output(tmp_path_factory: pytest.TempPathFactory) -> str:
+    return run(tmp_path_factory.mktemp("suite")).stdout
+
+
+def test_timing_test_is_repeated_for_its_duration(output: str) -> None:
+    assert "test_slow_once PASSED" in output
+    assert "TooSlow: the answer: 1 is above 0.5" in output.split("repeated for their duration")[1]
+
+
+@pytest.mark.parametrize("name", ["test_wrong_once", "test_slow_once_without_mark"])
+def test_other_failure_is_final(output: str, name: str) -> None:
+    assert f"{name} FAILED" in output
+    assert f"{name} RERUN" not in output
+
+
+def test_cluster_needs_the_mark_which_its_fixture_gives(output: str) -> None:
+    assert "test_cluster_of_fixture PASSED" in output
+    assert "test_cluster_without_mark FAILED" in output
+
+
+@pytest.mark.parametrize(("listed", "exit_code"), [("a tape drive", 0), ("a printer", 1)])
+def test_skip_fails_the_run_unless_it_is_listed(
+    tmp_path: Path, listed: str, exit_code: int
+) -> None:
+    (tmp_path / "skips").write_text(f"# reasons\n\n{listed}\n")
+
+    ended = run(tmp_path, "-k", "skipped", f"--allowed-skips={tmp_path / 'skips'}")
+
+    assert ended.returncode == exit_code
+    assert ("needs a tape drive" in ended.stdout.partition("skips that")[2]) == bool(exit_code)
