@@ -2,19 +2,23 @@
 PYTHON ?= python3
 BIN := .venv/bin
 # In the order of their names: tests of whole clusters come first, and short ones fill up the end.
-PYTEST = $(BIN)/pytest --dist loadfile --no-loadscope-reorder
-JOBS ?= 3
+PYTEST = $(BIN)/pytest --dist loadfile --no-loadscope-reorder $(SKIPS:%=--allowed-skips=%)
+JOBS ?= 4
+# Otherwise each process of a test run would compile the tests again.
+unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: up test test-fast install-check compile check format base-image screenshots proto reference bench differential drills fuzz sim sim-coverage sim-determinism sim-mutants clean
+.PHONY: up test test-rest test-all test-fast install-check compile check format base-image screenshots proto reference bench differential differential-record drills fuzz sim sim-coverage sim-determinism sim-mutants clean
 # `up` needs no packages for tests. An environment that has them has the product too.
 up: $(or $(wildcard .venv/installed),.venv/product) ; $(BIN)/conclave up
 # Compiled beforehand: where the environment forbids it later, every start would compile again.
 compile: .venv/installed ; $(BIN)/python -m compileall -q conclave conclave/*/
-# A test that fails is repeated, at most twice. If it passes then, it is listed as unsteady.
-test: check compile
-	$(PYTEST) --reruns 2 -n $(JOBS) -m "not quiet"
-	$(PYTEST) --reruns 2 -n 1 -m quiet
-test-fast: compile ; $(PYTEST) -n $(JOBS) -m "not e2e"
+# Each test is in `test` or in `test-rest`. docs/test-suites.md explains the marks.
+test: check compile ; $(PYTEST) -n 3 -m "smoke or not (e2e or slow)"
+test-rest: compile
+	$(PYTEST) -n $(JOBS) -m "(e2e or slow) and not (smoke or quiet)"
+	$(PYTEST) -m quiet
+test-all: test test-rest
+test-fast: compile ; $(PYTEST) -n 2 -m "not (e2e or slow)"
 install-check: .venv/installed ; $(BIN)/python -m tests.install
 check: .venv/installed ; $(BIN)/ruff format --check . && $(BIN)/ruff check . && $(BIN)/mypy && $(BIN)/lint-imports
 format: .venv/installed ; $(BIN)/ruff format . && $(BIN)/ruff check --fix .
@@ -24,6 +28,7 @@ proto: .venv/installed ; $(BIN)/python -m conclave.tools.proto
 reference: .venv/installed ; $(BIN)/python -m conclave.tools.reference
 bench: compile ; $(BIN)/python -m conclave.tools.bench.interpreter conclave.tools.bench.compare $(ETCD:%=--etcd %) $(if $(KEEP),--keep $(KEEP)) && $(BIN)/python -m conclave.tools.bench.interpreter tests.bench.leader_loss $(ETCD:%=--etcd %)
 differential: .venv/installed ; $(BIN)/python -m tests.differential $(ETCD:%=--etcd %) --operations $(or $(OPS),10000) --seed $(or $(SEED),1) --against $(or $(AGAINST),cluster)
+differential-record: .venv/installed ; $(BIN)/python -m tests.differential --record --etcd $(ETCD)
 drills: .venv/installed ; $(BIN)/python -m conclave.tools.drill.run.gate $(if $(RUNS),--runs $(RUNS)) $(if $(SEED),--seed $(SEED))
 fuzz: .venv/installed ; $(BIN)/python -m tests.fuzz --target "$(TARGET)" --seconds $(or $(SECONDS),60)
 sim: .venv/installed ; $(BIN)/python -m tests.simulator $(if $(SEED),--seed $(SEED) $(if $(REPLAY),--no-trace --replay $(REPLAY)),--seeds $(or $(SEEDS),200) --first $(or $(FIRST),0)) $(if $(STEPS),--steps $(STEPS)) $(SIM)
