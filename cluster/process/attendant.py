@@ -18,7 +18,9 @@ import os
 import signal
 import time
 import traceback
+from collections.abc import Iterator
 from contextlib import suppress
+from itertools import islice
 from pathlib import Path
 from typing import NoReturn
 
@@ -34,6 +36,8 @@ from conclave.cluster.process.shell import COMMAND_S, LOCAL, CommandFailed, Shel
 
 START = 0
 """The byte that begins a life: the process is found running, or started."""
+REPLACED = 127
+"""The byte that ends a life: the supervisor has seen another process in the place of this one."""
 ARM = 128
 """Added to a signal: only arm its undo, so that the signal itself will take effect at once."""
 NO_ANSWER = 255
@@ -41,6 +45,12 @@ NO_ANSWER = 255
 LOOK_S = 1.0
 """Time between two checks."""
 START_LOOK_S = 0.1
+"""Time between the first two checks after a command. It grows to LOOK_S."""
+END_LOOKS = 8
+"""Checks after a command that ends the process."""
+WATCH = "while (\n{check}\n) >/dev/null 2>&1; do echo; sleep 1; done"
+"""Repeats the check where the process runs. It also ends with the connection, because then it
+cannot write any more."""
 LOG_LOOK_S = 0.2
 LOG_END_S = 1.0
 """Time for the rest of the log after the end of the process."""
@@ -60,8 +70,10 @@ class Outside(msgspec.Struct, frozen=True, kw_only=True):
     """What runs them: this machine, or another one by `ssh HOST`."""
     check: str
     """Exit code 0 = it runs, 255 = no answer, any other = it does not run. It may print the process
-    ID, if the process is on this machine."""
+    ID, which shows a restart between two checks."""
     start: str = ""
+    start_timeout_s: float = COMMAND_S
+    """The process has to run this long after `start`."""
     stop: str = ""
     kill: str = ""
     """`{signal}` stands for the name of a signal. Without it, only KILL can be sent."""
@@ -91,7 +103,7 @@ def enter(payload: bytes, lifeline: Descriptor, report: Descriptor) -> NoReturn:
 
     Args:
         payload: msgpack of an OutsideOrder.
-        lifeline: read end; each byte is START or the number of a signal.
+        lifeline: read end; each byte is START, REPLACED or the number of a signal.
         report: write end for JSON lines. `spawned` has the pid or null, `ended` the status and a
             reason, `obeyed` a byte of the lifeline and an error ("" = none). `returned` tells that
             the process runs again without an order, `resumed` the same of a paused one.
@@ -123,8 +135,13 @@ class Attendant:
         self._seen = self._runs = self._paused = False
         self._signalled = 0
         """The signal of the last command that ends the process; 0 = it ended by itself."""
+        self._pid = 0
+        """As `check` has printed it when the life began; 0 = unknown."""
         self._look_again = asyncio.Event()
         """Set after a command that ends the process."""
+        self._replaced = asyncio.Event()
+        self._breaking: set[object] = set()
+        """The tasks whose command ends the process."""
         self._remedy: Remedy | None = None
         self._keeping: asyncio.Task[None] | None = None
         self._life: asyncio.Task[None] | None = None
@@ -138,6 +155,9 @@ class Attendant:
             if not numbers:
                 break
             for number in numbers:
+                if number == REPLACED:
+                    self._replaced.set()
+                    continue
                 task = asyncio.create_task(self._obey(number))
                 tasks.add(task)
                 task.add_done_callback(tasks.discard)
@@ -184,11 +204,14 @@ class Attendant:
                 await self._run("start")
                 pid = await self._started()
         except CommandFailed as failure:
-            tell(self._report, "ended", status=NO_PROGRAM, reason=str(failure))
+            status = UNKNOWN_STATUS if failure.code == NO_ANSWER else NO_PROGRAM
+            tell(self._report, "ended", status=status, reason=str(failure))
             raise
         await self._dismiss()
         self._seen = self._runs = True
-        self._paused, self._signalled = False, 0
+        self._paused, self._signalled, self._pid = False, 0, pid
+        self._look_again.clear()
+        self._replaced.clear()
         tell(self._report, "spawned", pid=pid or None)
         self._life = asyncio.create_task(self._follow(since))
 
@@ -208,12 +231,13 @@ class Attendant:
 
     async def _started(self) -> int:
         """Wait until a started process runs."""
+        limit_s, pauses = self._outside.start_timeout_s, _growing_pauses()
         with suppress(TimeoutError):
-            async with asyncio.timeout(COMMAND_S):
+            async with asyncio.timeout(limit_s):
                 while (pid := await self._look()) is None:
-                    await asyncio.sleep(START_LOOK_S)
+                    await asyncio.sleep(next(pauses))
                 return pid
-        raise CommandFailed(self._outside.start, f"it does not run after {COMMAND_S:g} s")
+        raise CommandFailed(self._outside.start, f"it does not run after {limit_s:g} s")
 
     async def _follow(self, since: float) -> None:
         """Follow the process to its end, and report if it returns."""
@@ -232,23 +256,47 @@ class Attendant:
             growth.cancel()
         self._runs = self._paused = False
         tell(self._report, "ended", status=status, reason="")
-        while not await self._is(running=True):
-            await asyncio.sleep(LOOK_S)
+        pauses = _growing_pauses()
+        while self._breaking or not await self._is(running=True):
+            await asyncio.sleep(next(pauses))
         tell(self._report, "returned")
 
     async def _status(self) -> int:
         """Wait for the end; returns the exit code, or minus the signal that ended the process."""
+        signs = [self._watch(), self._notice_end(), self._replaced.wait()]
+        tasks = [asyncio.ensure_future(sign) for sign in signs]
+        try:
+            await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+            code = tasks[0].result() if tasks[0].done() else None
+        finally:
+            for task in tasks:
+                task.cancel()
+        if not isinstance(code, int):
+            return -self._signalled or UNKNOWN_STATUS
+        return SHELL_SIGNALLED - code if code > SHELL_SIGNALLED else code
+
+    async def _watch(self) -> int | None:
+        """Wait until the process does not run; returns its exit code, if `wait` tells it."""
+        text = self._outside.wait or WATCH.format(check=self._outside.check)
         while True:
-            self._look_again.clear()
-            if self._outside.wait:
-                with suppress(CommandFailed, ValueError):
-                    code = int(await self._shell.run(self._outside.wait, limit_s=None))
-                    return SHELL_SIGNALLED - code if code > SHELL_SIGNALLED else code
-            with suppress(TimeoutError):
-                async with asyncio.timeout(LOOK_S):
-                    await self._look_again.wait()
+            with suppress(CommandFailed, ValueError):
+                return int(await self._shell.run(text, limit_s=None))
             if await self._is(running=False):
-                return -self._signalled or UNKNOWN_STATUS
+                return None
+            await asyncio.sleep(LOOK_S)
+
+    async def _notice_end(self) -> None:
+        """Return when a command has ended the process. Its owner may have started another one
+        between two checks. `wait` misses no end, and tells more."""
+        while True:
+            await self._look_again.wait()
+            self._look_again.clear()
+            for pause_s in islice(_growing_pauses(), 0 if self._outside.wait else END_LOOKS):
+                with suppress(CommandFailed):
+                    pid = await self._look()
+                    if pid is None or (pid and self._pid and pid != self._pid):
+                        return
+                await asyncio.sleep(pause_s)
 
     async def _is(self, *, running: bool) -> bool:
         """False also if there is no answer."""
@@ -285,7 +333,11 @@ class Attendant:
             return
         await self._resume()
         self._signalled = number
-        await self._break(number)
+        self._breaking.add(asyncio.current_task())
+        try:
+            await self._break(number)
+        finally:
+            self._breaking.discard(asyncio.current_task())
         self._look_again.set()
 
     def _fault_of(self, number: int) -> tuple[str, str]:
@@ -299,7 +351,7 @@ class Attendant:
             return "pause", self._command("resume")
         action = "stop" if number in STOPPING else "kill"
         self._command(action, number)
-        return action, f"({self._outside.check}) || {{ {self._command('start')}\n}}"
+        return action, f"({self._outside.check}\n) || {{ {self._command('start')}\n}}"
 
     async def _arm(self, _: str, undo: str) -> None:
         """Arm the undo of a fault, unless it is armed already."""
@@ -380,6 +432,14 @@ class Attendant:
         if action == "kill" and number != signal.SIGKILL and SIGNAL not in text:
             raise CommandFailed(f"cannot send {name}", "only KILL and TERM are possible")
         return text.replace(SIGNAL, name)
+
+
+def _growing_pauses() -> Iterator[float]:
+    """Yield the times between checks. Each check of another machine costs a login."""
+    pause_s = START_LOOK_S
+    while True:
+        yield pause_s
+        pause_s = min(LOOK_S, 1.5 * pause_s)
 
 
 async def _cancel(task: asyncio.Task[None] | None) -> None:

@@ -13,7 +13,7 @@ from contextlib import suppress
 from typing import Any
 
 from conclave.cluster.errors import ClusterError
-from conclave.cluster.process.attendant import ARM, START
+from conclave.cluster.process.attendant import ARM, REPLACED, START
 from conclave.cluster.process.child import ChildProcess
 from conclave.cluster.process.zygote import ForkedChild
 
@@ -61,6 +61,10 @@ class OutsideChild(ChildProcess):
         return super().forward(number)
 
     signal = forward
+
+    def replaced(self) -> None:
+        """End the present life, because another process has taken the place of this one."""
+        super().forward(REPLACED)
 
     def notify(self) -> None:
         """Nothing to do: it does not know conclave's faults."""

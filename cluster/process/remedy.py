@@ -5,6 +5,8 @@ when the input ends, because conclave has died or the connection is lost, and al
 silent for `SILENCE_S`.
 
     arm ──► "armed" ──► the fault begins ──► keep, keep, … ──► dismiss, or let it act
+
+The shell says "armed" after it has parsed the undo and has received a first byte from conclave.
 """
 
 from __future__ import annotations
@@ -29,18 +31,22 @@ KEEP_S = SILENCE_S / 4
 ATTEMPTS = 15
 """The undo is repeated each second, also after a success: the command that caused the fault may
 still be running, such as a stop that gives the process ten seconds."""
-ARMED = b"armed\n"
+ARMED = b"conclave: armed"
 KEEP, DISMISS = b"k", b"d"
 LINE = """trap '' HUP PIPE
-command -v timeout || {{ echo "the command timeout is missing there"; exit; }}
-echo armed
-while word=$(timeout {silence} head -c 1); [ "$word" = k ]; do :; done
+conclave_undo() (
+{undo}
+)
+for program in timeout head sleep; do
+command -v $program >/dev/null || {{ echo "the command $program is missing there"; exit; }}
+done
+listen() {{ word=$(timeout {silence} head -c 1); [ "$word" = k ]; }}
+listen || {{ echo "the input of commands does not arrive there"; exit; }}
+echo; echo conclave: armed
+while listen; do :; done
 [ "$word" = d ] && exit
 exec </dev/null >/dev/null 2>&1
-for attempt in {attempts}; do
-{undo}
-sleep 1
-done"""
+for attempt in {attempts}; do conclave_undo; sleep 1; done"""
 
 
 class Remedy:
@@ -68,8 +74,9 @@ class Remedy:
             self._process = self._shell.begin(self._line, stdin=reader, stdout=writer)
             os.close(writer)
             writer = -1
+            self._write(KEEP)
             async with asyncio.timeout(COMMAND_S):
-                while ARMED not in said:
+                while ARMED not in said.splitlines():
                     await readable(answers)
                     content = os.read(answers, OUTPUT_BYTES_MAX)
                     if not content:

@@ -1,4 +1,4 @@
-"""Runs commands by a shell, on this machine or on another one."""
+"""Runs commands in /bin/sh, on this machine or on another one."""
 
 from __future__ import annotations
 
@@ -42,8 +42,8 @@ class Shell:
         directory: str = "/",
         environment: Mapping[str, str] | None = None,
     ) -> None:
-        """`words` is a command that takes a text for a shell as its last argument, such as
-        `/bin/sh -c` or `ssh HOST`."""
+        """`words` is a command that takes a text for a shell as its last argument: `/bin/sh -c`, or
+        `ssh HOST`."""
         self._words = words
         self._directory = directory
         self._environment = environment
@@ -104,14 +104,26 @@ class Shell:
             "stderr": subprocess.STDOUT,
             "start_new_session": True,
         }
+        line = for_login_shell(text) if self._words[0] == "ssh" else text
         try:
-            return subprocess.Popen([*self._words, text], **own | options)
+            return subprocess.Popen([*self._words, line], **own | options)
         except OSError as error:
             raise CommandFailed(self._words[0], str(error.strerror)) from error
 
     def follow(self, text: str) -> subprocess.Popen[bytes]:
         """Start a command that writes to the output of this process, and dies with it."""
         return self.begin(text, stdout=None, preexec_fn=syscalls.die_with_parent)
+
+
+def for_login_shell(text: str) -> str:
+    """Return a line with which any login shell hands a text to /bin/sh.
+
+    ssh gives its command to the login shell, and sh, tcsh and fish quote differently. All three
+    leave octal escapes alone. They also keep the text out of the process list, where a `pkill -f`
+    would find it.
+    """
+    escaped = "".join(f"\\{byte:03o}" for byte in os.fsencode(text))
+    return f"""exec /bin/sh -c 'eval "set --; $(printf "$1")"' sh '{escaped}'"""
 
 
 def end_group(process: subprocess.Popen[bytes]) -> None:

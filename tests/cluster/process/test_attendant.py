@@ -15,7 +15,7 @@ import msgspec
 import psutil
 import pytest
 
-from conclave.cluster.process.attendant import ARM, START, Outside, OutsideOrder, enter
+from conclave.cluster.process.attendant import ARM, REPLACED, START, Outside, OutsideOrder, enter
 from conclave.cluster.process.child import ChildProcess
 from conclave.cluster.process.zygote import Zygote
 
@@ -245,6 +245,57 @@ def test_no_fault_begins_where_its_undo_cannot_wait(zygote: Zygote, program: Pro
 
     asyncio.run(scenario())
     assert program.state == "S"
+
+
+@pytest.mark.parametrize(
+    ("changes", "reason"),
+    [
+        ({"shell": ("/bin/sh", "-c", 'exec </dev/null; eval "$0"')}, "does not arrive"),
+        ({"resume": "if kill -CONT $(cat pid)"}, "yntax error"),
+    ],
+    ids=["no input, as with ssh -n", "undo is no command"],
+)
+def test_remedy_is_not_armed_without_proof(
+    zygote: Zygote, program: Program, changes: dict[str, Any], reason: str
+) -> None:
+    outside = msgspec.structs.replace(program.outside, **changes)
+
+    async def scenario() -> None:
+        async with attended(zygote, program, outside) as shop:
+            await shop.order(START)
+            assert reason in await shop.order(signal.SIGSTOP)
+
+    asyncio.run(scenario())
+    assert program.state == "S"
+
+
+def test_process_has_ended_when_the_check_prints_another_one(
+    zygote: Zygote, program: Program
+) -> None:
+    restart = f"old=$(cat pid); {{ {program.outside.start}; }} >/dev/null 2>&1; kill -KILL $old"
+    outside = msgspec.structs.replace(program.outside, kill=restart)
+
+    async def scenario() -> None:
+        async with attended(zygote, program, outside) as shop:
+            await shop.order(START)
+            assert await shop.order(signal.SIGKILL) == ""
+            assert (await shop.report("ended"))["status"] == -signal.SIGKILL
+            await shop.report("returned")
+
+    asyncio.run(scenario())
+
+
+def test_process_has_ended_when_the_supervisor_has_seen_another_one(
+    zygote: Zygote, program: Program
+) -> None:
+    async def scenario() -> None:
+        async with attended(zygote, program) as shop:
+            await shop.order(START)
+            shop.child.forward(REPLACED)
+            await shop.report("ended")
+            await shop.report("returned")
+
+    asyncio.run(scenario())
 
 
 def test_attendant_tells_that_a_process_returns_by_itself(zygote: Zygote, program: Program) -> None:
