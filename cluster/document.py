@@ -316,6 +316,15 @@ class FaultsChanged(TypedDict):
     """Possibly unintended effect: no node can reach a quorum now."""
 
 
+class TargetDocument(TypedDict):
+    """The limits of a drill on an etcd that others run."""
+
+    permission: dict[str, Any]
+    """The faults and writes that the user has agreed to."""
+    objection: str
+    """Why the drill has to end now, such as an alarm; "" = it may go on."""
+
+
 class StatusDocument(TypedDict):
     """conclave/status.v1: the whole cluster at one moment."""
 
@@ -355,6 +364,8 @@ class StatusDocument(TypedDict):
     """Active injected faults, oldest first."""
     fault_hits: int
     """Hits of all faults in this run."""
+    target: NotRequired[TargetDocument]
+    """Only for an etcd that others run."""
 
 
 class Reign(TypedDict):

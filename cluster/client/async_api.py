@@ -178,6 +178,7 @@ class AsyncCluster:
     heal = _step(Cluster.heal)
     faults = _answer(Cluster.faults)
     add = _named(Cluster.add)
+    defrag = _step(Cluster.defrag)
     promote = _step(Cluster.promote)
     remove = _step(Cluster.remove)
     replace = _step(Cluster.replace)

@@ -78,7 +78,7 @@ class ClusterClient:
     ) -> None:
         self.name = name
         self._given = socket
-        self._timeout_ms = timeout_ms
+        self.timeout_ms = timeout_ms
 
     def status(self) -> StatusDocument:
         """The status of the whole cluster, never cached."""
@@ -115,7 +115,7 @@ class ClusterClient:
     def trend(self, *, since_ms: int = 0) -> list[Sample]:
         """One sample per second of the last 15 minutes, or those after `since_ms`."""
         target = f"/v1/trend?since_ms={since_ms}"
-        answer = checked(self._ask(target, self._timeout_ms / 1e3))
+        answer = checked(self._ask(target, self.timeout_ms / 1e3))
         return [json.loads(line) for line in answer.body().splitlines()]
 
     def events(
@@ -130,7 +130,7 @@ class ClusterClient:
         target = f"/v1/events?since={since}&follow={int(follow)}"
         if status_ms:
             target += f"&status_ms={status_ms}"
-        timeout_s = None if follow else self._timeout_ms / 1e3
+        timeout_s = None if follow else self.timeout_ms / 1e3
         answer = checked(self._ask(target, timeout_s))
         for line in answer.lines():
             event = json.loads(line)
@@ -140,7 +140,7 @@ class ClusterClient:
 
     def metrics(self) -> str:
         """Prometheus text about the supervisor and all nodes."""
-        return checked(self._ask("/metrics", self._timeout_ms / 1e3)).body().decode()
+        return checked(self._ask("/metrics", self.timeout_ms / 1e3)).body().decode()
 
     def start(self, selectors: Sequence[str], *, wait: bool = True) -> Affected:
         """Start nodes; by default, return when they serve clients."""
@@ -205,6 +205,10 @@ class ClusterClient:
     def resume(self, selectors: Sequence[str]) -> Affected:
         """Resume paused processes (SIGCONT)."""
         return self._on_nodes("resume", selectors)
+
+    def defrag(self, selectors: Sequence[str], *, timeout_ms: int = 120_000) -> Affected:
+        """Rewrite the databases of nodes without their unused space, one after the other."""
+        return self._on_nodes("defrag", selectors, timeout_ms=timeout_ms)
 
     def promote(self, selectors: Sequence[str], *, timeout_ms: int = 30_000) -> Affected:
         """Turn learners into voters, as soon as they have caught up."""
@@ -408,7 +412,7 @@ class ClusterClient:
         Raises:
             NotRunning: no supervisor answers.
         """
-        return SupervisorProcess(*connect(self._socket, self._timeout_ms / 1e3, self._found))
+        return SupervisorProcess(*connect(self._socket, self.timeout_ms / 1e3, self._found))
 
     def call(self, method: str, *, deadline_ms: int = 0, **params: Any) -> dict[str, Any]:
         """Call any management command. Parameters that are None keep the supervisor's defaults.
@@ -420,7 +424,7 @@ class ClusterClient:
         if given.get("force") is False:
             del given["force"]  # the supervisor of an earlier version refuses the parameter
         own_ms = ROLLING_MS if given.get("rolling") else given.get("timeout_ms", 0) + GRACE_MS
-        deadline_ms = max(deadline_ms, own_ms, self._timeout_ms)
+        deadline_ms = max(deadline_ms, own_ms, self.timeout_ms)
         body = {"id": 1, "method": method, "params": given, "deadline_ms": deadline_ms}
         patience_s = (deadline_ms + GRACE_MS) / 1e3
         content = json.dumps(body, default=_refuse).encode()
@@ -445,7 +449,7 @@ class ClusterClient:
         return cast("FaultsChanged", self.call(method, **params))
 
     def _get(self, target: str) -> Mapping[str, Any]:
-        timeout_s = self._timeout_ms / 1e3
+        timeout_s = self.timeout_ms / 1e3
         return request_json(self._socket, "GET", target, timeout_s=timeout_s, otherwise=self._found)
 
     def _ask(self, target: str, timeout_s: float | None) -> HttpAnswer:

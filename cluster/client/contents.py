@@ -9,6 +9,7 @@ import time
 from contextlib import suppress
 
 from conclave.cluster.client.etcd_access import open_client, serving_endpoints
+from conclave.cluster.client.permission import check_owned
 from conclave.cluster.document import NodeDocument, StatusDocument
 from conclave.cluster.errors import ClusterError, Inconsistent, WaitTimeout
 from conclave.node.client.etcd_client import CallFailed, ClientError, EtcdClient
@@ -52,6 +53,7 @@ def clear(status: StatusDocument, token: str = "") -> None:
     Raises:
         ClusterError: the cluster refused or did not answer.
     """
+    check_owned(status, "deleting all keys")
     everything = rpc.DeleteRangeRequest(key=b"\0", range_end=b"\0")
     try:
         with open_client(status, serving_endpoints(status), token=token) as client:

@@ -11,6 +11,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 
 from conclave.cluster.client.client import ClusterClient
+from conclave.cluster.client.permission import client_for
 from conclave.cluster.document import StatusDocument
 from conclave.cluster.errors import (
     USER_NAME_EMPTY,
@@ -41,7 +42,7 @@ def open_client(
     timeout_s: float = CALL_S,
 ) -> EtcdClient:
     """A client of some members of the cluster with this status."""
-    return EtcdClient(endpoints, timeout_s=timeout_s, tls=files_of(status), token=token)
+    return client_for(status, endpoints, timeout_s=timeout_s, tls=files_of(status), token=token)
 
 
 def connect(cluster: ClusterClient, status: StatusDocument, timeout_s: float) -> EtcdClient:

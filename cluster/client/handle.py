@@ -206,6 +206,11 @@ class Nodes:
         )
         return fault_of(self.client, changed)
 
+    def defrag(self, nodes: str, *, timeout: Duration = 120.0) -> Self:
+        """Rewrite the databases of nodes without their unused space, one after the other."""
+        self.client.defrag([nodes], timeout_ms=milliseconds(timeout))
+        return self
+
     def promote(self, nodes: str, *, timeout: Duration = TIMEOUT_S) -> Self:
         """Turn learners into voters, once they have caught up."""
         self.client.promote([nodes], timeout_ms=milliseconds(timeout))
@@ -271,6 +276,7 @@ class NodeHandle(ProcessHandle):
     """One node by name, without state of its own."""
 
     failpoint = _own(Nodes.failpoint)
+    defrag = _step(Nodes.defrag)
     promote = _step(Nodes.promote)
     remove = _step(Nodes.remove)
     replace = _step(Nodes.replace)

@@ -25,6 +25,8 @@ from pathlib import Path
 from random import SystemRandom
 from typing import Any
 
+from msgspec.structs import asdict
+
 from conclave.cluster import config as configuration
 from conclave.cluster.config import ANY_PORTS, ClusterConfig, ClusterPaths, Identity, node_number
 from conclave.cluster.daemon.directory import ClaimedDirectories, remove_recreated_logs
@@ -101,7 +103,7 @@ class Daemon:
     ) -> None:
         own_token = engine.token()
         files = credentials.client if credentials is not None else None
-        self._load_members = partial(program.members, files, own_token)
+        self._load_members = partial(program.members, files, own_token, engine.login())
         self._client_files = files
         self._own_token = own_token
         self._config = config
@@ -354,7 +356,7 @@ class Daemon:
         pids = [node.pid for node in nodes if node.pid]
         self._meter.keep([*pids, *(service.pid for service in self._services if service.pid)])
         now_ns = time.monotonic_ns()
-        return status_document(
+        document = status_document(
             self.supervisor,
             self._paths,
             self._forker.pid,
@@ -364,6 +366,10 @@ class Daemon:
             services,
             self._registry.reach_document(),
         )
+        if (permission := self._engine.permission) is not None:
+            objection = self._engine.objection()
+            document["target"] = {"permission": asdict(permission), "objection": objection}
+        return document
 
     def health(self) -> HealthDocument:
         """The health at this moment."""
@@ -419,7 +425,10 @@ class Daemon:
     async def _own_credential(self, _: Params) -> Mapping[str, Any]:
         """The token of the supervisor, for the load of drills. Clients of this socket have all
         rights already."""
-        return {"token": self._own_token, "login": self._engine.login()}
+        if (login := self._engine.login()) is not None:  # the token of a user expires
+            with suppress(ClusterError):
+                self._own_token = await asyncio.to_thread(self._engine.token)
+        return {"token": self._own_token, "login": login}
 
     def _service_variables(self) -> Mapping[str, str]:
         """Environment variables with which a service finds the cluster."""

@@ -112,7 +112,8 @@ class DashboardCommand:
 
         name = self._supervisor.config.name
         drills = Drills(name, self._paths.data / "drills", wanted.directory, wanted.drills)
-        keyspace = Keyspace(self._endpoint, self._context, self._token)
+        read_only = bool(self._supervisor.config.target)
+        keyspace = Keyspace(self._endpoint, self._context, self._token, read_only)
         handlers = {"": self._forward, "v3": keyspace.handle, "drills": drills.handle}
         # JSON makes a value a third larger.
         body_bytes_max = 2 * self._supervisor.config.max_request_bytes

@@ -14,21 +14,13 @@ from typing import Final
 
 import h11
 
-from conclave.cluster.errors import BadRequest, ClusterError, Degraded
+from conclave.cluster.errors import BadRequest, ClusterError, Degraded, Unsafe
 from conclave.cluster.management.http import JSON_TYPE, send_error
 from conclave.transport.http1 import Request, Responder
 from conclave.transport.http1_client import Http1Client
 
-PATHS: Final = frozenset(
-    {
-        "/v3/kv/range",
-        "/v3/kv/put",
-        "/v3/kv/deleterange",
-        "/v3/watch",
-        "/v3/lease/leases",
-        "/v3/lease/timetolive",
-    }
-)
+WRITES: Final = frozenset({"/v3/kv/put", "/v3/kv/deleterange"})
+PATHS: Final = WRITES | {"/v3/kv/range", "/v3/watch", "/v3/lease/leases", "/v3/lease/timetolive"}
 CONNECT_S: Final = 2.0
 
 
@@ -39,11 +31,17 @@ class Keyspace:
         endpoint: the member to use now; "" = none serves.
         tls: the TLS context for https:// endpoints.
         token: the supervisor's token; "" = members do not use one.
+        read_only: the keys belong to others, as those of a target do.
     """
 
     def __init__(
-        self, endpoint: Callable[[], str], tls: Callable[[], ssl.SSLContext | None], token: str
+        self,
+        endpoint: Callable[[], str],
+        tls: Callable[[], ssl.SSLContext | None],
+        token: str,
+        read_only: bool = False,
     ) -> None:
+        self._read_only = read_only
         self._endpoint = endpoint
         self._tls = tls
         self._token = token
@@ -60,6 +58,8 @@ class Keyspace:
         try:
             if request.path not in PATHS or request.method != "POST":
                 raise BadRequest(f"use POST and one of {', '.join(sorted(PATHS))}")
+            if self._read_only and request.path in WRITES:
+                raise Unsafe("the dashboard changes no key of a target: others use this etcd")
             client = await self._connect()
         except ClusterError as error:
             send_error(response, error)

@@ -15,9 +15,20 @@ ROUND_TRIPS: Final = re.compile(
     rb'^etcd_network_peer_round_trip_\w+_bucket\{To="(\w+)",le="([^"]+)"\} (\S+)$', re.M
 )
 """Groups: peer (none for syncs), upper bound in seconds, cumulative count."""
+STARTED: Final = re.compile(rb"^process_start_time_seconds (\S+)$", re.M)
+QUOTA: Final = re.compile(rb"^etcd_server_quota_backend_bytes (\S+)$", re.M)
 
 Buckets: TypeAlias = Mapping[float, int]
 """Counts by upper bound in seconds, not cumulative."""
+
+
+def gauge(text: bytes, pattern: re.Pattern[bytes]) -> float | None:
+    """The value of a metric without labels; None = the page does not have it."""
+    found = pattern.search(text)
+    try:
+        return float(found[1]) if found else None
+    except ValueError:
+        return None
 
 
 def buckets(text: bytes, pattern: re.Pattern[bytes]) -> dict[str, dict[float, int]]:
@@ -53,6 +64,11 @@ def middle_ns(bound: float, counted: Buckets) -> int:
     if bound == float("inf"):
         bound = 2 * max((known for known in counted if known != bound), default=0.0)
     return round(bound / 2**0.5 * 1e9)
+
+
+def alarms_of(answer: rpc.StatusResponse) -> list[str]:
+    """The names of the alarms in an answer of Maintenance.Status, such as NOSPACE."""
+    return sorted({name for text in answer.errors for name in re.findall(r"alarm:(\w+)", text)})
 
 
 def page_of(

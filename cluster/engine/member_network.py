@@ -57,6 +57,8 @@ class MemberNetworks:
 
     async def _change(self, name: str, *, cut: bool) -> None:
         async with self._turns[name]:
+            if not cut and name not in self._attendants:  # the cut was refused
+                return
             attendant = self._attendants.get(name) or await self._attend(name)
             attendant.forward(signal.SIGSTOP if cut else signal.SIGCONT)
             await attendant.obeyed()

@@ -41,6 +41,7 @@ LOOK_S: Final = 0.05
 CONTACT_S: Final = 0.1
 READ_S_MAX: Final = 2.0
 METRICS_S: Final = 5.0
+STOPPING_S: Final = 0.25
 RECEIVE_BYTES: Final = 64 << 10
 STATUS: Final = "/etcdserverpb.Maintenance/Status"
 RANGE: Final = "/etcdserverpb.KV/Range"
@@ -54,6 +55,26 @@ class Tell(Protocol):
     """Takes a report with its facts."""
 
     def __call__(self, event: str, **facts: object) -> None: ...
+
+
+class Outsider(Protocol):
+    """A member that others run. They may restart it, and may have turned authentication on."""
+
+    def token(self) -> str:
+        """The token for requests; "" = none."""
+
+    async def refused(self, token: str) -> None:
+        """Called when the member has refused a request with this token."""
+
+    def answered(self, status: rpc.StatusResponse) -> None:
+        """Called with each answer."""
+
+    def replaced(self) -> None:
+        """Called when another process answers at the endpoint."""
+
+
+class Refused(ConnectionLost):
+    """The member has answered with an error."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -71,6 +92,7 @@ class Observed:
     silence_s: float | None = None
     """Reconnect to a member on another machine after this time without an answer: the end of a
     machine or of its network does not end the connection. None = never."""
+    outsider: Outsider | None = None
 
 
 class Observer:
@@ -95,26 +117,45 @@ class Observer:
         self._syncs: figures.Buckets = {}
         self._trips: dict[str, dict[float, int]] = {}
         self._sync_p99_ns = 0
+        self._process_start: float | None = None
+        """When the process has started, by its own metrics."""
+        self._connected = False
+        self._replaced = False
 
     async def run(self) -> None:
-        """Send requests until cancelled, or until the member stops."""
+        """Send requests until cancelled, or until another process answers."""
         try:
             await self._observed.clients_served.wait()
             async with asyncio.TaskGroup() as group:
                 group.create_task(self._repeat(self._ask_for_status, LOOK_S))
                 group.create_task(self._repeat(self._check_contact, 0))
                 group.create_task(self._repeat(self._ask_for_metrics, METRICS_S))
+                if self._observed.outsider is not None:
+                    group.create_task(self._follow_stop())
         finally:
             self._page.close()
 
     async def _repeat(self, ask: Callable[[], Awaitable[None]], pause_s: float) -> None:
-        while not self._observed.leaving():
+        while not self._replaced:
+            if self._observed.leaving():
+                await asyncio.sleep(STOPPING_S)
+                continue
             with suppress(OSError, ConnectionLost):
                 await ask()
             await asyncio.sleep(pause_s)
 
+    async def _follow_stop(self) -> None:
+        """Notice a member that is restarted right after its stop."""
+        while not self._replaced:
+            await asyncio.sleep(STOPPING_S)
+            if self._observed.leaving():
+                with suppress(OSError):
+                    await self._ask_for_metrics()
+
     async def _connect(self) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
-        return await asyncio.open_connection(self._address.host, self._address.port, ssl=self._tls)
+        host, port = self._address.host, self._address.port
+        async with asyncio.timeout(self._observed.silence_s):
+            return await asyncio.open_connection(host, port, ssl=self._tls)
 
     async def _get(self, path: str) -> bytes:
         """The whole HTTP response, with its head."""
@@ -130,16 +171,28 @@ class Observer:
 
     async def _ask_for_status(self) -> None:
         """Repeat the request on one connection until it is lost."""
+        outsider = self._observed.outsider
+        if outsider is not None:
+            await self._ask_for_metrics()  # they show whether it is still the same process
+        token = outsider.token() if outsider else ""
         reader, writer = await self._connect()
-        client = GrpcClient(str(self._address), secure=self._tls is not None)
+        metadata = ((b"token", token.encode()),) if token else ()
+        client = GrpcClient(str(self._address), secure=self._tls is not None, metadata=metadata)
         try:
-            while not self._observed.leaving():
+            while not (self._replaced or self._observed.leaving()):
                 client.unary(STATUS, b"")
                 async with asyncio.timeout(self._observed.silence_s):
-                    answer = await _answer(client, reader, writer)
-                self._take(rpc.StatusResponse.FromString(answer))
+                    status = rpc.StatusResponse.FromString(await _answer(client, reader, writer))
+                self._connected = True
+                self._take(status)
+                if outsider is not None:
+                    outsider.answered(status)
                 await asyncio.sleep(LOOK_S)
+        except Refused:
+            if outsider is not None:
+                await outsider.refused(token)
         finally:
+            self._connected = False
             writer.close()
 
     def _take(self, answer: rpc.StatusResponse) -> None:
@@ -223,10 +276,23 @@ class Observer:
     # The metrics.
 
     async def _ask_for_metrics(self) -> None:
-        text = await self._get("/metrics")
+        async with asyncio.timeout(self._observed.silence_s):
+            text = await self._get("/metrics")
+        self._take_start(figures.gauge(text, figures.STARTED))
         with suppress(ValueError):  # another release may have another format
             self._take_syncs(figures.buckets(text, figures.SYNCS).get("", {}))
             self._take_trips(figures.buckets(text, figures.ROUND_TRIPS))
+
+    def _take_start(self, start: float | None) -> None:
+        """Another start time shows another process. While the connection lasts, it only shows that
+        the clock of the machine was set."""
+        outsider, before = self._observed.outsider, self._process_start
+        if outsider is None or start is None or self._replaced:
+            return
+        self._process_start = start
+        if before not in (None, start) and not self._connected:
+            self._replaced = True
+            outsider.replaced()
 
     def _take_syncs(self, now: dict[float, int]) -> None:
         """Update the disk sync times. Without new syncs, the old values stay."""
@@ -276,5 +342,7 @@ async def _answer(
                     return answer
                 case CallEnded(_, status) if status in also:
                     return b""
-                case CallEnded() | ConnectionClosed():
+                case CallEnded():
+                    raise Refused
+                case ConnectionClosed():
                     raise ConnectionLost

@@ -10,7 +10,7 @@ from __future__ import annotations
 import secrets
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
 from types import MappingProxyType
-from typing import Protocol, TypeAlias
+from typing import TYPE_CHECKING, Protocol, TypeAlias
 
 import msgspec
 
@@ -20,6 +20,9 @@ from conclave.cluster.process.zygote import ForkedChild
 from conclave.cluster.resources.node_config import NodeResources, node_config
 from conclave.cluster.supervisor.table import Node, Table
 from conclave.transport.tls import ServerFiles
+
+if TYPE_CHECKING:
+    from conclave.cluster.client.permission import Permission
 
 TOKEN_BYTES = 32
 Fork: TypeAlias = Callable[[str, bytes], Awaitable[ForkedChild]]
@@ -38,6 +41,8 @@ class Engine(Protocol):
 
     refused: Mapping[str, str] = MappingProxyType({})
     """Commands that the engine does not support → the reason."""
+    permission: Permission | None = None
+    """What may be done to a cluster that others run; None = the cluster is conclave's."""
     leader_leaves_last: bool
     """Stop the leader last when all nodes stop. Otherwise it would try to transfer leadership to
     nodes that also stop."""
@@ -85,6 +90,10 @@ class Engine(Protocol):
             Unsafe: others need the cluster, and it is not well or would lose its quorum.
         """
         return
+
+    def objection(self) -> str:
+        """Why a drill on a cluster that others run has to end now; "" = it may go on."""
+        return ""
 
     def publish(self, faults: Iterable[InjectedFault]) -> None:
         """Called with all active faults after each change, for members that do not read them."""

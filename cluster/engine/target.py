@@ -4,7 +4,8 @@
                 └─ observer of a, b, c       status pages and reports, from etcd's answers
 
 The rest of the supervisor treats the members like its own nodes: states, selectors, events, drills.
-It adds and removes no members, and leaves all of them running.
+It adds and removes no members, and leaves all of them running. It holds the right to drill there
+(`target_access`), and does only what the user has agreed to (`cluster.client.permission`).
 """
 
 from __future__ import annotations
@@ -19,12 +20,15 @@ from typing import Final
 
 import msgspec
 
+from conclave.cluster.client.permission import Permission
 from conclave.cluster.config import ClusterConfig, ClusterPaths, Identity
+from conclave.cluster.engine.figures import alarms_of
 from conclave.cluster.engine.guard import check_hit
 from conclave.cluster.engine.member_network import MemberNetworks, isolated
 from conclave.cluster.engine.observer import Observed, Observer
 from conclave.cluster.engine.own import Engine, Fork
-from conclave.cluster.errors import BadRequest, Conflict, StartFailed
+from conclave.cluster.engine.target_access import DrillLock, TargetAccess
+from conclave.cluster.errors import BadRequest, Conflict, StartFailed, Unsafe
 from conclave.cluster.faults.fault import InjectedFault, PauseFault
 from conclave.cluster.process.attendant import Outside, OutsideOrder
 from conclave.cluster.process.outside_child import OutsideChild
@@ -36,8 +40,9 @@ from conclave.cluster.state import State
 from conclave.cluster.supervisor.table import Node, Table
 from conclave.cluster.tls import Credentials
 from conclave.node.client.connection import tls_context
-from conclave.node.client.etcd_client import ClientError, EtcdClient
+from conclave.node.client.etcd_client import ClientError
 from conclave.node.faults.schema import CLIENTS, LinkFault
+from conclave.node.proto import rpc
 from conclave.transport.tls import ClientFiles, ServerFiles
 
 PASSWORD: Final = "CONCLAVE_TARGET_PASSWORD"  # noqa: S105 (the name of a variable)
@@ -46,6 +51,9 @@ NO_SERVER: Final = ServerFiles(cert_file="", key_file="")
 NEVER_S: Final = 253_370_764_800.0
 """The year 9999: the expiry of certificates is the business of their owners."""
 SILENCE_S: Final = 3.0
+RENEWAL_S: Final = 3.0
+LOGIN_PAUSE_S: Final = 0.2
+"""A login costs the member the time of a password hash."""
 FIXED: Final = "the members of this etcd are not conclave's, and stay as they are"
 REFUSED: Final[Mapping[str, str]] = MappingProxyType(
     {
@@ -66,6 +74,9 @@ class TargetMember(msgspec.Struct, frozen=True, kw_only=True):
     process: Outside
     network: Outside | None = None
     """Its connection to the other members, as something that can be paused; None = it cannot."""
+    learner: bool = False
+    database_bytes_max: int
+    """The drill ends when the database is larger. The quota is further away."""
 
 
 class TargetCluster(msgspec.Struct, frozen=True, kw_only=True):
@@ -76,8 +87,39 @@ class TargetCluster(msgspec.Struct, frozen=True, kw_only=True):
     tls: ClientFiles | None = None
     user: str = ""
     """Its password is in the environment variable PASSWORD."""
-    quorum_loss: bool = False
-    """Whether faults may take the quorum."""
+    permission: Permission
+
+
+class ObservedMember:
+    """What the observer of one life of a member needs, and what it finds."""
+
+    def __init__(self, member: TargetMember, attendant: OutsideChild, access: TargetAccess) -> None:
+        self._member = member
+        self._access = access
+        self.replaced = attendant.replaced
+        self.objection = ""
+        """Why the drill has to end, by the last answer."""
+
+    def token(self) -> str:
+        """The newest token of the user."""
+        return self._access.token
+
+    async def refused(self, token: str) -> None:
+        """Log in again, unless that has happened since. A restarted member knows no old token."""
+        if token and token == self._access.token:
+            with suppress(ClientError):
+                await asyncio.to_thread(self._access.log_in)
+            await asyncio.sleep(LOGIN_PAUSE_S)
+
+    def answered(self, status: rpc.StatusResponse) -> None:
+        """Look at the alarms, and at the size of the database."""
+        name, alarms = self._member.name, alarms_of(status)
+        if alarms:
+            self.objection = f"{name} reports the alarm {', '.join(alarms)}"
+        elif status.dbSize > self._member.database_bytes_max:
+            self.objection = f"the database of {name} has used up half of the room below its quota"
+        else:
+            self.objection = ""
 
 
 class TargetEngine(Engine):
@@ -89,7 +131,12 @@ class TargetEngine(Engine):
     def __init__(
         self, config: ClusterConfig, paths: ClusterPaths, _: Reservation, tls: ClientFiles | None
     ) -> None:
-        """Read the members from the configuration."""
+        """Read the members from the configuration, and take the right to drill.
+
+        Raises:
+            StartFailed: the target refuses the user.
+            Unsafe: another drill runs there.
+        """
         self._cluster = msgspec.json.decode(config.target, type=TargetCluster)
         self._members = {member.name: member for member in self._cluster.members}
         self._tls = None if tls is None else tls_context(tls)
@@ -98,6 +145,15 @@ class TargetEngine(Engine):
         self._served = asyncio.Event()
         self._served.set()
         self._observing: set[asyncio.Task[None]] = set()
+        self._observed: dict[str, ObservedMember] = {}
+        self._uncut = False
+        """Whether a fault cuts a link that no command of the target cuts."""
+        self.permission = self._cluster.permission
+        voters = [member.endpoint for member in self._cluster.members if not member.learner]
+        self._access = TargetAccess(voters, self._cluster.tls, self.login())
+        self.token()
+        self._lock = DrillLock(self._access, self._cluster.permission, config.name)
+        self._lock.take()
 
     def draw(self, names: tuple[str, ...]) -> Identity:
         """The IDs of the live cluster."""
@@ -118,7 +174,13 @@ class TargetEngine(Engine):
         return OutsideOrder(name, process, str(paths.data), environment(), log)
 
     def _network(self, name: str) -> OutsideOrder | None:
-        """What the attendant of a member's network needs."""
+        """What the attendant of a member's network needs. A partition may cut off a member that it
+        does not name.
+
+        Raises:
+            Unsafe: the member may not be cut off.
+        """
+        self._cluster.permission.check_fault("partition", [name])
         network, paths = self._members[name].network, self._paths
         if network is None:
             return None
@@ -126,14 +188,9 @@ class TargetEngine(Engine):
         return OutsideOrder(f"{name}-network", network, str(paths.data), environment(), log)
 
     def token(self) -> str:
-        """The token of the etcd user, if the target file names one."""
-        if not self._cluster.user:
-            return ""
-        endpoints = [member.endpoint for member in self._cluster.members]
+        """A new token of the etcd user, if the target file names one."""
         try:
-            with EtcdClient(endpoints, tls=self._cluster.tls) as client:
-                client.log_in(self._cluster.user, os.environ.get(PASSWORD, ""))
-                return client.token
+            return self._access.log_in()
         except ClientError as error:
             text = f"the etcd user {self._cluster.user!r} cannot log in: {error}"
             raise StartFailed(text, hint="etcdctl --user NAME auth status") from error
@@ -149,8 +206,16 @@ class TargetEngine(Engine):
 
     def check_hit(self, nodes: Table, hit: Collection[str]) -> None:
         """Others may need the cluster."""
-        now_ns, quorum_loss = time.monotonic_ns(), self._cluster.quorum_loss
+        if objection := self.objection():
+            raise Unsafe(f"no fault now: {objection}", hint="conclave target check FILE")
+        now_ns, quorum_loss = time.monotonic_ns(), self._cluster.permission.quorum_loss
         check_hit(nodes, hit, self._networks.cut, now_ns, quorum_loss=quorum_loss)
+
+    def objection(self) -> str:
+        """Another drill, an alarm, or a database that grows towards its quota."""
+        if self._lock.rival:
+            return f"another drill has taken the target over ({self._lock.rival})"
+        return next((each.objection for each in self._observed.values() if each.objection), "")
 
     def check_supported(self, fault: InjectedFault) -> None:
         """Pauses, and cut links between members."""
@@ -161,11 +226,16 @@ class TargetEngine(Engine):
     def publish(self, faults: Iterable[InjectedFault]) -> None:
         """Cut the members off that reach no other, and restore the others."""
         links = {(fault.sender, fault.to) for fault in faults if isinstance(fault, LinkFault)}
-        self._networks.change(isolated({name: m.id for name, m in self._members.items()}, links))
+        cut = isolated({name: member.id for name, member in self._members.items()}, links)
+        cut_ids = {self._members[name].id for name in cut}
+        self._uncut = any(cut_ids.isdisjoint(link) for link in links)
+        self._networks.change(cut)
 
     async def settled(self) -> None:
         """Wait until the networks are cut and restored."""
         await self._networks.settled()
+        if self._uncut:
+            raise BadRequest(REFUSED["link"])
 
     def check_power_loss(self) -> None:
         """Not possible."""
@@ -180,7 +250,9 @@ class TargetEngine(Engine):
         return node.endpoint
 
     def on_forked(self, child: ForkedChild, node: Node, page_path: str) -> ForkedChild:
-        """Nothing to add: it is the attendant, not the member."""
+        """The child is the attendant. Note what is known about the member."""
+        member = self._members[node.name]
+        node.learner, node.start_wait_ms = member.learner, 1e3 * member.process.start_timeout_s
         return child
 
     def on_spawned(self, node: Node, page_path: str) -> None:
@@ -190,6 +262,8 @@ class TargetEngine(Engine):
             return
         if self._members[node.name].process.shell != LOCAL:
             node.program = None  # the process ID is that of another machine
+        outsider = ObservedMember(self._members[node.name], attendant, self._access)
+        self._observed[node.name] = outsider
         observed = Observed(
             pid=attendant.pid,
             incarnation=node.starts,
@@ -198,6 +272,7 @@ class TargetEngine(Engine):
             leaving=lambda: node.state is State.STOPPING,
             clients_served=self._served,
             silence_s=SILENCE_S,
+            outsider=outsider,
         )
         task = asyncio.create_task(
             _observe(Observer(observed, attendant.tell, self._tls), attendant)
@@ -206,15 +281,18 @@ class TargetEngine(Engine):
         task.add_done_callback(self._observing.discard)
 
     async def work(self, fork: Fork, faults_path: str) -> None:
-        """Control the networks of the members. At the end, all are restored."""
+        """Keep the right to drill, and control the networks. At the end, all are restored."""
         self._networks.fork = fork
         try:
-            await asyncio.Event().wait()
+            while True:
+                await asyncio.sleep(RENEWAL_S)
+                await asyncio.to_thread(self._lock.renew)
         finally:
             await self._networks.leave()
 
     def close(self) -> None:
-        """Nothing to release."""
+        """Give up the right to drill. All faults are undone by now."""
+        self._lock.release()
 
 
 def environment() -> dict[str, str]:

@@ -71,6 +71,7 @@ class ClusterCommands:
         to = self._next_leader(leader, params.to)
         began_ms = self._supervisor.events.now_ms()
         if to is not leader:
+            self._commands.check_permitted("transfer", [leader.name])
             await self._daemon.move_leader(leader, to, params.timeout_ms)
             await self._supervisor.until(
                 lambda: leadership.leader == to.name, params.timeout_ms, f"election of {to.name}"

@@ -8,7 +8,7 @@ disconnects, the command stops waiting, but what it has started continues.
 from __future__ import annotations
 
 import time
-from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from random import Random
 from typing import Any
 
@@ -171,8 +171,9 @@ class Commands:
         check_node_options(params, services)
         waves = order(processes)
         if harmful:
+            command = next(name for name, each in METHODS.items() if each.params is type(params))
             for wave in waves:
-                self.check_hit(process.name for process in wave if isinstance(process, Node))
+                self.check_hit(command, (each.name for each in wave if isinstance(each, Node)))
         answer = await self._run(params, processes, act, waves, patience_s)
         for process in processes if harmful else ():
             if isinstance(process, Node) and process.outside:
@@ -190,13 +191,23 @@ class Commands:
             since_ms = round(self.supervisor.events.now_ms() - silent_ms, 3)
             self.supervisor.events.append("node.silent", node.name, since_ms=since_ms)
 
-    def check_hit(self, names: Iterable[str]) -> None:
-        """Check that nodes may be taken from clients at the same time.
+    def check_permitted(self, command: str, names: Collection[str]) -> None:
+        """Check that the user has agreed to a command on these members of a target.
+
+        Raises:
+            Unsafe: it was not in the plan.
+        """
+        if self.engine.permission is not None:
+            self.engine.permission.check_fault(command, names)
+
+    def check_hit(self, command: str, names: Iterable[str]) -> None:
+        """Check that a command may take nodes from clients at the same time.
 
         Raises:
             Unsafe: they may not.
         """
-        if hit := set(names):
+        if hit := sorted(names):
+            self.check_permitted(command, hit)
             self.engine.check_hit(self.supervisor.nodes, hit)
 
     async def on_each_node(self, params: OnNodes, act: Callable[[Node], Awaitable[bool]]) -> Result:

@@ -126,7 +126,7 @@ class FaultCommands:
         if params.one_way:
             links = [link for link in links if link.sender in sides[0]]
         named = [name for side in sides[: len(params.groups)] for name in side]
-        self._commands.check_hit(name for name in named if name in self._supervisor.nodes)
+        self._commands.check_hit("partition", (n for n in named if n in self._supervisor.nodes))
         return self._cut(params, "/".join(map(" ".join, params.groups)), links, named)
 
     def _cut(

@@ -26,11 +26,14 @@ TAKEN = "Peer URLs already exists"
 class Members:
     """The members of one cluster."""
 
-    def __init__(self, tls: ClientFiles | None = None, token: str = "") -> None:
+    def __init__(
+        self, tls: ClientFiles | None = None, token: str = "", login: tuple[str, str] | None = None
+    ) -> None:
         """`tls` is for https:// endpoints. `token` is the supervisor's: members accept it whatever
-        users exist."""
+        users exist. `login` is the user of a target, whose tokens expire."""
         self._tls = tls
         self._token = token
+        self._login = login
 
     def commit_write(self, endpoint: str) -> None:
         """Commit a write through a member.
@@ -56,6 +59,18 @@ class Members:
                 client.move_leader(member_id)
         except ClientError as error:
             raise ClusterError(f"{endpoint} did not transfer leadership: {error}") from error
+
+    def defragment(self, endpoint: str, timeout_s: float) -> None:
+        """Let a member rewrite its database.
+
+        Raises:
+            ClusterError: it refused or did not answer.
+        """
+        try:
+            with self._client([endpoint], timeout_s) as client:
+                client.defragment()
+        except ClientError as error:
+            raise _refusal("defragment it", error) from error
 
     def learners(
         self, endpoints: Sequence[str], timeout_s: float, *, local: bool = False
@@ -127,7 +142,9 @@ class Members:
             raise _refusal(f"remove member {member_id:x}", error, repeatable=True) from error
 
     def _client(self, endpoints: Sequence[str], timeout_s: float) -> EtcdClient:
-        return EtcdClient(endpoints, timeout_s=timeout_s, tls=self._tls, token=self._token)
+        return EtcdClient(
+            endpoints, timeout_s=timeout_s, tls=self._tls, token=self._token, login=self._login
+        )
 
 
 def _refusal(what: str, error: ClientError, *, repeatable: bool = False) -> ClusterError:

@@ -1,4 +1,4 @@
-"""The commands that change the membership: add, promote, remove, replace.
+"""The commands that change the membership: add, promote, remove, replace. Also defrag.
 
     add      port ─► member as learner ─► registered ─► started ─► has a snapshot ─► promoted
     remove   member removed ─► its node stops, or is killed ─► unregistered
@@ -27,7 +27,7 @@ from conclave.cluster.errors import (
     WaitTimeout,
 )
 from conclave.cluster.management.commands import Commands
-from conclave.cluster.management.params import Add, Change
+from conclave.cluster.management.params import Add, Change, Defrag
 from conclave.cluster.management.registry import NodeRegistry
 from conclave.cluster.state import DOWN, State
 from conclave.cluster.supervisor.exit_cause import SALVAGE
@@ -52,7 +52,7 @@ T = TypeVar("T")
 
 
 class MemberCommands:
-    """The four commands, and the removal of nodes whose member was removed with etcdctl."""
+    """The commands, and the removal of nodes whose member was removed with etcdctl."""
 
     def __init__(
         self,
@@ -71,6 +71,7 @@ class MemberCommands:
         commands.supervisor.on_removed = self._retire
         commands.register(
             add=self._add,
+            defrag=self._defrag,
             promote=self._on_each(self._promote),
             remove=self._on_each(self._remove),
             replace=self._on_each(self._replace),
@@ -135,6 +136,22 @@ class MemberCommands:
             return await self._commands.on_each_node(params, one)
 
         return run
+
+    async def _defrag(self, params: Defrag) -> Mapping[str, Any]:
+        """etcd's maintenance request. It changes no membership, but needs the same client."""
+        deadline = _deadline(params.timeout_ms)
+
+        async def act(node: Node) -> bool:
+            if node.state is not State.RUNNING:
+                raise Degraded(f"it is {node.state.value}", hint="conclave status")
+            self._commands.check_hit("defrag", [node.name])
+            members = await asyncio.to_thread(self._load_members)
+            left_s = max(0.0, deadline - time.monotonic())
+            await asyncio.to_thread(members.defragment, node.direct_endpoint, left_s)
+            self._supervisor.events.append("node.defragmented", node.name)
+            return True
+
+        return await self._commands.on_each_node(params, act)
 
     async def _promote(self, node: Node, deadline: float) -> bool:
         if not node.learner:

@@ -54,6 +54,7 @@ SECTIONS: Mapping[str, Mapping[str, Method]] = {
         "pause": Method(params.Pause, AFFECTED),
         "resume": Method(params.Resume, AFFECTED),
         "transfer": Method(params.Transfer, "from to term ms"),
+        "defrag": Method(params.Defrag, AFFECTED),
     },
     "Members": {
         "add": Method(params.Add, "node id role client ms"),

@@ -139,6 +139,14 @@ class Transfer(Params, frozen=True):
     """Give up after this time."""
 
 
+class Defrag(OnNodes, frozen=True):
+    """Rewrite the databases of nodes without their unused space, one node after the other. A real
+    etcd answers no request meanwhile."""
+
+    timeout_ms: Milliseconds = 120_000
+    """Give up after this time."""
+
+
 class Add(Params, frozen=True):
     """Add a node to the cluster."""
 

@@ -164,7 +164,7 @@ class ProcessCommands:
     async def _end_at_once(self, process: Process, params: Kill) -> bool:
         """Kill a process, with its power loss and restart; False = there is none."""
         keeper = self._commands.keeper_of(process)
-        child, failures = process.child, list[ClusterError]()
+        child, life, failures = process.child, process.starts, list[ClusterError]()
 
         def lose_power() -> None:
             try:
@@ -185,7 +185,10 @@ class ProcessCommands:
         await process.obeyed()
         # Wait for the exit, so that the next command finds no dying process.
         await keeper.until(
-            lambda: process.child is not child, KILL_TIMEOUT_MS, f"end of {process.name}"
+            lambda: process.child is not child or process.starts != life,
+            # An outside process that was restarted at once may show that only when it serves.
+            START_TIMEOUT_MS if process.outside else KILL_TIMEOUT_MS,
+            f"end of {process.name}",
         )
         for failure in failures:
             raise failure
@@ -236,6 +239,8 @@ class ProcessCommands:
         return {"paths": {name: str(path) for name, path in (paths | logs).items()}}
 
     async def _add_service(self, params: AddService) -> Result:
+        if (permission := self._commands.engine.permission) is not None:
+            permission.check_service(params.settings.name)
         service = await self._services.add(params.settings, params.environment)
         return {"name": service.name, "port": service.port, "pid": service.pid}
 

@@ -32,16 +32,17 @@ class Program:
     Raises:
         ClusterError: it cannot run here.
     """
-    members: Callable[[ClientFiles | None, str], Members]
-    """Create the client for the members, from certificate files (None = no TLS) and a token."""
+    members: Callable[[ClientFiles | None, str, tuple[str, str] | None], Members]
+    """Create the client for the members, from certificate files (None = no TLS), a token and the
+    login of a target."""
 
 
-def load_members(tls: ClientFiles | None, token: str) -> Members:
+def load_members(tls: ClientFiles | None, token: str, login: tuple[str, str] | None) -> Members:
     """Create the usual client for members. Its first import takes longer than that of the
     supervisor, so call this in a thread."""
     from conclave.cluster.management.member_client import Members
 
-    return Members(tls, token)
+    return Members(tls, token, login)
 
 
 def etcd_program() -> Program:

@@ -73,7 +73,7 @@ class Outside(msgspec.Struct, frozen=True, kw_only=True):
     ID, which shows a restart between two checks."""
     start: str = ""
     start_timeout_s: float = COMMAND_S
-    """The process has to run this long after `start`."""
+    """The process has to run within this time after `start`."""
     stop: str = ""
     kill: str = ""
     """`{signal}` stands for the name of a signal. Without it, only KILL can be sent."""

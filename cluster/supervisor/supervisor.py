@@ -38,8 +38,8 @@ QUIET_TICK_S = 1.0
 """The interval while the cluster is ready and no command waits. Nodes report changes at once."""
 MEMORY_LOOK_S = 1.0
 LAG_WINDOW_TICKS = 20
-OUTSIDE_START_MS = 120_000
-"""For a member that others run: the command, the check, and a large database."""
+OUTSIDE_START_MS = 90_000
+"""For a member that others run: the command, and a large database."""
 Fork = Callable[[str], Awaitable[ForkedChild]]
 """Fork the node of that name, after the zygote has loaded.
 
@@ -134,7 +134,8 @@ class Supervisor(Processes[Node]):
     # Processes.
 
     def _start_timeout_ms(self, process: Node) -> float:
-        return OUTSIDE_START_MS if process.outside else super()._start_timeout_ms(process)
+        usual_ms = super()._start_timeout_ms(process)
+        return process.start_wait_ms + OUTSIDE_START_MS if process.outside else usual_ms
 
     async def _fork(self, process: Node) -> ForkedChild:
         return await self._fork_node(process.name)

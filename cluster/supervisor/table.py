@@ -31,6 +31,8 @@ class Node(Process):
     """Whether it is a member of a cluster that others run."""
     program: int | None = None
     """The process of such a member, if it is on this machine."""
+    start_wait_ms: float = 0.0
+    """How long its owner may take to start such a member."""
     learner: bool = False
     """Whether it has no vote, as far as is known."""
     published: bool = False

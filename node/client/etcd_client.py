@@ -36,6 +36,7 @@ __all__ = ["Address", "AnswerLost", "CallFailed", "ClientError", "EtcdClient", "
 
 _PAUSE_S: Final = 0.02
 """Pause between two attempts."""
+_STALE_TOKEN: Final = ("invalid auth token", "revision of auth store is old")
 
 
 class EtcdClient:
@@ -46,6 +47,7 @@ class EtcdClient:
         timeout_s: time for each call, including the connection; for a watch, time until it starts.
         token: auth token for all calls; "" = none.
         tls: trusted and own certificates for https:// endpoints; None = the system's trusted ones.
+        login: user and password, for a new token if there is none or a member refuses it.
 
     Every call may raise Unreachable or CallFailed.
     """
@@ -57,6 +59,7 @@ class EtcdClient:
         timeout_s: float = 5.0,
         token: str = "",
         tls: ClientFiles | None = None,
+        login: tuple[str, str] | None = None,
     ) -> None:
         """Check the arguments. The first call connects.
 
@@ -71,7 +74,8 @@ class EtcdClient:
         self._timeout = timeout_s
         self.token = token
         """Auth token for all calls; "" = none."""
-        self._login: tuple[str, str] | None = None
+        self._login = login
+        self._renews_token = login is not None
         self._preferred = 0
         self._connection: Connection | None = None
         self._loss = ""
@@ -188,6 +192,10 @@ class EtcdClient:
             "Maintenance/HashKV", rpc.HashKVRequest(revision=revision).SerializeToString()
         )
         return rpc.HashKVResponse.FromString(answer)
+
+    def defragment(self) -> None:
+        """Let the connected member rewrite its database without the unused space."""
+        self._write("Maintenance/Defragment", rpc.DefragmentRequest().SerializeToString())
 
     def members(self, *, local: bool = False) -> list[rpc.Member]:
         """List the members of the cluster. `local`: as the connected member knows them, which works
@@ -319,6 +327,19 @@ class EtcdClient:
             raise AnswerLost(f"{text}: {lost}" if str(lost) else text) from lost
 
     def _call(self, method: str, request: bytes, deadline: float) -> bytes:
+        """Make a call. A member forgets simple tokens when it restarts, and refuses the call."""
+        if self._renews_token and self._login is not None and method != "Auth/Authenticate":
+            try:
+                if self.token:
+                    return self._send(method, request, deadline)
+            except CallFailed as error:
+                if not error.text.endswith(_STALE_TOKEN):
+                    raise
+            self.log_in(*self._login)
+            deadline = time.monotonic() + self._timeout
+        return self._send(method, request, deadline)
+
+    def _send(self, method: str, request: bytes, deadline: float) -> bytes:
         """Make a call. Raises ConnectionLost if the connection was closed."""
         if self._connection is None or not self._connection.usable():
             self.close()

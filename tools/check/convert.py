@@ -69,7 +69,6 @@ REFUSED: Final = frozenset(
         "invalid sort option",
         "mvcc: required revision has been compacted",
         "mvcc: required revision is a future revision",
-        "mvcc: database space exceeded",
         "too large lease TTL",
         "requested lease not found",
         "lease already exists",
@@ -79,7 +78,8 @@ REFUSED: Final = frozenset(
     )
 )
 """Errors that prove that the request had no effect. After any other error, such as "no leader", the
-request may still take effect."""
+request may still take effect. etcd applies the write that passes its quota, and then answers
+"database space exceeded"."""
 
 _Answer: TypeAlias = (
     rpc_pb2.PutResponse

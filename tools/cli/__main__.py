@@ -21,7 +21,7 @@ from conclave.tools.signals import leave_signals, take_signals
 SECTIONS = {
     "Cluster": ("up", "down", "run", "ls", "rm", "status", "health", "wait", "env"),
     "Nodes": (
-        *("start", "stop", "restart", "kill", "pause", "resume", "transfer"),
+        *("start", "stop", "restart", "kill", "pause", "resume", "transfer", "defrag"),
         *("add", "promote", "remove", "replace"),
     ),
     "Services": ("service", "kube"),

@@ -94,10 +94,11 @@ def run_all(session: Session, drills: list[Drill], options: Mapping[str, Any]) -
         show_plans(session, drills)
         return
     opened: AbstractContextManager[tuple[ClusterClient, Path]]
+    target_state = None
     if options.get("target"):
         from conclave.tools.cli.target_run import open_outside
 
-        drills, opened = open_outside(session, drills, options)
+        drills, opened, target_state = open_outside(session, drills, options)
     else:
         running = None if options["own"] else running_cluster(session)
         opened = open_target(drills[0], running, session.note)
@@ -108,7 +109,7 @@ def run_all(session: Session, drills: list[Drill], options: Mapping[str, Any]) -
             reports = options["report_dir"] or root
             with ProgressBar(drills[0].name, shown=session.draws) as gauge:
                 for folder, report in run_drills(
-                    drills, client, reports, announcer(session, gauge)
+                    drills, client, reports, announcer(session, gauge), target_state
                 ):
                     ended.append((folder, report))
                     last = footprint(client.status())

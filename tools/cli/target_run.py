@@ -3,72 +3,160 @@ asks."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
-from contextlib import AbstractContextManager
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager, contextmanager
+from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from shlex import quote
+from typing import Any, NamedTuple
 
 import msgspec
 
 from conclave.cluster.client.client import ClusterClient
+from conclave.cluster.client.permission import KEYS, Permission
+from conclave.cluster.errors import ClusterError
 from conclave.tools.cli.deletion import confirm
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session
+from conclave.tools.drill.errors import BadDrill
+from conclave.tools.drill.plan.drill import Abort, Drill
+from conclave.tools.drill.plan.program import programs_of
+from conclave.tools.drill.plan.step import Heal, Resume, Start
+from conclave.tools.drill.plan.validate import validate_drill
+from conclave.tools.drill.plan.variable import as_written
+from conclave.tools.drill.report.document import TargetState
+from conclave.tools.drill.run.script import Script
+from conclave.tools.drill.target.ability import (
+    Abilities,
+    faults_of,
+    permission_for,
+    refuse_impossible,
+)
+from conclave.tools.drill.target.commands import abilities_of
+from conclave.tools.drill.target.control import controlled
+from conclave.tools.drill.target.ending import final_state
+from conclave.tools.drill.target.file import Target, load_target
+from conclave.tools.drill.target.room import history_text, lack_of_room
+from conclave.tools.drill.target.survey import LiveMember, survey, troubles, warnings
+from conclave.tools.drill.target.trial import Trial, failures_of, obstacles_of, try_commands
+from conclave.tools.drill.view.target import state_lines
 from conclave.tools.quantity import format_duration
 from conclave.tools.view.table import columns, printable
 
-if TYPE_CHECKING:
-    from conclave.tools.drill.plan.drill import Abort, Drill
-    from conclave.tools.drill.target.file import Target
-    from conclave.tools.drill.target.survey import LiveMember
+UNDO_ALL = (Resume(), Heal(), Start())
+Control = AbstractContextManager[tuple[ClusterClient, Path]]
 
 
-def open_outside(
-    session: Session, drills: Sequence[Drill], options: Mapping[str, Any]
-) -> tuple[list[Drill], AbstractContextManager[tuple[ClusterClient, Path]]]:
-    """Check drills and their target, and ask before anything is done. Returns the drills with the
-    limits of the target, and the context in which conclave controls its members.
+class Visit(NamedTuple):
+    """Drills that the user has agreed to."""
+
+    drills: list[Drill]
+    """With the limits of the target."""
+    control: Control
+    """The context in which conclave controls the members."""
+    state: Callable[[], TargetState]
+    """Looks at the target after a drill."""
+
+
+def open_outside(session: Session, drills: Sequence[Drill], options: Mapping[str, Any]) -> Visit:
+    """Check drills and their target, and ask before anything is done.
 
     Raises:
         BadDrill: the file is no target, or a step cannot work there.
-        Failure: the cluster is not healthy, or the answer is no.
+        Failure: the cluster is not healthy or not reached, or the answer is no.
     """
-    from conclave.tools.drill.plan.validate import validate_drill
-    from conclave.tools.drill.target.ability import refuse_impossible
-    from conclave.tools.drill.target.commands import abilities_of
-    from conclave.tools.drill.target.control import controlled
-    from conclave.tools.drill.target.file import load_target
-    from conclave.tools.drill.target.survey import survey, troubles
-
-    path, quorum_loss = options["target"], options["allow_quorum_loss"]
+    path = options["target"]
+    flags = {"quorum_loss": options["allow_quorum_loss"], "compaction": options["allow_compaction"]}
     target = load_target(path)
-    abilities = abilities_of(target)
     for drill in drills:
         validate_drill(drill, list(target.members))
-        refuse_impossible(drill, abilities, quorum_loss=quorum_loss)
-    members = survey(target)
-    if found := list(troubles(members)):
-        raise Failure(
-            f"no drill on {printable(path.name)}: {found[0]}",
-            code=Exit.DEGRADED,
-            cause="; ".join(found[1:]),
-            hint=f"conclave target check {path}",
-        )
-    limited = [
-        msgspec.structs.replace(drill, abort=stricter(drill.abort, target.abort))
-        for drill in drills
-    ]
-    for line in plan_lines(target, members, limited):
+        refuse_impossible(drill, abilities_of(target), **flags)
+    members = healthy_members(target, path, drills)
+    trials = try_commands(target)
+    abilities = tried_abilities(trials, path, drills, flags)
+    limited = [for_target(drill, target) for drill in drills]
+    permission = permission_for(limited, abilities, **flags)
+    for line in plan_lines(target, members, limited, abilities, permission):
         session.note(line)
     names = ", ".join(dict.fromkeys(drill.name for drill in drills))
     confirm(session, f"run {names} on the etcd of {path.name}", options["yes"], "nothing was done")
-    return limited, controlled(target, members, session.note, quorum_loss=quorum_loss)
+    if not options["yes"]:  # the question may have been open for long
+        members = healthy_members(target, path, drills)
+    state = partial(final_state, target, members)
+    control = controlled(target, members, trials, permission, session.note)
+    return Visit(limited, telling_state(session, control, state), state)
+
+
+def healthy_members(target: Target, path: Path, drills: Sequence[Drill]) -> list[LiveMember]:
+    """Look at the members.
+
+    Raises:
+        Failure: the cluster is not healthy, or has no room for the load.
+    """
+    members = survey(target)
+    refuse(path, list(troubles(members)), f"conclave target check {quote(str(path))}")
+    lacks = (lack_of_room(members, drill.workload) for drill in drills)
+    refuse(path, [*filter(None, lacks)][:1], "lower workload.rate, or compact and defrag the etcd")
+    return members
+
+
+def tried_abilities(
+    trials: Sequence[Trial], path: Path, drills: Sequence[Drill], flags: Mapping[str, bool]
+) -> Abilities:
+    """Return the actions that have passed their trial.
+
+    Raises:
+        Failure: the commands do not reach a member.
+        BadDrill: a drill needs another action.
+    """
+    unreached = [trial for trial in trials if "check" in trial.failures]
+    refuse(path, list(failures_of(unreached)), f"conclave target check {quote(str(path))}")
+    abilities = {trial.name: trial.actions for trial in trials}
+    try:
+        for drill in drills:
+            refuse_impossible(drill, abilities, **flags)
+    except BadDrill as error:
+        why = "; ".join([*obstacles_of(trials), *failures_of(trials)])
+        text = f"{error.message} that would work ({why})"
+        raise BadDrill(text, hint=error.hint, data=error.data) from error
+    return abilities
+
+
+def refuse(path: Path, reasons: Sequence[str], hint: str) -> None:
+    """Raise a `Failure` if there is a reason against drills."""
+    if reasons:
+        raise Failure(
+            f"no drill on {printable(path.name)}: {reasons[0]}",
+            code=Exit.DEGRADED,
+            cause="; ".join(reasons[1:]),
+            hint=hint,
+        )
+
+
+@contextmanager
+def telling_state(
+    session: Session, control: Control, state: Callable[[], TargetState]
+) -> Iterator[tuple[ClusterClient, Path]]:
+    """Print the state of the target if a drill ends without a report, which would have it."""
+    began = False
+    try:
+        with control as opened:
+            began = True
+            yield opened
+    except ClusterError:
+        for line in state_lines(state()) if began else ():
+            session.note(printable(line))
+        raise
+
+
+def for_target(drill: Drill, target: Target) -> Drill:
+    """Return a drill with the limits of the target. Whatever `always` says, all is undone."""
+    always = drill.always if drill.always[-3:] == UNDO_ALL else (*drill.always, *UNDO_ALL)
+    return msgspec.structs.replace(drill, abort=stricter(drill.abort, target.abort), always=always)
 
 
 def stricter(one: Abort, other: Abort) -> Abort:
     """Join the limits of a drill and of its target."""
-    from conclave.tools.drill.plan.drill import Abort
-
     limits = [each.unavailable_ms for each in (one, other) if each.unavailable_ms is not None]
     return Abort(
         unavailable_ms=min(limits, default=None),
@@ -78,35 +166,48 @@ def stricter(one: Abort, other: Abort) -> Abort:
 
 
 def plan_lines(
-    target: Target, members: Sequence[LiveMember], drills: Sequence[Drill]
+    target: Target,
+    members: Sequence[LiveMember],
+    drills: Sequence[Drill],
+    abilities: Abilities,
+    permission: Permission,
 ) -> Iterator[str]:
     """Yield what a person has to know before the drills begin."""
-    from conclave.tools.drill.target.ability import faults_of
-    from conclave.tools.drill.target.survey import warnings
-
     yield from columns(member_rows(target, members))
-    yield from (f"warning: {text}" for text in warnings(list(members)))
+    yield from (f"warning: {printable(text)}" for text in warnings(list(members)))
     for drill in {drill.name: drill for drill in drills}.values():
-        faults = " · ".join(faults_of(drill, list(target.members))) or "no faults"
+        faults = " · ".join(faults_of(drill, abilities)) or "no faults"
+        if isinstance(drill, Script):
+            allowed = "all faults that the target file allows: " if drill.faults is None else ""
+            faults = f"Python code, which may use {allowed}{faults}"
         yield f"{printable(drill.name)}: {printable(faults)}"
+        if isinstance(drill, Script):
+            yield "  if it uses an etcd client of its own, that can write any key"
+        for program in programs_of(msgspec.structs.replace(drill, abort=Abort())):
+            yield f"  runs your program, which can write any key: {printable(program)}"
         limit_ms, commands = drill.abort.unavailable_ms, drill.abort.command
         limits = (
             [] if limit_ms is None else [f"clients cannot write for {format_duration(limit_ms)}"]
         )
-        limits += [f"{printable(command)} fails" for command in commands]
+        limits += [f"{printable(as_written(command))} fails" for command in commands]
         yield f"  ends early if {' or '.join(limits)}" if limits else "  has no limit (key abort)"
+    if permission.quorum_loss:
+        yield "faults may take the quorum"
+    if permission.compaction:
+        yield "the history of all keys may be compacted, also that of other clients"
+    yield f"conclave writes only keys below {KEYS.decode()}, and deletes them at the end"
+    yield history_text(members, drills)
 
 
 def member_rows(target: Target, members: Sequence[LiveMember]) -> list[list[str]]:
     """Return a table of the members."""
     rows = [["MEMBER", "ROLE", "ENDPOINT", "COMMANDS RUN", "VERSION"]]
     for member in members:
-        role = "leader" if member.leads else "learner" if member.learner else "follower"
         via = printable(str(target.members[member.name].via))
         rows.append(
             [
                 member.name,
-                "-" if member.error else role,
+                member.role or "-",
                 member.endpoint,
                 via,
                 member.version or "-",

@@ -95,7 +95,7 @@ DOCUMENTS = (
     Document("kube env", "kube-env", "variables? unset?"),
     *(
         Document(name, name, AFFECTED)
-        for name in ("start", "stop", "restart", "kill", "pause", "resume")
+        for name in ("start", "stop", "restart", "kill", "pause", "resume", "defrag")
     ),
     Document("transfer", "transfer", "from to term ms"),
     Document("add", "add", "node id client role ms"),

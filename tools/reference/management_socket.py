@@ -83,6 +83,7 @@ EVENTS: Mapping[str, str] = {
     "node.signalled, node.stopping, node.exited": "end of a node; `exited` has the keys of "
     "[Exit](#exit)",
     "node.paused, node.resumed": "a suspended process",
+    "node.defragmented": "it has rewritten its database",
     "node.silent": "a member that others run does not answer since `since_ms`",
     "node.backoff, node.failed": "a restart is delayed, or given up",
     "node.refused, node.quarantined, node.storage_failed, node.invariant, node.removed": "a node "

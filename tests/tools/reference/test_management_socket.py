@@ -55,7 +55,7 @@ CALLS: list[tuple[str, dict[str, Any]]] = [
     ("service.rm", {"name": "sleeper"}),
 ]
 """A tour of all methods, except those that need real members, and `down`, which is the last."""
-REAL_ONLY = {"add", "save", "restore"}
+REAL_ONLY = {"add", "defrag", "save", "restore"}
 
 
 LISTED = {each for names in EVENTS for each in names.split(", ")}

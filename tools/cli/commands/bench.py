@@ -74,10 +74,12 @@ def bench_command(session: Session, /, **options: Any) -> None:
     watch or kubernetes (the writes of its API server). Delete the keys afterwards with: conclave kv
     del bench/ --prefix
     """
+    from conclave.cluster.client.permission import check_owned
     from conclave.tools.bench.errors import BenchFailed
     from conclave.tools.bench.load import measure
 
-    endpoints, tls = destination(session, options)
+    endpoints, tls, status = destination(session, options)
+    check_owned(status, "a benchmark")
     total = options["total"] or None
     try:
         plan = plan_of(options, endpoints, tls, load_token(session, options))

@@ -43,8 +43,7 @@ def check_command(session: Session, /, **options: Any) -> None:
 
     hint = status_command(options)
     client = None if options["endpoints"] else connect(session)
-    status = client.status() if client else None
-    endpoints, tls = destination(session, options)
+    endpoints, tls, status = destination(session, options)
     token = load_token(session, options)
     drill = with_seed(Drill(name="check", title="A load, and no faults", steps=()))
     try:

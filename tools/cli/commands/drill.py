@@ -249,6 +249,9 @@ def refuse_endpoint_options() -> None:
     help="File of an etcd that others run; see conclave target.",
 )
 @click.option("--allow-quorum-loss", is_flag=True, help="With --target: steps may take the quorum.")
+@click.option(
+    "--allow-compaction", is_flag=True, help="With --target: steps may compact the history."
+)
 @click.option("--yes", is_flag=True, help="With --target: do not ask.")
 @client_tls_options
 @user_options

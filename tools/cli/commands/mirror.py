@@ -208,7 +208,7 @@ def progress_line(progress: Progress) -> str:
 @contextmanager
 def connected(session: Session, options: Mapping[str, Any], side: str) -> Iterator[EtcdClient]:
     """A client of one end, which is the name of a cluster or a list of endpoints."""
-    from conclave.node.client.etcd_client import EtcdClient
+    from conclave.cluster.client.permission import client_for
 
     text = options[side]
     certificates = {
@@ -224,7 +224,7 @@ def connected(session: Session, options: Mapping[str, Any], side: str) -> Iterat
     files = client_files(certificates, status)
     given = {"user": options[f"{side}_user"], "password": options[f"{side}_password"]}
     login = read_login(given, password_variable(side))
-    with EtcdClient(endpoints, tls=files, timeout_s=CALL_S) as client:
+    with client_for(status, endpoints, tls=files, timeout_s=CALL_S) as client:
         if login is not None:
             client.log_in(*login)
         yield client

@@ -110,6 +110,20 @@ resume_command = _command(
     "Continue paused nodes.",
     "Continue paused nodes and services with SIGCONT. Those that run are left alone.",
 )
+defrag_command = _command(
+    "defrag",
+    "Rewrite the databases of nodes, to free space.",
+    "Rewrite the databases of nodes without their unused space, one node after the other.\n\n"
+    "A real etcd answers no request meanwhile.",
+    click.option(
+        "--timeout",
+        "timeout_ms",
+        type=whole_duration,
+        default="2m",
+        show_default=True,
+        help="Give up after this time.",
+    ),
+)
 promote_command = _command(
     "promote",
     "Turn learners into voters.",

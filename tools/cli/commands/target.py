@@ -38,19 +38,23 @@ def check_command(session: Session, path: Path) -> None:
 
     from conclave.tools.cli.target_run import member_rows
     from conclave.tools.drill.library import NAMES, built_in
+    from conclave.tools.drill.plan.drill import Workload
     from conclave.tools.drill.target.ability import objection_to
     from conclave.tools.drill.target.file import load_target
+    from conclave.tools.drill.target.room import lack_of_room
     from conclave.tools.drill.target.survey import survey, troubles, warnings
-    from conclave.tools.drill.target.trial import try_commands
+    from conclave.tools.drill.target.trial import failures_of, obstacles_of, try_commands
 
     target = load_target(path)
     members, trials = survey(target), try_commands(target)
     found = list(troubles(members))
-    failures = [f"{t.name}: {action}: {why}" for t in trials for action, why in t.failures.items()]
+    if not found and (lack := lack_of_room(members, Workload())):
+        found.append(lack)
+    failures = list(failures_of(trials))
     abilities = {trial.name: trial.actions for trial in trials}
     drills = {name: objection_to(built_in(name), abilities) for name in NAMES}
-    for text in warnings(members):
-        session.note(f"warning: {text}")
+    for text in (*warnings(members), *obstacles_of(trials)):
+        session.note(f"warning: {printable(text)}")
     rows = member_rows(target, members)
     rows[0].append("CAN")
     for row, trial in zip(rows[1:], trials, strict=True):

@@ -46,12 +46,13 @@ def connected(session: Session, options: Mapping[str, Any]) -> Iterator[EtcdClie
     Raises:
         Failure: a call of the client failed.
     """
-    from conclave.node.client.etcd_client import CallFailed, ClientError, EtcdClient
+    from conclave.cluster.client.permission import client_for
+    from conclave.node.client.etcd_client import CallFailed, ClientError
 
-    endpoints, tls = destination(session, options)
+    endpoints, tls, status = destination(session, options)
     login = read_login(options)
     try:
-        with EtcdClient(endpoints, timeout_s=options["timeout"] / 1_000, tls=tls) as client:
+        with client_for(status, endpoints, timeout_s=options["timeout"] / 1_000, tls=tls) as client:
             if login is not None:
                 client.log_in(*login)
             yield client

@@ -41,13 +41,16 @@ def client_files(options: Mapping[str, Any], status: StatusDocument | None) -> C
     return ClientFiles(cacert=typed.cacert or known["cacert"], cert=shown.cert, key=shown.key)
 
 
-def destination(session: Session, options: Mapping[str, Any]) -> tuple[list[str], ClientFiles]:
-    """Endpoints and certificates: those that were typed, else those of the chosen cluster."""
+def destination(
+    session: Session, options: Mapping[str, Any]
+) -> tuple[list[str], ClientFiles, StatusDocument | None]:
+    """Endpoints and certificates: those that were typed, else those of the chosen cluster with its
+    status."""
     given = options["endpoints"]
     if given:
-        return given.split(","), client_files(options, None)
+        return given.split(","), client_files(options, None), None
     status = connect(session).status()
-    return endpoints_of(status), client_files(options, status)
+    return endpoints_of(status), client_files(options, status), status
 
 
 def warn_about_byte_order_marks(session: Session, status: StatusDocument) -> None:

@@ -2,7 +2,7 @@
 
     violated   a check found a broken promise of etcd
     void       too little traffic, an undecided check or figure, or no state at the end
-    aborted    a step failed, or the run was interrupted
+    aborted    a step failed, the run was interrupted, or a target is not as it was found
     budget     the run exceeded its budget
     passed     none of these
 
@@ -12,6 +12,7 @@ known cause comes first among the reasons.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import Any, Final, Literal, NamedTuple, TypeVar
 
@@ -19,6 +20,7 @@ import msgspec
 from msgspec.structs import replace
 
 from conclave.tools.check import Bounds, History, Result, Verdict, check_history
+from conclave.tools.check.agreement import CHECK as AGREEMENT
 from conclave.tools.check.history import ClockRate
 from conclave.tools.check.linearizability import CONFIGURATIONS_MAX
 from conclave.tools.drill.judge.budget import budget_lines, service_budget_lines
@@ -54,6 +56,7 @@ from conclave.tools.drill.report.document import (
     Injection,
     Outcome,
     Report,
+    TargetState,
 )
 
 STEPS_MAX: Final = 20_000
@@ -101,6 +104,7 @@ class Run(msgspec.Struct, frozen=True, kw_only=True):
     """Why no step was executed."""
     slow: bool = False
     """The run is void because of low speed; all nodes ran without a fault."""
+    target: TargetState | None = None
 
 
 class Reason(NamedTuple):
@@ -119,7 +123,7 @@ def judge_run(run: Run, history: History) -> Report:
         report,
         checks=(
             *(
-                _check_result(verdict, gap)
+                _unchecked(run, history, verdict) or _check_result(verdict, gap)
                 for verdict in check_history(with_known_outcomes(history), bounds_for(history))
             ),
             *_user_checks(run, report),
@@ -137,11 +141,18 @@ def judge_run(run: Run, history: History) -> Report:
         ),
     )
     aborted = [Reason(Outcome.ABORTED, run.aborted)] if run.aborted else []
+    # The members of a target do not depend on the speed of this machine.
+    certain = run.refused or run.target is not None
+    left = [
+        Reason(Outcome.ABORTED, f"the target is not as it was found: {text}")
+        for text in (run.target.troubles if run.target else ())
+    ]
     reasons = [
         *_violations(report),
-        *(aborted if run.refused else ()),
+        *(aborted if certain else ()),
+        *left,
         *_void_reasons(run, report),
-        *(() if run.refused else aborted),
+        *(() if certain else aborted),
         *_budget_reasons(report),
     ]
     reasons = [*_cause_reasons(run, report, reasons), *reasons]
@@ -204,6 +215,7 @@ def measure_run(run: Run, history: History) -> Report:
         slices=tuple(slices_of(samples, ended_ms)),
         events=run.events,
         logs=run.logs,
+        target=run.target,
         services=tuple(service_results(run.services, run.events, run.injections, ended_ms)),
     )
 
@@ -233,6 +245,21 @@ def _user_checks(run: Run, report: Report) -> Iterator[CheckResult]:
         )
     if run.exec_failed:
         yield CheckResult(name="exec", result="violated", findings=(run.exec_failed,))
+
+
+def _unchecked(run: Run, history: History, verdict: Verdict) -> CheckResult | None:
+    """Return "unchecked" for an agreement that was not shown by the hashes of all members."""
+    if verdict.check != AGREEMENT or verdict.result != Result.OK:
+        return None
+    removed = sum(event["type"] == "member.removed" for event in run.events)
+    asked = run.recording.endpoints - removed
+    comparable = Counter((each.revision, each.compact_revision) for each in history.hashes)
+    compared = max(comparable.values(), default=0)
+    if compared >= asked:
+        return None
+    why = run.recording.note or "they have compacted their history differently"
+    note = f"{compared} of {asked} members gave a hash to compare: {why}"
+    return CheckResult(name=verdict.check, result="unchecked", note=note)
 
 
 def _check_result(verdict: Verdict, gap: str) -> CheckResult:
@@ -277,7 +304,7 @@ def _cause_reasons(run: Run, report: Report, reasons: Sequence[Reason]) -> Itera
         yield Reason(worst, outside)
     elif worst is Outcome.ABORTED:
         explained = run.refused or run.aborted == INTERRUPTED or node_cannot_run(report.events)
-        if not explained and (outside or stalled):
+        if not explained and run.target is None and (outside or stalled):
             yield Reason(worst, outside or stalled)
     elif worst is Outcome.BUDGET and outside and _within_eased_budget(run, report):
         yield Reason(Outcome.VOID, outside)

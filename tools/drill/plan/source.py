@@ -23,6 +23,7 @@ import yaml
 from conclave.tools.drill.errors import BadDrill
 from conclave.tools.drill.plan.drill import Drill
 from conclave.tools.drill.plan.file import read_drill
+from conclave.tools.drill.plan.step import STEP_TYPES
 from conclave.transport.text_file import BadText, decode_text
 
 DECORATOR: Final = "drill"
@@ -37,11 +38,33 @@ def drill_of(function: str, documentation: str, keys: Mapping[str, Any]) -> Dril
     Raises:
         BadDrill: an argument is invalid.
     """
+    declared_faults(function, keys)
     document = {"name": function.replace("_", "-"), **keys, "steps": ["heal"]}
+    document.pop("faults", None)
     if title := documentation.strip().partition("\n")[0]:
         document.setdefault("title", title)
     found = read_drill(yaml.safe_dump(document), f"@drill of {function}", {})
     return msgspec.structs.replace(found, steps=())
+
+
+def declared_faults(function: str, keys: Mapping[str, Any]) -> tuple[str, ...] | None:
+    """Return the argument `faults`: the steps that the function may use on a target; None = all.
+
+    Raises:
+        BadDrill: one of them is no fault.
+    """
+    given = keys.get("faults")
+    if given is None:
+        return None
+    known = [name for name, kind in STEP_TYPES.items() if getattr(kind, "harmful", False)]
+    names = tuple(given) if isinstance(given, list | tuple | set) else (given,)
+    for name in names:
+        if name not in known:
+            raise BadDrill(
+                f"@drill of {function}: faults: {name!r} is no fault",
+                hint=f"one of: {', '.join(known)}",
+            )
+    return names
 
 
 def read_source(path: Path, on_computed: Callable[[str], None]) -> Drill:

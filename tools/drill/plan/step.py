@@ -110,6 +110,10 @@ class Transfer(api.Transfer, Command, frozen=True):
     attempts: ClassVar[int] = 5
 
 
+class Defrag(api.Defrag, Command, frozen=True):
+    must_change: ClassVar[bool] = True
+
+
 class Add(api.Add, Command, frozen=True):
     pass
 
@@ -253,7 +257,7 @@ STEP_TYPES: Mapping[str, type[Step]] = {
     kind.__name__.lower(): kind
     for kind in (
         *(Start, Stop, Restart, Kill, Pause, Resume, Transfer, Add, Promote, Remove, Replace),
-        *(Partition, Link, Slow, Failpoint, Heal, Compact, Exec, Sleep, Wait),
+        *(Defrag, Partition, Link, Slow, Failpoint, Heal, Compact, Exec, Sleep, Wait),
     )
 }
 """Steps that hold no other steps, by their names in a drill file."""

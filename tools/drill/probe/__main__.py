@@ -73,6 +73,8 @@ async def _serve(
     machine = MachineLoad()
     flushing = asyncio.create_task(_flush(file, machine))
     while isinstance(question := decode_question.decode(await questions.readline()), AskLive):
+        if question.halt:
+            clients.stop_load()
         _reply(recorder.live())
     ended_ns = monotonic_ns()
     known, missing = await clients.finish(question.patience_s)
@@ -87,6 +89,7 @@ async def _serve(
         settled=known,
         note="; ".join(missing),
         busiest=machine.busiest,
+        endpoints=len(order.endpoints),
     )
     _reply(recording)
 

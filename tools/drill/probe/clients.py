@@ -19,6 +19,7 @@ from itertools import count
 from time import monotonic, monotonic_ns, time_ns
 from typing import Final
 
+from conclave.cluster.client.permission import LOAD_KEYS
 from conclave.node.proto import rpc
 from conclave.tools.bench.endpoint import Endpoint
 from conclave.tools.check.convert import message_of
@@ -34,8 +35,6 @@ from conclave.tools.drill.probe.recorder import PATHS, Recorder
 from conclave.tools.drill.probe.watcher import Watcher
 from conclave.tools.drill.report.document import FAILOVER
 
-PREFIX, PREFIX_END = b"drill/", b"drill0"
-"""All keys of all loads are in this interval."""
 PATIENCE_S: Final = 10.0
 """Time limit of the first connections."""
 ABANDON_S: Final = 60.0
@@ -62,7 +61,7 @@ class Clients:
     ) -> None:
         # Each run has its own keys, even if an earlier run had the same seed.
         mark = time_ns()
-        prefix = b"%s%x/" % (PREFIX, mark)
+        prefix = b"%s%x/" % (LOAD_KEYS, mark)
         self._interval = (prefix, prefix[:-1] + b"0")
         self._first_lease = mark & LEASE_MAX
         self._login = Login(*login) if login is not None else None
@@ -103,7 +102,7 @@ class Clients:
     async def finish(self, patience_s: float) -> tuple[bool, list[str]]:
         """Stop the load, and read the final state. Returns whether it is known, and what is
         missing."""
-        self._stop_load()
+        self.stop_load()
         while self._recorder.open:  # every acknowledged write has to be older than the last write
             await asyncio.sleep(IDLE_S)
         known = await self._final_read.look(self._watchers, self._mix.value(), patience_s)
@@ -114,7 +113,7 @@ class Clients:
     async def abandon(self) -> None:
         """Stop the load, and delete its keys. A cluster that others run may have to recover first;
         one that has ended is not waited for."""
-        self._stop_load()
+        self.stop_load()
         until_s, calm = monotonic() + ABANDON_S, 0
         while calm < CALM_LOOKS and monotonic() < until_s:
             # A write without an answer may still take effect.
@@ -124,7 +123,8 @@ class Clients:
             if not any(connection.connected for connection in self._connections):
                 return
 
-    def _stop_load(self) -> None:
+    def stop_load(self) -> None:
+        """Send no more requests. The watches go on."""
         for client in self._open_loops:
             client.stop()
         for lease_client in self._lease_clients:

@@ -35,9 +35,15 @@ class Compacted(Exception):
     """The state at the last write was compacted."""
 
 
-def _stop_if_compacted(error: str) -> None:
+class Refused(Exception):
+    """A member refuses the request, and would refuse it again."""
+
+
+def _stop_if_refused(error: str) -> None:
     if error == COMPACTED:
         raise Compacted
+    if error.endswith(("permission denied", "database space exceeded")):
+        raise Refused(error)
 
 
 class FinalRead:
@@ -63,10 +69,11 @@ class FinalRead:
         try:
             async with asyncio.timeout(patience_s):
                 last = await self._last_write(value)
-        except TimeoutError:
+        except (TimeoutError, Refused):
             self.missing.append("no write was acknowledged at the end")
             for watcher in watchers:
                 watcher.finish(0)
+            await self.delete_keys()  # a full database refuses puts, but no deletion
             return False
         replay = Watcher(
             REPLAY, self._connections, self._interval, self._began, self._recorder, AGAIN_S * 20
@@ -86,6 +93,7 @@ class FinalRead:
             answer = await self._recorder.request(CLIENT, connection, put)
             if answer.response is not None:
                 return answer.response.revision
+            _stop_if_refused(answer.error)
             # An unanswered attempt may have taken effect, so the next one writes a different value.
             put = Put(put.key, put.value + b"+")
             await asyncio.sleep(AGAIN_S)
@@ -109,11 +117,13 @@ class FinalRead:
                 while (
                     answer := await self._recorder.request(CLIENT, connection, everything)
                 ).response is None:
-                    _stop_if_compacted(answer.error)
+                    _stop_if_refused(answer.error)
                     await asyncio.sleep(AGAIN_S)
                 self._recorder.write(await self._hash(connection, last))
         except TimeoutError:
             self.missing.append(f"{connection.endpoint} did not answer the final read")
+        except Refused as refusal:
+            self.missing.append(f"{connection.endpoint} refused the final read: {refusal}")
         except Compacted:
             self.missing.append(
                 f"another program compacted the final state of {connection.endpoint}"
@@ -122,7 +132,7 @@ class FinalRead:
     async def _hash(self, connection: ProbeConnection, last: int) -> HashReport:
         request = rpc.HashKVRequest(revision=last).SerializeToString()
         while (answer := await connection.request(HASH, request)).message is None:
-            _stop_if_compacted(answer.error)
+            _stop_if_refused(answer.error)
             await asyncio.sleep(AGAIN_S)
         response = rpc.HashKVResponse.FromString(answer.message)
         return HashReport(

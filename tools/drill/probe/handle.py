@@ -105,6 +105,14 @@ class Probe:
         """
         return self._ask(AskLive(), Live, ANSWER_S)
 
+    def halt(self) -> None:
+        """End the load at once. `stop` still reads the final state.
+
+        Raises:
+            NoLoad: the probe has died.
+        """
+        self._ask(AskLive(halt=True), Live, ANSWER_S)
+
     def stop(self, patience_s: float = 30.0) -> Recording:
         """Stop the load, and read the final state. All faults must have ended.
 

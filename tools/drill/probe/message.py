@@ -36,6 +36,9 @@ class StartLoad(msgspec.Struct, frozen=True, kw_only=True, tag=True):
 class AskLive(msgspec.Struct, frozen=True, tag=True):
     """Ask for live figures."""
 
+    halt: bool = False
+    """Also end the requests of all clients."""
+
 
 class Stop(msgspec.Struct, frozen=True, tag=True):
     """Stop the load, wait up to `patience_s` for the cluster to serve, and read the final state."""
@@ -88,6 +91,8 @@ class Recording(msgspec.Struct, frozen=True, kw_only=True, tag=True):
     """What is missing in the final state, as text."""
     busiest: float = 0.0
     """Processes that ran or waited for a processor, on average over the busiest seconds."""
+    endpoints: int = 0
+    """How many were asked for the final state; 0 = not recorded."""
 
     def at_ms(self, monotonic_ns: int) -> float:
         """Convert to milliseconds since the load began."""

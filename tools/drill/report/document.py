@@ -170,8 +170,9 @@ class CheckResult(msgspec.Struct, frozen=True, kw_only=True):
 
     name: str
     """The checked promise."""
-    result: Literal["ok", "violated", "unknown"]
-    """"unknown": the check could not decide."""
+    result: Literal["ok", "violated", "unknown", "unchecked"]
+    """"unknown": the check could not decide. "unchecked": the members did not give what it
+    needs."""
     findings: tuple[str, ...] = ()
     """What it found, one text each."""
     note: str = ""
@@ -266,6 +267,30 @@ class ServiceResult(msgspec.Struct, frozen=True, kw_only=True):
     """In order of time."""
 
 
+class MemberState(msgspec.Struct, frozen=True, kw_only=True):
+    """A member of a target after a drill."""
+
+    name: str
+    """As in the target file."""
+    role: str
+    """leader, follower or learner; "" = it does not serve."""
+
+
+class TargetState(msgspec.Struct, frozen=True, kw_only=True):
+    """An etcd that others run, after a drill."""
+
+    members: tuple[MemberState, ...]
+    """All members."""
+    alarms: tuple[str, ...] | None
+    """Such as NOSPACE; None = not checked, because no member answers."""
+    keys_left: int | None
+    """Keys that the drill has written and could not delete; None = not checked."""
+    troubles: tuple[str, ...] = ()
+    """What is not as it was found."""
+    repairs: tuple[str, ...] = ()
+    """Commands that mend it."""
+
+
 class Report(msgspec.Struct, frozen=True, kw_only=True):
     """The content of report.json, schema conclave/drill-report.v1."""
 
@@ -324,6 +349,8 @@ class Report(msgspec.Struct, frozen=True, kw_only=True):
     """The supervisor's events, as in events.jsonl, with `at_ms`."""
     logs: dict[str, tuple[str, ...]] = {}
     """Log lines around faults, by node."""
+    target: TargetState | None = None
+    """The state in which the drill has left an etcd that others run."""
 
     def __post_init__(self) -> None:
         if not self.leader_loss:

@@ -13,9 +13,9 @@ import msgspec
 from conclave.cluster.client.client import ClusterClient
 from conclave.tools.drill.plan.drill import Drill
 from conclave.tools.drill.report.archive import new_folder
-from conclave.tools.drill.report.document import Report
+from conclave.tools.drill.report.document import Report, TargetState
 from conclave.tools.drill.run.rejudge import save_run
-from conclave.tools.drill.run.runner import OnProgress, run_drill
+from conclave.tools.drill.run.runner import OnProgress, objection_of, run_drill
 
 SEEDS = 1 << 31
 
@@ -35,11 +35,13 @@ def run_drills(
     client: ClusterClient,
     root: Path,
     begin: Callable[[Drill], OnProgress],
+    target_state: Callable[[], TargetState] | None = None,
 ) -> Iterator[tuple[Path, Report]]:
     """Run the drills, and yield each report as soon as it is written.
 
     Args:
         begin: called with each drill. It returns the function that receives the progress.
+        target_state: as for `run_drill`. No further drill runs on a target that needs repair.
 
     Raises:
         ClusterError: as `run_drill`. The folder of that run is deleted.
@@ -47,7 +49,7 @@ def run_drills(
     for drill in map(with_seed, drills):
         folder = new_folder(root, drill.name, datetime.now(UTC))
         try:
-            report, interruption = run_drill(drill, client, folder, begin(drill))
+            report, interruption = run_drill(drill, client, folder, begin(drill), target_state)
         except BaseException:
             shutil.rmtree(folder)
             raise
@@ -55,3 +57,5 @@ def run_drills(
         yield folder, report
         if interruption is not None:
             raise interruption
+        if report.target and (report.target.troubles or objection_of(client.status())):
+            return

@@ -22,7 +22,7 @@ def footprint(status: StatusDocument) -> Footprint:
     figures: dict[str, float] = {}
     for name, pid in pids.items():
         if pid is not None:
-            with suppress(psutil.Error, OSError):
+            with suppress(psutil.Error, OSError, KeyError):  # a zombie has no memory
                 figures |= _process(name, psutil.Process(pid))
     with suppress(psutil.Error):
         family = psutil.Process(status["supervisor"]["pid"]).children(recursive=True)
@@ -44,9 +44,8 @@ def growth_lines(first: Footprint, last: Footprint) -> list[list[str]]:
 
 def _process(name: str, process: psutil.Process) -> dict[str, float]:
     """Return private and shared memory, open files and threads. Mapped files are left out."""
-    sizes = dict(
-        line.split(":", 1) for line in Path(f"/proc/{process.pid}/status").read_text().splitlines()
-    )
+    text = Path(f"/proc/{process.pid}/status").read_text(errors="replace")
+    sizes = dict(line.partition(":")[::2] for line in text.splitlines())
     kibibytes = {key: int(sizes[key].split()[0]) for key in ("RssAnon", "RssShmem")}
     return {
         f"{name}_memory_bytes": kibibytes["RssAnon"] * 1024.0,

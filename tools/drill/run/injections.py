@@ -104,9 +104,18 @@ def _ended_ms(done: DoneStep, events: Sequence[Event]) -> float | None:
         return done.returned_ms
     key, parts = ("fault", done.faults) if done.faults else ("node", done.nodes)
     ended: dict[object, float] = {}
+    starting: dict[object, float] = {}
+    """A start ends the fault only if the node then serves."""
     for event in events:
-        if event["type"] in kinds and event["at_ms"] > done.at_ms and event.get(key) in parts:
-            ended.setdefault(event[key], event["at_ms"])
+        kind, part = event["type"], event.get(key)
+        if event["at_ms"] <= done.at_ms or part not in parts:
+            continue
+        if kind == "node.starting" and kind in kinds:
+            starting[part] = event["at_ms"]
+        elif kind == "node.serving" and part in starting:
+            ended.setdefault(part, starting[part])
+        elif kind in kinds:
+            ended.setdefault(part, event["at_ms"])
     return max(ended.values()) if parts and len(ended) == len(parts) else None
 
 

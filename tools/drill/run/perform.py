@@ -18,11 +18,11 @@ from threading import Event, Thread
 from typing import Any, TypeVar
 
 from conclave.cluster.client.client import ClusterClient
+from conclave.cluster.client.etcd_access import open_client
 from conclave.cluster.document import StatusDocument, endpoints_of
 from conclave.cluster.errors import ClusterError, WaitTimeout
 from conclave.cluster.service_settings import shell_command
-from conclave.cluster.tls import files_of
-from conclave.node.client.etcd_client import ClientError, EtcdClient
+from conclave.node.client.etcd_client import ClientError
 from conclave.node.proto import rpc
 from conclave.tools.check import Operation
 from conclave.tools.check.history import Compact as Compaction
@@ -264,8 +264,7 @@ class Performer:
         at_ms, status = self.now_ms(), self._cluster.status()
         answer: CompactResponse | None = None
         try:
-            tls, token = files_of(status), self._cluster.token()
-            with EtcdClient(endpoints_of(status), tls=tls, token=token) as client:
+            with open_client(status, endpoints_of(status), token=self._cluster.token()) as client:
                 count = rpc.RangeRequest(key=b"\0", count_only=True)
                 revision = client.range(count).header.revision
                 start_ns = time.monotonic_ns()

@@ -22,6 +22,7 @@ from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.document import Event, StatusDocument, endpoints_of
 from conclave.cluster.errors import ClusterError
 from conclave.cluster.event import rfc3339
+from conclave.cluster.state import DOWN, State
 from conclave.cluster.tls import files_of
 from conclave.tools.check import HistoryWriter, Operation
 from conclave.tools.drill.judge.judge import Run
@@ -173,7 +174,7 @@ class RecordedRun:
     def finish(self, result: RunResult) -> Run:
         """Stop the load, read the final state, and return all that the verdict needs."""
         drill, status = self._drill, self._status
-        recording = self.probe.stop(1.0 if result.void else LAST_LOOK_S)
+        recording = self.probe.stop(1.0 if result.void else self._patience_s())
         _record_compactions(recording, result.compactions)
         earlier, events = self._events()
         done = injections(result.done_steps, events)
@@ -202,6 +203,13 @@ class RecordedRun:
             exec_failed=result.exec_failed,
         )
         return without_values(run, drill)
+
+    def _patience_s(self) -> float:
+        """A member of a target that could not be started will not answer the final read."""
+        if self._client is None or "target" not in (self._status or ()):
+            return LAST_LOOK_S
+        nodes = self._client.status()["nodes"]
+        return 5.0 if any(State(node["state"]) in DOWN for node in nodes) else LAST_LOOK_S
 
     def _events(self) -> tuple[list[Event], list[Event]]:
         """Return the events before the run, and those of the run, with `at_ms`."""

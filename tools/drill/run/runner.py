@@ -33,7 +33,7 @@ from conclave.tools.drill.plan.service import ServicePlan
 from conclave.tools.drill.plan.step import Repeat, Step, longest_ms
 from conclave.tools.drill.plan.validate import validate_drill
 from conclave.tools.drill.probe import Live, Probe
-from conclave.tools.drill.report.document import Report
+from conclave.tools.drill.report.document import Report, TargetState
 from conclave.tools.drill.run.perform import Performer, all_running
 from conclave.tools.drill.run.recorded_run import Access, Clock, RecordedRun, RunResult
 from conclave.tools.drill.run.rejudge import judge_recorded
@@ -66,11 +66,18 @@ OnProgress = Callable[[float, str], None]
 
 
 def run_drill(
-    drill: Drill, client: ClusterClient, directory: Path, on_progress: OnProgress
+    drill: Drill,
+    client: ClusterClient,
+    directory: Path,
+    on_progress: OnProgress,
+    target_state: Callable[[], TargetState] | None = None,
 ) -> tuple[Report, BaseException | None]:
     """Run a drill on a running cluster. The history of its load is written to `directory`.
 
     Returns the report, and the exception that interrupted the steps, which the caller has to raise.
+
+    Args:
+        target_state: looks at an etcd that others run, after the drill.
 
     Raises:
         BadDrill: the drill cannot work on this cluster. Nothing was done.
@@ -92,6 +99,8 @@ def run_drill(
         _require_cluster(client)
         say(recorded.clock.now_ms(), "reading the final state")
         run = recorded.finish(result)
+    if target_state is not None:
+        run = replace(run, target=target_state())
     return judge_recorded(run, directory), result.interruption
 
 
@@ -151,13 +160,17 @@ def _run_steps(
 
     performer = Performer(client, clock.now_ms, say, bound_ms + MARGIN_MS, served)
     watchdog = Watchdog(
-        drill.abort, unavailable_ms, lambda: exec_variables(client.status()), end_early
+        drill.abort,
+        unavailable_ms,
+        lambda: exec_variables(client.status()),
+        end_early,
+        partial(_heed_target, client, probe, probe_lock) if "target" in client.status() else None,
     )
     with Guardian(client, drill, names) as guardian:
         try:
             with watchdog:
                 if isinstance(drill, Script):
-                    act_out(drill, client.name, performer, probe)
+                    act_out(drill, client, performer, probe)
                 else:
                     result.done = performer.perform(steps, Random(drill.seed))  # noqa: S311
         except ExecFailed as error:
@@ -186,6 +199,21 @@ def _run_steps(
         with suppress(NotRunning):  # the caller reports that the cluster has ended
             result.down = silent_services(drill.services, client, clock.supervisor_ms)
     return result
+
+
+def _heed_target(client: ClusterClient, probe: Probe, probe_lock: Lock) -> str:
+    """Return the objection of a target, and then end the load. A drill in Python may sleep on."""
+    with suppress(ClusterError):
+        if text := objection_of(client.status()):
+            with probe_lock:
+                probe.halt()
+            return text
+    return ""
+
+
+def objection_of(status: StatusDocument) -> str:
+    """Return why no drill may go on at a target; "" = it may, or the cluster is conclave's."""
+    return status["target"]["objection"] if "target" in status else ""
 
 
 def await_steady(

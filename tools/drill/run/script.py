@@ -30,7 +30,7 @@ from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.management.params import parse_params
 from conclave.tools.drill.errors import BadDrill
 from conclave.tools.drill.plan.drill import Drill
-from conclave.tools.drill.plan.source import HINT, check_encoding, drill_of
+from conclave.tools.drill.plan.source import HINT, check_encoding, declared_faults, drill_of
 from conclave.tools.drill.plan.step import STEP_TYPES, Command
 from conclave.tools.drill.probe import Probe
 from conclave.tools.drill.run.perform import Performer
@@ -48,10 +48,13 @@ class Script(Drill, frozen=True, kw_only=True):
     """A drill whose steps are a function."""
 
     act: Act
+    faults: tuple[str, ...] | None = None
+    """The faults that it may use on a target, such as `kill`; None = all that the target allows."""
 
 
 def drill(**keys: Any) -> Callable[[Act], Script]:
     """Turn a function into a drill. The arguments are the keys of a drill file, without `steps`.
+    `faults` names the faults that it may use on a target, such as `["kill", "pause"]`.
 
     Raises:
         BadDrill: an argument is invalid.
@@ -59,7 +62,8 @@ def drill(**keys: Any) -> Callable[[Act], Script]:
 
     def decorate(act: Act) -> Script:
         plain = drill_of(act.__name__, act.__doc__ or "", keys)
-        return Script(**{**msgspec.structs.asdict(plain), "act": act})
+        faults = declared_faults(act.__name__, keys)
+        return Script(**msgspec.structs.asdict(plain), act=act, faults=faults)
 
     return decorate
 
@@ -90,8 +94,10 @@ def load_script(path: Path) -> Script:
 class RecordingClient(ClusterClient):
     """A client that records the commands sent through it as steps, with all choices written out."""
 
-    def __init__(self, name: str, performer: Performer, random: Random) -> None:
-        super().__init__(name)
+    def __init__(
+        self, name: str, performer: Performer, random: Random, timeout_ms: int = 30_000
+    ) -> None:
+        super().__init__(name, timeout_ms=timeout_ms)
         self._performer = performer
         self._random = random
 
@@ -114,8 +120,8 @@ class RecordingClient(ClusterClient):
         return self._performer.compact()
 
 
-def act_out(script: Script, name: str, performer: Performer, probe: Probe) -> None:
+def act_out(script: Script, client: ClusterClient, performer: Performer, probe: Probe) -> None:
     """Call the function of the drill. Its exceptions reach the caller."""
-    cluster = Cluster(name)
-    cluster.client = RecordingClient(name, performer, Random(script.seed))  # noqa: S311
+    cluster, random = Cluster(client.name), Random(script.seed)  # noqa: S311
+    cluster.client = RecordingClient(client.name, performer, random, client.timeout_ms)
     script.act(cluster, probe)

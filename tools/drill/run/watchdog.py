@@ -1,6 +1,7 @@
 """Ends a drill early if it costs more than its key `abort` allows.
 
     clients cannot write ──┐
+    the target objects ────┤
     monitoring says no ────┴─► no further step, and all faults are undone at once
 
 The watchdog has a thread of its own, because a step may wait for half a minute.
@@ -30,6 +31,7 @@ class Watchdog:
         unavailable_ms: returns for how long clients could not write.
         environment: returns the variables for the commands.
         end: stops the steps, and undoes all faults. It is called from the thread.
+        objection: returns why the supervisor of a target ends the drill; None = there is no target.
     """
 
     def __init__(
@@ -38,7 +40,9 @@ class Watchdog:
         unavailable_ms: Callable[[], float],
         environment: Callable[[], Mapping[str, str]],
         end: Callable[[], object],
+        objection: Callable[[], str] | None = None,
     ) -> None:
+        self._target_objection = objection
         self._limits = limits
         self._unavailable_ms = unavailable_ms
         self._environment = environment
@@ -56,7 +60,7 @@ class Watchdog:
         """
         if reason := self._objection():
             raise StepFailed(f"no step was executed: {reason}")
-        if self._limits != Abort():
+        if self._limits != Abort() or self._target_objection is not None:
             self._thread.start()
         return self
 
@@ -68,7 +72,9 @@ class Watchdog:
     def _watch(self) -> None:
         limit_ms, asked_s = self._limits.unavailable_ms, time.monotonic()
         while not self._over.wait(LOOK_S):
-            if limit_ms is not None and (found_ms := self._unavailable_ms()) > limit_ms:
+            if self._target_objection is not None and (text := self._target_objection()):
+                self.reason = text
+            elif limit_ms is not None and (found_ms := self._unavailable_ms()) > limit_ms:
                 self.reason = f"clients could not write for {format_duration(found_ms)}"
             elif time.monotonic() - asked_s >= self._limits.every_ms / 1e3:
                 asked_s = time.monotonic()

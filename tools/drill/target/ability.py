@@ -1,9 +1,9 @@
-"""Says which steps and drills a target can do, before anything starts. Pure.
+"""Says which steps and drills a target can do, and which permission they need. Pure.
 
     kill: leader   needs `kill` and its undo `start` of every member that may lead
 
-Membership, disks and clocks of a cluster that others run stay untouched, and so do its keys and
-their history.
+This refuses a drill early and with its step. What a running drill may do is decided by
+`cluster.client.permission`.
 """
 
 from __future__ import annotations
@@ -11,6 +11,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Final
 
+from conclave.cluster.client.permission import COMPACTION_HINT, Permission
 from conclave.cluster.errors import ClusterError
 from conclave.cluster.selector import Candidate, resolve_all
 from conclave.cluster.state import State
@@ -21,6 +22,7 @@ from conclave.tools.drill.plan.step import (
     Add,
     Command,
     Compact,
+    Defrag,
     Failpoint,
     Kill,
     Link,
@@ -34,9 +36,12 @@ from conclave.tools.drill.plan.step import (
     Slow,
     Step,
     Stop,
+    Transfer,
+    step_name,
 )
 from conclave.tools.drill.plan.validate import FIXED_RANDOM
 from conclave.tools.drill.run.requirements import part_of
+from conclave.tools.drill.run.script import Script
 from conclave.tools.drill.target.preset import UNDO
 
 Abilities = Mapping[str, Collection[str]]
@@ -48,12 +53,13 @@ ACTION: Final[Mapping[type[Step], str]] = {
     Pause: "pause",
     Partition: "cut",
 }
+BY_REQUEST: Final[tuple[type[Step], ...]] = (Transfer, Defrag)
+"""Faults that need no command, because they are requests of etcd's API."""
 AS_ETCD: Final = frozenset({"engine", "leader-loss", "client-links"})
 """Settings with which a cluster at home resembles a real one."""
 SIGNALS: Final = ("sigkill", "kill")
 NEVER: Final[Mapping[type[Step], str]] = {
     **dict.fromkeys((Add, Promote, Remove, Replace), "the members of a target stay as they are"),
-    Compact: "other clients may need the history of the keys",
     Failpoint: "a real etcd has none",
     Slow: "a target has no command for it",
     Link: "a target can only cut a member off: partition",
@@ -61,11 +67,14 @@ NEVER: Final[Mapping[type[Step], str]] = {
 """Steps that no target can do, and why."""
 
 
-def refuse_impossible(drill: Drill, members: Abilities, *, quorum_loss: bool) -> None:
+def refuse_impossible(
+    drill: Drill, members: Abilities, *, quorum_loss: bool, compaction: bool = False
+) -> None:
     """Refuse a drill with a step that the target cannot do.
 
     Args:
         quorum_loss: whether steps may take the quorum.
+        compaction: whether steps may compact the history.
 
     Raises:
         BadDrill: with the step, the reason, and the next command.
@@ -84,8 +93,21 @@ def refuse_impossible(drill: Drill, members: Abilities, *, quorum_loss: bool) ->
                 f"services.{name}: a control plane would write to the keys of the target",
                 hint="conclave drill run, without --target",
             )
-    for path, step in _single_steps(drill.steps, "steps"):
-        if why := _impossible(step, members):
+    if isinstance(drill, Script) and (
+        lacking := {*(drill.faults or ())} - _script_faults(drill, members).keys()
+    ):
+        raise BadDrill(
+            f"faults: the target has no command for {', '.join(sorted(lacking))}",
+            hint="conclave target check shows what the target can do",
+        )
+    for path, step in _steps_of(drill):
+        if isinstance(step, Compact) and not compaction:
+            raise BadDrill(
+                f"{path} compact: other clients may need the history of the keys",
+                hint=COMPACTION_HINT,
+                data={"key": path},
+            )
+        if why := _impossible(step, members, drill.services):
             raise BadDrill(
                 f"{path} {describe_step(step)}: {why}",
                 hint="conclave target check shows what the target can do",
@@ -97,6 +119,11 @@ def refuse_impossible(drill: Drill, members: Abilities, *, quorum_loss: bool) ->
                 hint="--allow-quorum-loss, if no client needs the cluster",
                 data={"key": path},
             )
+
+
+def _steps_of(drill: Drill) -> Iterator[tuple[str, Step]]:
+    for key in ("setup", "steps", "always"):
+        yield from _single_steps(getattr(drill, key), key)
 
 
 def _single_steps(steps: Sequence[Step], path: str) -> Iterator[tuple[str, Step]]:
@@ -112,7 +139,7 @@ def _single_steps(steps: Sequence[Step], path: str) -> Iterator[tuple[str, Step]
             yield place, step
 
 
-def _impossible(step: Step, members: Abilities) -> str:
+def _impossible(step: Step, members: Abilities, services: Collection[str]) -> str:
     """Return why the target cannot do a step; "" = it can."""
     if type(step) in NEVER:
         return NEVER[type(step)]
@@ -128,7 +155,7 @@ def _impossible(step: Step, members: Abilities) -> str:
     action = ACTION.get(type(step), "")
     if not action:
         return ""
-    for name in _may_hit(step, members):
+    for name in _may_hit(step, members, services):
         for needed in (action, UNDO[action]):
             if needed not in members[name]:
                 undoes = f", which undoes {action!r}" if needed != action else ""
@@ -163,31 +190,73 @@ def _hit(selectors: Sequence[str], members: Abilities) -> list[str]:
     return list(dict.fromkeys(found))
 
 
-def _may_hit(step: Step, members: Abilities) -> Collection[str]:
+def _may_hit(step: Step, members: Collection[str], services: Collection[str]) -> list[str]:
     """Return the members that a step may hit. Words such as `leader` may mean any."""
-    parts = [part.strip() for selector in _selectors(step) for part in selector.split(",")]
-    hit = _hit(_selectors(step), members)
-    return hit if all(part in members for part in parts) else (members if hit else ())
+    parts = {part.strip() for selector in _selectors(step) for part in selector.split(",")}
+    named = parts - {*services}
+    others = [name for name in members if name not in named]
+    is_last_cut_off = isinstance(step, Partition) and bool(named) and len(others) == 1
+    if not parts or not named <= {*members} or is_last_cut_off:
+        return list(members)
+    return [name for name in members if name in named]
 
 
-def faults_of(drill: Drill, names: Sequence[str]) -> Iterator[str]:
-    """Yield the faults of a drill as text, each with the members that it may hit."""
-    members = dict.fromkeys(names, ())
-    for _, step in _single_steps(drill.steps, ""):
+def _script_faults(script: Script, members: Abilities) -> dict[str, list[str]]:
+    """Return the faults that a drill in Python may use, each with the members that allow it."""
+    possible = {
+        kind.__name__.lower(): [
+            name for name in members if {action, UNDO[action]} <= {*members[name]}
+        ]
+        for kind, action in ACTION.items()
+    } | {kind.__name__.lower(): list(members) for kind in BY_REQUEST}
+    wanted = possible if script.faults is None else script.faults
+    return {fault: possible[fault] for fault in wanted if possible.get(fault)}
+
+
+def _faults(drill: Drill, members: Abilities) -> Iterator[tuple[str, str, list[str]]]:
+    """Yield the faults of a drill: the command, its text, and the members that it may hit."""
+    if isinstance(drill, Script):
+        yield from ((name, name, hit) for name, hit in _script_faults(drill, members).items())
+    for _, step in _steps_of(drill):
         if isinstance(step, Command) and step.harmful:
-            hit = ", ".join(_may_hit(step, members))
-            yield f"{describe_step(step)} ({hit})" if hit else describe_step(step)
+            yield step_name(step), describe_step(step), _may_hit(step, members, drill.services)
+
+
+def faults_of(drill: Drill, members: Abilities) -> Iterator[str]:
+    """Yield the faults of a drill as text, each with the members that it may hit."""
+    for _, text, hit in _faults(drill, members):
+        yield f"{text} ({', '.join(hit)})" if hit else text
+
+
+def permission_for(
+    drills: Sequence[Drill], members: Abilities, *, quorum_loss: bool, compaction: bool
+) -> Permission:
+    """Return what drills need, and no more. The flags are those of `refuse_impossible`."""
+    faults: dict[str, tuple[str, ...]] = {}
+    for command, _, hit in (fault for drill in drills for fault in _faults(drill, members)):
+        faults[command] = tuple(dict.fromkeys((*faults.get(command, ()), *hit)))
+    compacts = any(
+        isinstance(drill, Script) or any(isinstance(step, Compact) for _, step in _steps_of(drill))
+        for drill in drills
+    )
+    return Permission(
+        faults=faults,
+        services=tuple({name: None for drill in drills for name in drill.services}),
+        quorum_loss=quorum_loss,
+        compaction=compaction and compacts,
+    )
 
 
 def objection_to(drill: Drill, members: Abilities) -> str:
-    """Return why a drill cannot run on a target; "" = it can. A drill that takes the quorum needs a
-    flag."""
+    """Return why a drill cannot run on a target, or which flags it needs; "" = it can."""
     try:
-        refuse_impossible(drill, members, quorum_loss=True)
+        refuse_impossible(drill, members, quorum_loss=True, compaction=True)
     except BadDrill as error:
         return error.message
-    try:
-        refuse_impossible(drill, members, quorum_loss=False)
-    except BadDrill as error:
-        return f"with {error.hint.partition(',')[0]}"
-    return ""
+    flags = []
+    for quorum_loss in (False, True):
+        try:
+            refuse_impossible(drill, members, quorum_loss=quorum_loss, compaction=not quorum_loss)
+        except BadDrill as error:
+            flags.append(error.hint.partition(",")[0])
+    return f"with {' '.join(flags)}" if flags else ""

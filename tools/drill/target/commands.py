@@ -5,12 +5,14 @@ from __future__ import annotations
 import shlex
 from typing import Final
 
+from conclave.cluster.process.shell import COMMAND_S
 from conclave.tools.drill.target.file import LOCAL, Member, Target
 from conclave.tools.drill.target.preset import (
     ACTIONS,
-    container_commands,
-    pod_commands,
-    unit_commands,
+    Preset,
+    container_preset,
+    pod_preset,
+    unit_preset,
 )
 
 SSH_OPTIONS: Final = (
@@ -18,6 +20,8 @@ SSH_OPTIONS: Final = (
     *("-o", "ConnectTimeout=10"),
     *("-o", "ServerAliveInterval=5"),  # a lost connection ends after 15 s
 )
+BACKOFF_MAX_S: Final = 300.0
+"""The kubelet waits 10 s, 20 s, 40 s and so on before it restarts a container again."""
 
 
 def shell_of(member: Member) -> tuple[str, ...]:
@@ -29,22 +33,43 @@ def shell_of(member: Member) -> tuple[str, ...]:
     return program, *SSH_OPTIONS, *words
 
 
-def commands_of(target: Target, name: str) -> dict[str, str]:
-    """Return the commands for a member: action → text for a shell. They include `check`."""
-    member = target.members[name]
-    found: dict[str, str] = {}
+def preset_of(target: Target, name: str) -> Preset:
+    """Return the preset of a member. Without one, it has no commands."""
+    member, place = target.members[name], target.kubernetes
     if member.unit:
-        found = unit_commands(member.unit)
-    elif member.container:
-        found = container_commands(member.container)
-    elif member.pod and target.kubernetes is not None:
-        place = target.kubernetes
-        found = pod_commands(member.pod, place.kubeconfig, place.context, place.namespace)
+        return unit_preset(member.unit)
+    if member.container:
+        return container_preset(member.container)
+    if member.pod and place is not None:
+        return pod_preset(member.pod, place.kubeconfig, place.context, place.namespace)
+    return Preset({})
+
+
+def own_commands(member: Member) -> dict[str, str]:
+    """Return the commands that stand in the file."""
     own = {action: str(getattr(member, action)) for action in ("check", *ACTIONS)}
-    found |= {action: text for action, text in own.items() if text}
-    if member.sudo:
-        return {action: f"sudo -n /bin/sh -c {shlex.quote(text)}" for action, text in found.items()}
-    return found
+    return {action: text for action, text in own.items() if text}
+
+
+def with_sudo(member: Member, text: str) -> str:
+    """Return a command as it runs on the member's machine."""
+    return f"sudo -n /bin/sh -c {shlex.quote(text)}" if member.sudo else text
+
+
+def commands_of(target: Target, name: str) -> dict[str, str]:
+    """Return the commands for a member: action → text for /bin/sh. They include `check`."""
+    member = target.members[name]
+    found = preset_of(target, name).commands | own_commands(member)
+    return {action: with_sudo(member, text) for action, text in found.items()}
+
+
+def start_timeout_s(target: Target, name: str) -> float:
+    """Return how long a member may take to run after `start`."""
+    member = target.members[name]
+    if member.start_timeout_ms is not None:
+        return member.start_timeout_ms / 1e3
+    by_itself = member.start in ("true", ":") or (member.pod and not member.start)
+    return BACKOFF_MAX_S + COMMAND_S if by_itself else COMMAND_S
 
 
 def abilities_of(target: Target) -> dict[str, frozenset[str]]:

@@ -12,47 +12,52 @@ from typing import Final
 import msgspec
 
 from conclave.cluster.client.client import ClusterClient
+from conclave.cluster.client.permission import Permission
 from conclave.cluster.config import ANY_PORTS, ClusterConfig
 from conclave.cluster.engine.target import PASSWORD, TargetCluster, TargetMember
 from conclave.cluster.process.attendant import Outside
 from conclave.tools.drill.report.archive import standalone_reports
 from conclave.tools.drill.run.target import own_cluster, unique_cluster_name
-from conclave.tools.drill.target.commands import commands_of, shell_of
+from conclave.tools.drill.target.commands import commands_of, shell_of, start_timeout_s
 from conclave.tools.drill.target.file import Target
 from conclave.tools.drill.target.preset import OF_PROCESS
+from conclave.tools.drill.target.room import allowance_bytes
 from conclave.tools.drill.target.survey import LiveMember, client_files, login_of
+from conclave.tools.drill.target.trial import Trial
 
-COMMAND_MS: Final = 150_000
-"""Time limit of a step. The commands of the target have shorter ones."""
-WAIT: Final = "while ({check}) >/dev/null 2>&1; do echo; sleep 1; done"
-"""Ends with the process, or with the connection, because then it cannot write any more. Once a
-second, so that it costs the member's machine little."""
+COMMAND_MS: Final = 120_000
+"""Time limit of a step, besides the time in which a member may start."""
 
 
 @contextmanager
 def controlled(
     target: Target,
     members: Sequence[LiveMember],
+    trials: Sequence[Trial],
+    permission: Permission,
     on_progress: Callable[[str], None],
-    *,
-    quorum_loss: bool,
 ) -> Iterator[tuple[ClusterClient, Path]]:
     """Provide the supervisor of a target, and the folder for reports.
 
     Args:
         members: what `survey` has found.
-        quorum_loss: whether faults may take the quorum.
+        trials: the supervisor gets only the commands that have passed.
+        permission: what the user has agreed to.
 
     Raises:
         StartFailed: the members could not be controlled.
+        Unsafe: another drill runs there.
     """
-    login = login_of(target)
+    login, allowance = login_of(target), allowance_bytes(members)
     cluster = TargetCluster(
         cluster_id=members[0].cluster,
-        members=tuple(_member(target, member) for member in members),
+        members=tuple(
+            _member(target, member, trial, allowance)
+            for member, trial in zip(members, trials, strict=True)
+        ),
         tls=client_files(target),
         user=login[0] if login else "",
-        quorum_loss=quorum_loss,
+        permission=permission,
     )
     config = ClusterConfig(
         name=unique_cluster_name(),
@@ -64,20 +69,29 @@ def controlled(
     )
     if login:
         os.environ[PASSWORD] = login[1]
-    with own_cluster(config, on_progress, COMMAND_MS) as client:
+    start_s = max(member.process.start_timeout_s for member in cluster.members)
+    with own_cluster(config, on_progress, COMMAND_MS + round(1e3 * start_s)) as client:
         yield client, standalone_reports()
 
 
-def _member(target: Target, member: LiveMember) -> TargetMember:
-    commands, shell = commands_of(target, member.name), shell_of(target.members[member.name])
-    known = {name: text for name, text in commands.items() if name in ("check", *OF_PROCESS)}
-    known["wait"] = WAIT.format(check=commands["check"])
+def _member(target: Target, member: LiveMember, trial: Trial, allowance: int) -> TargetMember:
+    written, shell = commands_of(target, member.name), shell_of(target.members[member.name])
+    commands = {action: written[action] for action in trial.actions}
+    process = Outside(
+        shell=shell,
+        check=written["check"],
+        start_timeout_s=start_timeout_s(target, member.name),
+        reason=trial.obstacle,
+        **{action: commands.get(action, "") for action in OF_PROCESS},
+    )
     cut, restore = commands.get("cut"), commands.get("restore")
     return TargetMember(
         name=member.name,
         id=member.id,
         endpoint=member.endpoint,
-        process=Outside(shell=shell, **known),
+        learner=member.learner,
+        database_bytes_max=member.database_bytes + allowance,
+        process=process,
         network=Outside(shell=shell, check=":", pause=cut, resume=restore)
         if cut and restore
         else None,

@@ -29,7 +29,7 @@ from conclave.tools.drill.plan.file import text_of
 from conclave.tools.drill.plan.notation import fields_of, read_field
 from conclave.tools.drill.plan.variable import FilledText
 from conclave.tools.drill.plan.yaml_value import YamlValue, open_tree
-from conclave.tools.drill.target.preset import ACTIONS, container_commands
+from conclave.tools.drill.target.preset import ACTIONS, container_preset
 
 PRESETS: Final = ("unit", "container", "pod")
 LOCAL: Final = "local"
@@ -41,7 +41,7 @@ HINT: Final = "conclave target check --help shows an example"
 
 class Member(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """A member, and the commands that act on its process. A preset writes them: `unit`, `container`
-    or `pod`. Own commands complete or replace those of the preset."""
+    or `pod`. Own commands complete or replace those of the preset. They run in `/bin/sh`."""
 
     endpoint: str
     """Where clients connect, such as `https://a.staging.example:2379`."""
@@ -56,13 +56,17 @@ class Member(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tr
     pod: str = ""
     """The member is this pod. It needs `kubernetes`."""
     check: str = ""
-    """A harmless command: exit code 0 = the process exists. Own commands need it."""
+    """A harmless command: exit code 0 = the process exists. Own commands need it. If it prints
+    the process ID, a quick restart is noticed sooner."""
     kill: str = ""
     """Ends the process at once, as `kill -9` does."""
     stop: str = ""
     """Ends the process in good order."""
     start: str = ""
     """Starts the process. It undoes `kill` and `stop`, and does no harm if the process runs."""
+    start_timeout_ms: float | None = None
+    """The process has to run within this time after `start`. Default: 30s, and 330s for a pod or
+    `start: "true"`, because the kubelet waits up to five minutes."""
     pause: str = ""
     """Suspends the process."""
     resume: str = ""
@@ -193,7 +197,7 @@ def _check_commands(target: Target, member: Member, row: YamlValue) -> None:
         raise row.wrong(f"use one of {' and '.join(presets)}")
     if member.container:
         try:
-            container_commands(member.container)
+            container_preset(member.container)
         except ValueError as error:
             raise row.items()["container"].wrong(str(error)) from error
     if member.pod and target.kubernetes is None:

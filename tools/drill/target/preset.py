@@ -5,15 +5,18 @@
     pod: etcd-0         Kubernetes       kubectl delete pod etcd-0
 
 Each command is a text for /bin/sh on the machine that `via` names. Names of users are quoted.
-Sources: systemctl(1), kubectl delete --help, "Create static Pods" in Kubernetes' documentation.
+Sources: systemctl(1), systemd.service(5), kubectl drain --help, "Pod Lifecycle", "Volumes" and
+"Create static Pods" in Kubernetes' documentation.
 """
 
 from __future__ import annotations
 
+import json
 import re
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
+from pathlib import PurePosixPath
 from shlex import quote
-from typing import Final
+from typing import Any, Final, NamedTuple
 
 from conclave.cluster.services.container import ENGINES, REFERENCE, Container, commands_of
 
@@ -27,30 +30,52 @@ UNDO: Final[Mapping[str, str]] = {
     "cut": "restore",
 }
 """Fault → the command that ends it."""
-
-PROGRAM: Final = re.compile(r"[\w./+-]+(?=\s|$)")
-"""The first word of a command, if it is a plain one."""
-STATIC_POD: Final = "this is a static pod: only its own machine can stop it"
+LASTING_VOLUMES: Final = frozenset({"persistentVolumeClaim", "hostPath", "nfs"})
+"""Kinds of volumes that outlive their pod."""
 
 
-def unit_commands(unit: str) -> dict[str, str]:
-    """The commands for a service of systemd.
+class Preset(NamedTuple):
+    """The commands for one member, and a question that shows whether it would survive them."""
 
-    systemd refuses to start a unit that has failed often; `reset-failed` also resets that count.
+    commands: dict[str, str]
+    question: str = ""
+    """A harmless command."""
+    obstacle: Callable[[str], str] = lambda _: ""
+    """Takes its output, and returns why an ended member would not return; "" = it would."""
+    depends: str = "start"
+    """The command that an obstacle rules out."""
+    rights: str = ""
+    """A harmless command that needs the same rights as the others; "" = there is none."""
+
+
+def unit_preset(unit: str) -> Preset:
+    """A service of systemd.
+
+    With `Type=notify`, a unit is not active and `start` does not return until etcd has a quorum. So
+    the check asks for the main process, whose ID also shows a restart by `Restart=`. systemd
+    refuses to start a unit that has failed often; `reset-failed` resets that count.
     """
     name = quote(unit)
-    return {
-        "check": f"systemctl is-active --quiet {name}",
+    commands = {
+        "check": f"found=$(systemctl show --property=MainPID {name}) || exit 255\n"
+        '[ "${found#*=}" -gt 0 ] && echo "${found#*=}"',
         "kill": f"systemctl kill --signal=SIGKILL {name}",
         "stop": f"systemctl stop {name}",
-        "start": f"systemctl reset-failed {name} 2>/dev/null; systemctl start {name}",
+        "start": f"systemctl reset-failed {name} 2>/dev/null; systemctl start --no-block {name}",
         "pause": f"systemctl kill --signal=SIGSTOP {name}",
         "resume": f"systemctl kill --signal=SIGCONT {name}",
     }
+    transient = "systemd forgets a transient unit when it ends"
+    return Preset(
+        commands,
+        f"systemctl show --property=Transient {name}",
+        lambda answer: transient if "Transient=yes" in answer else "",
+        rights=commands["resume"],
+    )
 
 
-def container_commands(reference: str) -> dict[str, str]:
-    """The commands for a container, the same as for one that is a service.
+def container_preset(reference: str) -> Preset:
+    """A container, with the same commands as one that is a service.
 
     Args:
         reference: `NAME` for docker, or `podman:NAME`.
@@ -61,17 +86,19 @@ def container_commands(reference: str) -> dict[str, str]:
     read = REFERENCE.fullmatch(reference)
     if read is None:
         raise ValueError(f"{reference!r} is no container: write NAME or podman:NAME")
-    engine, name = read.groups()
-    found = commands_of(Container(engine or ENGINES[0], "", name, False, False, 0))
-    texts = {field: getattr(found, field) for field in found.__struct_fields__}
-    return {field: text for field, text in texts.items() if isinstance(text, str) and text}
+    engine, name = read[1] or ENGINES[0], read[2]
+    found = commands_of(Container(engine, "", name, False, False, 0))
+    return Preset(
+        {action: getattr(found, action) for action in ("check", *OF_PROCESS)},
+        f"{engine} container inspect --format 'rm={{{{.HostConfig.AutoRemove}}}}' {name}",
+        lambda answer: "" if "rm=false" in answer else found.reason,
+    )
 
 
-def pod_commands(pod: str, kubeconfig: str, context: str, namespace: str) -> dict[str, str]:
-    """The commands for a pod of a stateful set, which starts it again by itself.
+def pod_preset(pod: str, kubeconfig: str, context: str, namespace: str) -> Preset:
+    """A pod of a stateful set, which creates it again by itself.
 
     Kubernetes has no command that ends or suspends a process at once: deletion begins with SIGTERM.
-    It cannot control static pods at all.
     """
     name = quote(pod)
     kubectl = (
@@ -79,27 +106,55 @@ def pod_commands(pod: str, kubeconfig: str, context: str, namespace: str) -> dic
         f"--namespace {quote(namespace)}"
     )
     get = f"{kubectl} get pod {name} --ignore-not-found -o"
-    mirror = r"jsonpath='{.metadata.annotations.kubernetes\.io/config\.mirror}'"
     state = "jsonpath='{.status.phase}{.metadata.deletionTimestamp}'"
-    return {
+    commands = {
         "check": f'state=$({get} {state}) || exit 255; [ "$state" = Running ]',
-        "stop": f'[ -z "$({get} {mirror})" ] || {{ echo {STATIC_POD}; exit 1; }}; '
-        f"{kubectl} delete pod {name} --wait=false",
+        "stop": f"{kubectl} delete pod {name} --wait=false",
         "start": ":",
     }
+    rights = f"{kubectl} delete pod {name} --dry-run=server"
+    return Preset(commands, f"{get} json", pod_obstacle, "stop", rights)
 
 
-def harmless_command(unit: str, text: str) -> str:
-    """A command that shows whether `text` could work, without doing it.
+def pod_obstacle(answer: str) -> str:
+    """Return why a deleted pod would not return with its data; "" = it would."""
+    try:
+        pod, _ = json.JSONDecoder().raw_decode(answer, answer.index("{"))
+        metadata, spec = pod["metadata"], pod["spec"]
+    except (ValueError, KeyError):
+        return "kubectl has not described the pod"
+    if "kubernetes.io/config.mirror" in metadata.get("annotations", {}):
+        return "this is a static pod: only its own machine can stop it"
+    owners = metadata.get("ownerReferences", ())
+    if not any(each["kind"] == "StatefulSet" and each.get("controller") for each in owners):
+        return "no stateful set owns the pod, so it would not be created again"
+    return _data_obstacle(spec)
 
-    For a unit, SIGCONT needs the same rights as SIGKILL, and changes nothing. For other commands,
-    the shell reads the text, and looks for the program.
-    """
-    if unit and text.startswith("systemctl "):
-        return f"systemctl kill --signal=SIGCONT {quote(unit)}"
-    read = f"/bin/sh -nc {quote(text)}"
-    program = PROGRAM.match(text)
-    if program is None:
-        return read
-    word = quote(program[0])
-    return f"{read} && {{ command -v {word} >/dev/null || {{ echo {word} is missing; exit 1; }}; }}"
+
+def _data_obstacle(spec: Mapping[str, Any]) -> str:
+    volumes = {volume["name"]: volume for volume in spec.get("volumes", ())}
+    named = [(each, folder) for each in spec["containers"] if (folder := _data_folder(each))]
+    for container, folder in named:
+        mounts = [
+            mount
+            for mount in container.get("volumeMounts", ())
+            if PurePosixPath(folder).is_relative_to(mount["mountPath"])
+        ]
+        nearest = max(mounts, key=lambda mount: len(mount["mountPath"]), default=None)
+        volume = volumes[nearest["name"]] if nearest else {}
+        if LASTING_VOLUMES.isdisjoint(volume):
+            place = "an emptyDir" if "emptyDir" in volume else "no lasting volume"
+            return f"its data in {folder} are in {place}, and would be deleted with the pod"
+    kinds = {kind for volume in volumes.values() for kind in volume}
+    if not named and ("emptyDir" in kinds or LASTING_VOLUMES.isdisjoint(kinds)):
+        return "it names no --data-dir, and its data may be in an emptyDir or in the container"
+    return ""
+
+
+def _data_folder(container: Mapping[str, Any]) -> str:
+    """Return the data directory that a container names; "" = none."""
+    line = " ".join([*container.get("command", ()), *container.get("args", ())])
+    if flag := re.search(r"--data-dir[= ]['\"]?(/[^\s'\"]*)", line):
+        return flag[1]
+    variables = {each["name"]: each.get("value", "") for each in container.get("env", ())}
+    return str(variables.get("ETCD_DATA_DIR", ""))

@@ -3,24 +3,37 @@ Changes nothing."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+import re
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+from http.client import HTTPConnection, HTTPException, HTTPSConnection
 from pathlib import Path
 from typing import Final, TypeVar
 
 import msgspec
+from msgspec.structs import replace
 
+from conclave.cluster.client.permission import KEYS, LOCK_KEY
+from conclave.cluster.engine.figures import QUOTA, alarms_of, gauge
+from conclave.cluster.engine.target_access import TargetAccess, another_drill
+from conclave.node.client.connection import Address, tls_context
 from conclave.node.client.etcd_client import ClientError, EtcdClient
+from conclave.node.machine.interval import prefix_range
 from conclave.node.proto import rpc
 from conclave.tools.drill.errors import BadDrill
-from conclave.tools.drill.probe.clients import PREFIX, PREFIX_END
 from conclave.tools.drill.target.file import HINT, Target, Tls
 from conclave.transport.tls import ClientFiles
 
 LOSSY: Final = frozenset({"3.5.0", "3.5.1", "3.5.2"})
 """Source: etcd's postmortem "v3.5 data inconsistency"."""
+DEFRAG_UNSAFE: Final = frozenset({"3.5.3", "3.5.4", "3.5.5"})
+"""Source: etcd's changelog of 3.5.6."""
 ANSWER_S: Final = 5.0
 """Time limit of each request."""
+KEYS_MAX: Final = 10_000
+METRICS_BYTES_MAX: Final = 16 << 20
+KEYS_SHOWN: Final = 3
 T = TypeVar("T")
 
 
@@ -38,13 +51,25 @@ class LiveMember(msgspec.Struct, frozen=True, kw_only=True):
     learner: bool = False
     version: str = ""
     database_bytes: int = 0
+    quota_bytes: int = 0
+    """0 = it does not say."""
+    revision: int = 0
     listed: Mapping[int, str] = {}
     """All members that it knows: ID → name."""
-    drill_keys: int = 0
-    """Keys of the load of a drill."""
+    keys: tuple[bytes, ...] | None = None
+    """The first keys below `drill/`; None = not read, as from a learner."""
+    lock: str = ""
+    """The drill that runs there; "" = none."""
     alarms: tuple[str, ...] = ()
     error: str = ""
     """Why it did not answer."""
+
+    @property
+    def role(self) -> str:
+        """leader, follower or learner; "" = it does not serve."""
+        if self.error:
+            return ""
+        return "leader" if self.leads else "learner" if self.learner else "follower"
 
 
 def survey(target: Target) -> list[LiveMember]:
@@ -75,23 +100,45 @@ def troubles(members: list[LiveMember]) -> Iterator[str]:
             yield f"the cluster has a member {name!r} that the target file lacks"
     if not any(member.leads for member in answered):
         yield "no member leads"
-    if any(member.drill_keys for member in answered):
-        yield (
-            "another drill runs there, or has left its keys; if none runs: "
-            "etcdctl del --prefix drill/"
-        )
+    if lock := max(member.lock for member in answered):
+        yield another_drill(lock)
     for alarm in sorted({alarm for member in answered for alarm in member.alarms}):
         yield f"there is an alarm: {alarm}"
 
 
 def warnings(members: list[LiveMember]) -> Iterator[str]:
-    """Yield what a drill could do to this release of etcd. Pure."""
+    """Yield what the user should know before a drill, although it can begin. Pure."""
+    keys = sorted({key for member in members for key in member.keys or ()} - {LOCK_KEY})
+    if foreign := [key.decode(errors="replace") for key in keys if not key.startswith(KEYS)]:
+        more = " …" if len(foreign) > KEYS_SHOWN else ""
+        yield f"keys of others below drill/ stay untouched: {' '.join(foreign[:KEYS_SHOWN])}{more}"
+    for folder in sorted({folder_of(key) for key in keys if key.startswith(KEYS)})[:KEYS_SHOWN]:
+        yield f"another load has keys there; if it has ended: etcdctl del --prefix {folder}"
     for member in members:
+        if not member.error and not member.quota_bytes:
+            yield f"{member.name} does not tell its quota; etcd's default of 2 GiB is assumed"
         if member.version in LOSSY:
             yield (
                 f"{member.name} runs etcd {member.version}, which can lose data when it is killed "
-                "under load: upgrade to 3.5.3 or newer first"
+                "under load: upgrade to 3.5.6 or newer first"
             )
+        if member.version in DEFRAG_UNSAFE:
+            yield (
+                f"{member.name} runs etcd {member.version}, which can apply writes twice if it "
+                "is killed during defrag: upgrade to 3.5.6 or newer before you combine the two"
+            )
+
+
+def folder_of(key: bytes) -> str:
+    """Return the prefix that a key of conclave shares with the others of its run, for a shell."""
+    found = re.match(rb"load/[0-9a-f]+/|own/", key.removeprefix(KEYS))
+    return (KEYS + (found[0] if found else b"")).decode()
+
+
+def access_to(target: Target, members: Sequence[LiveMember]) -> TargetAccess:
+    """Return a client for requests to the cluster as a whole."""
+    voters = [member.endpoint for member in members if not member.learner]
+    return TargetAccess(voters, client_files(target), login_of(target))
 
 
 def client_files(target: Target) -> ClientFiles | None:
@@ -127,25 +174,72 @@ def at_once(names: Mapping[str, object], act: Callable[[str], T]) -> list[T]:
 
 def _look(target: Target, name: str, login: tuple[str, str] | None) -> LiveMember:
     endpoint = str(target.members[name].endpoint)
+    found = LiveMember(name=name, endpoint=endpoint)
     try:
         with EtcdClient([endpoint], timeout_s=ANSWER_S, tls=client_files(target)) as client:
             if login is not None:
-                client.log_in(*login)
-            status, listed = client.status(), client.members()
-            keys = client.range(rpc.RangeRequest(key=PREFIX, range_end=PREFIX_END, count_only=True))
+                _log_in(target, client, login)
+            found = _with_status(found, client.status(), target)
+            return found if found.learner else _with_contents(found, client)
     except ClientError as error:
-        return LiveMember(name=name, endpoint=endpoint, error=str(error))
+        return replace(found, error=str(error))
+
+
+def _log_in(target: Target, client: EtcdClient, login: tuple[str, str]) -> None:
+    """A learner issues no token, but accepts that of a voter."""
+    try:
+        client.log_in(*login)
+    except ClientError as error:
+        if not str(error).endswith("not supported for learner"):
+            raise
+        endpoints = [member.endpoint for member in target.members.values()]
+        client.token = TargetAccess(endpoints, client_files(target), login).log_in()
+        client.close()
+
+
+def _with_status(member: LiveMember, status: rpc.StatusResponse, target: Target) -> LiveMember:
     own = status.header.member_id
-    return LiveMember(
-        name=name,
-        endpoint=endpoint,
+    return replace(
+        member,
         id=own,
         cluster=status.header.cluster_id,
         leads=status.leader == own,
         learner=status.isLearner,
         version=status.version,
         database_bytes=status.dbSize,
-        listed={member.ID: member.name for member in listed},
-        drill_keys=keys.count,
-        alarms=tuple(status.errors),
+        quota_bytes=max(0, status.dbSizeQuota) or _quota_bytes(target, member.endpoint),
+        revision=status.header.revision,
+        alarms=tuple(alarms_of(status)),
+        error="" if status.leader else "it knows no leader",
     )
+
+
+def _with_contents(member: LiveMember, client: EtcdClient) -> LiveMember:
+    """These reads need the leader, so they also show that the member is not cut off."""
+    key, range_end = prefix_range(b"drill/")
+    keys = client.range(
+        rpc.RangeRequest(key=key, range_end=range_end, keys_only=True, limit=KEYS_MAX)
+    )
+    locks = client.range(rpc.RangeRequest(key=LOCK_KEY)).kvs
+    return replace(
+        member,
+        listed={each.ID: each.name for each in client.members()},
+        keys=tuple(pair.key for pair in keys.kvs),
+        lock=(locks[0].value.decode(errors="replace") or "unknown") if locks else "",
+    )
+
+
+def _quota_bytes(target: Target, endpoint: str) -> int:
+    """Read the quota from the metrics, because the status has it only since etcd 3.6."""
+    address = Address.parse(endpoint)
+    connection = HTTPConnection(address.host, address.port, timeout=ANSWER_S)
+    if address.secure:
+        context = tls_context(client_files(target))
+        connection = HTTPSConnection(address.host, address.port, timeout=ANSWER_S, context=context)
+    try:
+        with closing(connection):
+            connection.request("GET", "/metrics")
+            text = connection.getresponse().read(METRICS_BYTES_MAX)
+    except (OSError, HTTPException):
+        return 0
+    return max(0, int(gauge(text, QUOTA) or 0))

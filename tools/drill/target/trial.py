@@ -1,28 +1,35 @@
-"""Tries the commands of a target without harm, for `conclave target check`."""
+"""Tries the commands of a target without harm. A drill uses only those that pass."""
 
 from __future__ import annotations
 
 import asyncio
-import shlex
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping, Sequence
 
 import msgspec
 
 from conclave.cluster.process.attendant import NO_ANSWER
+from conclave.cluster.process.remedy import Remedy
 from conclave.cluster.process.shell import CommandFailed, Shell
-from conclave.tools.drill.target.commands import commands_of, shell_of
-from conclave.tools.drill.target.file import Target
-from conclave.tools.drill.target.preset import ACTIONS, harmless_command
+from conclave.tools.drill.plan.variable import disguise, variables_in
+from conclave.tools.drill.target.commands import own_commands, preset_of, shell_of, with_sudo
+from conclave.tools.drill.target.file import Member, Target
+from conclave.tools.drill.target.preset import ACTIONS, UNDO, Preset
+from conclave.tools.drill.target.programs import harmless_command
+
+ANSWER_BYTES_MAX = 1 << 20
+FAILED = "conclave: failed: "
 
 
 class Trial(msgspec.Struct, frozen=True, kw_only=True):
     """What the commands of one member can do."""
 
     name: str
-    actions: tuple[str, ...]
-    """Actions whose harmless form worked."""
-    failures: Mapping[str, str]
+    actions: tuple[str, ...] = ()
+    """Actions whose harmless form worked. Each fault among them can be undone."""
+    failures: Mapping[str, str] = {}
     """Action → why it would not work."""
+    obstacle: str = ""
+    """Why the member must not end, although the commands would work."""
 
 
 def try_commands(target: Target) -> list[Trial]:
@@ -31,31 +38,77 @@ def try_commands(target: Target) -> list[Trial]:
     async def all_members() -> list[Trial]:
         return await asyncio.gather(*(_try_member(target, name) for name in target.members))
 
-    return asyncio.run(all_members())
+    hide = disguise(variables_in(target))
+    return [
+        msgspec.structs.replace(trial, failures={k: hide(why) for k, why in trial.failures.items()})
+        for trial in asyncio.run(all_members())
+    ]
+
+
+def failures_of(trials: Sequence[Trial]) -> Iterator[str]:
+    """Yield the commands that would not work, each with its member."""
+    for trial in trials:
+        yield from (f"{trial.name}: {action}: {why}" for action, why in trial.failures.items())
+
+
+def obstacles_of(trials: Sequence[Trial]) -> Iterator[str]:
+    """Yield the members that must not end."""
+    return (f"{each.name} must not end: {each.obstacle}" for each in trials if each.obstacle)
 
 
 async def _try_member(target: Target, name: str) -> Trial:
-    member, commands = target.members[name], commands_of(target, name)
-    shell = Shell(shell_of(member))
+    member, preset = target.members[name], preset_of(target, name)
+    own, shell = own_commands(member), Shell(shell_of(member))
+    commands = preset.commands | own
     try:
-        await shell.run(commands["check"])
+        await shell.run(with_sudo(member, commands["check"]))
     except CommandFailed as failure:
-        no_answer = failure.code in (None, NO_ANSWER)
-        why = str(failure) if no_answer else f"the member does not run: {failure}"
-        return Trial(name=name, actions=(), failures={"check": why})
-    worked, failures = list[str](), dict[str, str]()
-    known: dict[str, str] = {}
-    """Harmless form → why it failed. Several actions have the same one."""
-    for action in (action for action in ACTIONS if action in commands):
-        text = harmless_command(member.unit, commands[action])
-        if text not in known:
-            try:
-                await shell.run(f"sudo -n /bin/sh -c {shlex.quote(text)}" if member.sudo else text)
-                known[text] = ""
-            except CommandFailed as failure:
-                known[text] = str(failure).rpartition(": ")[2]
-        if known[text]:
-            failures[action] = known[text]
+        if failure.code in (None, NO_ANSWER):
+            why = f"no answer by {member.via}: {failure.reason}"
         else:
-            worked.append(action)
-    return Trial(name=name, actions=tuple(worked), failures=failures)
+            why = f"it says that the member does not run: {failure.reason}"
+        return Trial(name=name, failures={"check": why})
+    harmless = {
+        action: harmless_command(commands[action])
+        if action in own or not preset.rights
+        else preset.rights
+        for action in ACTIONS
+        if action in commands
+    }
+    try:
+        await _try_remedy(shell)
+        failures = await _failures(shell, member, harmless)
+        obstacle = "" if preset.depends in own else await _obstacle(shell, member, preset)
+    except CommandFailed as failure:
+        return Trial(name=name, failures={"remedy": failure.reason})
+    works = harmless.keys() - failures.keys() - ({preset.depends} if obstacle else set())
+    actions = tuple(each for each in harmless if {each, UNDO.get(each, each)} <= works)
+    return Trial(name=name, actions=actions, failures=failures, obstacle=obstacle)
+
+
+async def _try_remedy(shell: Shell) -> None:
+    remedy = Remedy(shell, ":")
+    await remedy.arm()
+    await remedy.dismiss()
+
+
+async def _failures(shell: Shell, member: Member, harmless: Mapping[str, str]) -> dict[str, str]:
+    """Run all harmless commands with one login, and return the last line of each that fails."""
+    script = "\n".join(
+        f"said=$( (\n{text}\n) 2>&1) || "
+        f"""echo "{FAILED}{action} $(printf '%s\\n' "$said" | tail -n 1)\""""
+        for action, text in harmless.items()
+    )
+    lines = (await shell.run(with_sudo(member, script), bytes_max=ANSWER_BYTES_MAX)).splitlines()
+    found = (line.removeprefix(FAILED).partition(" ") for line in lines if line.startswith(FAILED))
+    return {action: why or "it fails" for action, _, why in found}
+
+
+async def _obstacle(shell: Shell, member: Member, preset: Preset) -> str:
+    if not preset.question:
+        return ""
+    try:
+        question = with_sudo(member, preset.question)
+        return preset.obstacle(await shell.run(question, bytes_max=ANSWER_BYTES_MAX))
+    except CommandFailed as failure:
+        return f"it is not known whether it would return: {failure.reason}"

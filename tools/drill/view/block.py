@@ -114,6 +114,8 @@ class Lines(NamedTuple):
     depth: Depth = Depth.SUMMARY
     language: str = ""
     folded: bool = True
+    commands: bool = False
+    """The lines are to be pasted, so every form shows all of them at full length."""
 
 
 class Note(NamedTuple):
@@ -142,8 +144,9 @@ def few_logs(blocks: Sequence[Block], logs_max: int) -> tuple[list[Block], int]:
     kept: list[Block] = []
     logs = 0
     for block in blocks:
-        logs += isinstance(block, Lines)
-        if not isinstance(block, Lines) or logs <= logs_max:
+        is_log = isinstance(block, Lines) and not block.commands
+        logs += is_log
+        if not is_log or logs <= logs_max:
             kept.append(block)
     return kept, max(0, logs - logs_max)
 

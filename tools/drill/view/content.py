@@ -50,6 +50,7 @@ from conclave.tools.drill.view.story import (
     faults,
     tone,
 )
+from conclave.tools.drill.view.target import target_blocks
 from conclave.tools.drill.view.word import NONE, leader_loss_note, plural
 from conclave.tools.quantity import format_measured, format_offset
 from conclave.tools.view.status_view import number
@@ -87,6 +88,7 @@ def sections(report: Report) -> list[Section]:
         Section("faults", "Faults", fault_blocks(report)),
         Section("services", "Services", service_blocks(report)),
         Section("timeline", "Timeline", timeline(report)),
+        Section("target", "Target", target_blocks(report.target) if report.target else []),
         Section("events", "Events", [event_table(report)]),
         Section("logs", "Logs", logs(report)),
         Section("drill", "Drill and environment", drill(report)),

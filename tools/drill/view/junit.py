@@ -99,6 +99,8 @@ def check_case(check: CheckResult) -> Case:
             return Case(name, "failure", findings[0], "\n".join(findings))
         case "unknown":
             return Case(name, "skipped", check.note or "undecided")
+        case "unchecked":
+            return Case(name, "skipped", f"not checked: {check.note}")
 
 
 def case_element(report: Report, case: Case, duration_ms: float) -> ElementTree.Element:

@@ -37,12 +37,13 @@ MEANINGS: Final[Mapping[str, str]] = {
     "budget": "all promises were kept, but the budget was exceeded",
     "violated": "a promise was broken",
     "void": "the run shows nothing about the cluster",
-    "aborted": "a step failed or the drill was interrupted; its faults are undone",
+    "aborted": "a step failed, the drill was interrupted, or a target needs repair",
 }
 RESULTS: Final[Mapping[str, Tone]] = {
     "ok": Tone("ok", "✓", "green"),
     "violated": Tone("VIOLATED", "✗", "red"),
     "unknown": Tone("undecided", "?", "yellow"),
+    "unchecked": Tone("not checked", "?", "yellow"),
 }
 KEPT: Final = Tone("kept", "✓", "green")
 BROKEN: Final = Tone("exceeded", "✗", "red")

@@ -1,7 +1,7 @@
 """Writes a report for the terminal. Pure.
 
-Lines have at most 80 columns. `-` stands for a figure that is not known. Colour only repeats what a
-word or symbol says.
+Lines have at most 80 columns, except commands. `-` stands for a figure that is not known. Colour
+only repeats what a word or symbol says.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ from conclave.tools.drill.view.story import course_rows
 from conclave.tools.drill.view.word import plural, short
 from conclave.tools.view.colour import PLAIN, Paint
 from conclave.tools.view.status_view import number
-from conclave.tools.view.table import GAP, columns, width
+from conclave.tools.view.table import GAP, columns, printable, width
 
 WIDTH: Final = 80
 NAME_WIDTH: Final = 24
@@ -194,6 +194,8 @@ def sign(state: Tone, paint: Paint) -> str:
 def log_lines(log: Lines, paint: Paint) -> list[str]:
     """Return the lines of a log. A repeated line is shown once, with its number."""
     shown = [paint(short(log.title, WIDTH), "dim")]
+    if log.commands:
+        return [*shown, *(f"  {printable(line)}" for line in log.lines)]
     for line, same in groupby(filter(str.strip, log.lines)):
         count = len(list(same))
         times = f"  ({count} times)" if count > 1 else ""

@@ -88,7 +88,7 @@ def test_share_of_the_processor_excludes_its_bounds(run: RunConclave, share: str
     "name",
     [
         *("start", "stop", "restart", "kill", "pause", "resume"),
-        *("add", "promote", "remove", "replace", "link", "slow"),
+        *("defrag", "add", "promote", "remove", "replace", "link", "slow"),
     ],
 )
 def test_command_has_the_parameters_and_defaults_of_its_method(name: str) -> None:

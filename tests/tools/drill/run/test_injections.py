@@ -19,14 +19,27 @@ def ended_ms(step: Step, answer: dict[str, Any], *events: dict[str, Any]) -> flo
     return found.ended_ms
 
 
+def life(at_ms: float, node: str, outcome: str) -> list[dict[str, Any]]:
+    """Return the events of a start, and of what became of it."""
+    return [
+        event(at_ms, "node.starting", node=node),
+        event(at_ms + 9, f"node.{outcome}", node=node),
+    ]
+
+
 def test_kill_ends_when_the_last_node_starts() -> None:
     killed = {"resolved": ["n1", "n2"], "done": ["n1", "n2"]}
-    started = [event(at, "node.starting", node=node) for at, node in ((50, "n1"), (300, "n1"))]
+    started = [*life(50, "n1", "serving"), *life(300, "n1", "serving")]
 
     assert ended_ms(Kill(nodes=("all",)), killed, *started) is None
-    assert ended_ms(
-        Kill(nodes=("all",)), killed, *started, event(400, "node.starting", node="n2")
-    ) == (400)
+    assert ended_ms(Kill(nodes=("all",)), killed, *started, *life(400, "n2", "serving")) == 400
+
+
+def test_start_that_fails_does_not_end_a_kill() -> None:
+    kill, killed, failed = Kill(nodes=("n1",)), {"done": ["n1"]}, life(200, "n1", "exited")
+
+    assert ended_ms(kill, killed, *failed) is None
+    assert ended_ms(kill, killed, *failed, *life(300, "n1", "serving")) == 300
 
 
 def test_pause_ends_when_the_node_resumes() -> None:

@@ -7,7 +7,13 @@ import pytest
 from conclave.tools.drill.errors import BadDrill
 from conclave.tools.drill.library import built_in
 from conclave.tools.drill.plan.file import read_drill
-from conclave.tools.drill.target.ability import faults_of, objection_to, refuse_impossible
+from conclave.tools.drill.run.script import drill as decorator
+from conclave.tools.drill.target.ability import (
+    faults_of,
+    objection_to,
+    permission_for,
+    refuse_impossible,
+)
 from conclave.tools.drill.target.preset import ACTIONS
 
 ALL = dict.fromkeys("abc", ACTIONS)
@@ -56,4 +62,32 @@ def test_control_planes_and_clusters_with_settings_are_refused() -> None:
 def test_plan_names_the_members_that_may_be_hit() -> None:
     drill = read_drill("steps: [{kill: leader}, {sleep: 1s}, {pause: b}]", "d.yaml", {})
 
-    assert list(faults_of(drill, "abc")) == ["kill leader (a, b, c)", "pause b (b)"]
+    assert list(faults_of(drill, ALL)) == ["kill leader (a, b, c)", "pause b (b)"]
+
+
+def test_permission_has_the_faults_of_all_lists_of_steps_and_no_others() -> None:
+    drill = read_drill("steps: [{pause: b}]\nalways: [{defrag: a}, resume]", "d.yaml", {})
+
+    found = permission_for([drill], ALL, quorum_loss=False, compaction=True)
+
+    assert (found.faults, found.compaction) == ({"pause": ("b",), "defrag": ("a",)}, False)
+
+
+def test_steps_of_always_are_refused_like_others() -> None:
+    drill = read_drill("steps: [heal]\nalways: [compact]", "d.yaml", {})
+
+    assert objection_to(drill, ALL) == "with --allow-compaction"
+
+
+def test_python_drill_gets_the_faults_that_it_declares_or_all() -> None:
+    members = {**ALL, "b": ("pause", "resume")}
+
+    def faults(**keys: object) -> dict[str, tuple[str, ...]]:
+        script = decorator(**keys)(lambda cluster, load: None)
+        return permission_for([script], members, quorum_loss=False, compaction=False).faults
+
+    assert faults(faults=["kill"]) == {"kill": ("a", "c")}
+    assert faults(faults=[]) == {}
+    assert [*faults()] == ["kill", "stop", "restart", "pause", "partition", "transfer", "defrag"]
+    with pytest.raises(BadDrill, match="'kil' is no fault"):
+        faults(faults=["kil"])

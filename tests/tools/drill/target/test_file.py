@@ -7,7 +7,12 @@ import json
 import pytest
 
 from conclave.tools.drill.errors import BadDrill
-from conclave.tools.drill.target.commands import abilities_of, commands_of, shell_of
+from conclave.tools.drill.target.commands import (
+    abilities_of,
+    commands_of,
+    shell_of,
+    start_timeout_s,
+)
 from conclave.tools.drill.target.file import load_target, read_target
 
 WHOLE = """
@@ -45,6 +50,16 @@ def test_own_commands_replace_those_of_a_preset():
 
     assert (found["start"], found["cut"]) == ("./start-etcd", "./cut")
     assert found["stop"] == "systemctl stop etcd"
+
+
+@pytest.mark.parametrize(
+    ("keys", "seconds"),
+    [("start: ./start", 30), ('start: "true"', 330), ("start_timeout: 2m", 120)],
+)
+def test_member_that_the_kubelet_starts_gets_more_time(keys, seconds):
+    target = read_target(f"{MEMBER}    check: ./check\n    {keys}\n", "t.yaml", {})
+
+    assert start_timeout_s(target, "a") == seconds
 
 
 def test_json_and_toml_say_the_same(tmp_path):

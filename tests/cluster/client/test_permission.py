@@ -1,0 +1,65 @@
+"""A permission refuses every write that is not the drill's own."""
+
+from __future__ import annotations
+
+import pytest
+from google.protobuf.message import Message
+
+from conclave.cluster.client.permission import LOCK_KEY, OWN_KEYS, Permission
+from conclave.cluster.errors import Unsafe
+from conclave.node.proto import rpc
+
+OWN, END = OWN_KEYS + b"k", OWN_KEYS[:-1] + b"0"
+PERMISSION = Permission(faults={"kill": ("a",)}, lease_mark=7)
+
+
+def nested(key: bytes) -> rpc.TxnRequest:
+    inner = rpc.TxnRequest(failure=[rpc.RequestOp(request_put=rpc.PutRequest(key=key))])
+    return rpc.TxnRequest(success=[rpc.RequestOp(request_txn=inner)])
+
+
+@pytest.mark.parametrize(
+    ("method", "asked"),
+    [
+        ("KV/Put", rpc.PutRequest(key=OWN)),
+        ("KV/DeleteRange", rpc.DeleteRangeRequest(key=OWN_KEYS, range_end=END)),
+        ("KV/Txn", nested(OWN)),
+        ("Lease/LeaseRevoke", rpc.LeaseRevokeRequest(ID=7 << 32 | 1)),
+    ],
+)
+def test_own_write_is_permitted(method: str, asked: Message) -> None:
+    PERMISSION.check_write(method, asked.SerializeToString())
+
+
+@pytest.mark.parametrize(
+    ("method", "asked"),
+    [
+        ("KV/Put", rpc.PutRequest(key=b"drill/rig-7")),
+        ("KV/Put", rpc.PutRequest(key=LOCK_KEY)),
+        ("KV/Put", rpc.PutRequest(key=END)),
+        ("KV/DeleteRange", rpc.DeleteRangeRequest(key=OWN, range_end=b"\0")),
+        ("KV/DeleteRange", rpc.DeleteRangeRequest(key=OWN, range_end=END + b"\0")),
+        ("KV/DeleteRange", rpc.DeleteRangeRequest(key=b"a", range_end=END)),
+        ("KV/Txn", nested(b"theirs")),
+        ("KV/Compact", rpc.CompactionRequest(revision=2)),
+        ("Lease/LeaseRevoke", rpc.LeaseRevokeRequest(ID=8 << 32)),
+        ("Maintenance/Alarm", rpc.AlarmRequest()),
+        ("Cluster/MemberRemove", rpc.MemberRemoveRequest(ID=1)),
+    ],
+)
+def test_other_write_is_refused(method: str, asked: Message) -> None:
+    with pytest.raises(Unsafe):
+        PERMISSION.check_write(method, asked.SerializeToString())
+
+
+def test_compaction_needs_its_own_permission() -> None:
+    Permission(compaction=True).check_write("KV/Compact", b"")
+
+
+def test_fault_is_permitted_for_its_members_only() -> None:
+    PERMISSION.check_fault("kill", ["a"])
+
+    with pytest.raises(Unsafe, match="kill b was not in the plan"):
+        PERMISSION.check_fault("kill", ["a", "b"])
+    with pytest.raises(Unsafe, match="pause a was not in the plan"):
+        PERMISSION.check_fault("pause", ["a"])

@@ -1,0 +1,58 @@
+"""A newcomer types the guide to real clusters, against three members on machines of their own."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+
+import pytest
+from markdown_it import MarkdownIt
+
+from conclave.tools.drill.target.file import read_target
+from tests.support.guide import ROOT, newcomer_in
+from tests.support.staging import Staging, missing_rights
+from tests.support.target_drill import unharmed
+
+PAGE = (ROOT / "docs" / "guide" / "real-clusters.md").read_text()
+COMPARISON = "conclave drill compare REPORT-AT-HOME REPORT-OF-STAGING"
+
+
+def blocks(language: str) -> list[str]:
+    return [token.content for token in MarkdownIt().parse(PAGE) if token.info == language]
+
+
+def test_target_files_of_the_page_can_be_read() -> None:
+    found = [read_target(text, "staging.yaml", {}) for text in blocks("yaml")]
+
+    assert [list(target.members) for target in found] == [["a", "b", "c"], ["cp1"]]
+
+
+@pytest.mark.e2e
+@pytest.mark.skipif(bool(missing_rights()), reason=missing_rights() or "-")
+def test_commands_of_the_page_work_on_real_members(tmp_path: Path) -> None:
+    home = tmp_path / "home"
+    home.mkdir()
+    before, after = PAGE.split(COMPARISON)
+    shown = read_target(blocks("yaml")[0], "staging.yaml", {}).members["c"]
+    with (
+        Staging(tmp_path / "etcd") as staging,
+        unharmed(staging, tmp_path),
+        newcomer_in(home, CONCLAVE_DRILL_RUN_YES="1") as newcomer,
+    ):
+        staging.plug_in(int(newcomer.type("echo $$")[1][0]))
+        own = {
+            action: getattr(shown, action).replace("/run/etcd-c.pid", f"{staging.folder}/c/pid")
+            for action in ("check", "kill")
+        }
+        staging.target(dict.fromkeys("c", own)).rename(home / "staging.yaml")
+        (home / "defrag.py").write_text(blocks("python")[0])
+
+        trouble = newcomer.try_page(f"{before}```")
+        reports = json.loads("\n".join(newcomer.type("conclave drill reports --json")[1]))
+        folders = " ".join(report["folder"] for report in reports["reports"])
+        rest = (
+            f"conclave drill run defrag.py --target staging.yaml\nconclave drill compare {folders}"
+        )
+        trouble += newcomer.try_page(f"```sh\n{rest}{after}")
+
+    assert not trouble, "\n".join(trouble)

@@ -1,0 +1,39 @@
+"""`defrag` frees the space of compacted keys, as a command and as a step, on each engine."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+from random import Random
+
+import pytest
+
+from conclave.cluster.client.api import Cluster
+from conclave.node.client.etcd_client import EtcdClient
+from tests.support.home import at_home
+from tests.support.target_drill import STEADY, WORKLOAD
+
+pytestmark = pytest.mark.e2e
+
+
+@pytest.mark.parametrize("engine", ["conclave", "etcd"])
+def test_defrag_frees_space_and_is_a_fault_of_drills(tmp_path: Path, engine: str) -> None:
+    drill = {"steady": STEADY, "workload": WORKLOAD, "steps": [{"defrag": "leader"}]}
+    (tmp_path / "d.json").write_text(json.dumps(drill))
+    with at_home(tmp_path) as home, Cluster.up(1, ephemeral=True, engine=engine) as cluster:
+        name = cluster.client.name
+        for _ in range(4):
+            cluster.kv.put("large", Random().randbytes(500_000))
+        cluster.kv.put("large", "small")
+        cluster.compact()
+
+        done = home.document("defrag", "all", "-c", name)
+        report = home.document("drill", "run", "d.json", "-c", name)
+
+        with EtcdClient(cluster.endpoints) as client:
+            assert client.status().dbSize < 1_000_000
+    assert done["done"] == ["n1"]
+    assert report["outcome"] == "passed", report["reasons"]
+    assert [(each["text"], each["harmful"]) for each in report["injections"]] == [
+        ("defrag leader → n1", True)
+    ]
