@@ -24,6 +24,7 @@ import msgspec
 
 from conclave.cluster.engine.binary import flags_of
 from conclave.cluster.errors import ClusterError
+from conclave.tools.bench import scattered
 from conclave.tools.bench.errors import BenchFailed, EtcdUnavailable
 from conclave.tools.bench.etcd import newest_etcd
 from conclave.tools.bench.idle import idle_percent
@@ -172,6 +173,19 @@ def compare_for_tests(sides: tuple[Side, Side], rounds: int, keys: int = SAVED_K
         except EtcdUnavailable as error:  # some packages of etcd have no etcdutl
             print(f"  restore is not compared: {error}", file=sys.stderr)
     return rows
+
+
+def compare_scattered(sides: tuple[Side, Side], keys: int = scattered.KEYS) -> list[Row]:
+    """Load each of two new clusters once, one after the other: a load takes up to minutes."""
+    rates, written_kib = [], []
+    for side in sides:
+        with side:
+            rates.append(scattered.load_scattered(side, keys))
+            written_kib.append(side.cost().written_bytes / _KIB / keys)
+    return [
+        paired_row(scattered.TITLE, "1/s", [(rates[0], rates[1])]),
+        paired_row(f"{scattered.TITLE}, to disk", "KiB/put", [(written_kib[0], written_kib[1])]),
+    ]
 
 
 def _life(side: Side) -> tuple[float, float]:
@@ -337,15 +351,13 @@ def main(arguments: Sequence[str] | None = None) -> int:
         print(f"  {python}\n  etcd {version}, {etcd}", file=sys.stderr)
         flags = [f"--{_NO_SYNC}"] if _NO_SYNC in flags_of(etcd) else []
         in_tests = ProgramSide(nodes), EtcdSide(flags, nodes, etcd)
+        sides = ConclaveSide(nodes), EtcdSide(nodes=nodes, binary=etcd)
         rows = [
             *compare_for_tests(in_tests, options.rounds),
-            *compare(
-                (ConclaveSide(nodes), EtcdSide(nodes=nodes, binary=etcd)),
-                loads,
-                options.seconds,
-                options.rounds,
-            ),
+            *compare(sides, loads, options.seconds, options.rounds),
         ]
+        if scattered.TITLE.startswith(options.only):
+            rows += compare_scattered(sides)
     except (BenchFailed, ClusterError) as error:
         print(f"bench: {error}", file=sys.stderr)
         return 1

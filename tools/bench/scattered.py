@@ -1,0 +1,48 @@
+"""Loads random values under keys in scattered order, the hardest work for LevelDB's compaction."""
+
+from __future__ import annotations
+
+import time
+from concurrent.futures import ThreadPoolExecutor
+from random import Random
+from typing import Final
+
+from conclave.node.client.etcd_client import ClientError, EtcdClient
+from conclave.node.proto import rpc
+from conclave.tools.bench.errors import BenchFailed
+from conclave.tools.bench.side import Side
+
+KEYS: Final = 200_000
+VALUE_BYTES: Final = 1_024
+TITLE: Final = "scattered load of 1 KiB"
+_TXN_KEYS: Final = 100
+_WRITERS: Final = 4
+_PATIENCE_S: Final = 60.0
+
+
+def load_scattered(side: Side, keys: int = KEYS) -> float:
+    """Put `keys` new keys into a running cluster, and return the keys per second.
+
+    Raises:
+        BenchFailed: a request failed.
+    """
+    txns = keys // _TXN_KEYS // _WRITERS
+    began = time.perf_counter()
+    try:
+        with ThreadPoolExecutor(_WRITERS) as pool:
+            for done in [pool.submit(_write, side, seed, txns) for seed in range(_WRITERS)]:
+                done.result()
+    except ClientError as error:
+        raise BenchFailed(f"{side.name} fails under the {TITLE}: {error}") from error
+    return txns * _TXN_KEYS * _WRITERS / (time.perf_counter() - began)
+
+
+def _write(side: Side, seed: int, txns: int) -> None:
+    draw = Random(seed).randbytes  # noqa: S311 -- load, no secret
+    with EtcdClient(side.endpoints, timeout_s=_PATIENCE_S) as client:
+        for _ in range(txns):
+            puts = (
+                rpc.PutRequest(key=b"scattered/" + draw(8), value=draw(VALUE_BYTES))
+                for _ in range(_TXN_KEYS)
+            )
+            client.txn(rpc.TxnRequest(success=[rpc.RequestOp(request_put=put) for put in puts]))
