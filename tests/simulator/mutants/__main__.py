@@ -10,6 +10,7 @@ import json
 import sys
 from collections.abc import Iterator, Sequence
 
+from tests.simulator.mutants import known_seeds
 from tests.simulator.mutants.catalogue import MUTANTS
 from tests.simulator.mutants.search import Search, search
 
@@ -25,6 +26,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     parser.add_argument("--first", type=int, default=0, help="the first of them")
     parser.add_argument("--steps", type=int, help="steps of each run; by default the simulator's")
     parser.add_argument("--workers", type=int, help="processes; by default one per core")
+    parser.add_argument("--remember", action="store_true", help="store the seeds that are found")
     parser.add_argument("--json", action="store_true", help="one JSON document")
     options = parser.parse_args(arguments)
     numbers = options.numbers or list(MUTANTS)
@@ -32,6 +34,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
     found = []
     for state in search(numbers, seeds, options.steps, options.workers):
         found.append(state)
+        if options.remember and state.seed is not None:
+            known_seeds.remember(state.name, state.seed)
         if not options.json:
             show(line(state))
     found.sort(key=lambda state: (state.number, state.blind))

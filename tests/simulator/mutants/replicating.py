@@ -58,7 +58,7 @@ def commit_by_count(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(replication, "maybe_commit", maybe_commit)
 
 
-@mutant(5, "an old append truncates the log")
+@mutant(5, "an old append truncates the log", weights={"weather": 3.0, "put": 20.0})
 def old_append_truncates(patch: pytest.MonkeyPatch) -> None:
     """Entries that the log already has count as conflicts, so a late append removes acknowledged
     entries after them.

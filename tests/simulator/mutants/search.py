@@ -1,4 +1,4 @@
-"""Searches the first seed that reveals a planted bug.
+"""Searches a seed that reveals a planted bug, beginning with the one that did so last time.
 
 The run must fail with the bug and succeed without it. If one of the product's own checks has found
 the bug, the search is repeated without these checks (`disable_checks`).
@@ -21,6 +21,7 @@ import pytest
 
 from tests.simulator.determinism import run_with_hash_seed
 from tests.simulator.equipment import plan_of
+from tests.simulator.mutants import known_seeds
 from tests.simulator.mutants.catalogue import MUTANTS
 from tests.simulator.mutants.mutant import Mutant, disable_checks
 from tests.simulator.plan import Plan
@@ -32,6 +33,8 @@ RUN_SECONDS_MAX = 10.0
 """Processor time limit, thirty times that of a normal run."""
 RAISED = re.compile(r"(?:\w+\.)*([A-Z]\w+):")
 """Matches a failure by an exception, in contrast to one by an observer."""
+OUTDATED = ("AttributeError:", "NameError:")
+"""Such a failure shows that the plant no longer fits the product, not that the bug was found."""
 
 
 @dataclass(frozen=True)
@@ -54,6 +57,11 @@ class Search:
     @property
     def mutant(self) -> Mutant:
         return MUTANTS[self.number]
+
+    @property
+    def name(self) -> str:
+        """Its name among the known seeds."""
+        return known_seeds.name_of(self.number, blind=self.blind)
 
     @property
     def killed(self) -> bool:
@@ -130,7 +138,7 @@ def _try_seed(state: Search, seed: int, steps: int | None) -> Search:
     plan = replace(plan, weights={**plan.weights, **mutant.weights})
     with planted(mutant, blind=state.blind), bounded():
         result = simulate(plan)
-    if not result.failure:
+    if not result.failure or (result.failure.startswith(OUTDATED) and not state.blind):
         return state
     if not holds(plan):
         return replace(state, void=(*state.void, seed))
@@ -166,10 +174,16 @@ def search(
     workers: int | None = None,
 ) -> Iterator[Search]:
     """Try the seeds for each mutant. Results come in the order of completion."""
-    waiting = deque((Search(number), seeds) for number in numbers)
+    known = known_seeds.load()
+
+    def task(state: Search) -> tuple[Search, Sequence[int]]:
+        first = known.get(state.name)
+        return state, seeds if first is None else [first, *(s for s in seeds if s != first)]
+
+    waiting = deque(task(Search(number)) for number in numbers)
     context = multiprocessing.get_context("spawn")
     with ProcessPoolExecutor(workers or os.cpu_count(), mp_context=context) as pool:
-        running: dict[Future[Search], range] = {}
+        running: dict[Future[Search], Sequence[int]] = {}
         try:
             while waiting or running:
                 while waiting and len(running) < (workers or os.cpu_count() or 1):
@@ -182,7 +196,7 @@ def search(
                         continue
                     yield state
                     if state.raised and not state.blind:
-                        waiting.append((Search(state.number, blind=True), seeds))
+                        waiting.append(task(Search(state.number, blind=True)))
         finally:
             for future in running:
                 future.cancel()
