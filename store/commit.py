@@ -11,7 +11,8 @@ A batch that contradicts the log (a gap, an entry below the commit index, an app
 back) is a bug of the caller. It raises in `admit`, so the caller is in the stack trace.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
+from itertools import chain
 from zlib import crc32
 
 from msgspec import Struct as Record
@@ -116,7 +117,7 @@ class BatchValidator:
         hard, last = self._hard_state, self._last
         check(hard.commit <= last.index, "commit index beyond the log", hard, last)
         self._write_seq += 1
-        size = _effects_size(batch)
+        size = _effects_size(batch) + batch.long_bytes
         self._state_bytes += size
         for entry in batch.entries:
             size += len(entry.data)
@@ -202,12 +203,16 @@ class Committer:
             failpoint("store.before-write")
         # Sweep first: it reads the engine, which does not contain this group yet.
         operations = self._sweep.operations(_sweep_share(group)) if self._sweep.due else []
+        earlier: list[Iterable[Operation]] = []
         for admitted in group:
             self._encode(admitted, operations)
+            if admitted.batch.long_bytes:
+                earlier += operations, admitted.batch.long_effects
+                operations = []
         head = group[-1].head
         operations.append((record.HEAD, record.encode_head(head)))
         operations += self._replace_marker(head.write_seq)
-        self._engine.write(operations)
+        self._engine.write(chain(*earlier, operations) if earlier else operations)
         self._mark.update(figures_of(self._meta, head))
         if armed:
             failpoint("store.after-write")

@@ -19,7 +19,7 @@ Source: Raft §5.3 and §7. Log and state in one database: ADR 2.
 """
 
 from collections import deque
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Protocol
 
 from msgspec import Struct
@@ -84,6 +84,10 @@ class Batch(Struct, frozen=True):
     """Replace log and state by a snapshot. Only a hard state may accompany it."""
     discard: int | None = None
     """A generation to delete, not the current one."""
+    long_effects: Iterable[Operation] = ()
+    """More effects, too many to be copied. Only the writer's thread iterates over them, once."""
+    long_bytes: int = 0
+    """Their size."""
 
 
 class LogImage(Struct, frozen=True):

@@ -22,13 +22,13 @@ Used only by the loop's thread.
 
 from bisect import bisect_left, insort
 from collections import deque
-from collections.abc import Callable, Iterator, Sequence, Set
+from collections.abc import Callable, Iterable, Iterator, Sequence, Set
 from operator import gt, lt
 from typing import Self
 
 from conclave.failpoint import armed, failpoint
 from conclave.store import record
-from conclave.store.engine import Engine, EngineSnapshot, Operation
+from conclave.store.engine import Engine, EngineSnapshot, Operation, Reader
 from conclave.store.errors import check
 from conclave.store.record import Position
 
@@ -46,7 +46,6 @@ class StateView:
 
     def __init__(self, engine: Engine, generation: int) -> None:
         self._engine = engine
-        self._engine_get = engine.get
         self._latest: dict[bytes, bytes | None] = {}
         self._read: dict[bytes, bytes | None] = {}
         self._staged: dict[bytes, bytes | None] = {}
@@ -55,6 +54,8 @@ class StateView:
         self._order: list[bytes] = []
         self._names: set[bytes] = set()
         self._arrived: list[Operation] = []
+        self._records: Reader
+        self._frozen: KeptState | None
         self._point_at(generation)
 
     @property
@@ -78,7 +79,7 @@ class StateView:
         if value is _NOT_STAGED:
             value = self._read.get(key, _NOT_STAGED)
             if value is _NOT_STAGED:
-                value = self._engine_get(self._prefix + key)
+                value = self._records.get(key)
                 self._keep(key, value)
         return value
 
@@ -115,6 +116,16 @@ class StateView:
         prefix = self._prefix
         return [(prefix + key, value) for key, value in staged.items()]
 
+    def freeze(self) -> None:
+        """Show the records of this moment until `adopt`, whatever is written meanwhile. Nothing may
+        be staged until then."""
+        self._records = self._frozen = self.kept()
+
+    def with_full_keys(self, operations: Iterable[Operation]) -> Iterator[Operation]:
+        """Return effects that were not staged as operations for a batch."""
+        prefix = self._prefix
+        return ((prefix + key, value) for key, value in operations)
+
     def retire(self, durable_seq: int) -> None:
         """Drop the effects of batches up to `durable_seq`. Reads find them in the engine now."""
         sealed = self._sealed
@@ -133,13 +144,15 @@ class StateView:
         self._drop_dead_names()
 
     def adopt(self, generation: int) -> None:
-        """Show an installed snapshot, once the batch with its `Install` is durable."""
+        """Show an installed snapshot or long effects, once their batch is durable."""
         check(not self._latest, "effects of the replaced state are not durable yet")
         self._point_at(generation)
 
     def kept(self) -> "KeptState":
         """The records of this moment, durable or not. They use disk space until the last reference
         to them is gone."""
+        if self._frozen is not None:
+            return self._frozen
         if self._arrived:
             self._sort_arrived()
         snapshot = self._engine.snapshot()
@@ -169,6 +182,7 @@ class StateView:
         self._generation = generation
         self._prefix = record.state_prefix(generation)
         self._records = self._engine.prefixed(self._prefix)
+        self._frozen = None
 
     def _patch(self, lo: bytes, hi: bytes) -> list[Operation]:
         """Staged operations in `[lo, hi)` in key order, including deletions."""

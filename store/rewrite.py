@@ -1,4 +1,5 @@
-"""Reclaims disk space by compacting the whole database, when an operator asks for it.
+"""Reclaims disk space by compacting the whole database, when an operator asks for it, or
+some ranges of it.
 
 LevelDB keeps the space of deleted records until something is written above them. A rewrite compacts
 everything, which takes many seconds for a large database. It runs on its own thread, inside LevelDB
@@ -11,7 +12,7 @@ interrupted one as from any crash.
 """
 
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Protocol
 
 from conclave.store.engine import Engine
@@ -19,6 +20,8 @@ from conclave.store.errors import check
 
 EVERYTHING = (b"\x00", b"\xff")
 """A range that contains all keys of a member's database. They begin with letters."""
+
+Ranges = Sequence[tuple[bytes, bytes]]
 
 
 class Rewriter(Protocol):
@@ -28,8 +31,8 @@ class Rewriter(Protocol):
     def busy(self) -> bool:
         """Whether a rewrite is running."""
 
-    def begin(self) -> None:
-        """Start a rewrite. None may be running."""
+    def begin(self, ranges: Ranges = ()) -> None:
+        """Start a rewrite of `ranges`; () = of everything. None may be running."""
 
 
 class ThreadRewriter:
@@ -45,14 +48,16 @@ class ThreadRewriter:
     def busy(self) -> bool:
         return self._thread is not None and self._thread.is_alive()
 
-    def begin(self) -> None:
+    def begin(self, ranges: Ranges = ()) -> None:
         check(not self.busy, "a rewrite is already running")
-        self._thread = threading.Thread(target=self._run, name="store-rewriter", daemon=True)
+        self._thread = threading.Thread(
+            target=self._run, args=(ranges,), name="store-rewriter", daemon=True
+        )
         self._thread.start()
 
-    def _run(self) -> None:
+    def _run(self, ranges: Ranges) -> None:
         try:
-            self._engine.rewrite(*EVERYTHING)
+            _rewrite(self._engine, ranges)
         except BaseException as error:
             self._die(error)
 
@@ -65,5 +70,12 @@ class ImmediateRewriter:
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
 
-    def begin(self) -> None:
-        self._engine.rewrite(*EVERYTHING)
+    def begin(self, ranges: Ranges = ()) -> None:
+        _rewrite(self._engine, ranges)
+
+
+def _rewrite(engine: Engine, ranges: Ranges) -> None:
+    for lo, hi in ranges:
+        engine.compact(lo, hi)
+    if not ranges:
+        engine.rewrite(*EVERYTHING)

@@ -12,6 +12,7 @@ from conclave.node.api.call import Call
 from conclave.node.api.errors import NOT_SUPPORTED_FOR_LEARNER
 from conclave.node.api.member import Member, Outcome
 from conclave.node.api.reading import answer_in_steps
+from conclave.node.api.steps import WAIT_SECONDS
 from conclave.node.machine.answer import Answer
 from conclave.node.machine.envelope import RequestKind
 from conclave.node.machine.errors import Refusal
@@ -109,6 +110,9 @@ class Kv:
     def _read(self, call: Call, request: rpc.RangeRequest | rpc.TxnRequest) -> None:
         if call.over:
             return  # timed out or cancelled
+        if self._member.scans_wait and (isinstance(request, rpc.TxnRequest) or request.range_end):
+            call.connection.later(WAIT_SECONDS, lambda: self._fresh(call, request, None))
+            return
         machine = self._member.machine
         if isinstance(request, rpc.TxnRequest):
             begun = machine.access.txn(call.credential, request) or machine.begin_txn(request)

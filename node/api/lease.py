@@ -73,16 +73,11 @@ class Lease:
         """List the IDs of all leases."""
         rpc.LeaseLeasesRequest.FromString(message)
         machine = self._member.machine
-        leases = machine.leases()
         refusal = machine.auth.check_user(call.credential)
-        for lease in leases:
-            refusal = refusal or machine.access.read_lease(call.credential, lease.id)
-        if refusal is not None:
+        if refusal is None:
+            answer_in_steps(call, machine.begin_leases(call.credential))
+        else:
             call.refuse(refusal)
-            return
-        call.respond(
-            rpc.LeaseLeasesResponse(leases=[rpc.LeaseStatus(ID=lease.id) for lease in leases])
-        )
 
 
 class KeepAlive(Stream):

@@ -76,6 +76,11 @@ class Member(Protocol):
 
     @property
     @abstractmethod
+    def scans_wait(self) -> bool:
+        """Whether reads of intervals have to wait, because they could block the event loop."""
+
+    @property
+    @abstractmethod
     def has_leader(self) -> bool:
         """Whether there is a leader. As in etcd, one counts until an election timeout after its
         death, so that requests during a failover are not refused."""

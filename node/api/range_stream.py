@@ -18,6 +18,7 @@ from conclave.node.api.call import Stream, StreamCall
 from conclave.node.api.errors import NO_FILTERED_STREAM, NO_SORTED_STREAM, GrpcError, error_of
 from conclave.node.api.identity import authenticate_or_fail
 from conclave.node.api.member import Member
+from conclave.node.api.steps import WAIT_SECONDS
 from conclave.node.machine.envelope import Credential
 from conclave.node.machine.errors import Refusal
 from conclave.node.machine.paging import Paging
@@ -103,7 +104,16 @@ class RangeStream(Stream):
     def _soon(self, step: Callable[[Paging], None], paging: Paging) -> None:
         """Run a step in a later pass of the event loop, so that many streams do not delay
         heartbeats."""
-        self._call.connection.schedule(lambda: None if self._call.over else step(paging))
+
+        def go_on() -> None:
+            if self._call.over:
+                return
+            if self._member.scans_wait:
+                self._call.connection.later(WAIT_SECONDS, lambda: self._soon(step, paging))
+            else:
+                step(paging)
+
+        self._call.connection.schedule(go_on)
 
     def _send(self, paging: Paging) -> None:
         """Send one page, or remember that one is due."""
@@ -119,8 +129,9 @@ class RangeStream(Stream):
         if paging.ended:
             self._end(paging, page.key_values)
             return
-        self._call.send(field(1, page.key_values))
-        self._soon(self._count if self._keys_sent == self._limit else self._send, paging)
+        if page.keys:
+            self._call.send(field(1, page.key_values))
+        self._soon(self._count if 0 < self._limit == self._keys_sent else self._send, paging)
 
     def _count(self, paging: Paging) -> None:
         """Count keys that are not sent."""

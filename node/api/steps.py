@@ -20,6 +20,8 @@ STEP_SECONDS = 0.002
 """Length of a step."""
 REST_SECONDS = 0.004
 """Pause between steps of work that is not urgent, which leaves two thirds of the time to others."""
+WAIT_SECONDS = 0.05
+"""Pause of a read while `Member.scans_wait`."""
 
 
 class Scheduler(Protocol):

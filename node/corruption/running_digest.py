@@ -21,7 +21,7 @@ is the same under every seed.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from struct import Struct
 from typing import NamedTuple
 from zlib import crc32
@@ -31,7 +31,9 @@ import msgspec
 from conclave.node.machine.answer import Answer, Operation
 from conclave.node.machine.body import flat
 from conclave.node.machine.errors import Refusal
+from conclave.node.machine.long_effects import LongEffects
 from conclave.node.machine.puts import Logged, Puts
+from conclave.node.machine.steps import Steps
 
 CHECKPOINT_ENTRIES = 256
 CHECKPOINTS_MAX = 64
@@ -95,9 +97,9 @@ class RunningDigest:
     ) -> None:
         """Add an applied entry. `outcome` None = it had none.
 
-        This is on the path of every write, so it calls no functions of this project. A put writes
-        the same record under two keys, and its bytes are read once. Small parts are joined first:
-        the CRC does not depend on how the input is split, and a copy is cheaper than a call.
+        A put writes the same record under two keys, and its bytes are read once. Small parts are
+        joined first: the CRC does not depend on how the input is split, and a copy is cheaper than
+        a call.
         """
         if isinstance(outcome, Answer):
             revision, body = outcome.revision, outcome.body
@@ -121,16 +123,26 @@ class RunningDigest:
             if isinstance(outcome, Answer):
                 for piece in flat(outcome.rest):
                     crc = crc32(piece, crc)
-            before: bytes | None = None
-            for key, value in effects:
-                crc = crc32(key, crc)
-                if value is None:
-                    crc = crc32(_GONE, crc)
-                elif value == before:
-                    crc = crc32(_AGAIN, crc)
-                else:
-                    crc, before = crc32(value, crc), value
+            crc, _ = _with_effects(crc, effects, None)
         self._crc = crc
+        if not index % CHECKPOINT_ENTRIES:
+            self._remember(index)
+
+    def foresee(self, entry: Logged, answer: Answer, effects: LongEffects) -> Steps[bytes]:
+        """Compute what `encoded` returns after `absorb` of a long change, without absorbing it."""
+        head = _HEAD(entry.index, entry.term, answer.revision, len(entry.data), len(effects))
+        crc, before = crc32(head, self._crc), None
+        for piece in (entry.data, answer.body, *flat(answer.rest)):
+            crc = crc32(piece, crc)
+            yield
+        for segment in effects.segments:
+            crc, before = _with_effects(crc, segment.items(), before)
+            yield
+        return _DIGEST.pack(self._origin, crc)
+
+    def absorb_foreseen(self, index: int, digest: bytes) -> None:
+        """Add the entry at `index`, for which `foresee` has returned `digest`."""
+        _, self._crc = _DIGEST.unpack(digest)
         if not index % CHECKPOINT_ENTRIES:
             self._remember(index)
 
@@ -165,3 +177,18 @@ class RunningDigest:
         checkpoints[index] = self.current
         if len(checkpoints) > CHECKPOINTS_MAX:
             del checkpoints[next(iter(checkpoints))]
+
+
+def _with_effects(
+    crc: int, effects: Iterable[Operation], before: bytes | None
+) -> tuple[int, bytes | None]:
+    """Continue a checksum. `before`, and the second result, is the last value that was written."""
+    for key, value in effects:
+        crc = crc32(key, crc)
+        if value is None:
+            crc = crc32(_GONE, crc)
+        elif value == before:
+            crc = crc32(_AGAIN, crc)
+        else:
+            crc, before = crc32(value, crc), value
+    return crc, before

@@ -19,7 +19,7 @@ from __future__ import annotations
 
 import heapq
 import math
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from itertools import islice
 from typing import assert_never
 
@@ -29,6 +29,8 @@ from conclave.node.machine.answer import LeaseChange, LeaseChangeKind
 
 RETRY_SECONDS = 3.0
 """Time until a revocation that was lost (leader change, full queue) is proposed again."""
+LOADED_LEASES = 2_000
+"""Leases that a new leader loads at a time: some milliseconds."""
 
 
 class LeaseExpiry:
@@ -42,6 +44,8 @@ class LeaseExpiry:
         self._extra_seconds = extra_seconds
         self._checkpoints = LeaseCheckpoints(checkpoint_seconds)
         self._leading = False
+        self._unloaded: Iterator[tuple[int, int, int]] | None = None
+        self._changes_while_loading: list[LeaseChange] = []
         self.renewed = 0
         """Renewals."""
         self.expired = 0
@@ -57,6 +61,11 @@ class LeaseExpiry:
         return self._leading
 
     @property
+    def loading(self) -> bool:
+        """Whether `promote` has left leases for `load`. The clock does not run until then."""
+        return self._unloaded is not None
+
+    @property
     def running(self) -> bool:
         """Whether the clock runs for any lease."""
         return bool(self._deadlines)
@@ -65,12 +74,21 @@ class LeaseExpiry:
         """This member leads. `leases` are (ID, granted TTL, seconds of the checkpoint or 0) of the
         applied state."""
         self.demote()
-        self._leading = True
+        self._unloaded = iter(leases)
+        self.load(now)
+
+    def load(self, now: float) -> None:
+        """Load the next leases. After the last one, the clock runs."""
+        leases = list(islice(self._unloaded or (), LOADED_LEASES))
         for lease_id, ttl, remaining in leases:
             left = remaining or ttl
             self._set(lease_id, ttl, now + left + self._extra_seconds)
             self._checkpoints.applied(lease_id, remaining)
             self._checkpoints.schedule(lease_id, left, now)
+        if self.loading and len(leases) < LOADED_LEASES:
+            self._leading, self._unloaded = True, None
+            changes, self._changes_while_loading = self._changes_while_loading, []
+            self.note(changes, now)
 
     def postpone(self, seconds: float, now: float) -> None:
         """This process was paused for `seconds`, so clients could not renew. Extend all leases that
@@ -82,7 +100,7 @@ class LeaseExpiry:
 
     def demote(self) -> None:
         """Forget everything, because another member leads."""
-        self._leading = False
+        self._leading, self._unloaded, self._changes_while_loading = False, None, []
         self._deadlines.clear()
         self._ttls.clear()
         self._heap.clear()
@@ -90,6 +108,9 @@ class LeaseExpiry:
 
     def note(self, changes: Iterable[LeaseChange], now: float) -> None:
         """An applied entry has granted, revoked or checkpointed leases."""
+        if self.loading:
+            self._changes_while_loading += changes
+            return
         for change in changes:
             match change.kind:
                 case LeaseChangeKind.GRANTED:
@@ -130,6 +151,8 @@ class LeaseExpiry:
 
     def checkpoints(self, now: float, count_max: int) -> list[tuple[int, int]]:
         """Checkpoints to propose now: (lease ID, seconds left; 0 = remove the checkpoint)."""
+        if self.loading:
+            return []
         found = [(lease_id, 0) for lease_id in islice(self._checkpoints.removals(now), count_max)]
         for lease_id in islice(self._checkpoints.due(now), count_max - len(found)):
             left = math.ceil(self._deadlines[lease_id] - now)
@@ -173,7 +196,7 @@ class LeaseExpiry:
         """At most `count_max` expired leases, oldest deadline first."""
         ids: list[int] = []
         heap = self._heap
-        while heap and heap[0][0] <= now and len(ids) < count_max:
+        while self._leading and heap and heap[0][0] <= now and len(ids) < count_max:
             _, lease_id = heapq.heappop(heap)
             deadline = self._deadlines.get(lease_id)
             if deadline is None or deadline > now:

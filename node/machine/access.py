@@ -13,7 +13,7 @@ answers them. Source: etcd server/etcdserver/apply/apply_auth.go, v3_server.go.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 
 from conclave.node.machine import lease
 from conclave.node.machine.auth import Auth
@@ -101,22 +101,16 @@ class Access:
 
     def write_lease(self, by: By, lease_id: int) -> Refusal | None:
         """Check write permission on all keys of a lease. Root is allowed at any auth revision."""
-        return self._lease(self._auth.check_write, by, lease_id)
+        return self._lease(by, lease_id, write=True)
 
     def read_lease(self, by: By, lease_id: int) -> Refusal | None:
         """Check read permission on all keys of a lease."""
-        return self._lease(self._auth.check_read, by, lease_id)
+        return self._lease(by, lease_id, write=False)
 
-    def _lease(
-        self, check: Callable[[By, bytes, bytes], Refusal | None], by: By, lease_id: int
-    ) -> Refusal | None:
-        if self._auth.check_admin(by) is None:
-            return None
-        for key in lease.keys(self._view, lease_id):
-            refusal = check(by, key, key + b"\0")
-            if refusal is not None:
-                return refusal
-        return None
+    def _lease(self, by: By, lease_id: int, *, write: bool) -> Refusal | None:
+        return self._auth.check_keys(
+            by, lambda key: next(lease.keys(self._view, lease_id, key), None), write=write
+        )
 
     def _operations(
         self, by: By, operations: Iterable[rpc.RequestOp], checked_leases: set[int]

@@ -13,6 +13,7 @@ import msgspec
 
 from conclave.node.machine.body import Part, flat
 from conclave.node.machine.errors import Refusal
+from conclave.node.machine.long_effects import LongEffects
 
 Operation = tuple[bytes, bytes | None]
 """A state record to write. None deletes the key."""
@@ -95,10 +96,10 @@ class Applied(msgspec.Struct, frozen=True, gc=False):
     """The result of one entry. An entry that changed nothing has only an outcome."""
 
     outcome: Answer | Refusal
-    effects: Sequence[Operation] = ()
+    effects: Sequence[Operation] | LongEffects = ()
     """State records to write together with the applied index. They must be visible before the next
     entry is applied."""
     events: Sequence[Event] = ()
-    """The events of one revision, the current one, in `sub` order."""
+    """The events of one revision, the current one, in `sub` order. Empty with `LongEffects`."""
     leases: Sequence[LeaseChange] = ()
     tokens: Sequence[TokenChange] = ()

@@ -16,7 +16,7 @@ Source: etcd server/auth/store.go.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 
 from conclave.node.machine.answer import Operation
 from conclave.node.machine.envelope import MEMBER, Credential
@@ -110,6 +110,24 @@ class Auth:
         """Check write permission on the keys `[lo, hi)`. Refuses with UserEmpty, AuthOldRevision,
         PermissionDenied."""
         return self._check(by, lo, hi, write=True)
+
+    def check_keys(
+        self, by: Credential | None, first_from: Callable[[bytes], bytes | None], *, write: bool
+    ) -> Refusal | None:
+        """Check a permission on a set of keys, with one look for each interval of the user's
+        permissions. `first_from(key)` returns the first key of the set that is not before `key`.
+
+        Root is allowed at any auth revision. Refuses like `check_write`.
+        """
+        start: bytes | None = None if self.check_admin(by) is None else b""
+        while start is not None and (key := first_from(start)) is not None:
+            refusal = self._check(by, key, key + b"\0", write=write)
+            if refusal is not None:
+                return refusal
+            assert by is not None
+            rights_held = self._rights_of(self._users[by.name])
+            start = (rights_held.write if write else rights_held.read).end_behind(key)
+        return None
 
     def _check(
         self, by: Credential | None, lo: bytes, hi: bytes | None, *, write: bool

@@ -2,17 +2,23 @@
 
 A change only collects effects and events, so it can be dropped without a trace. It uses up a
 revision only if it has events. `Machine` adopts or drops it.
+
+A *long* change moves its effects into segments (`node.machine.long_effects`), and keeps no events:
+watchers read them from the history.
 """
 
 from __future__ import annotations
 
 from bisect import bisect_left, insort
 from collections.abc import Iterator
-from itertools import islice
+from itertools import chain, islice
 
+from conclave.node.machine import long_effects
 from conclave.node.machine.answer import Event, Operation
 from conclave.node.machine.errors import Refusal
+from conclave.node.machine.key_count import KeyCountCache
 from conclave.node.machine.keyspace import Keyspace, check_stored
+from conclave.node.machine.long_effects import LongEffects
 from conclave.node.machine.record import (
     CURRENT,
     DEAD,
@@ -21,6 +27,7 @@ from conclave.node.machine.record import (
     TOMBSTONE,
     TOMBSTONE_REVISION,
     as_reference,
+    bounds,
     build,
     create_of,
     lease_moved,
@@ -38,15 +45,20 @@ class Change:
     """A `View` of the keyspace with the changes applied, and the list of these changes."""
 
     __slots__ = (
+        "_cleared",
         "_compact_revision",
         "_key_filter",
+        "_keyspace",
         "_mod",
         "_order",
+        "_ordered",
         "_tombstone_revision",
         "_view",
         "base",
         "effects",
+        "event_count",
         "events",
+        "long",
         "put_bytes",
         "revision",
     )
@@ -54,6 +66,7 @@ class Change:
     def __init__(self, keyspace: Keyspace, view: View | None = None) -> None:
         """Start without changes. `view`: the records of `keyspace`, if they are kept."""
         self._view: View = keyspace.view if view is None else view
+        self._keyspace = keyspace
         self._key_filter = keyspace.key_filter
         self._compact_revision = keyspace.compact_revision
         self._tombstone_revision = keyspace.tombstone_revision
@@ -63,23 +76,30 @@ class Change:
         """The revision of the change, if it has any event."""
         self._mod = varint(self.revision)
         self.effects: dict[bytes, bytes | None] = {}
-        """Records to write, by key. None deletes the record."""
+        """Records to write after those of `long`, by key. None deletes the record."""
+        self.long: LongEffects | None = None
         self._order: list[bytes] = []
-        """Keys of `effects` in sorted order, updated when a scan needs it."""
+        """Sorted: the first `_ordered` keys of `effects`, and the keys that `long` puts."""
+        self._ordered = 0
+        self._cleared: list[tuple[bytes, bytes]] = []
+        """Intervals of records that were deleted as a whole."""
         self.events: list[Event] = []
+        self.event_count = 0
         self.put_bytes = 0
         """Bytes of all keys and values that were put."""
 
     @property
     def now(self) -> int:
         """The revision that a read at this point of the change reports."""
-        return self.revision if self.events else self.base
+        return self.revision if self.event_count else self.base
 
     def get(self, key: bytes) -> bytes | None:
         """See `View.get`."""
         effects = self.effects
         if effects and key in effects:
             return effects[key]
+        if self.long is not None and (segment := self.long.segment_with(key)):
+            return segment[key]
         return self._view.get(key)
 
     def current(self, key: bytes) -> bytes | None:
@@ -88,17 +108,24 @@ class Change:
         return None if self._key_filter.definitely_absent(name) else self.get(name)
 
     def scan(self, lo: bytes, hi: bytes, *, reverse: bool = False) -> Iterator[tuple[bytes, bytes]]:
-        """See `View.scan`."""
-        below = self._view.scan(lo, hi, reverse=reverse)
+        """See `View.scan`. A long change shows its effects only in the table of current keys."""
+        if self.long is None:
+            below = self._view.scan(lo, hi, reverse=reverse)
+        else:  # passing over the deleted records one by one would be a step without a bound
+            gaps = _gaps(lo, hi, self._cleared)[:: -1 if reverse else 1]
+            below = chain.from_iterable(self._view.scan(*gap, reverse=reverse) for gap in gaps)
         effects, order = self.effects, self._order
         # A txn may have thousands of deletions and ranges, so a scan does not go through all
         # effects.
-        for name in islice(reversed(effects), len(effects) - len(order)):
+        for name in islice(reversed(effects), len(effects) - self._ordered):
             insort(order, name)
-        above = {
-            name: effects[name] for name in order[bisect_left(order, lo) : bisect_left(order, hi)]
-        }
-        return _merged(below, above, reverse) if above else below
+        self._ordered = len(effects)
+        names = order[bisect_left(order, lo) : bisect_left(order, hi)]
+        return _merged(below, {name: self.get(name) for name in names}, reverse) if names else below
+
+    def before(self) -> Change:
+        """Return a view of the keyspace without this change."""
+        return Change(self._keyspace, self._view)
 
     def kept(self) -> View:
         """See `LiveView.kept`. Nothing else changes the records while a change is made."""
@@ -120,7 +147,7 @@ class Change:
             parent = old
             create, version, old_lease = create_of(old), version_of(old) + 1, lease_of(old)
         key_value = key_value_field(key, create, self._mod, version, value, lease)
-        place = position(revision, len(self.events))
+        place = position(revision, self.event_count)
         record = build(0, place, parent, create, version, lease, key_value)
         effects[REVISION + place] = record
         inline = len(value) <= INLINE_BYTES_MAX
@@ -128,14 +155,15 @@ class Change:
         if lease != old_lease:
             effects.update(lease_moved(key, old_lease, lease))
         self.events.append(
-            Event(revision, len(self.events), key, False, key_value, record, parent or b"")
+            Event(revision, self.event_count, key, False, key_value, record, parent or b"")
         )
+        self.event_count += 1
 
     def delete(self, key: bytes, old: bytes) -> None:
         """Delete a key. `old` is its current version record."""
         effects, revision = self.effects, self.revision
         key_value = tombstone_field(key, self._mod)
-        place = position(revision, len(self.events))
+        place = position(revision, self.event_count)
         record = build(TOMBSTONE, place, old, 0, 0, 0, key_value)
         effects[REVISION + place] = record
         effects[CURRENT + key] = None
@@ -146,14 +174,41 @@ class Change:
         if self._tombstone_revision != revision:
             self._tombstone_revision = revision
             effects[TOMBSTONE_REVISION] = number(revision)
-        self.events.append(Event(revision, len(self.events), key, True, key_value, record, old))
+        self.events.append(Event(revision, self.event_count, key, True, key_value, record, old))
+        self.event_count += 1
+        if len(effects) >= long_effects.SEGMENT_RECORDS:
+            self._end_segment()
 
-    def adopt_into(self, keyspace: Keyspace) -> list[Operation]:
+    def note_cleared(self, lo: bytes, hi: bytes | None) -> None:
+        """All keys of this interval were deleted."""
+        self._cleared.append(bounds(CURRENT, lo, hi))
+
+    def finish_long(self) -> LongEffects | None:
+        """Return all effects of a long change; None if it is short. Nothing may change
+        afterwards."""
+        if self.long is not None and self.effects:
+            self._end_segment()
+        return self.long
+
+    def adopt_into(self, keyspace: Keyspace) -> list[Operation] | LongEffects:
         """Update the keyspace's numbers after the change. Returns the records to write."""
         keyspace.revision = self.now
         keyspace.tombstone_revision = self._tombstone_revision
+        if (long := self.finish_long()) is not None:
+            keyspace.key_counts = KeyCountCache()
+            return long
         keyspace.key_counts.update(self.events)
         return list(self.effects.items())
+
+    def _end_segment(self) -> None:
+        segment = self.effects
+        kept = [name for name in self._order if name not in segment]
+        kept += [CURRENT + event.key for event in self.events if not event.deleted]
+        self._order, self._ordered = sorted(kept), 0
+        if self.long is None:
+            self.long = LongEffects()
+        self.long.add(segment)
+        self.effects, self.events = {}, []
 
     def _dead(self, key: bytes) -> bytes | None:
         """Return the tombstone that precedes a new `key`, if a reader can still ask for it.
@@ -169,6 +224,16 @@ class Change:
             return None
         self.effects[DEAD + key] = None
         return tombstone
+
+
+def _gaps(lo: bytes, hi: bytes, holes: list[tuple[bytes, bytes]]) -> list[tuple[bytes, bytes]]:
+    """Return the parts of `[lo, hi)` outside of `holes`, in order."""
+    gaps = []
+    for start, end in sorted(holes):
+        if start < end:
+            gaps.append((lo, min(start, hi)))
+            lo = max(lo, end)
+    return [(start, end) for start, end in (*gaps, (lo, hi)) if start < end]
 
 
 def _merged(

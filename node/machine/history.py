@@ -14,11 +14,13 @@ from conclave.node.machine.answer import Event
 from conclave.node.machine.record import (
     CURRENT,
     DEAD,
+    NEAR_STEP,
     NOWHERE,
     REFERENCE,
     REVISION,
     bounds,
     create_of,
+    depth_of,
     is_tombstone,
     last_position,
     lease_of,
@@ -36,6 +38,8 @@ from conclave.node.proto import kv
 
 UNCHANGED = 1
 """The revision of a keyspace that was never written."""
+LOOKED_RECORDS = 512
+"""Records that `visible` looks at between two pauses."""
 
 Version = tuple[bytes, bytes]
 """The record key and the version record of a user's key.
@@ -110,9 +114,19 @@ def _records(
 
 
 def visible(view: View, lo: bytes, hi: bytes | None, revision: int) -> Iterator[Version]:
-    """The keys of an interval that were live at an old revision, in key order."""
+    """The keys of an interval that were live at an old revision, in key order.
+
+    Any number of keys may lie between two of them. So it also yields *pauses*: the next key to look
+    at, with an empty record. A reader ends its step there.
+    """
+    looked, last = 0, b""
     for key, record in _newest(view, lo, hi):
+        if looked >= LOOKED_RECORDS and key[1:] != last[1:]:
+            looked = 0
+            yield key, b""
         then = state_at(view, record, revision)
+        looked += 1 if then is record else min(depth_of(record), NEAR_STEP)
+        last = key
         if then is not None:
             yield key, then
 

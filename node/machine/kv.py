@@ -62,7 +62,8 @@ def delete_range(change: Change, request: rpc.DeleteRangeRequest) -> Steps[list[
 
     `change` must not be used otherwise until the end.
     """
-    versions = history.current(change, *interval(request.key, request.range_end))
+    keys = interval(request.key, request.range_end)
+    versions = history.current(change, *keys)
     previous, deleted = Body(), 0
     wanted = PREVIOUS_KEYS if request.prev_kv else STEP_KEYS
     while True:
@@ -77,6 +78,7 @@ def delete_range(change: Change, request: rpc.DeleteRangeRequest) -> Steps[list[
         yield
     if not deleted:
         return [b""]
+    change.note_cleared(*keys)
     first, *rest = previous.end()
     assert isinstance(first, bytes)
     return [b"\x10" + varint(deleted) + first, *rest]

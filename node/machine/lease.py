@@ -9,7 +9,7 @@ Source: etcd server/lease/lessor.go.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from itertools import islice
 from typing import NamedTuple
 
@@ -21,7 +21,7 @@ from conclave.node.machine.errors import LeaseExists, LeaseNotFound, LeaseTtlToo
 from conclave.node.machine.record import CURRENT, LEASE, LEASE_KEY, number, table_end, unpack_number
 from conclave.node.machine.steps import STEP_KEYS, Steps
 from conclave.node.machine.view import View
-from conclave.node.machine.wire import field
+from conclave.node.machine.wire import field, varint
 from conclave.node.proto import rpc
 
 TTL_SECONDS_MAX = 9_000_000_000
@@ -48,16 +48,16 @@ def find(view: View, lease_id: int) -> Lease | None:
 
 def leases(view: View) -> Iterator[Lease]:
     """All leases, sorted by ID. Negative IDs come last."""
-    for key, stored in view.scan(LEASE, table_end(LEASE)):
-        yield _lease(unpack_number(key[1:]), stored)
+    records = view.scan(LEASE, table_end(LEASE))
+    return (_lease(unpack_number(key[1:]), stored) for key, stored in records)
 
 
-def keys(view: View, lease_id: int) -> Iterator[bytes]:
-    """The keys attached to a lease, sorted."""
+def keys(view: View, lease_id: int, first: bytes = b"") -> Iterator[bytes]:
+    """The keys attached to a lease, sorted, from `first` on."""
     lo = LEASE_KEY + number(lease_id)
     # The next number after the lease's ID ends the interval.
     hi = (int.from_bytes(lo, "big") + 1).to_bytes(len(lo), "big")
-    return (key[len(lo) :] for key, _ in view.scan(lo, hi))
+    return (key[len(lo) :] for key, _ in view.scan(lo + first, hi))
 
 
 def read_keys(view: View, lease_id: int, first: bytes) -> Steps[list[Part]]:
@@ -66,6 +66,18 @@ def read_keys(view: View, lease_id: int, first: bytes) -> Steps[list[Part]]:
     body.add([first])
     while page := list(islice(names, STEP_KEYS)):
         body.add([field(5, name) for name in page])
+        yield
+    return body.end()
+
+
+def read_ids(view: View, check: Callable[[int], Refusal | None]) -> Steps[list[Part] | Refusal]:
+    """Read a LeaseLeasesResponse, unless `check` refuses one of the leases."""
+    body, found = Body(), leases(view)
+    while page := list(islice(found, STEP_KEYS)):
+        for lease in page:
+            if (refusal := check(lease.id)) is not None:
+                return refusal
+        body.add([field(2, b"\x08" + varint(lease.id)) for lease in page])
         yield
     return body.end()
 
@@ -122,10 +134,11 @@ def revoke(change: Change, lease_id: int) -> Steps[Refusal | None]:
         failpoint("lease.before-revoke")
     if find(change, lease_id) is None:
         return LeaseNotFound(lease_id)
-    names = keys(change, lease_id)
+    before = change.before()
+    names = keys(before, lease_id)
     while page := list(islice(names, STEP_KEYS)):
         for key in page:
-            record = change.get(CURRENT + key)
+            record = before.get(CURRENT + key)
             if record is not None:
                 change.delete(key, record)
         yield

@@ -53,6 +53,7 @@ from conclave.node.machine.errors import (
 from conclave.node.machine.key_count import KeyCount
 from conclave.node.machine.keyspace import Keyspace
 from conclave.node.machine.lease import Lease
+from conclave.node.machine.long_effects import LongEffects
 from conclave.node.machine.moment import Moment, Reading, answer_of
 from conclave.node.machine.paging import Page, Paging
 from conclave.node.machine.puts import Logged, Puts, apply_puts
@@ -183,6 +184,15 @@ class Machine:
             return False
         self._steps = None
         return True
+
+    def prepared_long(self) -> tuple[Answer, LongEffects] | None:
+        """Return the answer and the effects that `apply` will have, if `prepare` has found a long
+        change. The owner can then write them before it applies the entry."""
+        if not isinstance(self._prepared, tuple):
+            return None
+        change, parts = self._prepared
+        effects = change.finish_long()
+        return None if effects is None else (answer_of(change.now, parts), effects)
 
     def abandon(self) -> None:
         """Drop prepared work, because a snapshot replaces this machine. Its iterators would keep
@@ -320,7 +330,17 @@ class Machine:
 
     def leases(self) -> list[Lease]:
         """All leases, sorted by ID."""
-        return list(lease.leases(self._keyspace.view))
+        return list(self.scan_leases())
+
+    def scan_leases(self) -> Iterator[Lease]:
+        """The leases of this moment, even if entries are applied in the meantime."""
+        return lease.leases(self._keyspace.view)
+
+    def begin_leases(self, by: Credential | None) -> Reading:
+        """Begin to read a LeaseLeasesResponse. The user must be allowed to read all their keys."""
+        moment = self._moment()
+        check = partial(self.access.read_lease, by)
+        return Reading(moment, self.revision, lease.read_ids(moment, check))
 
     def lease_keys(self, lease_id: int) -> list[bytes]:
         """The keys attached to a lease, sorted."""
@@ -493,7 +513,7 @@ class Machine:
         if refusal is not None:
             return refusal
         self.tally.leases_revoked += 1
-        self.tally.operations(0, 0, len(change.events))
+        self.tally.operations(0, 0, change.event_count)
         return change, [b""]
 
     def _lease_checkpoint(self, encoded: bytes, by: Credential | None) -> Applied:

@@ -10,7 +10,6 @@ Source: etcd (3.7) server/etcdserver/v3_server.go, RangeStream.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from itertools import islice
 
 import msgspec
 
@@ -53,6 +52,7 @@ class Paging:
 
     def read(self, keyspace: Keyspace, keys_max: int, bytes_max: int) -> Page | Refusal:
         """Read up to `keys_max` keys. The page ends with the key that reaches `bytes_max`.
+        At an old revision it may end earlier, even without any key.
 
         Refuses with FutureRevision, Compacted.
         """
@@ -63,7 +63,7 @@ class Paging:
         size = 0
         at = None
         for key, record in self._versions(keyspace):
-            if key_values and (len(key_values) == keys_max or size >= bytes_max):
+            if not record or (key_values and (len(key_values) == keys_max or size >= bytes_max)):
                 at = key[1:]
                 break
             key_value = (
@@ -81,9 +81,14 @@ class Paging:
         refusal = keyspace.check_stored(self.revision)
         if refusal is not None:
             return refusal
-        passed = [key for key, _ in islice(self._versions(keyspace), keys_max + 1)]
-        self._at = passed.pop()[1:] if len(passed) > keys_max else None
-        return Page(b"", len(passed))
+        count, at = 0, None
+        for key, record in self._versions(keyspace):
+            if not record or count == keys_max:
+                at = key[1:]
+                break
+            count += 1
+        self._at = at
+        return Page(b"", count)
 
     def _versions(self, keyspace: Keyspace) -> Iterator[Version]:
         if self._at is None:

@@ -48,6 +48,10 @@ class Intervals:
         begins_before = hi is None or self._los[place] < hi
         return begins_before and (end is None or (hi is not None and lo < end and hi <= end))
 
+    def end_behind(self, key: bytes) -> bytes | None:
+        """Return the end of the interval that contains `key`; None = it has no end."""
+        return self._his[bisect_right(self._los, key) - 1]
+
 
 class Rights(NamedTuple):
     """The permissions of a user from all of its roles."""

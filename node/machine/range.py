@@ -21,7 +21,6 @@ from conclave.node.machine import history
 from conclave.node.machine.body import Body, Part, flat
 from conclave.node.machine.history import Version
 from conclave.node.machine.interval import interval
-from conclave.node.machine.key_count import KeyCount
 from conclave.node.machine.moment import Moment
 from conclave.node.machine.record import CURRENT, REFERENCE, bounds, create_of, main_of
 from conclave.node.machine.sorting import Sorting
@@ -42,6 +41,37 @@ COUNT_KEYS = 2_000
 _MORE = b"\x18\x01"
 
 
+class Scan:
+    """The versions of an interval, read in steps."""
+
+    __slots__ = ("_old", "_versions")
+
+    def __init__(self, versions: Iterator[Version], *, old: bool) -> None:
+        """`old`: they come from `history.visible`, with pauses."""
+        self._versions = versions
+        self._old = old
+
+    def take(self, count: int) -> Steps[list[Version]]:
+        """Read the next versions, fewer than `count` only at the end."""
+        if not self._old:
+            return list(islice(self._versions, count))
+        page: list[Version] = []
+        while len(page) < count and (version := next(self._versions, None)):
+            if version[1]:
+                page.append(version)
+            else:
+                yield
+        return page
+
+    def count_rest(self) -> Steps[int]:
+        """Count the versions that were not read."""
+        total = 0
+        while (count := len((yield from self.take(COUNT_KEYS)))) == COUNT_KEYS:
+            total += count
+            yield
+        return total + count
+
+
 def range_body(view: LiveView, request: rpc.RangeRequest, revision: int) -> bytes:
     """Return the RangeResponse without its header, read at once. Arguments as in `read`."""
     if not request.range_end and _is_latest(request, revision):
@@ -58,12 +88,12 @@ def read(view: Moment, request: rpc.RangeRequest, revision: int) -> Steps[list[P
     backward = latest and request.sort_order == _DESCEND and request.sort_target == _BY_KEY
     lo, hi = interval(request.key, request.range_end)
     if latest:
-        versions = history.current(view, lo, hi, reverse=backward)
+        versions = Scan(history.current(view, lo, hi, reverse=backward), old=False)
     else:
-        versions = history.visible(view, lo, hi, request.revision)
+        versions = Scan(history.visible(view, lo, hi, request.revision), old=True)
         view.key_counts = None
     if request.count_only:
-        total = yield from _count(_start_count(view, versions, lo, hi))
+        total = yield from _count(view, versions, lo, hi)
         return _end(Body(), more=False, total=total)
     limit = min(max(request.limit, 0), LIMIT_MAX)
     if request.sort_target != _BY_KEY or (request.sort_order == _DESCEND and not backward):
@@ -78,7 +108,7 @@ def _is_latest(request: rpc.RangeRequest, revision: int) -> bool:
 def _scanned(
     view: Moment,
     request: rpc.RangeRequest,
-    versions: Iterator[Version],
+    versions: Scan,
     limit: int,
     *,
     backward: bool,
@@ -88,7 +118,7 @@ def _scanned(
     room, total, keys, more = limit or LIMIT_MAX, 0, FIRST_KEYS, False
     while True:
         wanted = keys if filtered else min(keys, room)
-        page = list(islice(versions, wanted))
+        page = yield from versions.take(wanted)
         total += len(page)
         chosen = [each for each in page if _passes(request, each[1])] if filtered else page
         more = more or len(chosen) > room
@@ -107,35 +137,28 @@ def _scanned(
         hi = last
     else:
         lo = last + b"\0"
-    rest = yield from _count(_start_count(view, versions, lo, hi))
+    rest = yield from _count(view, versions, lo, hi)
     return _end(body, more=rest > 0, total=total + rest)
 
 
-def _start_count(
-    view: Moment, versions: Iterator[Version], lo: bytes, hi: bytes | None
-) -> KeyCount:
+def _count(view: Moment, versions: Scan, lo: bytes, hi: bytes | None) -> Steps[int]:
     """Count the keys of an interval, or without a cache the remaining versions."""
     if view.key_counts is None:
-        return KeyCount(None, 0, [(b"", versions)])
-    return view.key_counts.start_count(view, *bounds(CURRENT, lo, hi))
-
-
-def _count(count: KeyCount) -> Steps[int]:
+        return (yield from versions.count_rest())
+    count = view.key_counts.start_count(view, *bounds(CURRENT, lo, hi))
     while not count.count(COUNT_KEYS):
         yield
     return count.total
 
 
-def _sorted(
-    view: View, request: rpc.RangeRequest, versions: Iterator[Version], limit: int
-) -> Steps[list[Part]]:
+def _sorted(view: View, request: rpc.RangeRequest, versions: Scan, limit: int) -> Steps[list[Part]]:
     """Sort all keys that pass the filters, then encode those within the limit."""
     filtered = is_filtered(request)
     cut = limit and not filtered and request.sort_order == _NONE
-    chosen = islice(versions, limit + 1) if cut else versions
+    total_max = limit + 1 if cut else LIMIT_MAX
     sorting = Sorting(view, request, limit or LIMIT_MAX)
     total, keys = 0, FIRST_KEYS
-    while page := list(islice(chosen, keys)):
+    while page := (yield from versions.take(min(keys, total_max - total))):
         total += len(page)
         size = yield from sorting.add(
             [each for each in page if _passes(request, each[1])] if filtered else page
@@ -143,7 +166,7 @@ def _sorted(
         keys = min(STEP_KEYS, max(1, STEP_BYTES * len(page) // size)) if size else STEP_KEYS
         yield
     if cut:
-        total += yield from _count(KeyCount(None, 0, [(b"", versions)]))
+        total += yield from versions.count_rest()
     body = Body()
     yield from sorting.write(body)
     return _end(body, more=0 < limit < sorting.count, total=total)

@@ -101,6 +101,11 @@ def bounds(table: bytes, lo: bytes, hi: bytes | None) -> tuple[bytes, bytes]:
     return table + lo, table_end(table) if hi is None else table + hi
 
 
+def depth_of(record: bytes) -> int:
+    """The number of the key's versions and tombstones up to this one."""
+    return int.from_bytes(record[2:6], "big")
+
+
 def position_of(record: bytes) -> bytes:
     """The version's position."""
     return record[6:18]

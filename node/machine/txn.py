@@ -25,7 +25,7 @@ from conclave.node.machine.interval import interval
 from conclave.node.machine.moment import Moment
 from conclave.node.machine.range import range_body, read
 from conclave.node.machine.record import CURRENT, create_of, lease_of, main_of, version_of
-from conclave.node.machine.steps import Steps
+from conclave.node.machine.steps import STEP_KEYS, Steps
 from conclave.node.machine.view import View
 from conclave.node.machine.wire import field, revision_header
 from conclave.node.proto import rpc
@@ -72,6 +72,7 @@ def plan(view: View, request: rpc.TxnRequest) -> Steps[Plan]:
         compares += 1
         if compare.range_end:
             holds = yield from _all_hold(view, compare)
+            yield
         else:
             record = view.get(CURRENT + compare.key)
             holds = _holds(view, compare, () if record is None else (record,))
@@ -133,7 +134,9 @@ def run(change: Change, chosen: Plan) -> Steps[list[Part]]:
     """Execute a checked plan. Returns the TxnResponse without its header."""
     fields = [b"\x10\x01"] if chosen.succeeded else []
     body: Body | None = None
-    for step in chosen.steps:
+    for place, step in enumerate(chosen.steps):
+        if place and (place % STEP_KEYS == 0 or _may_be_long(step)):
+            yield
         if isinstance(step, rpc.PutRequest):
             found = kv.put(change, step)
             fields.append(field(3, field(2, revision_header(change.now) + found)))
@@ -150,6 +153,10 @@ def run(change: Change, chosen: Plan) -> Steps[list[Part]]:
         return [b"".join(fields)]
     body.add(fields)
     return body.end()
+
+
+def _may_be_long(step: Operation | Plan) -> bool:
+    return isinstance(step, Plan) or bool(getattr(step, "range_end", b""))
 
 
 def has_put(request: rpc.TxnRequest) -> bool:
@@ -177,7 +184,8 @@ def _do(
 ) -> Steps[tuple[int, list[Part]]]:
     """Execute one operation. Returns its response, and the response's field in ResponseOp."""
     if isinstance(step, rpc.RangeRequest):
-        parts = yield from read(Moment(change), step, change.now)
+        view = change.before() if step.revision > 0 else change
+        parts = yield from read(Moment(view), step, change.now)
         return 1, [revision_header(change.now), *parts]
     if isinstance(step, rpc.DeleteRangeRequest):
         parts = yield from kv.delete_range(change, step)

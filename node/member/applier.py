@@ -7,7 +7,8 @@
                                    ├──► all      → running digest
                                    └──► outcome  → the client, if the request came from this member
     plain puts ──► machine.put_each ──► the same without leases and tokens, for a run of puts
-    long deletion or txn ──► machine.prepare, some steps per turn ──► then the same
+    deletion or txn ──► machine.prepare, some steps per turn ──► then the same
+        └► if its effects are long ──► digest, in steps ──► disk ──► machine.apply ──► the others
     membership change ──► machine.change_members ──► the same, and the new configuration if accepted
 
 Entries are applied in order and exactly once, because one batch writes both their effects and the
@@ -19,6 +20,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Sequence
+from functools import partial
 
 import msgspec
 
@@ -27,13 +29,20 @@ from conclave.node.corruption.running_digest import RunningDigest
 from conclave.node.machine.answer import Answer, Applied, LeaseChange, TokenChange
 from conclave.node.machine.envelope import RequestKind, unpack
 from conclave.node.machine.errors import Refusal
+from conclave.node.machine.long_effects import LongEffects, Segment
 from conclave.node.machine.machine import Machine
+from conclave.node.machine.steps import Steps
 from conclave.node.raft.message import ConfChange, ConfState, Entry, EntryKind
+from conclave.node.storage.purge import Deletions, Purge
 from conclave.node.watch import WatchHub
 from conclave.store.overlay import StateView
 
 PREPARED_STEPS = 4
 """Steps of a long request in one turn: some milliseconds."""
+SLICE_RECORDS = 1_024
+"""A slice ends with the entry that brings its effects to this number."""
+FREED_SEGMENTS = 8
+"""Segments of long effects that are freed at a time: some milliseconds."""
 
 _decode_conf_change = msgspec.msgpack.Decoder(ConfChange).decode
 
@@ -56,6 +65,9 @@ class Applier:
         changed: Callable[[int, int, Answer | Refusal], None],
         checked: Callable[[int], None],
         term_applied: Callable[[int], None],
+        begun: Callable[[int, int], None],
+        write_long: Callable[[Entry, bytes, LongEffects], None],
+        purge: Purge,
     ) -> None:
         """Apply to `machine` from now on.
 
@@ -65,6 +77,9 @@ class Applier:
             change_conf: makes the membership change at an index effective; None = it was refused.
             checked: called with the index of each state check.
             term_applied: called with each new term before its first entry is applied.
+            begun: called with (origin, sequence) of a request that needs more steps.
+            write_long: writes the effects of an entry with its digest. `apply` must not be called
+                until they are on disk and visible.
         """
         self._machine = machine
         self._state = state
@@ -78,7 +93,15 @@ class Applier:
         self._changed = changed
         self._checked = checked
         self._term_applied = term_applied
+        self._begun = begun
+        self._write_long = write_long
+        self._purge = purge
         self._term = 0
+        self._slice_records = 0
+        self._long: Steps[None] | None = None
+        """The remaining steps of the first waiting entry, if its effects are long."""
+        self._spent: list[Segment] = []
+        """Long effects that were written. Freeing them takes time too."""
         self.committed: deque[Entry] = deque()
         """Committed entries that are not applied, in order."""
 
@@ -94,6 +117,7 @@ class Applier:
     def drop(self) -> None:
         """Drop the waiting entries, because a snapshot contains them."""
         self.committed.clear()
+        self._long = None
 
     def replace_machine(self, machine: Machine, digest: bytes, index: int) -> None:
         """Continue with the state machine of an installed snapshot, from its index and digest."""
@@ -107,22 +131,24 @@ class Applier:
         None: no entry is waiting, or the first one needs more steps.
         """
         committed = self.committed
+        if self._long is not None:
+            return None if self._continue_long(self._long) else committed.popleft()
         if len(committed) <= entries_max:
             entries = list(committed)
             committed.clear()
         else:
             entries = [committed.popleft() for _ in range(entries_max)]
-        done = 0
-        while done < len(entries):
+        done = self._slice_records = 0
+        while done < len(entries) and self._slice_records < SLICE_RECORDS:
             if armed:
                 failpoint("apply.before-entry")
             count = self._apply_next(entries[done:])
             if not count:
-                committed.extendleft(reversed(entries[done:]))
                 break
             if armed:
                 failpoint("apply.after-entry")
             done += count
+        committed.extendleft(reversed(entries[done:]))
         return entries[done - 1] if done else None
 
     def compact(self, records_max: int) -> bool:
@@ -130,7 +156,12 @@ class Applier:
         effects = self._machine.compaction_slice(records_max)
         if effects:
             self._state.stage(effects)
+            self._purge.after_compaction(effects)
         return bool(effects)
+
+    def free_spent(self) -> None:
+        """Free a part of the memory of long effects that were written."""
+        del self._spent[-FREED_SEGMENTS:]
 
     def _apply_next(self, entries: Sequence[Entry]) -> int:
         """Apply the first entry or the first run of plain puts. Return the number of entries, 0 =
@@ -175,31 +206,66 @@ class Applier:
         applied = self._machine.change_members(
             entry.index, kind, request, conf.voters, conf.learners
         )
-        if applied.effects:
-            self._state.stage(applied.effects)
+        self._stage(entry, applied)
         refused = isinstance(applied.outcome, Refusal)
         self._change_conf(None if refused else change, entry.index)
-        self._absorb(entry, applied)
         self._changed(origin, number, applied.outcome)
 
     def _apply_request(self, entry: Entry) -> int:
         kind, origin, sequence, request, by = unpack(entry.data)
+        if kind == RequestKind.COMPACT and self._watchers.replaying:
+            return 0  # the replay needs the previous values
         if not self._machine.prepare(kind, request, by, PREPARED_STEPS):
+            self._begun(origin, sequence)
+            return 0
+        if (long := self._machine.prepared_long()) is not None:
+            self._begun(origin, sequence)
+            self._long = self._apply_long(entry, *long)
             return 0
         applied = self._machine.apply(entry.index, kind, request, by)
-        if applied.effects:
-            self._state.stage(applied.effects)
+        self._stage(entry, applied)
         if applied.events:
             self._watchers.publish(applied.events)
         if applied.leases:
             self._leases(applied.leases)
         if applied.tokens:
             self._tokens(applied.tokens)
-        self._absorb(entry, applied)
         if kind == RequestKind.STATE_CHECK:
             self._checked(entry.index)
         self._complete(origin, sequence, applied.outcome)
         return 1
 
-    def _absorb(self, entry: Entry, applied: Applied) -> None:
-        self._chain.absorb(entry.index, entry.term, entry.data, applied.outcome, applied.effects)
+    def _stage(self, entry: Entry, applied: Applied) -> None:
+        """Make the effects visible, and add the entry to the running digest."""
+        effects = applied.effects
+        assert not isinstance(effects, LongEffects)
+        if effects:
+            self._state.stage(effects)
+            self._slice_records += len(effects)
+        self._chain.absorb(entry.index, entry.term, entry.data, applied.outcome, effects)
+
+    def _apply_long(self, entry: Entry, answer: Answer, effects: LongEffects) -> Steps[None]:
+        """Apply an entry whose effects are too long to be staged. They are written first."""
+        deletions = Deletions()
+        for segment in effects.segments:
+            deletions.note(segment.items())
+            yield
+        digest = yield from self._chain.foresee(entry, answer, effects)
+        self._write_long(entry, digest, effects)
+        yield
+        kind, origin, sequence, request, by = unpack(entry.data)
+        applied = self._machine.apply(entry.index, kind, request, by)
+        self._chain.absorb_foreseen(entry.index, digest)
+        self._watchers.publish_long(answer.revision)
+        self._leases(applied.leases)
+        answer_client = partial(self._complete, origin, sequence, applied.outcome)
+        self._purge.after_long_change(deletions, answer_client)
+        self._spent += effects.segments
+
+    def _continue_long(self, steps: Steps[None]) -> bool:
+        """Do one step. Returns False after the last one."""
+        try:
+            next(steps)
+        except StopIteration:
+            self._long = None
+        return self._long is not None

@@ -90,6 +90,10 @@ class MemberFacade(Member):
         return self._parts.machine.corrupt
 
     @property
+    def scans_wait(self) -> bool:
+        return self._parts.purge.blocks
+
+    @property
     def leader(self) -> int:
         """Member ID of the leader; 0 = none known."""
         return self._loop.leader
@@ -238,7 +242,7 @@ class MemberFacade(Member):
             watchers=parts.hub.watchers,
             watchers_behind=parts.hub.watchers_unsynced,
             events_sent=parts.hub.events_sent,
-            installing=bool(parts.disk.installing),
+            installing=parts.disk.installs_snapshot,
             defragmenting=parts.defragmentation.busy,
             peers=tuple(self._peer_figures(peer) for peer in parts.mesh.peers()),
         )

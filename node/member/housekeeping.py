@@ -37,7 +37,9 @@ class Housekeeping:
         up_to_date = parts.disk.applied.term == parts.core.term
         parts.connections.tick(now, parts.core.leader, up_to_date)
         parts.transfers.expire(now)
+        parts.applier.free_spent()
         parts.defragmentation.tick()
+        parts.purge.tick()
         parts.quota.tick(now)
         parts.auto_compaction.tick(now, parts.core.leads)
         parts.hub.tick(rounds)
@@ -76,7 +78,7 @@ class Housekeeping:
     def promote_leases(self, now: float) -> None:
         """Start the clock of all leases, because this member leads."""
         parts = self._parts
-        parts.leases.promote(parts.machine.leases(), now)
+        parts.leases.promote(parts.machine.scan_leases(), now)
 
     def _flush_effects(self, now: float) -> None:
         parts = self._parts

@@ -40,6 +40,8 @@ FRAMES_PER_TURN = 256
 ENTRIES_PER_SLICE = 64
 """Entries applied before the clock is checked: about a millisecond."""
 SLICES_PER_TURN = 32
+APPLY_SECONDS_MAX = 0.03
+"""No further slice begins after this time of a turn."""
 IDLE_TURNS_MAX = 3
 """A member with at most this number of turns per tick is idle."""
 TURN_SECONDS_MAX = 0.01
@@ -134,7 +136,7 @@ class Loop:
         """
         core = self._parts.core
         # A waiting Ready may need room in the queue of the disk.
-        if core.needs_peers_to_commit and not core.has_ready():
+        if core.needs_peers_to_commit and not core.has_ready() and not self.apply_lag:
             self._finish_writes()  # at once: with slow peers the disk would seem to hang
             if core.has_ready():  # tell followers that the leader has stored it
                 self._drain_core(self._clock())
@@ -256,6 +258,8 @@ class Loop:
             self._outgoing += write.messages
             if write.generation is not None and write is _last_install(done):
                 self._adopt_snapshot(write)
+            elif write.long:
+                self._apply_slice()  # at once, because the state machine's records have changed
             if write.token is not None:
                 if armed:
                     failpoint("raft.before-acknowledge")
@@ -352,36 +356,49 @@ class Loop:
     # -- applying and answering ----------------------------------------------------------------
 
     def _apply(self, now: float) -> None:
-        """Apply some slices of the committed entries, and one of a compaction."""
+        """Apply some slices of the committed entries, one of a compaction, and one of the leases
+        that a new leader loads."""
         if self._may_apply():
-            self._apply_entries()
+            self._apply_entries(now)
             self.timers.note_activity(now)
             self._propose()  # applying the first entry of a term may repeat requests
             self._drain_core(now)
         if self._may_compact:
             self._compact_history()
+        if self._parts.leases.loading:
+            self._parts.leases.load(now)
 
     def _may_apply(self) -> bool:
-        return bool(self._parts.applier.committed) and not self._parts.disk.installing
+        parts = self._parts
+        return bool(parts.applier.committed) and not (
+            parts.disk.installing or parts.disk.backlogged or parts.purge.blocks
+        )
 
-    def _apply_entries(self) -> None:
+    def _apply_entries(self, now: float) -> None:
+        for _ in range(SLICES_PER_TURN):
+            if not self._apply_slice():
+                break
+            self.beat()
+            if not self._may_apply() or self._clock() - now > APPLY_SECONDS_MAX:
+                break
+        if self._parts.disk.backlogged:
+            self._parts.disk.flush_effects()
+
+    def _apply_slice(self) -> bool:
+        """Returns False if the first entry needs more steps."""
         parts = self._parts
         self._may_compact = True
-        for _ in range(SLICES_PER_TURN):
-            last = parts.applier.apply(ENTRIES_PER_SLICE)
-            if last is None:
-                break
+        last = parts.applier.apply(ENTRIES_PER_SLICE)
+        if last is not None:
             parts.disk.applied_to(last.index, last.term, parts.running_digest.encoded())
             parts.core.applied_to(last.index)
-            self.beat()
-            if not parts.applier.committed:
-                break
+        return last is not None
 
     def _compact_history(self) -> None:
         """Remove one slice of compacted history, if the disk is idle. The finished write starts the
         turn with the next slice."""
         disk = self._parts.disk
-        if not disk.busy and not disk.installing:
+        if not (disk.busy or disk.installing or self._parts.purge.busy):
             self._may_compact = self._parts.applier.compact(COMPACT_RECORDS)
             if self._may_compact:
                 disk.flush_effects()
@@ -400,7 +417,7 @@ class Loop:
         parts.state_checker.state_replaced()
         parts.hub.replace_history(machine)
         parts.tokens.kind.clear()
-        if parts.leases.leading:
+        if parts.leases.leading or parts.leases.loading:
             self._housekeeping.promote_leases(self._clock())
         parts.reporter.report("raft.snapshot_installed", index=index)
         if armed:
@@ -409,7 +426,7 @@ class Loop:
     def _answer_reads(self) -> None:
         """Answer linearizable reads, and ask the leader about leases."""
         parts = self._parts
-        # While a snapshot is being installed, readers would see the old state.
+        # While a snapshot or long effects are being written, readers would see the old state.
         if parts.reads.pending and not parts.disk.installing:
             parts.reads.release(parts.disk.applied.index)
         parts.lease_requests.send_waiting(self._soft.leader, parts.member_id)
@@ -429,7 +446,8 @@ class Loop:
         during a read-index round start the next one now, not at the next tick.
         """
         readable = self._soft.leader and self._parts.reads.wants_round(now)
-        if self._more_frames or self._catching_up or readable or self._may_apply():
+        unfinished = self._more_frames or self._catching_up or self._parts.leases.loading
+        if unfinished or readable or self._may_apply():
             self.wake()
         self.timers.sleep(now)
 

@@ -45,6 +45,7 @@ from conclave.node.storage.auto_compaction import AutoCompaction, schedule_of
 from conclave.node.storage.backup import Backup, backup_of
 from conclave.node.storage.defragmentation import Defragmentation
 from conclave.node.storage.disk import Disk
+from conclave.node.storage.purge import Purge
 from conclave.node.storage.quota import Quota
 from conclave.node.storage.snapshots import Snapshots
 from conclave.node.watch import WatchHub
@@ -196,6 +197,7 @@ class Parts:
         )
 
         # The applied state and its size on disk.
+        self.purge = Purge(disk, store.view, store.rewriter)
         self.applier = Applier(
             self.machine,
             store.view,
@@ -209,6 +211,9 @@ class Parts:
             changed=self.member_changes.complete,
             checked=self.state_checker.start_check,
             term_applied=self._term_applied,
+            begun=self.proposals.begun,
+            write_long=disk.write_long,
+            purge=self.purge,
         )
         self.defragmentation = Defragmentation(disk, store.rewriter, lambda: self.machine)
         self.quota = Quota(
@@ -272,7 +277,7 @@ class Parts:
         self.member_changes.term_applied(term)
         if self.core.leads and term == self.core.term:
             # Not at the election: the log may still hold the removal of a lease checkpoint.
-            self.leases.promote(self.machine.leases(), self._clock())
+            self.leases.promote(self.machine.scan_leases(), self._clock())
             self.state_checker.took_office()
 
 

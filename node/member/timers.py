@@ -140,6 +140,7 @@ class Timers:
             or parts.reads.pending
             or parts.lease_requests.pending
             or parts.leases.running
+            or parts.purge.busy
         ):
             return 1
         return parts.hub.ticks_left(IDLE_ROUNDS)

@@ -123,6 +123,7 @@ class Proposals:
         self._dropped: list[Proposal] = []
         # (deadline, sequence) in order of arrival; all requests have the same timeout.
         self._deadlines: deque[tuple[float, int]] = deque()
+        self._applying = 0
         self.failed = 0
         """Requests whose clients were not told the outcome, for metrics."""
         self.repeated = 0
@@ -240,10 +241,16 @@ class Proposals:
 
         Entries of the same term may still follow, so those requests stay open.
         """
+        self._applying = 0
         for proposal in [each for each in self._pending.values() if 0 < each.term <= term]:
             proposal.maybe_in_snapshot = True
             if proposal.term < term:
                 self._give_up(proposal, LeaderFailed())
+
+    def begun(self, origin: int, sequence: int) -> None:
+        """A long request is being applied. Its answer is certain, so it does not time out."""
+        if origin == self._origin:
+            self._applying = sequence
 
     def complete(self, origin: int, sequence: int, outcome: Answer | Refusal) -> None:
         """An entry was applied: answer its client, if it is one of this member."""
@@ -262,7 +269,9 @@ class Proposals:
         while self._deadlines and self._deadlines[0][0] <= now:
             _, sequence = self._deadlines.popleft()
             proposal = self._pending.get(sequence)
-            if proposal is not None:
+            if proposal is not None and sequence == self._applying:
+                self._deadlines.append((now + self._timeout_seconds, sequence))
+            elif proposal is not None:
                 self._give_up(proposal, Timeout())
         self._waiting = self._dropped + self._waiting
         self._dropped = []

@@ -40,7 +40,7 @@ class Defragmentation:
     @property
     def busy(self) -> bool:
         """Whether the database is being rewritten."""
-        return self._rewriter.busy
+        return bool(self._served) and self._rewriter.busy
 
     def ask(self, done: OnDone) -> None:
         """Rewrite the database after the rewrite in progress, if any."""

@@ -9,6 +9,8 @@
     Ready ──write()──► batch ──writer thread, synced──► take_durable() ──► messages, token
       effects of applied entries ──┘  (without a batch, `flush_effects` writes them)
 
+`LongEffects` are not staged. Readers see the old state until they are on disk, as with a snapshot.
+
 A batch with an applied index always contains the commit index too, so that the applied index on
 disk never exceeds the commit index. No call blocks: if the queue is full, `has_room()` is false,
 and the loop leaves further work in Raft.
@@ -22,6 +24,7 @@ from time import monotonic
 import msgspec
 
 from conclave.node.errors import check
+from conclave.node.machine.long_effects import LongEffects
 from conclave.node.raft.errors import Compacted, Unavailable
 from conclave.node.raft.message import (
     ConfState,
@@ -43,6 +46,8 @@ from conclave.store.writer import BatchWriter, SyncFigures
 
 CACHE_BYTES_MAX = 32 << 20
 """Entries kept in memory for followers and for applying."""
+STAGED_RECORDS_MAX = 32_768
+"""With more effects that are not on disk, applying waits. Reads sort and copy them at once."""
 
 encode_conf = msgspec.msgpack.Encoder().encode
 decode_conf = msgspec.msgpack.Decoder(ConfState).decode
@@ -60,6 +65,8 @@ class Write(msgspec.Struct, frozen=True):
     """Bytes in the queue when it was added, including its own."""
     generation: int | None = None
     """For an installed snapshot: the state that becomes current when this write is durable."""
+    long: bool = False
+    """It contains `LongEffects`."""
 
 
 class Disk:
@@ -98,8 +105,11 @@ class Disk:
         self._sized_at = -1.0
         self._durable = Write(0, None, [], image.applied, self._conf)
         self.installing = 0
-        """Snapshots being written. Meanwhile `applied` is already their position, but reads still
-        see the old state, so reading and applying must wait."""
+        """Snapshots or long effects being written. Meanwhile `applied` is already their position,
+        but reads still see the old state, so linearizable reads and applying must wait."""
+        self._long: LongEffects | None = None
+        """Long effects that wait for room in the queue."""
+        self._writes_long = False
         self._replaced: deque[int] = deque()
         """Replaced generations of the state. The next writes delete them."""
 
@@ -172,7 +182,7 @@ class Disk:
         crash before the install would leave a disk whose commit index exceeds its log.
         """
         self.flush_effects()
-        return not self._has_unwritten_effects() and self.has_room()
+        return not (self._has_unwritten_effects() or self._writes_long) and self.has_room()
 
     @property
     def digest(self) -> bytes:
@@ -183,6 +193,24 @@ class Disk:
         """Entries up to `index` were applied, and their effects staged in the state view."""
         self.applied = Position(index, term)
         self._digest = digest
+
+    def write_long(self, entry: Entry, digest: bytes, effects: LongEffects) -> None:
+        """Write the effects of the next entry, with the running digest after it."""
+        self._state.freeze()
+        self.applied_to(entry.index, entry.term, digest)
+        self._long, self._writes_long = effects, True
+        self.installing += 1
+        self.flush_effects()
+
+    @property
+    def installs_snapshot(self) -> bool:
+        """Whether `installing` counts a snapshot."""
+        return self.installing > self._writes_long
+
+    @property
+    def backlogged(self) -> bool:
+        """Whether so many effects are not on disk that no more should be staged."""
+        return self._state.staged_records > STAGED_RECORDS_MAX
 
     def conf_changed(self, conf: ConfState) -> None:
         """A configuration change was applied. It is written with its applied index."""
@@ -283,7 +311,13 @@ class Disk:
                     self._replaced.append(self._state.generation)
                     self._state.adopt(write.generation)
                     self.installing -= 1
+                elif write.long:
+                    self._state.adopt(self._state.generation)
+                    self._writes_long = False
+                    self.installing -= 1
             self._trim_cache()
+            if self._long is not None or self.backlogged:
+                self.flush_effects()
         if self._replaced and self.has_room():
             self._submit([], None, [])
         return done
@@ -296,6 +330,7 @@ class Disk:
         compact_to: Position | None = None,
     ) -> None:
         moved = self._has_unwritten_effects()
+        long, self._long = self._long, None
         # A change of the commit index alone needs no write, but applied <= commit must hold on
         # disk.
         hard_state = self._hard_state if self._hard_state_moved or moved else None
@@ -304,6 +339,8 @@ class Disk:
             hard_state=None if hard_state is None else as_record(hard_state),
             applied=self.applied if moved else None,
             effects=self._state.seal(self._writer.next_seq) if moved else (),
+            long_effects=() if long is None else self._state.with_full_keys(long),
+            long_bytes=0 if long is None else long.size_bytes,
             conf=encode_conf(self._conf) if self._conf_moved else None,
             digest=self._digest,
             compact_to=compact_to,
@@ -314,7 +351,9 @@ class Disk:
         sequence = self._writer.submit(batch)
         _, queued_bytes = self._writer.depth()
         self._writes.append(
-            Write(sequence, token, messages, self.applied, self._conf, queued_bytes)
+            Write(
+                sequence, token, messages, self.applied, self._conf, queued_bytes, long=bool(long)
+            )
         )
 
     def _install(self, ready: Ready, installer: Installer) -> None:

@@ -30,21 +30,17 @@ from conclave.node.machine.answer import Event
 from conclave.node.machine.machine import Machine
 from conclave.node.machine.puts import Puts
 from conclave.node.proto import rpc
-from conclave.node.watch import response
+from conclave.node.watch import replay, response
+from conclave.node.watch.replay import Found, Replay
 from conclave.node.watch.response import Encoder
 from conclave.node.watch.stream import FRAGMENT_BYTES_MAX, Stream
 from conclave.node.watch.watcher import Watcher, WatcherIndex
 
-CATCH_UP_BYTES_MAX = 1 << 20
-"""Event bytes per step of catching up, so that a response stays below gRPC's usual limits."""
 CATCH_UP_WATCHERS_MAX = 1024
-CATCH_UP_OUTPUT_BYTES_MAX = 4 << 20
-"""Output per step of catching up, over all watchers, plus one revision at most. A larger step could
-take longer than an election timeout."""
 PUBLISH_BYTES_MAX = 16 << 20
 """Output of all streams above which published events are left to catching up."""
-EVENT_BYTES = 64
-"""Assumed cost of sending an event, in bytes, in addition to its size."""
+PUBLISH_EVENTS_MAX = 50_000
+"""The same for the events of one revision, counted once per watcher."""
 PROGRESS_NOTIFY_TICKS = 60_000
 
 
@@ -77,6 +73,7 @@ class WatchHub:
         self._synced = WatcherIndex()
         self._behind: dict[Watcher, None] = {}
         """Queue of the watchers that are behind. Those of paused streams are in `Stream.parked`."""
+        self._replay: Replay | None = None
         self._output: list[tuple[int, bytes]] = []
         self._queued = 0
         """Bytes of all responses in the output list."""
@@ -142,6 +139,11 @@ class WatchHub:
         """Number of watchers that wait for a step of catching up."""
         return len(self._behind)
 
+    @property
+    def replaying(self) -> bool:
+        """Whether watchers are in the middle of a long revision."""
+        return self._replay is not None
+
     # Requests.
 
     def handle(self, stream_id: int, request: rpc.WatchRequest) -> None:
@@ -204,6 +206,12 @@ class WatchHub:
         if self._synced:
             self._send_live(events)
 
+    def publish_long(self, revision: int) -> None:
+        """Publish a revision with too many events for one step. Watchers read them from history."""
+        self._fall_behind(revision)
+        self.revision = revision
+        self._begin_replay()
+
     def publish_puts(self, puts: Puts) -> None:
         """Publish the events of a run of puts."""
         if self._synced:
@@ -216,8 +224,13 @@ class WatchHub:
         if armed:
             failpoint("watch.before-publish")
         affected: dict[Watcher, list[Event]] = {}
+        matches = 0
         for event in events:
+            if matches > PUBLISH_EVENTS_MAX:
+                self.publish_long(self.revision)
+                return
             for watcher in self._synced.at(event.key):
+                matches += 1
                 if watcher.wants(event):
                     affected.setdefault(watcher, []).append(event)
         encoder = Encoder(self._history.previous_kv, self._header(self.revision))
@@ -228,30 +241,44 @@ class WatchHub:
                 self._synced.discard(watcher)
                 self._become_behind(stream, watcher)
             else:
-                self._send(stream, watcher, wanted, encoder)
+                self._send(stream, watcher, Found(wanted), encoder)
 
     def replace_history(self, history: Machine) -> None:
         """Continue with the state of an installed snapshot. All watchers read the events that they
         missed."""
-        seen = self.revision
-        self._history = history
+        self._fall_behind(self.revision + 1)
+        self._history, self._replay = history, None
         self.revision = history.revision
+
+    def _fall_behind(self, next_revision: int) -> None:
+        """Let all synced watchers go on from history."""
         for stream in self._streams.values():
             for watcher in stream.watchers.values():
                 if watcher.synced:
-                    watcher.next_revision = max(watcher.next_revision, seen + 1)
+                    watcher.next_revision = max(watcher.next_revision, next_revision)
                     self._synced.discard(watcher)
                     self._become_behind(stream, watcher)
 
     def catch_up(self, events_max: int) -> bool:
         """Do one bounded step for watchers that are behind. Returns True if there is more to do.
 
-        A step serves the first watcher of the queue and all others that need the same part of the
-        history. It ends between two revisions.
+        A replay serves the first watcher of the queue and all others that need the same part of the
+        history.
         """
-        if self._behind and (group := self._next_group()):
-            self._read_on(group, events_max)
+        if not self._behind:
+            self._replay = None
+            return False
+        self._begin_replay()
+        if (current := self._replay) is not None and current.step(events_max):
+            self._replay = None
+            self._advance(current.found, current.end)
         return bool(self._behind)
+
+    def _begin_replay(self) -> None:
+        if self._replay is None and (group := self._next_group()):
+            if armed:
+                failpoint("watch.before-history")
+            self._replay = Replay(self._history, group, self.revision)
 
     def _next_group(self) -> list[Watcher]:
         """Return the first watcher of the queue and those that are not before it. Cancels watchers
@@ -269,33 +296,7 @@ class WatchHub:
                 group.append(watcher)
         return group
 
-    def _read_on(self, group: list[Watcher], events_max: int) -> None:
-        if armed:
-            failpoint("watch.before-history")
-        index = WatcherIndex()
-        for watcher in group:
-            index.add(watcher)
-        lo, hi = group[0].next_revision, self.revision + 1
-        wanted: dict[Watcher, list[Event]] = {watcher: [] for watcher in group}
-        size, output_bytes, revision = 0, 0, lo
-        for count, event in enumerate(self._history.events(lo, hi)):
-            if event.revision != revision:
-                if (
-                    count >= events_max
-                    or size >= CATCH_UP_BYTES_MAX
-                    or output_bytes >= CATCH_UP_OUTPUT_BYTES_MAX
-                ):
-                    hi = event.revision
-                    break
-                revision = event.revision
-            size += len(event.kv)
-            for watcher in index.at(event.key):
-                if watcher.wants(event):
-                    wanted[watcher].append(event)
-                    output_bytes += len(event.kv) + EVENT_BYTES
-        self._advance(wanted, hi)
-
-    def _advance(self, wanted: dict[Watcher, list[Event]], hi: int) -> None:
+    def _advance(self, wanted: dict[Watcher, Found], hi: int) -> None:
         """Send the events and move the watchers to revision `hi` and to the end of the queue.
 
         If the events of a single revision exceed the output limit, the remaining watchers keep
@@ -303,17 +304,17 @@ class WatchHub:
         """
         encoder = Encoder(self._history.previous_kv, self._header(self.revision))
         size = 0
-        for watcher, events in wanted.items():
-            if watcher.next_revision >= hi:
-                continue
-            if size >= 2 * CATCH_UP_OUTPUT_BYTES_MAX:
+        for watcher, found in wanted.items():
+            if watcher.next_revision >= hi or watcher not in self._behind:
+                continue  # it may have been cancelled or paused between two steps
+            if size >= 2 * replay.OUTPUT_BYTES_MAX:
                 break
             stream = self._streams[watcher.stream_id]
             if stream.lagging:
                 continue  # other watchers of the stream have filled it in this step
-            if events:
+            if found.events or found.earlier:
                 size -= stream.queued
-                self._send(stream, watcher, events, encoder)
+                self._send(stream, watcher, found, encoder)
                 size += stream.queued
             watcher.next_revision = hi
             del self._behind[watcher]
@@ -369,12 +370,11 @@ class WatchHub:
                 stream.queued = 0
         return output
 
-    def _send(
-        self, stream: Stream, watcher: Watcher, events: list[Event], encoder: Encoder
-    ) -> None:
+    def _send(self, stream: Stream, watcher: Watcher, found: Found, encoder: Encoder) -> None:
         watcher.idle = False
-        self.events_sent += len(events)
-        encoded = [encoder.encode(event, watcher.prev_kv) for event in events]
+        self.events_sent += found.earlier_events + len(found.events)
+        encoded = [encoder.encode(event, watcher.prev_kv) for event in found.events]
+        encoded[:0] = found.earlier
         if not watcher.fragment:
             self._emit(stream, response.with_events(encoder.header, watcher.id, encoded))
             return

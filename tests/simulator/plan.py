@@ -19,9 +19,11 @@ from random import Random
 from typing import Any
 
 from conclave.node.config import Limits, Ticks
-from conclave.node.machine import kv
+from conclave.node.lease import expiry
+from conclave.node.machine import history, kv, long_effects
 from conclave.node.member import applier, loop
-from conclave.node.storage import snapshots
+from conclave.node.storage import disk, purge, snapshots
+from conclave.node.watch import replay
 from conclave.store.config import StoreConfig
 from conclave.transport.mesh.frame import Channel
 
@@ -41,6 +43,12 @@ CONSTANTS: dict[str, tuple[Any, float]] = {
     "CATCH_UP_EVENTS": (loop, loop.CATCH_UP_EVENTS),
     "PREPARED_STEPS": (applier, applier.PREPARED_STEPS),
     "STEP_KEYS": (kv, kv.STEP_KEYS),
+    "SEGMENT_RECORDS": (long_effects, long_effects.SEGMENT_RECORDS),
+    "LOOKED_RECORDS": (history, history.LOOKED_RECORDS),
+    "LOADED_LEASES": (expiry, expiry.LOADED_LEASES),
+    "STAGED_RECORDS_MAX": (disk, disk.STAGED_RECORDS_MAX),
+    "PURGE_RECORDS": (purge, purge.PURGE_RECORDS),
+    "REVISION_EVENTS_MAX": (replay, replay.REVISION_EVENTS_MAX),
     "WINDOW": (snapshots, snapshots.WINDOW),
     "RETRY_SECONDS": (snapshots, snapshots.RETRY_SECONDS),
     "SILENCE_SECONDS_MAX": (snapshots, snapshots.SILENCE_SECONDS_MAX),
@@ -167,7 +175,7 @@ def draw(seed: int, weights: Mapping[str, float], family: str | None = None) -> 
         ticks=ticks,
         limits=limits,
         store_config=store_config,
-        constants=constants,
+        constants={**constants, **_long_requests(seed)},
         weights=drawn_weights,
         weather=_slowed(_weather(rng), seed),
         down_ms=down_ms,
@@ -250,6 +258,21 @@ def _weather(rng: Random) -> Weather:
         reorder_steps=maybe(rng.randrange(51), 0),
         delay_ms=maybe(rng.randrange(1, 101), 0),
     )
+
+
+def _long_requests(seed: int) -> dict[str, float]:
+    """In a third of the runs, a few keys or leases take the ways that are made for millions."""
+    rng = Random(f"long/{seed}")
+    if rng.random() >= 1 / 3:
+        return {}
+    return {
+        "SEGMENT_RECORDS": rng.choice([1, 5]),
+        "LOOKED_RECORDS": 1,
+        "LOADED_LEASES": 1,
+        "REVISION_EVENTS_MAX": 1,
+        "PURGE_RECORDS": rng.choice([3, 1_000]),
+        "STAGED_RECORDS_MAX": rng.choice([4, 1_000]),
+    }
 
 
 def _slowed(weather: Weather, seed: int) -> Weather:

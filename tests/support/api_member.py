@@ -119,6 +119,10 @@ class ApiMember:
         return self.machine.corrupt
 
     @property
+    def scans_wait(self) -> bool:
+        return False
+
+    @property
     def has_leader(self) -> bool:
         return bool(self.leader)
 

@@ -23,10 +23,13 @@ from conclave.node.member import applier
 from conclave.node.member.applier import Applier
 from conclave.node.proto import rpc
 from conclave.node.raft.message import ConfChange, ConfChangeKind, ConfState, Entry, EntryKind
+from tests.support.member_cluster import MemberCluster
 
 
 class Bench:
     """An applier with a real state machine, and a log of its calls."""
+
+    replaying = False
 
     def __init__(self) -> None:
         self.log: list[object] = []
@@ -48,6 +51,9 @@ class Bench:
             changed=lambda *done: self.log.append(("changed", *done)),
             checked=lambda index: self.log.append(("checked", index)),
             term_applied=lambda term: self.log.append(("term", term)),
+            begun=lambda *request: None,
+            write_long=lambda *long: self.log.append(("long", *long)),
+            purge=MemberCluster(1)[1].parts.purge,
         )
 
     def stage(self, operations: Sequence[Operation]) -> None:

@@ -401,6 +401,7 @@ def test_waiting_puts_go_to_a_new_leader_in_the_same_turn() -> None:
 
 def test_heartbeats_leave_in_the_middle_of_a_long_turn(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(loop, "ENTRIES_PER_SLICE", 1)
+    monkeypatch.setattr(loop, "APPLY_SECONDS_MAX", 1.0)
     cluster = MemberCluster(ticks=Ticks())
     leader = cluster.elect()
     parts = leader.parts

@@ -13,7 +13,8 @@ from hypothesis.stateful import RuleBasedStateMachine, precondition, rule
 from conclave.node.machine.interval import contains, interval
 from conclave.node.machine.validate import check_txn
 from conclave.node.proto import kv, rpc
-from conclave.node.watch.hub import CATCH_UP_BYTES_MAX, CATCH_UP_OUTPUT_BYTES_MAX, PUBLISH_BYTES_MAX
+from conclave.node.watch.hub import PUBLISH_BYTES_MAX
+from conclave.node.watch.replay import OUTPUT_BYTES_MAX, STEP_BYTES_MAX
 from conclave.node.watch.stream import TURN_BYTES_MAX
 from tests.node.watch.scenario import header, new_hub
 from tests.support.machine import Replica
@@ -262,7 +263,7 @@ def test_stream_that_gets_much_in_one_turn_catches_up_in_the_next() -> None:
 def test_catching_up_is_bounded_by_bytes() -> None:
     replica = Replica()
     for _ in range(6):
-        replica.put(b"k", b"v" * (CATCH_UP_BYTES_MAX // 2))
+        replica.put(b"k", b"v" * (STEP_BYTES_MAX // 2))
     hub = new_hub(replica)
     hub.handle(hub.open_stream(), create(b"k", start=1))
     hub.take_output()
@@ -274,7 +275,7 @@ def test_catching_up_is_bounded_by_bytes() -> None:
 @pytest.mark.parametrize("value_bytes", [1_000, 1 << 20])
 def test_catching_up_is_bounded_for_all_watchers_together(value_bytes: int) -> None:
     replica = Replica()
-    count = CATCH_UP_BYTES_MAX // value_bytes
+    count = STEP_BYTES_MAX // value_bytes
     for _ in range(count):
         replica.put(b"k", b"v" * value_bytes)
     hub = new_hub(replica)
@@ -288,7 +289,7 @@ def test_catching_up_is_bounded_for_all_watchers_together(value_bytes: int) -> N
     while more:
         more = hub.catch_up(1_000)
         turn = hub.take_output()
-        assert sum(len(message) for _, message in turn) < 3 * CATCH_UP_OUTPUT_BYTES_MAX
+        assert sum(len(message) for _, message in turn) < 3 * OUTPUT_BYTES_MAX
         for stream in streams:
             seen[stream] += events_of([entry for entry in turn if entry[0] == stream])
     assert all(revisions == list(range(2, 2 + count)) for revisions in seen.values())

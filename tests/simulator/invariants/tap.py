@@ -19,11 +19,14 @@ from itertools import islice
 from typing import TYPE_CHECKING, Any, ClassVar, cast
 
 from conclave.node.machine.answer import Event, Operation
+from conclave.node.machine.long_effects import LongEffects
 from conclave.node.machine.puts import Puts
 from conclave.node.machine.record import REVISION
+from conclave.node.proto import rpc
 from conclave.node.raft.core import Core
 from conclave.node.raft.message import ConfChange, ConfState, Entry, InstallSnapshot, Message
 from conclave.node.raft.ready import Ready
+from conclave.node.watch.replay import Found
 from conclave.node.watch.watcher import Watcher
 from tests.simulator.invariants.disk_content import DiskContent, DiskContents
 from tests.simulator.invariants.ledger import Ledger
@@ -253,7 +256,7 @@ def _tap_state(subject: Subject, checks: Sequence[Check]) -> None:
     on_written = listeners(checks, "written")
     applier, view, parts = subject.parts.applier, subject.life.store.view, subject.parts
     writer, hub = subject.life.store.writer, parts.hub
-    stage, compact = view.stage, applier.compact
+    stage, compact, write_long = view.stage, applier.compact, applier._write_long
     step, replace = writer.step, hub.replace_history
     compacting = False
 
@@ -265,6 +268,11 @@ def _tap_state(subject: Subject, checks: Sequence[Check]) -> None:
                 for listener in on_staged:
                     listener(subject, index, effects)
         stage(operations)
+
+    def writing_long(entry: Entry, digest: bytes, effects: LongEffects) -> None:
+        for listener in on_staged:
+            listener(subject, entry.index, list(effects))
+        write_long(entry, digest, effects)
 
     def compacted(records_max: int) -> bool:
         nonlocal compacting
@@ -289,6 +297,7 @@ def _tap_state(subject: Subject, checks: Sequence[Check]) -> None:
         return done
 
     _replace(view, "stage", staging)
+    _replace(applier, "_write_long", writing_long)
     _replace(applier, "compact", compacted)
     _replace(hub, "replace_history", replaced)
     _replace(writer, "step", wrote)
@@ -335,7 +344,7 @@ def _tap_hub(subject: Subject, checks: Sequence[Check]) -> None:
     on_watched = listeners(checks, "watched")
     on_events_sent = listeners(checks, "events_sent")
     hub = subject.parts.hub
-    publish, publish_puts = hub.publish, hub.publish_puts
+    publish, publish_puts, publish_long = hub.publish, hub.publish_puts, hub.publish_long
     send, create = hub._send, hub._create
 
     def publishing(events: Sequence[Event]) -> None:
@@ -349,10 +358,16 @@ def _tap_hub(subject: Subject, checks: Sequence[Check]) -> None:
                 listener(subject, (event,))
         publish_puts(puts)
 
-    def sending(stream: Stream, watcher: Watcher, events: list[Event], encoder: Any) -> None:
+    def publishing_long(revision: int) -> None:
+        if revision > hub.revision:  # else `publish` has called it
+            for listener in on_published:
+                listener(subject, list(subject.parts.machine.events(revision, revision + 1)))
+        publish_long(revision)
+
+    def sending(stream: Stream, watcher: Watcher, found: Found, encoder: Any) -> None:
         for listener in on_events_sent:
-            listener(subject, watcher, events)
-        send(stream, watcher, events, encoder)
+            listener(subject, watcher, [*_decoded(found.earlier), *found.events])
+        send(stream, watcher, found, encoder)
 
     def creating(stream: Stream, request: Any) -> None:
         known = set(stream.watchers)
@@ -364,5 +379,12 @@ def _tap_hub(subject: Subject, checks: Sequence[Check]) -> None:
 
     _replace(hub, "publish", publishing)
     _replace(hub, "publish_puts", publishing_puts)
+    _replace(hub, "publish_long", publishing_long)
     _replace(hub, "_send", sending)
     _replace(hub, "_create", creating)
+
+
+def _decoded(pieces: list[bytes]) -> list[Event]:
+    """Revision, key and kind of events that are encoded for a response."""
+    events = rpc.WatchResponse.FromString(b"".join(pieces)).events if pieces else ()
+    return [Event(e.kv.mod_revision, 0, e.kv.key, bool(e.type), b"", b"", b"") for e in events]

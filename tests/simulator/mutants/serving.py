@@ -38,7 +38,12 @@ def watcher_jumps(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(WatchHub, "_end_compacted", end_compacted)
 
 
-@mutant(33, "a snapshot rewinds the watchers", family="compaction")
+@mutant(
+    33,
+    "a snapshot rewinds the watchers",
+    family="compaction",
+    weights={"watch": 3.0, "outrun": 1.0},
+)
 def watcher_rewound(patch: pytest.MonkeyPatch) -> None:
     """When a snapshot replaces the history, synced watchers continue from the revision at which
     they last fell behind.
@@ -47,7 +52,7 @@ def watcher_rewound(patch: pytest.MonkeyPatch) -> None:
     """
 
     def replace_history(self: WatchHub, history: Machine) -> None:
-        self._history = history
+        self._history, self._replay = history, None
         self.revision = history.revision
         for stream in self._streams.values():
             for watcher in stream.watchers.values():
@@ -58,7 +63,9 @@ def watcher_rewound(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(WatchHub, "replace_history", replace_history)
 
 
-@mutant(34, "a deposed leader revokes leases", family="revolt")
+@mutant(
+    34, "a deposed leader revokes leases", family="revolt", weights={"lapse": 3.0, "lease": 6.0}
+)
 def deposed_revokes(patch: pytest.MonkeyPatch) -> None:
     """Revocations are forwarded like other proposals. A leader that was deposed while it was paused
     finds all leases expired, and sends their revocation to its successor, which has renewed them.
@@ -78,7 +85,7 @@ def deposed_revokes(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Housekeeping, "_expire_leases", expire_leases)
 
 
-@mutant(35, "a repeated forward is taken again")
+@mutant(35, "a repeated forward is taken again", weights={"weather": 3.0, "put": 20.0})
 def forward_taken_twice(patch: pytest.MonkeyPatch) -> None:
     """The leader does not remember the forwards that it has accepted, so a copy from the network
     writes again.
@@ -118,9 +125,10 @@ def error_swallowed(patch: pytest.MonkeyPatch) -> None:
     """
     apply_request = Applier._apply_request
 
-    def apply_if_possible(self: Applier, entry: Entry) -> None:
+    def apply_if_possible(self: Applier, entry: Entry) -> int:
         with suppress(Exception):
-            apply_request(self, entry)
+            return apply_request(self, entry)
+        return 1
 
     patch.setattr(Applier, "_apply_puts", lambda self, entries: 0)
     patch.setattr(Applier, "_apply_request", apply_if_possible)

@@ -1,0 +1,97 @@
+"""Makes LevelDB drop a mass of deleted records soon.
+
+LevelDB keeps a marker for each deleted record until it compacts that part of the database. A scan
+passes over adjacent markers inside one call, which the loop cannot interrupt: about a second for a
+million. So their ranges are compacted on another thread as soon as enough have gathered:
+
+    a long change      its client, later entries and scans wait for the purge
+    a compaction       its next slice waits
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from itertools import groupby
+
+from conclave.node.machine.answer import Operation
+from conclave.node.storage.disk import Disk
+from conclave.store import record
+from conclave.store.overlay import StateView
+from conclave.store.rewrite import Rewriter
+
+PURGE_RECORDS = 60_000
+"""A scan passes over this many markers in less than a tenth of a second."""
+
+
+class Deletions:
+    """The number of deleted records, and for each table the range in which most of them are."""
+
+    def __init__(self) -> None:
+        self.count = 0
+        self.ranges: dict[int, tuple[bytes, bytes]] = {}
+
+    def note(self, operations: Iterable[Operation]) -> None:
+        """Add a few thousand effects at most. Only their middle key extends a range, so that a few
+        distant records do not cause the compaction of a whole table."""
+        deleted = sorted(key for key, value in operations if value is None)
+        self.count += len(deleted)
+        for table, found in groupby(deleted, key=lambda key: key[0]):
+            keys = list(found)
+            middle = keys[len(keys) // 2]
+            lo, hi = self.ranges.get(table, (middle, middle))
+            self.ranges[table] = min(lo, middle), max(hi, middle)
+
+
+class Purge:
+    """The purges of one member, one at a time."""
+
+    def __init__(self, disk: Disk, view: StateView, rewriter: Rewriter) -> None:
+        self._disk = disk
+        self._view = view
+        self._rewriter = rewriter
+        self._compacted = Deletions()
+        self._waiting: list[tuple[bytes, bytes]] = []
+        self._write = 0
+        """Number of the write after which the deletions of `_waiting` are on disk."""
+        self._done: Callable[[], None] | None = None
+        self.busy = False
+        """Whether a purge waits or runs."""
+
+    @property
+    def blocks(self) -> bool:
+        """Whether scans and entries have to wait."""
+        return self._done is not None
+
+    def after_compaction(self, effects: Iterable[Operation]) -> None:
+        """Note the staged effects of a slice of a compaction."""
+        self._compacted.note(effects)
+        if self._compacted.count >= PURGE_RECORDS:
+            self._request(self._compacted)
+            self._compacted = Deletions()
+
+    def after_long_change(self, deletions: Deletions, done: Callable[[], None]) -> None:
+        """Call `done` when scans are short again."""
+        if deletions.count < PURGE_RECORDS:
+            done()
+        else:
+            self._done = done
+            self._request(deletions)
+
+    def tick(self) -> None:
+        """Continue if possible. Called ten times a second."""
+        if self._rewriter.busy:
+            return
+        if self._waiting:
+            if self._disk.durable_write >= self._write:
+                ranges, self._waiting = self._waiting, []
+                self._rewriter.begin(ranges)
+            return
+        done, self._done, self.busy = self._done, None, False
+        if done is not None:
+            done()
+
+    def _request(self, deletions: Deletions) -> None:
+        prefix = record.state_prefix(self._view.generation)
+        self._waiting += [(prefix + lo, prefix + hi) for lo, hi in deletions.ranges.values()]
+        self._write = self._disk.newest_write()
+        self.busy = True

@@ -1,0 +1,243 @@
+"""No turn and no step of a read grows with the number of keys that one request touches.
+
+Work is measured in function calls, which do not depend on the machine.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable
+from random import Random
+
+import pytest
+
+from conclave.node.config import Limits
+from conclave.node.lease import expiry
+from conclave.node.machine import long_effects
+from conclave.node.machine.answer import Answer
+from conclave.node.machine.envelope import RequestKind
+from conclave.node.machine.paging import Paging
+from conclave.node.machine.record import CURRENT, LEASE_KEY, REVISION
+from conclave.node.member import applier
+from conclave.node.proto import rpc
+from conclave.node.storage import purge
+from conclave.node.watch import replay
+from tests.simulator.wire import Wire
+from tests.support.member_cluster import MemberCluster, Watching
+
+KEYS = 6_000
+LEASE = 7
+EVERY = {"key": b"k", "range_end": b"l"}
+DELETE_ALL = rpc.DeleteRangeRequest(**EVERY)
+LONG_REQUESTS = {
+    "deletion": (RequestKind.DELETE_RANGE, DELETE_ALL),
+    "revocation": (RequestKind.LEASE_REVOKE, rpc.LeaseRevokeRequest(ID=LEASE)),
+    "txn": (
+        RequestKind.TXN,
+        rpc.TxnRequest(
+            success=[
+                rpc.RequestOp(request_delete_range=DELETE_ALL),
+                rpc.RequestOp(request_range=rpc.RangeRequest(**EVERY)),
+            ]
+        ),
+    ),
+}
+
+
+def calls_of(work: Callable[[], object]) -> tuple[int, object]:
+    """The number of calls that `work` makes, and its result."""
+    calls = 0
+
+    def count(*_: object) -> None:
+        nonlocal calls
+        calls += 1
+
+    sys.setprofile(count)
+    try:
+        result = work()
+    finally:
+        sys.setprofile(None)
+    return calls // 2, result
+
+
+def filled(members: int = 1, keys: int = KEYS, **settings: object) -> MemberCluster:
+    """A cluster whose keys, from revision 2 on, all have the same lease."""
+    cluster = MemberCluster(members, **settings)
+    leader = cluster.elect()
+    leader.grant(LEASE, 600)
+    for start in range(0, keys, 100):
+        puts = [rpc.PutRequest(key=b"k%05d" % n, lease=LEASE) for n in range(start, start + 100)]
+        txn = rpc.TxnRequest(success=[rpc.RequestOp(request_put=put) for put in puts])
+        leader.propose(RequestKind.TXN, txn.SerializeToString())
+        cluster.settle()
+    cluster.converge()
+    return cluster
+
+
+def delete_all(node):
+    return node.propose(RequestKind.DELETE_RANGE, DELETE_ALL.SerializeToString())
+
+
+@pytest.fixture
+def short_segments(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(long_effects, "SEGMENT_RECORDS", 50)
+
+
+@pytest.mark.parametrize("request_name", LONG_REQUESTS)
+def test_turns_stay_short_while_all_keys_are_deleted_watched_and_compacted(
+    request_name: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(applier, "PREPARED_STEPS", 1)
+    monkeypatch.setattr(replay, "REVISION_EVENTS_MAX", 100)
+    cluster = filled()
+    node = cluster.elect()
+    responses: list[bytes] = []
+    create = rpc.WatchCreateRequest(**EVERY, prev_kv=True)
+    stream = node.member.open_watch(responses.append)
+    node.member.watch_request(stream, rpc.WatchRequest(create_request=create))
+    kind, request = LONG_REQUESTS[request_name]
+    revision = node.machine.revision + 1
+
+    deleted = node.propose(kind, request.SerializeToString())
+    node.compact(revision)
+    longest = 0
+    while (turn := calls_of(node.turn))[1] | node.sync():
+        longest = max(longest, turn[0])
+
+    _, events = (rpc.WatchResponse.FromString(each).events for each in responses)
+    assert deleted.answer.revision == revision
+    assert [event.prev_kv.key for event in events] == [b"k%05d" % n for n in range(KEYS)]
+    assert node.machine.physically_compacted(revision)
+    assert longest < 4 * KEYS
+
+
+@pytest.mark.parametrize(
+    "more", [{"limit": 10}, {"count_only": True}, {"sort_target": "MOD"}, {"min_mod_revision": 2}]
+)
+def test_steps_of_a_range_at_an_old_revision_stay_short(more: dict[str, object]) -> None:
+    machine = filled().elect().machine
+    reading = machine.begin_range(rpc.RangeRequest(**EVERY, revision=2, **more))
+
+    steps = [calls_of(reading.step)]
+    while not steps[-1][1]:
+        steps.append(calls_of(reading.step))
+
+    assert rpc.RangeResponse.FromString(reading.outcome().whole()).count == 100
+    assert max(calls for calls, _ in steps) < 2 * KEYS
+
+
+def test_pages_at_an_old_revision_stay_short() -> None:
+    machine = filled().elect().machine
+    paging = Paging(rpc.RangeRequest(**EVERY, revision=2), machine.revision)
+
+    pages = []
+    while not paging.ended:
+        pages.append(calls_of(lambda: machine.next_page(paging, 500, 1 << 20)))
+
+    assert sum(page.keys for _, page in pages) == 100
+    assert max(calls for calls, _ in pages) < 2 * KEYS
+
+
+def test_long_txn_has_the_same_answer_state_and_digest_as_a_short_one(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    operations = [
+        rpc.RequestOp(request_put=rpc.PutRequest(key=b"j", value=bytes(5_000))),
+        rpc.RequestOp(request_delete_range=rpc.DeleteRangeRequest(key=b"k00003")),
+        rpc.RequestOp(
+            request_delete_range=rpc.DeleteRangeRequest(
+                key=b"k00010", range_end=b"k00290", prev_kv=True
+            )
+        ),
+        rpc.RequestOp(request_put=rpc.PutRequest(key=b"k00295", value=b"new")),
+        rpc.RequestOp(request_range=rpc.RangeRequest(key=b"a", range_end=b"z")),
+        rpc.RequestOp(request_range=rpc.RangeRequest(**EVERY, sort_order="DESCEND", limit=15)),
+        rpc.RequestOp(request_range=rpc.RangeRequest(**EVERY, revision=3)),
+    ]
+    results = []
+    for records in (1_000_000, 7):
+        monkeypatch.setattr(long_effects, "SEGMENT_RECORDS", records)
+        cluster = filled(keys=300)
+        node = cluster.elect()
+        done = node.propose(RequestKind.TXN, rpc.TxnRequest(success=operations).SerializeToString())
+        cluster.converge()
+        results.append((done.answer.whole(), cluster.hashes(), node.parts.disk.digest))
+
+    assert results[0] == results[1]
+
+
+@pytest.mark.usefixtures("short_segments")
+def test_long_deletion_is_invisible_until_it_is_durable_and_its_client_waits() -> None:
+    cluster = filled(keys=1_500, limits=Limits(request_timeout_ms=500))
+    node = cluster.elect()
+    watching: Watching = node.watch()
+    deleted = delete_all(node)
+    while not node.parts.disk.installing:
+        assert node.turn() or node.sync()
+    node.process.store.writer.take()
+    node.process.store.writer.write()
+    node.stalled = True
+
+    cluster.tick(100)
+    read = node.read()
+    cluster.tick(5)
+    before = (node.value(b"k00001"), deleted.done, read.done, watching.revisions)
+    node.stalled = False
+    cluster.until(lambda: deleted.done and read.done)
+
+    assert before == (b"", False, False, [])
+    assert isinstance(deleted.answer, Answer)
+    assert read.answer is None
+    assert node.value(b"k00001") is None
+
+
+@pytest.mark.usefixtures("short_segments")
+def test_mass_of_deleted_records_is_purged_before_the_next_scan(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(purge, "PURGE_RECORDS", 1_000)
+    cluster = filled(keys=1_500)
+    node = cluster.elect()
+    wire, order = Wire(node, Random(1)), []
+    monkeypatch.setattr(node.engine, "compact", lambda lo, hi: order.append(lo[2:3]))
+
+    deleted = delete_all(node)
+    cluster.settle()
+    wire.ask(
+        "Range", rpc.RangeRequest(**EVERY).SerializeToString(), lambda *_: order.append("read")
+    )
+    cluster.settle()
+    answered_early = deleted.done
+    cluster.until(lambda: wire.flush() or "read" in order)
+    node.compact(node.machine.revision)
+    cluster.until(lambda: REVISION in order)
+
+    assert not answered_early
+    assert isinstance(deleted.answer, Answer)
+    assert order == [CURRENT, LEASE_KEY, "read", REVISION]
+
+
+def test_new_leader_loads_leases_in_slices_and_misses_no_change(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(expiry, "LOADED_LEASES", 2)
+    cluster = MemberCluster(1)
+    node = cluster.elect()
+    for lease in range(1, 41):
+        node.grant(lease, 600)
+    cluster.converge()
+    node.kill()
+    node.start()
+    while not node.parts.leases.loading:
+        if not (node.turn() or node.sync()):
+            cluster.elapse()
+
+    node.propose(RequestKind.LEASE_REVOKE, rpc.LeaseRevokeRequest(ID=40).SerializeToString())
+    while len(node.machine.leases()) == 40:
+        node.turn() | node.sync()
+    loading = node.parts.leases.loading
+    renewals = [node.keep_alive(lease) for lease in (39, 40)]
+    cluster.until(lambda: all(call.done for call in renewals))
+
+    assert loading
+    assert [call.answer for call in renewals] == [600, 0]
