@@ -288,8 +288,8 @@ def open_mesh(config: NodeConfig, incarnation: int, book: AddressBook, reporter:
         ),
     )
 
-    def ring_failed(peer: int, error: OSError) -> None:
-        reporter.log("transport.ring_failed", peer=f"{peer:x}", reason=str(error))
+    def ring_failed(error: OSError) -> None:
+        reporter.log("transport.ring_failed", reason=str(error))
 
     return Mesh(mesh_config, routes, introduce=book.introduction, ring_failed=ring_failed)
 

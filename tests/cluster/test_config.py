@@ -24,6 +24,8 @@ from conclave.cluster.places import SOCKET_PATH_MAX, runtime_root, write_json
         {"nodes": 0},
         {"nodes": 17},
         {"restart_policy": "sometimes"},
+        {"transport": "tcp"},
+        {"transport": "zeromq", "engine": "etcd"},
         {"port_base": 80},
         {"port_base": 65_535},
         {"first_leader": "n4"},
@@ -54,6 +56,10 @@ def test_config_document_round_trip() -> None:
     config = ClusterConfig(name="demo", nodes=5, restart_policy="on-failure", port_base=4000)
 
     assert ClusterConfig.from_document(json.loads(json.dumps(config.document()))) == config
+
+
+def test_config_that_was_stored_without_a_transport_uses_shared_memory() -> None:
+    assert ClusterConfig.from_document({"nodes": 3}).transport == "shared-memory"
 
 
 def test_identity_draws_distinct_nonzero_ids() -> None:

@@ -92,13 +92,13 @@ class Mesh:
         config: MeshConfig,
         routes: Routes | None = None,
         introduce: Callable[[], bytes] | None = None,
-        ring_failed: Callable[[int, OSError], object] = lambda peer, error: None,
+        ring_failed: Callable[[OSError], object] = lambda error: None,
     ) -> None:
         """Claim this member's addresses and start to listen.
 
         By default, `routes` are unix sockets in the directory. `introduce` returns the answer for a
         future member that asks for the member list; None = no answer. `ring_failed` is called if
-        the system refuses the ring to a peer, which then gets everything through ZeroMQ.
+        the system refuses a ring to or from a peer. ZeroMQ then takes the place of that ring.
 
         Raises:
             Claimed: another process runs as this member in this directory.
@@ -137,8 +137,9 @@ class Mesh:
             (channel, self._sockets.listen(address, queue_messages_max=self._queue(channel)))
             for channel, address in self._routes.own()
         ]
-        path = self._ring_socket(config.member_id)
-        self._rings = IncomingRings(path, self._admit_ring, self._sockets) if path else None
+        self._rings: IncomingRings | None = None
+        if path := self._ring_socket(config.member_id):
+            self._rings = IncomingRings(path, self._sockets, self._admit_ring, self._ring_failed)
         self._dialled: dict[int, str] = {}  # by member
 
     @property
@@ -320,7 +321,7 @@ class Mesh:
         except (FileNotFoundError, ConnectionError):
             return None  # the peer has a port, uses only ZeroMQ, or has ended
         except OSError as error:
-            self._ring_failed(peer, error)
+            self._ring_failed(error)
             return None
 
     def _admit_ring(self, greeting: bytes) -> bool:

@@ -8,6 +8,7 @@ end of the other. So a ring belongs to two processes, and a restart of either br
 
 from __future__ import annotations
 
+import errno
 import os
 import socket
 from collections import deque
@@ -63,15 +64,23 @@ class OutgoingRing:
 class IncomingRings:
     """The rings that other processes write for this member."""
 
-    def __init__(self, path: str, greeted: Callable[[bytes], bool], sockets: Sockets) -> None:
+    def __init__(
+        self,
+        path: str,
+        sockets: Sockets,
+        greeted: Callable[[bytes], bool],
+        failed: Callable[[OSError], object],
+    ) -> None:
         """Listen at `path`. The caller holds the claim on it, so an existing file is a dead one.
 
         `greeted` gets the greeting of each new ring, and returns whether to accept the ring.
+        `failed` gets the reason why a ring cannot be read.
 
         Raises:
             OSError: the path cannot be bound.
         """
         self._greeted = greeted
+        self._failed = failed
         self._sockets = sockets
         self._rings: dict[socket.socket, RingReader | None] = {}
         """By connection; None = the greeting has not arrived."""
@@ -97,8 +106,8 @@ class IncomingRings:
                 continue
             try:
                 frames = ring.take(frames_max)
-            except OSError:
-                self._drop(connection)
+            except OSError as error:
+                self._fail(connection, error)
                 continue
             if ring.waiting:
                 self._ready.append(connection)
@@ -135,44 +144,37 @@ class IncomingRings:
                 self._drop(connection)
 
     def _open(self, connection: socket.socket) -> None:
-        count = len(Descriptors._fields)
         try:
-            greeting, descriptors, _, _ = socket.recv_fds(connection, GREETING_BYTES_MAX, count)
+            with ExitStack() as undo:
+                greeting, ring = _receive_ring(connection)
+                undo.callback(ring.close)
+                if not self._greeted(greeting):
+                    self._drop(connection)
+                    return
+                notice = partial(self._notice_frames, connection, ring)
+                self._sockets.watch(ring.descriptors.written, notice)
+                self._rings[connection] = ring
+                undo.pop_all()
         except BlockingIOError:
-            return
-        except OSError:
-            greeting, descriptors = b"", []
-        ring = None
-        if len(descriptors) == count:
-            with suppress(OSError):
-                ring = RingReader(Descriptors(*descriptors))
-        if ring is None:
-            for descriptor in descriptors:
-                os.close(descriptor)
+            pass  # the greeting is still to come
+        except (EOFError, ConnectionError):
             self._drop(connection)
-        elif self._greeted(greeting) and self._watch(connection, ring):
-            self._rings[connection] = ring
-        else:
-            ring.close()
-            self._drop(connection)
-
-    def _watch(self, connection: socket.socket, ring: RingReader) -> bool:
-        notice = partial(self._notice_frames, connection, ring)
-        try:
-            self._sockets.watch(ring.descriptors.written, notice)
-        except OSError:  # not an eventfd
-            return False
-        return True
+        except OSError as error:
+            self._fail(connection, error)
 
     def _notice_frames(self, connection: socket.socket, ring: RingReader) -> None:
         was_ready = ring.waiting
         try:
             ring.notice()
-        except OSError:
-            self._drop(connection)
+        except OSError as error:
+            self._fail(connection, error)
             return
         if ring.waiting and not was_ready:
             self._ready.append(connection)
+
+    def _fail(self, connection: socket.socket, error: OSError) -> None:
+        self._drop(connection)
+        self._failed(error)
 
     def _drop(self, connection: socket.socket) -> None:
         ring = self._rings.pop(connection)
@@ -181,6 +183,27 @@ class IncomingRings:
             ring.close()
         self._sockets.unwatch(connection.fileno())
         connection.close()
+
+
+def _receive_ring(connection: socket.socket) -> tuple[bytes, RingReader]:
+    """Return the greeting and the ring that the first message of a connection brings.
+
+    Raises:
+        EOFError: the connection has ended without a message.
+        OSError: the message has no ring, or the system refuses it.
+    """
+    count = len(Descriptors._fields)
+    greeting, descriptors, _, _ = socket.recv_fds(connection, GREETING_BYTES_MAX, count)
+    with ExitStack() as undo:
+        for descriptor in descriptors:
+            undo.callback(os.close, descriptor)
+        if not greeting:
+            raise EOFError
+        if len(descriptors) != count:  # the kernel drops those above the limit of open files
+            raise OSError(errno.EBADF, f"{len(descriptors)} of a ring's {count} files arrived")
+        ring = RingReader(Descriptors(*descriptors))
+        undo.pop_all()
+    return greeting, ring
 
 
 def _has_ended(connection: socket.socket) -> bool:

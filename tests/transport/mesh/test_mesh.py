@@ -14,6 +14,7 @@ from contextlib import closing
 from pathlib import Path
 
 import msgspec
+import psutil
 import pytest
 
 from conclave.transport.claim import Claimed
@@ -423,13 +424,13 @@ def test_frames_of_an_ended_writer_arrive_and_then_its_rings_are_released(
 
 
 def test_ring_that_the_system_refuses_is_reported_and_replaced_by_zeromq(tmp_path: Path) -> None:
-    failed: list[tuple[int, int | None]] = []
+    failed: list[OSError] = []
     limit = resource.getrlimit(resource.RLIMIT_FSIZE)
     with (
         closing(
             Mesh(
                 config(tmp_path, ME, 11, ring_bytes=2 << 30),
-                ring_failed=lambda peer, error: failed.append((peer, error.errno)),
+                ring_failed=failed.append,
             )
         ) as one,
         closing(Mesh(config(tmp_path, PEER, 21))) as two,
@@ -442,7 +443,26 @@ def test_ring_that_the_system_refuses_is_reported_and_replaced_by_zeromq(tmp_pat
         send_when_possible(one, PEER, Channel.APPEND, b"entries")
 
         assert [r.payload for r in receive_until(two, bool)] == [b"entries"]
-    assert failed == [(PEER, errno.EFBIG)]
+    assert [error.errno for error in failed] == [errno.EFBIG]
+
+
+def test_ring_that_its_reader_cannot_map_is_reported_and_its_writer_notices(tmp_path: Path) -> None:
+    failed: list[OSError] = []
+    limit = resource.getrlimit(resource.RLIMIT_AS)
+    with (
+        closing(Mesh(config(tmp_path, ME, 11), ring_failed=failed.append)) as mesh,
+        closing(Sockets(message_bytes_max=1 << 20)) as sockets,
+    ):
+        greeting = Identity(CLUSTER, PEER, 21, 1_000).encode()
+        ring = OutgoingRing(f"{tmp_path}/{ME:016x}.r", greeting, 3 << 30, sockets)
+        room = psutil.Process().memory_info().vms + (2 << 30)
+        resource.setrlimit(resource.RLIMIT_AS, (room, limit[1]))
+        try:
+            receive_until(mesh, lambda _: sockets.notice() or not ring.open)
+        finally:
+            resource.setrlimit(resource.RLIMIT_AS, limit)
+
+    assert [error.errno for error in failed] == [errno.ENOMEM]
 
 
 def test_ring_of_another_cluster_is_refused_and_its_writer_notices(

@@ -21,3 +21,8 @@ def test_services_are_judged_as_in_production(settings, judges_service, found):
     config = cluster_config(ClusterPlan(settings=settings), "d", judges_service=judges_service)
 
     assert config.leader_loss == found
+
+
+def test_drill_chooses_the_transport_of_its_cluster():
+    assert cluster_config(ClusterPlan(), "d").transport == "shared-memory"
+    assert cluster_config(ClusterPlan(settings={"transport": "zeromq"}), "d").transport == "zeromq"
