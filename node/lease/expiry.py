@@ -91,8 +91,8 @@ class LeaseExpiry:
             self.note(changes, now)
 
     def postpone(self, seconds: float, now: float) -> None:
-        """This process was paused for `seconds`, so clients could not renew. Extend all leases that
-        had not expired before."""
+        """Clients could not renew for `seconds`, for example because this process was paused.
+        Extend all leases that had not expired before."""
         for lease_id, deadline in self._deadlines.items():
             if deadline > now - seconds:
                 self._deadlines[lease_id] = deadline + seconds

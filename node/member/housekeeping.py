@@ -26,6 +26,10 @@ class Housekeeping:
         self._parts = parts
         self._limits = limits
         self._effects_since = now
+        self._last_round = (now, 0)
+        """Its time, and the index of the first entry that waited to be applied; 0 = none."""
+        self._held_since: float | None = None
+        """Since when one entry has been holding up the others; None = none does."""
 
     def tick(self, now: float, rounds: int = 1) -> None:
         """Do the work of one or more rounds of `HOUSEKEEPING_MS`."""
@@ -46,12 +50,27 @@ class Housekeeping:
         parts.tokens.kind.expire()
         parts.state_checker.tick()
         parts.core.set_wants_commits(parts.hub.watchers > 0)
-        self._expire_leases(now)
-        self._checkpoint_leases(now)
+        if not self._hold_leases(now):
+            self._expire_leases(now)
+            self._checkpoint_leases(now)
         self._flush_effects(now)
         self._compact_log()
         for member, delivered in parts.snapshots.tick(now):
             parts.core.report_snapshot(member, delivered)
+
+    def _hold_leases(self, now: float) -> bool:
+        """Stop the time of leases while one entry takes long to apply, because their renewals wait
+        for it. Returns whether it is stopped."""
+        waiting = self._parts.applier.committed
+        first = waiting[0].index if waiting else 0
+        (before, first_before), self._last_round = self._last_round, (now, first)
+        if first and first == first_before:
+            self._held_since = self._held_since or before
+            return True
+        if self._held_since is not None:
+            self._parts.leases.postpone(now - self._held_since, now)
+            self._held_since = None
+        return False
 
     def _expire_leases(self, now: float) -> None:
         """Propose to revoke expired leases. Only the leader's clock finds any. A former leader must

@@ -4,6 +4,8 @@
                    their compaction: the snapshot that it receives contains nothing new
     lose_receipt   a follower installs a snapshot, crashes before it can acknowledge it, and gets it
                    again
+    overtake       a follower gets its clients' requests back inside a snapshot, and the leader
+                   changes while they still wait
     outsleep       a candidate is paused during its election and the next leader's term
     appoint        a learner is asked to lead before it has applied its promotion
     usurp          a member returns to a cluster whose leader it has never heard of
@@ -31,11 +33,12 @@ from conclave.node.raft.replication import DEFERRAL_TICKS
 from conclave.node.storage import snapshots
 from conclave.store.config import StoreConfig
 from tests.simulator.churn import ask
+from tests.simulator.clients import CLIENT_ACTIONS
 from tests.simulator.coup import hand_over, hurry, successors_of
 from tests.simulator.disks import disk_of, may_damage
 from tests.simulator.network import CALM
 from tests.simulator.plan import PACE, REQUESTS, Plan
-from tests.simulator.situations import cut_off, fill, once, rush
+from tests.simulator.situations import cut_for, cut_off, fill, once, rush
 from tests.support.member_cluster import Node, Outcome
 
 if TYPE_CHECKING:
@@ -108,6 +111,30 @@ def _lose_receipt(world: World, node: Node) -> None:
         world.later(snapshots.RETRY_SECONDS * 1.2, lambda: world.network.join_ways(ways))
 
     look(LOOKS)
+
+
+def overtake(world: World, node: Node) -> None:
+    """See the module's docstring."""
+    hurry(world, world.nodes, ROUNDS)
+    leader, limits = world.cluster.leader, world.plan.limits
+    followers = _followers(world, leader)
+    if leader is None or len(followers) < 2 or not _all_open(world):
+        return
+    node, successor = world.rng.sample(followers, 2)
+    world.trace.say(node.id, "is overtaken")
+    cut_for(world, [(leader.id, node.id)], 0.8)
+    for _ in range(3):
+        CLIENT_ACTIONS["put"](world, node)
+    hurry(world, world.nodes, ROUNDS)
+    for _ in range(limits.snapshot_count + limits.log_entries_held_max + 1):
+        fill(leader, 1)
+    hurry(world, world.nodes, ROUNDS)
+
+    def change_leader() -> None:
+        if world.cluster.leader is leader:
+            hand_over(leader, successor.id)
+
+    world.later(2.5 * world.plan.timeout_ms / 1_000, change_leader)
 
 
 def outsleep(world: World, node: Node) -> None:
@@ -235,11 +262,13 @@ def _freeze(world: World, node: Node, seconds: float) -> None:
 
 
 COINCIDENCES: dict[str, Action] = {
-    each.__name__: each for each in (leave_behind, lose_receipt, outsleep, appoint, usurp, rot)
+    each.__name__: each
+    for each in (leave_behind, lose_receipt, overtake, outsleep, appoint, usurp, rot)
 }
 WEIGHTS = {
     "leave_behind": 0.5,
     "lose_receipt": 0.4,
+    "overtake": 0.3,
     "outsleep": 0.4,
     "appoint": 0.6,
     "usurp": 0.8,

@@ -21,6 +21,7 @@ from tests.simulator.world import World
 BROUGHT_ABOUT = {
     "leave_behind": "SNAPSHOT: ignoring N : the log already has its entries",
     "lose_receipt": "SNAPSHOT: ignoring N : not newer than the commit index",
+    "overtake": "SNAPSHOT: installing N",
     "outsleep": LATE_LEADER,
     "appoint": "CAMPAIGN_REFUSED: not a voter",
     "usurp": UNKNOWN_LEADER,

@@ -217,6 +217,24 @@ def test_mass_of_deleted_records_is_purged_before_the_next_scan(
     assert order == [CURRENT, LEASE_KEY, "read", REVISION]
 
 
+@pytest.mark.usefixtures("short_segments")
+def test_lease_does_not_expire_while_its_renewal_waits_for_a_long_deletion() -> None:
+    cluster = filled(keys=100)
+    node = cluster.elect()
+    node.grant(8, 2)
+    delete_all(node)
+    while not node.parts.disk.installing:
+        assert node.turn() or node.sync()
+    node.stalled = True
+
+    renewal = node.keep_alive(8)
+    cluster.tick(300)
+    node.stalled = False
+    cluster.until(lambda: renewal.done)
+
+    assert renewal.answer == 2
+
+
 def test_new_leader_loads_leases_in_slices_and_misses_no_change(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

@@ -184,11 +184,7 @@ def number_reused(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Proposals, "__init__", restart_at_one)
 
 
-OVERTAKEN = {"outrun": 1.0, "transfer": 1.0, "kill_leader": 0.2, "put": 30.0}
-"""Members receive a snapshot while they wait for answers, and the leader changes soon after."""
-
-
-@mutant(41, "a snapshot leaves no doubt", family="compaction", weights=OVERTAKEN)
+@mutant(41, "a snapshot leaves no doubt", family="coincidence", weights={"overtake": 2.0})
 def snapshot_forgotten(patch: pytest.MonkeyPatch) -> None:
     """Proposals that are contained in an installed snapshot count as lost, and are repeated in the
     next term.

@@ -94,7 +94,12 @@ def longer_log_wins(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(RaftLog, "up_to_date", up_to_date)
 
 
-@mutant(19, "a member campaigns with an unapplied change", family="churn")
+@mutant(
+    19,
+    "a member campaigns with an unapplied change",
+    family="churn",
+    weights={"hang_behind_change": 3.0},
+)
 def campaign_unapplied(patch: pytest.MonkeyPatch) -> None:
     """A candidate has not applied a committed configuration change, and counts the majority of the
     old configuration (etcd #12133).
