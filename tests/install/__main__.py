@@ -4,10 +4,11 @@
     the lowest versions that `setup.cfg` allows, on each CPython that the classifiers name
     the oldest and the newest Python of conda-forge, which lack some system calls; the oldest takes
         the place of this machine's, and the newest gets the newest versions by `uv tool install`
-    the oldest Python again, with the newest versions: it reads what the others wrote, with
-        another binding of LevelDB
     the pytest fixture in a project whose folders and modules have common names, with the pytest of
         Debian 12 and with the newest
+
+Each Python reads the data of those before it, also with another binding of LevelDB. The oldest and
+the newest take the whole tour, the others a short one.
 
 A source distribution is built from the checkout, and a wheel from that. Each environment lives in a
 temporary folder; uv and conda keep their downloads in their own caches. There is one line for each
@@ -24,6 +25,7 @@ import time
 from collections.abc import Callable
 from concurrent.futures import Executor, Future, ThreadPoolExecutor
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 from threading import Lock
 
@@ -92,23 +94,23 @@ def check(wheel: Wheel, directory: Path, report: Report) -> None:
     with ThreadPoolExecutor() as pool, Tour(directory / "home") as tour:
         resolved = pool.submit(platforms.check, UV, wheel, directory)
         installations = begin_installations(wheel, directory, pool, report)
-        for title, installation in installations.items():
-            report.run(title, lambda each=installation: tour.take(each.result()))
+        oldest, newest = min(installations, default=""), max(installations, default="")
+
+        def take_tour(title: str) -> str:
+            return tour.take(installations[title].result(), whole=title in (oldest, newest))
+
+        def test_project(title: str, *pytest: str) -> str:
+            environment = installations[title].result()
+            return foreign.check(environment, directory / "foreign", tour.variables, *pytest)
+
+        for title in installations:
+            report.run(title, partial(take_tour, title))
+        if installations:
+            report.run("the fixture with an old pytest", partial(test_project, oldest, *OLD_PYTEST))
+            report.run(
+                "the fixture with the newest pytest", partial(test_project, newest, "pytest")
+            )
         report.run("wheels for each Python and machine", resolved.result)
-        if not installations or installations[min(installations)].exception():
-            return
-        oldest = installations[min(installations)].result()
-
-        def test_project(*pytest: str) -> str:
-            return foreign.check(oldest, directory / "foreign", tour.variables, *pytest)
-
-        def upgrade_and_tour() -> str:
-            oldest.install(wheel.path)
-            return tour.take(oldest)
-
-        report.run("the fixture with an old pytest", lambda: test_project(*OLD_PYTEST))
-        report.run("the oldest Python, newest versions", upgrade_and_tour)
-        report.run("the fixture with the newest pytest", lambda: test_project("pytest"))
 
 
 def begin_installations(

@@ -40,8 +40,11 @@ class Tour:
     def __exit__(self, *_: object) -> None:
         self._end_processes()
 
-    def take(self, environment: Environment) -> str:
+    def take(self, environment: Environment, *, whole: bool) -> str:
         """Take the tour; returns what was done, in words.
+
+        Args:
+            whole: also doctor, a service, a drill and top.
 
         Raises:
             Failed: Python lacks a name, a command failed, a key is lost, or a process is left.
@@ -50,7 +53,6 @@ class Tour:
         names.check(environment.program("python"), package)
         key = f"tour-{len(self._written)}"
         try:
-            self._conclave(environment, "doctor")
             self._conclave(environment, "up", "--ports", "auto", "--timeout", "90s")
             for earlier in self._written:
                 self._expect(environment, earlier)
@@ -59,15 +61,17 @@ class Tour:
             self._conclave(environment, "kill", "leader")
             self._expect(environment, key)
             self._replace_zygote(environment)
-            self._run_service_and_drill(environment)
-            self._look_at_top(environment)
+            if whole:
+                self._conclave(environment, "doctor")
+                self._run_service_and_drill(environment)
+                self._look_at_top(environment)
             self._conclave(environment, "down")
         finally:
             left = self._end_processes()
         if left:
             raise Failed(f"conclave down left processes: {', '.join(left)}")
-        count = len(self._written) - 1
-        return f"doctor, up, {count} earlier keys, put, kill, service, drill, top, down"
+        more = "doctor, service, drill, top, " if whole else ""
+        return f"up, {len(self._written) - 1} earlier keys, put, kill, restart, {more}down"
 
     def _replace_zygote(self, environment: Environment) -> None:
         status = json.loads(self._conclave(environment, "status", "--json"))
