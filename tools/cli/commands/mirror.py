@@ -270,7 +270,8 @@ def explained(options: Mapping[str, Any]) -> Iterator[None]:
     except MirrorError as error:
         raise Failure(str(error), code=Exit.CONFLICT) from error
     except CallFailed as error:
-        raise call_failure(error.status, error.text) from error
+        login = "--source-user or --dest-user"
+        raise call_failure(error.status, error.text, login=login) from error
     except ClientError as error:
         raise Failure(
             "source or destination cannot be reached",

@@ -95,8 +95,14 @@ def argument_bytes(text: str) -> bytes:
     return text.encode(errors="surrogateescape")
 
 
-def call_failure(status: int, text: str, hint: str = "conclave status") -> Failure:
-    """A gRPC error as a failure, with etcd's own message. `hint` is for errors of the cluster."""
+def call_failure(
+    status: int, text: str, hint: str = "conclave status", login: str = "--user"
+) -> Failure:
+    """A gRPC error as a failure, with etcd's own message. `hint` is for errors of the cluster.
+
+    Args:
+        login: the command's option for a user.
+    """
     data = {"grpc_status": status}
     if status == DEADLINE_EXCEEDED:
         cause = "no leader, no quorum, or a node that is paused"
@@ -105,7 +111,7 @@ def call_failure(status: int, text: str, hint: str = "conclave status") -> Failu
         cause = "the cluster has no leader or no quorum"
         code = Exit.DEGRADED
     elif text.endswith(USER_NAME_EMPTY):
-        return Failure(text, hint="--user NAME[:PASSWORD]", data=data)
+        return Failure(text, hint=f"{login} NAME[:PASSWORD]", data=data)
     else:
         return Failure(text, data=data)
     return Failure(text, code=code, cause=cause, hint=hint, data=data)
