@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import IO, Any
 
 from conclave import syscalls
-from conclave.cluster.log_file import last_lines, size_of
+from conclave.cluster.log_file import last_lines, plain_lines, size_of
 from conclave.cluster.process.child import readable, wait_exit
 
 LOCAL = ("/bin/sh", "-c")
@@ -85,9 +85,8 @@ class Shell:
                 end_group(process)
         answer = output.decode(errors="replace").strip()
         if process.returncode:
-            if log is not None:
-                answer = "\n".join(last_lines(log, LOG_LINES, after=before))
-            reason = answer or f"exit code {process.returncode}"
+            lines = last_lines(log, LOG_LINES, after=before) if log else plain_lines(answer)
+            reason = "\n".join(lines) or f"exit code {process.returncode}"
             raise CommandFailed(text, reason, process.returncode)
         return answer
 
