@@ -116,7 +116,9 @@ steps:
 | selector | `n2`, `leader`, `any-follower`, `minority`, `2 of followers`, `all`; also a list |
 | link | `n1:n2` (one direction), `n1-n2` (both), `leader-followers`, `all`; also a list |
 
-`${NAME}` stands for an environment variable. Random choices follow the drill's seed.
+`${NAME}` stands for an environment variable, and `$${NAME}` for the text `${NAME}`. A variable that
+a command sets itself, as in `for i in 1 2; do echo ${i}; done`, is left to the shell. Random
+choices follow the drill's seed.
 """
 STEPS = """## Steps
 

@@ -5,6 +5,10 @@
 The value is often a secret, and reports are made to be passed on. So reports and messages name the
 variable: a text remembers how it was written (`FilledText`), and the output of programs is searched
 for the values (`disguise`). A replay reads the variables again.
+
+`$${NAME}` is the text `${NAME}`. A variable that a shell command sets itself needs no such escape:
+
+    exec: for i in 1 2 3; do echo ${i}; done
 """
 
 from __future__ import annotations
@@ -18,7 +22,8 @@ from urllib.parse import quote, quote_plus
 
 import msgspec
 
-VARIABLE: Final = re.compile(r"\$\{([A-Za-z_][A-Za-z0-9_]*)\}")
+VARIABLE: Final = re.compile(r"(?<!\$)\$\{([A-Za-z_][A-Za-z0-9_]*)\}")
+ESCAPED: Final = re.compile(r"\$(\$\{[A-Za-z_][A-Za-z0-9_]*\})")
 CHARACTERS_MIN: Final = 4
 """Shorter values are not searched for: they occur everywhere by chance."""
 WORD_MAX: Final = 7
@@ -47,6 +52,41 @@ def filled(text: str, written: str, variables: Mapping[str, str]) -> FilledText:
 def as_written(text: str) -> str:
     """Return a text as it stands in the file."""
     return text.written if isinstance(text, FilledText) else text
+
+
+def for_shell(text: str) -> str:
+    """Return a command with the names of its variables, which the shell replaces. So no value
+    becomes code."""
+    return ESCAPED.sub(r"\1", text.written) if isinstance(text, FilledText) else text
+
+
+def fill(written: str, variables: Mapping[str, str]) -> str:
+    """Return a text of a file with the values of its variables.
+
+    Raises:
+        KeyError: with the name of a variable that is not set.
+    """
+    written = written.strip()
+    names = VARIABLE.findall(written)
+    used = {
+        name: variables[name] for name in names if name in variables or not _sets(written, name)
+    }
+    if not used and not ESCAPED.search(written):
+        return written
+    text = re.sub(
+        f"{ESCAPED.pattern}|{VARIABLE.pattern}",
+        lambda found: found[1] or used.get(found[2], found[0]),
+        written,
+    )
+    return filled(text.strip(), written, used)
+
+
+def _sets(command: str, name: str) -> bool:
+    """Whether a shell command sets a variable before its first use."""
+    before = command.partition(f"${{{name}}}")[0]
+    loop = rf"\bfor\s+{name}\b|\bread\s[^;\n]*\b{name}\b"
+    assignment = rf"(?<![^\s;&|(]){name}=[^;&\n]*[;&\n]"
+    return re.search(f"{loop}|{assignment}", before) is not None
 
 
 def variables_in(value: object, without: type | tuple[type, ...] = ()) -> dict[str, str]:

@@ -11,13 +11,12 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, replace
 from difflib import get_close_matches
-from re import Match
 
 import yaml
 
 from conclave.tools.drill.errors import BadDrill
 from conclave.tools.drill.plan.toml_tree import parse_toml
-from conclave.tools.drill.plan.variable import VARIABLE, disguise, filled
+from conclave.tools.drill.plan.variable import VARIABLE, disguise, fill
 from conclave.tools.yaml_tree import BadYaml, line_of, parse_yaml
 
 
@@ -57,11 +56,14 @@ class YamlValue:
         """Return a scalar with its variables replaced."""
         if not isinstance(self.node, yaml.ScalarNode):
             raise self.wrong("expected a single value")
-        written = str(self.node.value)
-        text = VARIABLE.sub(self._variable, written).strip()
-        if names := VARIABLE.findall(written):
-            return filled(text, written.strip(), {name: self.variables[name] for name in names})
-        return text
+        try:
+            return fill(str(self.node.value), self.variables)
+        except KeyError as error:
+            (name,) = error.args
+            raise self.wrong(
+                f"the environment variable {name} is not set",
+                hint=f"export {name}=…; or write $${{{name}}} to leave it to the command",
+            ) from None
 
     def elements(self) -> list[YamlValue]:
         """Return the elements of a list."""
@@ -104,13 +106,6 @@ class YamlValue:
     @property
     def is_list(self) -> bool:
         return isinstance(self.node, yaml.SequenceNode)
-
-    def _variable(self, match: Match[str]) -> str:
-        if match[1] not in self.variables:
-            raise self.wrong(
-                f"the environment variable {match[1]} is not set", hint=f"export {match[1]}=…"
-            )
-        return self.variables[match[1]]
 
 
 def open_tree(text: str, file: str, variables: Mapping[str, str]) -> YamlValue:

@@ -44,7 +44,7 @@ from conclave.tools.drill.plan.step import (
     Wait,
     step_name,
 )
-from conclave.tools.drill.plan.variable import as_written, variables_in
+from conclave.tools.drill.plan.variable import for_shell, variables_in
 from conclave.tools.drill.run.execute import execute
 from conclave.tools.drill.run.injections import DoneStep, done_step, text_of
 from conclave.tools.drill.run.selectors import candidates, has_choices, resolve_choices
@@ -285,7 +285,7 @@ class Performer:
     def _exec(self, step: Exec) -> None:
         at_ms, status = self.now_ms(), self._cluster.status()
         self._on_progress(describe_step(step))
-        command, timeout_s = shell_command(as_written(step.command)), step.timeout_ms / 1e3
+        command, timeout_s = shell_command(for_shell(step.command)), step.timeout_ms / 1e3
         environment = exec_variables(status) | variables_in(step)
         try:
             output = execute(command, environment, timeout_s, self._stopped.is_set)

@@ -17,7 +17,7 @@ from typing import Final, Self
 from conclave.cluster.service_settings import shell_command
 from conclave.tools.drill.errors import ExecFailed, StepFailed
 from conclave.tools.drill.plan.drill import Abort
-from conclave.tools.drill.plan.variable import as_written, variables_in
+from conclave.tools.drill.plan.variable import as_written, for_shell, variables_in
 from conclave.tools.drill.run.execute import execute
 from conclave.tools.quantity import format_duration
 
@@ -86,7 +86,7 @@ class Watchdog:
     def _objection(self) -> str:
         """Run the commands. Return why one of them ends the drill; "" = none does."""
         for command in self._limits.command:
-            words, timeout_s = shell_command(as_written(command)), self._limits.every_ms / 1e3
+            words, timeout_s = shell_command(for_shell(command)), self._limits.every_ms / 1e3
             environment = {**self._environment(), **variables_in(command)}
             try:
                 execute(words, environment, timeout_s, self._over.is_set)
