@@ -4,7 +4,7 @@ LevelDB keeps a marker for each deleted record until it compacts that part of th
 passes over adjacent markers inside one call, which the loop cannot interrupt: about a second for a
 million. So their ranges are compacted on another thread as soon as enough have gathered:
 
-    a long change      its client, later entries and scans wait for the purge
+    a long change      its client, later entries and scans wait for the purge, for a limited time
     a compaction       its next slice waits
 """
 
@@ -21,6 +21,8 @@ from conclave.store.rewrite import Rewriter
 
 PURGE_RECORDS = 60_000
 """A scan passes over this many markers in less than a tenth of a second."""
+RECORDS_PER_TICK = 5_000
+"""Others wait a tenth of a second for this many. On a busy host, LevelDB may need far longer."""
 
 
 class Deletions:
@@ -54,6 +56,7 @@ class Purge:
         self._write = 0
         """Number of the write after which the deletions of `_waiting` are on disk."""
         self._done: Callable[[], None] | None = None
+        self._ticks_left = 0
         self.busy = False
         """Whether a purge waits or runs."""
 
@@ -75,19 +78,19 @@ class Purge:
             done()
         else:
             self._done = done
+            self._ticks_left = deletions.count // RECORDS_PER_TICK + 2
             self._request(deletions)
 
     def tick(self) -> None:
         """Continue if possible. Called ten times a second."""
-        if self._rewriter.busy:
-            return
-        if self._waiting:
-            if self._disk.durable_write >= self._write:
-                ranges, self._waiting = self._waiting, []
-                self._rewriter.begin(ranges)
-            return
-        done, self._done, self.busy = self._done, None, False
-        if done is not None:
+        if not self._rewriter.busy and not self._waiting:
+            self.busy = False
+        elif not self._rewriter.busy and self._disk.durable_write >= self._write:
+            ranges, self._waiting = self._waiting, []
+            self._rewriter.begin(ranges)
+        self._ticks_left -= 1
+        if self._done is not None and (not self.busy or self._ticks_left <= 0):
+            done, self._done = self._done, None
             done()
 
     def _request(self, deletions: Deletions) -> None:

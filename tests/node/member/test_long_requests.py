@@ -218,6 +218,22 @@ def test_mass_of_deleted_records_is_purged_before_the_next_scan(
 
 
 @pytest.mark.usefixtures("short_segments")
+def test_purge_that_does_not_end_holds_up_clients_for_a_limited_time(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(purge, "PURGE_RECORDS", 100)
+    cluster = filled(keys=100)
+    node = cluster.elect()
+    node.process.store.rewriter.busy = True
+
+    calls = [delete_all(node), node.put(b"a", b"1")]
+    cluster.until(lambda: all(call.done for call in calls), seconds=1)
+
+    assert all(isinstance(call.answer, Answer) for call in calls)
+    assert node.parts.purge.busy
+
+
+@pytest.mark.usefixtures("short_segments")
 def test_lease_does_not_expire_while_its_renewal_waits_for_a_long_deletion() -> None:
     cluster = filled(keys=100)
     node = cluster.elect()
