@@ -227,7 +227,9 @@ class Top(App[None]):
     def action_help(self) -> None:
         """List the keys that work now."""
         keys = [("↑ ↓ k j", "select a node or a link"), ("tab", "go to the next table")]
-        active = (each.binding for each in self.active_bindings.values())
+        active = (
+            each.binding for each in self.active_bindings.values() if each.binding in self.BINDINGS
+        )
         keys += [(each.key_display or each.key, each.tooltip) for each in active if each.tooltip]
         self.push_screen(Help(keys))
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from pathlib import Path
-from typing import ClassVar
+from typing import ClassVar, TypeVar
 
 from rich.text import Text
 from textual.app import ComposeResult
@@ -17,41 +17,44 @@ from conclave.tools.view.log_view import Tail, dated
 from conclave.tools.view.table import columns, printable
 
 LOG_LINES = 1_000
-BOX = """
-ModalScreen { align: center middle; }
-.box { width: auto; max-width: 100%; padding: 0 2; border: round $warning; background: $surface; }
-"""
+Answer = TypeVar("Answer")
 
 
-class Question(ModalScreen[bool]):
+class Box(ModalScreen[Answer]):
+    """A text in a frame, in the middle of the screen."""
+
+    DEFAULT_CSS = """
+    Box { align: center middle; }
+    Box Static { width: auto; padding: 0 2; border: round $warning; background: $surface; }
+    """
+
+    def __init__(self, text: str) -> None:
+        super().__init__()
+        self._text = text
+
+    def compose(self) -> ComposeResult:
+        yield Static(Text(self._text))
+
+
+class Question(Box[bool]):
     """Asks before a harmful action. Only `y` agrees."""
 
-    DEFAULT_CSS = BOX
     BINDINGS: ClassVar[list[BindingType]] = [
         Binding("y", "dismiss(True)"),
         Binding("n,q,escape,enter", "dismiss(False)"),
     ]
 
     def __init__(self, action: str) -> None:
-        super().__init__()
-        self._text = f"{printable(action)}?  y = yes, n = no"
-
-    def compose(self) -> ComposeResult:
-        yield Static(Text(self._text), classes="box")
+        super().__init__(f"{printable(action)}?  y = yes, n = no")
 
 
-class Help(ModalScreen[None]):
+class Help(Box[None]):
     """Lists keys with their effects."""
 
-    DEFAULT_CSS = BOX
     BINDINGS: ClassVar[list[BindingType]] = [Binding("question_mark,q,escape,enter", "dismiss")]
 
     def __init__(self, keys: Iterable[tuple[str, str]]) -> None:
-        super().__init__()
-        self._lines = columns(list(keys))
-
-    def compose(self) -> ComposeResult:
-        yield Static(Text("\n".join(self._lines)), classes="box")
+        super().__init__("\n".join(columns(list(keys))))
 
 
 class NodeLog(ModalScreen[None]):

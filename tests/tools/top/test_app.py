@@ -32,7 +32,7 @@ def daemon(clusters: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator
 @asynccontextmanager
 async def opened(daemon: Daemon, *, read_only: bool = False) -> AsyncIterator[Pilot[None]]:
     """The screen of a small terminal, once it shows the nodes."""
-    app = Top(daemon.client, refresh_ms=100, read_only=read_only)
+    app = Top(daemon.client, refresh_ms=250, read_only=read_only)
     async with app.run_test(size=(80, 24)) as pilot:
         await until(pilot, lambda: cell(pilot, 0, 0) == "n1")
         yield pilot
@@ -119,6 +119,7 @@ def test_question_mark_lists_the_keys_that_work(daemon: Daemon, read_only: bool)
             assert isinstance(pilot.app.screen, Help)
             text = str(pilot.app.screen.query_one(Static).render())
             assert ("the log" in text, "kill the node" in text) == (True, not read_only)
+            await until(pilot, lambda: pilot.app.screen.query_one(Static).region.x > 0)
 
     asyncio.run(scenario())
 
