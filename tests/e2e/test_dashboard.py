@@ -236,8 +236,9 @@ def test_open_page_finds_back_when_the_cluster_was_restarted(
         page = guest.open(cluster)
         cluster.home.done("down", "-c", cluster.name)
         expect(page.locator("#connection")).to_contain_text("does not answer")
-        page.get_by_role("button", name="Pause n1").click()
-        expect(page.locator("#notices")).to_contain_text("Pause n1: the supervisor does not answer")
+        # The node's own buttons depend on whether the page has seen it stop.
+        page.get_by_role("button", name="client to n1").click()
+        expect(page.locator("#notices")).to_contain_text("to n1: the supervisor does not answer")
         page.get_by_role("link", name="Drills").click()
         expect(page.get_by_role("heading", name="Run a drill")).to_be_visible()
         page.get_by_role("link", name="Cluster").click()

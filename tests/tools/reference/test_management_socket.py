@@ -65,7 +65,7 @@ CHANGES = re.compile(r'self\.tell\(\w+, "([a-z]+)"')
 
 
 @pytest.fixture(scope="module")
-def client(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ClusterClient]:
+def client(clusters: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[ClusterClient]:
     with Daemon(tmp_path_factory.mktemp("reference")) as daemon:
         yield daemon.client
 
@@ -92,6 +92,7 @@ def test_page_has_every_route(client: ClusterClient) -> None:
     assert {*known, "/v1/nodes/{name}/log"} == ROUTES.keys()
 
 
+@pytest.mark.e2e
 def test_methods_answer_what_the_page_says(tmp_path: Path) -> None:
     with Daemon(tmp_path) as daemon:
         answers = [(name, daemon.client.call(name, **params)) for name, params in CALLS]
