@@ -45,7 +45,8 @@ class Limits:
 
     @property
     def round_trip_ms(self) -> float:
-        return max(self.election_ms / 2, 100.0)
+        """The leader checks its quorum in this interval. Full load causes half of it."""
+        return max(self.election_ms, 200.0)
 
     @property
     def behind_ms(self) -> float:
@@ -71,7 +72,7 @@ class MemberFacts:
     """Time since messages last passed between it and the leader, in the worse direction."""
     round_trip_ms: float | None = None
     behind_ms: float = 0.0
-    """For how long the leader had had the oldest entry that the member had not applied."""
+    """For how long the oldest entry that it had not applied had been committed."""
     alarms: tuple[str, ...] = ()
     corrupt: bool = False
 
@@ -85,8 +86,8 @@ class ClusterFacts:
     leader: str | None
     leader_committed: bool
     """The leader has committed a write in its term."""
-    uncommitted_ms: float = 0.0
-    """For how long the leader has had the oldest entry that is not committed."""
+    stalled_ms: float = 0.0
+    """For how long the leader has committed nothing, although entries wait."""
 
 
 def judge(cluster: ClusterFacts, limits: Limits) -> HealthDocument:
@@ -98,7 +99,9 @@ def judge(cluster: ClusterFacts, limits: Limits) -> HealthDocument:
     for member in cluster.members:
         reason = own[member.name]
         if reason is None and leader is not None:
-            reason = _contact_reason(member, leader, limits) or _delay_reason(member, limits)
+            reason = _contact_reason(member, leader, limits) or _delay_reason(
+                member, cluster.stalled_ms, limits
+            )
         found = [reason] if reason else []
         reasons += found
         members.append(
@@ -163,10 +166,10 @@ def _contact_reason(member: MemberFacts, leader: str, limits: Limits) -> HealthR
     return None
 
 
-def _delay_reason(member: MemberFacts, limits: Limits) -> HealthReason | None:
-    if member.behind_ms > limits.behind_ms:
-        text = f"is {member.behind_ms / 1e3:.1f} s behind the leader's log"
-        return _about(member, "behind", text)
+def _delay_reason(member: MemberFacts, stalled_ms: float, limits: Limits) -> HealthReason | None:
+    behind_ms = max(member.behind_ms, stalled_ms)
+    if behind_ms > limits.behind_ms:
+        return _about(member, "behind", f"is {behind_ms / 1e3:.1f} s behind the leader's log")
     if member.round_trip_ms is not None and member.round_trip_ms > limits.round_trip_ms:
         text = f"is late: a round trip to the leader takes {member.round_trip_ms:.0f} ms"
         return _about(member, "late", text)
@@ -183,8 +186,8 @@ def _cluster_reasons(
         yield _general("no-quorum", f"{serving} of {len(voters)} voters serve, {needed} are needed")
     elif not cluster.leader_committed:
         yield _general("no-commit", f"the leader {leader} has not committed a write yet")
-    elif cluster.uncommitted_ms > limits.commit_ms:
-        waited = _since(cluster.uncommitted_ms)
+    elif cluster.stalled_ms > limits.commit_ms:
+        waited = _since(cluster.stalled_ms)
         yield _general("no-commit", f"the leader {leader} has not committed a write {waited}")
     if any(member.name == leader and member.process is None for member in cluster.members):
         yield _general("unseen", f"the leader {leader} is an external member and reports nothing")

@@ -28,8 +28,8 @@ MARKS_MAX = 1_000
 
 
 class LogGrowth:
-    """When the leader's log reached which index. A lag in entries says little, because it grows
-    with the load. This turns it into a time."""
+    """When the leader's log, or its committed part, reached which index. A lag in entries says
+    little, because it grows with the load. This turns it into a time."""
 
     def __init__(self, step_ms: float) -> None:
         self._step_ns = step_ms * 1e6
@@ -62,7 +62,8 @@ class HealthMonitor:
         self._nodes = nodes
         self._readiness = readiness
         self._events = events
-        self._growth = LogGrowth(self.limits.behind_ms / 20)
+        self._appended = LogGrowth(self.limits.behind_ms / 20)
+        self._committed = LogGrowth(self.limits.behind_ms / 20)
         self._recording = False
         self._recorded: object = None
 
@@ -86,26 +87,24 @@ class HealthMonitor:
         return health
 
     async def watch(self) -> None:
-        """Look after each event, and often enough to notice silence, until cancelled."""
+        """Look after each event, and when a silence may reach its limit, until cancelled."""
         news = asyncio.Event()
         self._events.follow(lambda _: news.set())
+        limit_ms = self.limits.contact_ms
         while True:
-            with suppress(TimeoutError):
-                async with asyncio.timeout(self.limits.contact_ms / 4 / 1e3):
-                    await news.wait()
-            self.look()
+            ages_ms = [member["contact_age_ms"] for member in self.look()["members"]]
             news.clear()
+            left_ms = min((limit_ms - age for age in ages_ms if age is not None), default=0.0)
+            with suppress(TimeoutError):
+                async with asyncio.timeout(max(left_ms, limit_ms / 4) / 1e3):
+                    await news.wait()
 
     def _facts(self) -> ClusterFacts:
         nodes, leadership, now_ns = self._nodes, self._readiness.leadership, time.monotonic_ns()
         pages = {node.name: node.page.status() for node in nodes}
         leader, leader_page = nodes.get(leadership.leader), pages.get(leadership.leader or "")
         of_leader = _links(leader, now_ns) if leader else {}
-        uncommitted_ms = 0.0
-        if leader_page is not None:
-            at_ns = leader_page.updated_at_ns
-            self._growth.note(max(leader_page.last_index, leader_page.commit), at_ns)
-            uncommitted_ms = self._growth.waited_ms(leader_page.commit, at_ns)
+        stalled_ms = self._follow_log(leader_page) if leader_page else 0.0
         members = [self._node_facts(node, pages[node.name], of_leader, now_ns) for node in nodes]
         for member, learner in sorted(nodes.external_members.items()):
             link = of_leader.get(member)
@@ -122,8 +121,17 @@ class HealthMonitor:
             members=members,
             leader=leadership.leader,
             leader_committed=self._readiness.ready_term == leadership.term,
-            uncommitted_ms=uncommitted_ms,
+            stalled_ms=stalled_ms,
         )
+
+    def _follow_log(self, leader: NodeStatus) -> float:
+        """Note how far the leader's log is; returns `ClusterFacts.stalled_ms`. Under load entries
+        may wait for long, but commits go on."""
+        commit, at_ns = leader.commit, leader.updated_at_ns
+        self._appended.note(max(leader.last_index, commit), at_ns)
+        self._committed.note(commit, at_ns)
+        since_commit_ms = self._committed.waited_ms(commit - 1, at_ns)
+        return min(self._appended.waited_ms(commit, at_ns), since_commit_ms)
 
     def _node_facts(
         self, node: Node, page: NodeStatus | None, of_leader: Mapping[int, LinkFigures], now_ns: int
@@ -144,7 +152,7 @@ class HealthMonitor:
             follows=self._nodes.name_of(page.leader) or f"{page.leader:x}" if page.leader else None,
             contact_age_ms=None if node is leader else _contact_age_ms(ends),
             round_trip_ms=ends[-1].recent_ms if ends[-1] else None,
-            behind_ms=self._growth.waited_ms(page.applied, page.updated_at_ns),
+            behind_ms=self._committed.waited_ms(page.applied, page.updated_at_ns),
             alarms=tuple(str(flag.name) for flag in AlarmFlag if page.alarms & flag),
             corrupt=bool(page.corrupt),
         )

@@ -28,6 +28,7 @@ from conclave.cluster.document import (
     ServiceDocument,
     StatusDocument,
 )
+from conclave.cluster.supervisor.health import STILL_SERVING
 from conclave.cluster.supervisor.status import STATE_WORDS
 from conclave.transport.mesh.traffic import Via
 
@@ -67,7 +68,7 @@ class _Page(Collector):
     def collect(self) -> Iterable[Metric]:
         yield from _cluster(self._status)
         yield from _health(self._status["health"])
-        yield from _nodes(self._status["nodes"])
+        yield from _nodes(self._status["nodes"], self._status["health"])
         yield from _services(self._status["services"])
         yield from _links(self._status)
         yield _transport(self._frames)
@@ -131,8 +132,11 @@ def _health(health: HealthDocument) -> Iterable[Metric]:
     )
 
 
-def _nodes(nodes: list[NodeDocument]) -> Iterable[Metric]:
-    up = GaugeMetricFamily("conclave_node_up", "The node's process runs.", labels=["node"])
+def _nodes(nodes: list[NodeDocument], health: HealthDocument) -> Iterable[Metric]:
+    away = {each["member"] for each in health["reasons"] if each["code"] not in STILL_SERVING}
+    up = GaugeMetricFamily(
+        "conclave_node_up", "The node runs, and is neither frozen nor cut off.", labels=["node"]
+    )
     leads = GaugeMetricFamily(
         "conclave_node_is_leader", "The node reports to be leader.", labels=["node"]
     )
@@ -147,7 +151,7 @@ def _nodes(nodes: list[NodeDocument]) -> Iterable[Metric]:
     for node in nodes:
         if node["exit"] is not None and not node["exit"]["expected"]:
             ended.add_metric([node["name"], node["exit"]["reason"]], 1)
-        up.add_metric([node["name"]], float(node["state"] == "running"))
+        up.add_metric([node["name"]], float(node["name"] not in away))
         leads.add_metric([node["name"]], float(node["role"] == "leader"))
         restarts.add_metric([node["name"]], node["restarts"])
     yield from (up, leads, restarts, ended)

@@ -44,8 +44,8 @@ groups:
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.node }} does not run."
-          next: conclave logs {{ $labels.node }}; conclave start {{ $labels.node }}
+          summary: "{{ $labels.node }} does not serve."
+          next: conclave health; conclave logs {{ $labels.node }}; conclave start {{ $labels.node }}
       - alert: ConclaveManyElections
         expr: increase(conclave_leader_elections_total[5m]) > 3
         labels: { severity: warning }

@@ -53,6 +53,7 @@ def test_member_from_outside_joins_leaves_and_comes_back(
 
     settings = add(cluster, seat)
     [waiting] = until(lambda: cluster.client.status()["external_members"])
+    assert cluster.client.health()["state"] != "healthy"
     if size == 1:  # without it there is no quorum, and the way out is named
         with pytest.raises(Degraded) as refused:
             cluster.client.add()
@@ -65,6 +66,7 @@ def test_member_from_outside_joins_leaves_and_comes_back(
     assert seat.etcdctl.done("get", "a", "--print-value-only") == "1\n"
     assert cluster.client.status()["quorum"]["voters"] == size + 1
     assert cluster.client.status()["quorum"]["up"] == size + 1
+    until(lambda: all(each["state"] == "healthy" for each in cluster.client.health()["members"]))
 
     etcdctl.done("member", "remove", waiting["id"])
     assert started.ended() == 0

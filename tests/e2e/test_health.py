@@ -58,15 +58,19 @@ def test_follower_that_is_cut_off_degrades_the_cluster(healthy: LiveCluster, way
 
     health = await_reasons(healthy, (node, "out-of-touch"))
     assert (health["state"], health["may_fail"]) == ("degraded", 0)
+    gauge = f'conclave_node_up{{node="{node}"}} 0.0'
+    healthy.await_true(lambda: gauge in healthy.client.metrics(), gauge)
 
 
 @on_every_engine
 def test_process_that_hangs_unasked_is_silent(healthy: LiveCluster) -> None:
     node = healthy.followers[0]
     pid = healthy.pid(node)
+    since = healthy.last_event()
 
     os.kill(pid, signal.SIGSTOP)
     try:
+        healthy.await_event(since, "health.degraded")
         assert await_reasons(healthy, (node, "silent"))["state"] == "degraded"
     finally:
         os.kill(pid, signal.SIGCONT)
@@ -155,7 +159,7 @@ def test_rolling_restart_spares_a_leader_whose_followers_cannot_talk(healthy: Li
 def test_follower_on_a_slow_link_is_late(healthy: LiveCluster) -> None:
     node = healthy.followers[0]
 
-    healthy.client.link([f"{healthy.leader}-{node}"], delay_ms=150)
+    healthy.client.link([f"{healthy.leader}-{node}"], delay_ms=270)
 
     assert await_reasons(healthy, (node, "late"))["state"] == "degraded"
 

@@ -52,7 +52,7 @@ def test_single_member_needs_no_contact() -> None:
         ({"contact_age_ms": None}, "out-of-touch", "unavailable", "with the leader n2 yet"),
         ({"contact_age_ms": 800.0}, "out-of-touch", "unavailable", "leader n2 for 0.8 s"),
         ({"follows": None}, "out-of-touch", "unavailable", "n3 does not follow the leader n2"),
-        ({"round_trip_ms": 300.0}, "late", "degraded", "takes 300 ms"),
+        ({"round_trip_ms": 600.0}, "late", "degraded", "takes 600 ms"),
         ({"behind_ms": 1_500.0}, "behind", "degraded", "n3 is 1.5 s behind"),
     ],
 )
@@ -67,7 +67,7 @@ def test_one_ill_member_degrades_the_cluster(
 
 
 def test_figures_at_their_limits_are_healthy() -> None:
-    facts = {"report_age_ms": 750, "contact_age_ms": 750, "round_trip_ms": 250, "behind_ms": 1_000}
+    facts = {"report_age_ms": 750, "contact_age_ms": 750, "round_trip_ms": 500, "behind_ms": 1_000}
 
     assert verdict(health_document(n3=facts)) == ("healthy", 1, [])
 
@@ -103,9 +103,17 @@ def test_frozen_leader_is_blamed_instead_of_its_followers() -> None:
     assert verdict(health) == ("unavailable", 0, [(None, "no-leader"), ("n2", "silent")])
 
 
-@pytest.mark.parametrize("facts", [{"leader_committed": False}, {"uncommitted_ms": 6_100.0}])
+@pytest.mark.parametrize("facts", [{"leader_committed": False}, {"stalled_ms": 6_100.0}])
 def test_leader_that_commits_nothing_is_unavailable(facts: dict[str, Any]) -> None:
-    assert verdict(health_document(**facts)) == ("unavailable", 0, [(None, "no-commit")])
+    state, may_fail, reasons = verdict(health_document(**facts))
+
+    assert (state, may_fail, reasons[0]) == ("unavailable", 0, (None, "no-commit"))
+
+
+def test_all_members_are_behind_while_commits_stall() -> None:
+    behind = [(name, "behind") for name in ("n1", "n2", "n3")]
+
+    assert verdict(health_document(stalled_ms=1_100.0)) == ("degraded", 0, behind)
 
 
 def test_alarm_is_one_reason_and_costs_no_vote() -> None:
