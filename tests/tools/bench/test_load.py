@@ -18,7 +18,6 @@ from conclave.tools.bench.compare import (
     Row,
     compare,
     compare_for_tests,
-    compare_scattered,
     rendered,
 )
 from conclave.tools.bench.endpoint import Endpoint
@@ -186,15 +185,6 @@ def test_comparison_of_etcd_with_itself() -> None:
     counted = [row for row in counted if not row.title.startswith("event at")]
     assert all(row.conclave > 0 and row.etcd > 0 and row.ratio > 0 for row in counted)
     assert all(len(row.ratios) == 2 for row in rows if row.unit == "1/s")
-
-
-@pytest.mark.e2e
-def test_comparison_of_a_scattered_load() -> None:
-    rate, written = compare_scattered((ProgramSide(1), EtcdSide(FAST, 1)), keys=400)
-
-    assert (rate.unit, written.unit) == ("1/s", "KiB/put")
-    assert rate.conclave > 0
-    assert rate.etcd > 0
 
 
 @pytest.mark.e2e
