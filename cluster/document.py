@@ -15,11 +15,15 @@ HISTORY_SCHEMA = "conclave/history.v1"
 HEALTH_SCHEMA = "conclave/health.v1"
 CLIENT = "client"
 """Stands for all etcd clients at one end of a link."""
+NOT_CUT = "not cut: "
+"""Precedes the ways that a partition leaves open, in its warning."""
 FaultKind: TypeAlias = Literal["link", "disk", "clock", "point", "cpu", "pause"]
 ProfileName: TypeAlias = Literal["lan", "wan", "3-region", "satellite", "lossy-wifi"]
 """Network profiles of `link` (`cluster.management.profile`)."""
 PartitionShape: TypeAlias = Literal["ring", "bridge"]
 """Shapes of partitions (`cluster.link_selector`)."""
+WrongAnswer: TypeAlias = Literal["lost", "no-leader", "leader-changed", "too-many-requests"]
+"""Errors of etcd that `link` injects (`node.api.wrong_answers`)."""
 DiskFailure: TypeAlias = Literal["full", "error"]
 FailpointAction: TypeAlias = Literal["panic", "sleep", "error"]
 HealthState: TypeAlias = Literal["healthy", "degraded", "unavailable"]
@@ -213,8 +217,35 @@ class AnswersDocument(TypedDict):
     answers: list[ProbeAnswer]
 
 
+LeadsAnswer: TypeAlias = tuple[str, float, float, bool]
+FreshAnswer: TypeAlias = tuple[str, float, int]
+WriteResult: TypeAlias = tuple[int, bool, int]
+
+
+class PromisesDocument(TypedDict):
+    """What a service has answered to `leads`, `writes` and `fresh`, by the clock of events."""
+
+    leads: list[LeadsAnswer]
+    """A replica, when it was asked, when its answer was known, and whether it leads."""
+    commits: list[tuple[int, float]]
+    """The number of each value of `fresh`, and when etcd acknowledged it."""
+    fresh: list[FreshAnswer]
+    """A replica, when it was asked, and the number of the value in its answer; 0 = none."""
+    writes: list[WriteResult] | None
+    """An id, whether it was acknowledged, and how often it is listed; null = there is no list."""
+    errors: dict[str, str]
+    """The last error of `writes`, `fresh` and `list`."""
+
+
+class NamedPort(TypedDict):
+    """A port of a service that others reach through the supervisor."""
+
+    listen: int
+    announce: int
+
+
 class ServiceDocument(TypedDict):
-    """A program of the user that runs beside the nodes."""
+    """A program of the user that runs beside the nodes, or a group of replicas."""
 
     name: str
     state: str
@@ -235,6 +266,14 @@ class ServiceDocument(TypedDict):
     unavailable_max_ms: float
     outages: list[OutageDocument]
     """The newest, oldest first."""
+    ports: NotRequired[dict[str, NamedPort]]
+    replicas: NotRequired[list[str]]
+    """Of a group: its services."""
+    leaders: NotRequired[list[str]]
+    """The replicas that think they lead. A replica that does has its own name here."""
+    promises: NotRequired[list[str]]
+    """Which of `leads`, `writes` and `fresh` it has."""
+    budget: NotRequired[dict[str, float]]
 
 
 class ExternalMember(TypedDict):
@@ -313,7 +352,7 @@ class FaultsChanged(TypedDict):
     """The faults that were injected, or that ended."""
     ms: float
     warning: NotRequired[str]
-    """Possibly unintended effect: no node can reach a quorum now."""
+    """Possibly unintended effect: no node can reach a quorum now, or a way stays open."""
 
 
 class TargetDocument(TypedDict):
@@ -359,6 +398,8 @@ class StatusDocument(TypedDict):
     external_members: list[ExternalMember]
     """Members that the supervisor did not start. They count for the quorum."""
     services: list[ServiceDocument]
+    groups: NotRequired[list[ServiceDocument]]
+    """Services with replicas. Their probes are here, and their replicas in `services`."""
     links: list[LinkDocument]
     faults: list[FaultDocument]
     """Active injected faults, oldest first."""
@@ -467,6 +508,11 @@ fields."""
 def faults_document(faults: list[FaultDocument], now_ms: float) -> FaultsDocument:
     """conclave/faults.v1."""
     return {"schema": FAULTS_SCHEMA, "faults": faults, "now_ms": now_ms}
+
+
+def service_rows(status: StatusDocument) -> dict[str, ServiceDocument]:
+    """Groups and services by name."""
+    return {row["name"]: row for row in (*status.get("groups", ()), *status["services"])}
 
 
 def endpoints_of(status: StatusDocument) -> list[str]:

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 
 from conclave.cluster.directories.known_clusters import KnownCluster, describe
-from conclave.cluster.document import StatusDocument, TlsDocument
+from conclave.cluster.document import NamedPort, StatusDocument, TlsDocument
 from conclave.cluster.errors import Conflict
 from conclave.cluster.places import SOCKET_PATH_MAX
 
@@ -93,6 +93,23 @@ def socket_name(known: KnownCluster) -> str:
                 if os.readlink(link) == folder:
                     return f"{link}/{known.socket.relative_to(known.directory)}"
     return path
+
+
+def port_variables(services: Iterable[tuple[str, int, Mapping[str, NamedPort]]]) -> dict[str, str]:
+    """`DB_1_PORT`, and for a named port `DB_1_PORT_PG` and `DB_1_ANNOUNCE_PG`.
+
+    Args:
+        services: each with its name, its port and its named ports.
+    """
+    found = {}
+    for name, port, named in services:
+        found[f"{name}_port"] = port
+        for key, each in named.items():
+            found |= {
+                f"{name}_port_{key}": each["listen"],
+                f"{name}_announce_{key}": each["announce"],
+            }
+    return {name.replace("-", "_").upper(): str(port) for name, port in found.items()}
 
 
 def etcdctl_variables(endpoints: Sequence[str], tls: TlsDocument | None) -> dict[str, str]:

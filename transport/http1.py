@@ -101,6 +101,11 @@ class Responder:
         """False once the answer has ended or the client has disconnected."""
         return self._protocol is not None
 
+    @property
+    def transport(self) -> asyncio.Transport | None:
+        """The connection of the request; None once the answer has ended."""
+        return None if self._protocol is None else self._protocol._transport
+
     def detach(self, *, disconnected: bool) -> None:
         """End the connection between responder and client. Called by `Http1Protocol` only."""
         self._protocol = None

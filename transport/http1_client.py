@@ -11,7 +11,7 @@ One request at a time. Both methods raise OSError if the connection ends too ear
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import Final
 
 import h11
@@ -26,6 +26,8 @@ class Http1Client:
         self._reader = reader
         self._writer = writer
         self._http = h11.Connection(h11.CLIENT)
+        self.headers: Sequence[tuple[bytes, bytes]] = ()
+        """Those of the last answer."""
         self.ends_at: float | None = None
         """The time of the event loop after which reading fails."""
 
@@ -45,6 +47,7 @@ class Http1Client:
         await self._writer.drain()
         while not isinstance(event := await self._next_event(), h11.Response):
             pass  # such as 100 Continue
+        self.headers = event.headers
         return event.status_code
 
     async def content(self) -> AsyncIterator[bytes]:

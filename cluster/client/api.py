@@ -49,6 +49,7 @@ from conclave.cluster.document import (
     Reign,
     StatusDocument,
     TlsDocument,
+    WrongAnswer,
 )
 from conclave.cluster.engine_defaults import default_config
 from conclave.cluster.errors import NoSuchNode, NotRunning, WaitTimeout
@@ -179,6 +180,7 @@ class Cluster(Nodes):
         directory: str | os.PathLike[str] = ".",
         env: Mapping[str, str] | None = None,
         depends_on: Sequence[str] = (),
+        **keys: Any,
     ) -> ServiceHandle:
         """Start a program beside the nodes, or take a container; returns when it is ready.
 
@@ -192,27 +194,20 @@ class Cluster(Nodes):
             every, timeout: of the probe.
             env: variables beside those of this process and of the cluster.
             depends_on: services that are started before it, and stopped after it.
+            keys: the other keys of a service in drill files: `replicas`, `group`, `ports`,
+                `restart`, `leads`, `writes`, `fresh` and `budget`. A check may be a text.
 
         Raises:
             BadRequest, StartFailed, WaitTimeout: with the reason and the end of the log.
         """
         # Imported here: most programs start no services.
-        from conclave.cluster.service_settings import build_settings
+        from conclave.cluster.service_settings.declaration import declare
 
-        settings = build_settings(
-            name,
-            run,
-            container=container,
-            port=port,
-            directory=directory,
-            env=env,
-            ready=ready,
-            ready_timeout_ms=1e3 * seconds(ready_timeout),
-            probe=probe,
-            every_ms=1e3 * seconds(every),
-            probe_timeout_ms=1e3 * seconds(timeout),
-            depends_on=depends_on,
-        )
+        keys |= {"run": run, "container": container, "port": port, "env": dict(env or {})}
+        keys |= {"directory": os.fspath(directory), "depends_on": depends_on}
+        keys |= {"ready": ready, "ready_timeout": ready_timeout}
+        keys |= {"probe": probe, "every": every, "probe_timeout": timeout}
+        settings = declare(name, keys, lambda duration: 1e3 * seconds(duration))
         self.client.add_service(settings)
         return ServiceHandle(self.client, name)
 
@@ -324,6 +319,7 @@ class Cluster(Nodes):
         corrupt: float = 0.0,
         rate_bytes: int = 0,
         count: int = 0,
+        answer: WrongAnswer | None = None,
         for_: Duration | None = None,
     ) -> Fault:
         """Impair links: `n1:n2` in one direction, `n1-n2` in both, `leader-followers`, `all`, or of
@@ -336,9 +332,11 @@ class Cluster(Nodes):
             loss, duplicate, reorder, corrupt: shares of the messages, 0.05 for one in twenty.
             rate_bytes: limit per second; 0 = no limit.
             count: messages after which the fault has no more effect; 0 = no limit.
+            answer: the error that writes of a client get. With "lost", they are applied.
         """
         changed = self.client.link(
             _listed(ways),
+            answer=answer,
             for_ms=maybe_milliseconds(for_),
             profile=profile,
             blocked=blocked,

@@ -51,6 +51,7 @@ if TYPE_CHECKING:
         PartitionShape,
         ProbeAnswer,
         ProfileName,
+        PromisesDocument,
         Sample,
         StatusDocument,
     )
@@ -62,6 +63,8 @@ ROLLING_MS = 600_000
 """Time limit of a rolling command, which takes as long as the nodes need."""
 GRACE_MS = 5_000
 """Added to a command's own timeout, so that the supervisor's answer arrives."""
+PROMISES_MS = 120_000
+"""For the last writes of a service, and several tries to list them."""
 SERVICE_MS = 30_000
 """The same for a new service, whose program is started, and ended if it does not become ready."""
 RESTORE_MS = 300_000
@@ -248,13 +251,13 @@ class ClusterClient:
         *,
         profile: ProfileName | None = None,
         for_ms: int | None = None,
-        **impairment: float | bool,
+        **impairment: float | bool | str | None,
     ) -> FaultsChanged:
         """Impair links such as `n1:n2`.
 
         Args:
             impairment: fields of `transport.mesh.fault.Impairment`; they replace those of the
-                profile.
+                profile. Or `answer`.
         """
         return self._faults("link", ways=list(ways), profile=profile, for_ms=for_ms, **impairment)
 
@@ -374,7 +377,11 @@ class ClusterClient:
         from conclave.cluster.variables import caller_variables
 
         deadline_ms = int(settings.ready_timeout_ms) + SERVICE_MS
-        document = msgspec.to_builtins(settings)
+        # Without defaults, which a supervisor of an earlier version may not know.
+        usual = msgspec.to_builtins(type(settings)(name=""))
+        document = {
+            k: v for k, v in msgspec.to_builtins(settings).items() if v != usual[k] or k == "name"
+        }
         return self.call(
             "service.add",
             deadline_ms=deadline_ms,
@@ -386,6 +393,20 @@ class ClusterClient:
         """The results of a service's probes that were sent since then, by the clock of events."""
         found = self.call("service.answers", name=name, since_ms=since_ms)
         return cast("AnswersDocument", found)["answers"]
+
+    def record_service(self, name: str, for_ms: int) -> dict[str, Any]:
+        """Ask `writes` and `fresh` of a service for a time; 0 = end that now."""
+        return self.call("service.record", deadline_ms=PROMISES_MS, name=name, for_ms=for_ms)
+
+    def service_promises(
+        self, name: str, since_ms: float = 0.0, *, final: bool = False
+    ) -> PromisesDocument:
+        """The answers of a service to its promises. `final` ends the recording, and looks for the
+        writes."""
+        found = self.call(
+            "service.promises", deadline_ms=PROMISES_MS, name=name, since_ms=since_ms, final=final
+        )
+        return cast("PromisesDocument", found)
 
     def remove_service(self, name: str) -> dict[str, Any]:
         """End a service and forget it."""

@@ -13,7 +13,7 @@ from typing import Self
 
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.client.handle import ProcessHandle
-from conclave.cluster.document import OutageDocument, ServiceDocument
+from conclave.cluster.document import OutageDocument, ServiceDocument, service_rows
 from conclave.cluster.errors import NoSuchNode
 
 
@@ -32,15 +32,19 @@ class ServiceHandle(ProcessHandle):
         """
         if self._last is not None:
             return self._last
-        for service in self.client.status()["services"]:
-            if service["name"] == self.name:
-                return service
+        if service := service_rows(self.client.status()).get(self.name):
+            return service
         raise NoSuchNode(f"there is no service {self.name!r}", hint="conclave service ls")
 
     @property
     def port(self) -> int:
         """The port that the program was given as `{port}`."""
         return self.status()["port"]
+
+    @property
+    def replicas(self) -> list[str]:
+        """The names of its replicas; without any, its own."""
+        return self.status().get("replicas", [self.name])
 
     @property
     def outages(self) -> list[OutageDocument]:

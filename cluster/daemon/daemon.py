@@ -23,7 +23,7 @@ from functools import partial
 from itertools import count
 from pathlib import Path
 from random import SystemRandom
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from msgspec.structs import asdict
 
@@ -39,6 +39,7 @@ from conclave.cluster.document import (
     StatusDocument,
 )
 from conclave.cluster.engine.own import Engine
+from conclave.cluster.engine.service_relay import ServiceRelay
 from conclave.cluster.environment import exit_message
 from conclave.cluster.environment.refusal import limit_behind, unusable, with_limit
 from conclave.cluster.errors import BadRequest, ClusterError, StartFailed, WaitTimeout
@@ -56,6 +57,7 @@ from conclave.cluster.management.process_commands import ProcessCommands
 from conclave.cluster.management.program import NODE, Program
 from conclave.cluster.management.registry import NodeRegistry
 from conclave.cluster.management.saved_states import SavedStates
+from conclave.cluster.management.service_commands import ServiceCommands
 from conclave.cluster.process.forker import Forker
 from conclave.cluster.process.orphans import Orphans
 from conclave.cluster.process.usage import NOTHING, Meter, Usage
@@ -76,6 +78,9 @@ from conclave.cluster.variables import etcdctl_variables, kube_variables
 from conclave.node.errors import ConfigError
 from conclave.node.log_file import recreate_log_file
 from conclave.transport.shared_memory.document import DocumentWriter
+
+if TYPE_CHECKING:
+    from conclave.node.client.etcd_client import EtcdClient
 
 EXIT_INVARIANT = 72
 OF_CONNECTIONS = frozenset({"protocol", "transport", "socket"})
@@ -137,11 +142,14 @@ class Daemon:
             self.supervisor.faults,
             self._forker.fork,
             self._service_variables,
+            self._connect,
         )
+        ServiceRelay(self._services, self.supervisor.faults, config.host)
         self._commands = Commands(self.supervisor, self._services, SystemRandom(), engine)
         ClusterCommands(self._commands, self)
         ProcessCommands(self._commands, self)
         FaultCommands(self._commands)
+        ServiceCommands(self._commands)
         self._member_commands = MemberCommands(self._commands, self._registry, self._load_members)
         SavedStates(
             self.supervisor, self._registry, paths, self._commands, self._member_commands.lock
@@ -346,13 +354,9 @@ class Daemon:
         usage: dict[str, Usage] = {
             node.name: self._meter.sample(node.pid) for node in nodes if node.pid
         }
-        services = [
-            service.document(
-                self.events.now_ms(),
-                self._meter.sample(service.pid, service.processes) if service.pid else NOTHING,
-            )
-            for service in self._services
-        ]
+        services = self._services.documents(
+            lambda each: self._meter.sample(each.pid, each.processes) if each.pid else NOTHING
+        )
         pids = [node.pid for node in nodes if node.pid]
         self._meter.keep([*pids, *(service.pid for service in self._services if service.pid)])
         now_ns = time.monotonic_ns()
@@ -366,6 +370,7 @@ class Daemon:
             services,
             self._registry.reach_document(),
         )
+        document["groups"] = self._services.group_documents()
         if (permission := self._engine.permission) is not None:
             objection = self._engine.objection()
             document["target"] = {"permission": asdict(permission), "objection": objection}
@@ -429,6 +434,16 @@ class Daemon:
             with suppress(ClusterError):
                 self._own_token = await asyncio.to_thread(self._engine.token)
         return {"token": self._own_token, "login": login}
+
+    def _connect(self, failures: int) -> EtcdClient:
+        """A client that prefers the leader, and after each failure the next member."""
+        from conclave.node.client.etcd_client import EtcdClient  # most clusters do not need it
+
+        leader, nodes = self.supervisor.readiness.leadership.leader, self.supervisor.nodes
+        serving = sorted(nodes.serving or nodes, key=lambda node: node.name != leader)
+        first = failures % len(serving)
+        endpoints = [node.direct_endpoint for node in (*serving[first:], *serving[:first])]
+        return EtcdClient(endpoints, timeout_s=1.0, tls=self._client_files, token=self._own_token)
 
     def _service_variables(self) -> Mapping[str, str]:
         """Environment variables with which a service finds the cluster."""

@@ -140,6 +140,8 @@ class EtcdEngine(Engine):
     def check_supported(self, fault: InjectedFault) -> None:
         """Faults that can be injected from outside are supported."""
         match fault:
+            case LinkFault(answer=str()):
+                raise BadRequest("the answers of a real etcd cannot be changed", hint=HINT)
             case LinkFault(impairment=wrong) if self._is_relayed(fault):
                 if tcp_part(wrong) != wrong:
                     raise BadRequest(

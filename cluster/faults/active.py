@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import asyncio
 import time
+from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
@@ -102,6 +103,8 @@ class ActiveFaults:
         self._entries: dict[int, ActiveFault] = {}
         self._last_id = 0
         self._past_hits = 0
+        self._own_hits = Counter[int]()
+        """Hits of the faults that the supervisor applies itself: those between services."""
         self.check_supported: Callable[[InjectedFault], object] = lambda _: None
         """Raises BadRequest for a fault that the engine does not support."""
         self.process_of: Callable[[str], int] = lambda _: DOWN
@@ -175,7 +178,7 @@ class ActiveFaults:
         """Follow the processes of services; for `EventLog.follow`."""
         if event["type"] not in SERVICE_EVENTS:
             return
-        entries = [entry for entry in self if entry.service == event["node"]]
+        entries = [e for e in self if e.service and event["node"] in e.target.split(":")]
         if not entries:
             return
         if event["type"] == "service.removed":
@@ -222,6 +225,12 @@ class ActiveFaults:
         if (entry := self._entries.get(number)) is not None:
             self._append_event("fault.hit", entry)
 
+    def hit(self, number: int) -> None:
+        """Count a hit of a fault between services."""
+        self._own_hits[number] += 1
+        if self._own_hits[number] == 1:
+            self.on_hit(number)
+
     # Internals.
 
     def _enter(self, wanted: Sequence[NewFault], for_ms: int | None) -> list[ActiveFault]:
@@ -240,7 +249,7 @@ class ActiveFaults:
         return made
 
     def _documents(self, entries: Collection[ActiveFault]) -> list[FaultDocument]:
-        counted = self._counted() if entries else {}
+        counted = {**self._counted(), **self._own_hits} if entries else {}
         return [entry.document(counted.get(entry.fault.id, 0)) for entry in entries]
 
     def _leave(self, entry: ActiveFault) -> None:

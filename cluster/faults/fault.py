@@ -63,6 +63,8 @@ def members_of(fault: InjectedFault) -> set[int]:
 def describe(fault: InjectedFault) -> str:
     """A fault in the words of the command that injects it."""
     match fault:
+        case LinkFault(answer=str(answer)):
+            return f"answer {answer}{_first(fault.impairment.count)}"
         case LinkFault():
             return " ".join(_impairment(fault.impairment))
         case DiskFault():

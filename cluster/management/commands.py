@@ -119,12 +119,13 @@ class Commands:
         Raises:
             NoSuchNode, BadRequest: as `cluster.selector.resolve_all`.
         """
-        parts = [part.strip() for selector in selectors for part in selector.split(",")]
+        typed = [part.strip() for selector in selectors for part in selector.split(",")]
+        parts = [name for part in typed for name in self.services.select(part)]
         states = {state for part in parts if words for state in OF_BOTH.get(part, ())}
         services = [
             service for service in self.services if service.name in parts or service.state in states
         ]
-        if not self.services.names.isdisjoint(parts):
+        if not self.services.selectors.isdisjoint(typed):
             selectors = [part for part in parts if part not in self.services]
             if not selectors:
                 return list(services)

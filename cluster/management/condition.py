@@ -12,7 +12,7 @@ import re
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from conclave.cluster.document import Event, StatusDocument
+from conclave.cluster.document import Event, StatusDocument, service_rows
 from conclave.cluster.errors import BadRequest
 from conclave.cluster.state import DOWN, LIVE, State
 
@@ -24,7 +24,7 @@ COMPARE = {
     "=": operator.eq,
 }
 FIGURE = re.compile(r"(term|commit|elections)\s*(>=|<=|>|<|=)\s*(\d{1,19})")
-NODE = re.compile(r"(?:node|service)\s+([\w-]+)\s*=\s*([\w-]+)")
+NODE = re.compile(r"(?:node|service)\s+([\w-]+(?:\.leader)?)\s*=\s*([\w-]+)")
 EVENT = re.compile(r"event\s+([\w.*-]+)")
 LIVE_WORDS = frozenset(state.value for state in LIVE)
 DOWN_WORDS = frozenset(state.value for state in DOWN)
@@ -89,12 +89,15 @@ def _figure(name: str, relation: str, bound: int) -> StatusCondition:
 
 def _node(name: str, wanted: str) -> StatusCondition:
     words = DOWN_WORDS if wanted == "down" else {wanted}
-    return StatusCondition(
-        lambda status: any(
-            row["name"] == name and row["state"] in words
-            for row in (*status["nodes"], *status["services"])
-        )
-    )
+
+    def holds(status: StatusDocument) -> bool:
+        rows = {row["name"]: row["state"] for row in status["nodes"]}
+        for row in service_rows(status).values():
+            rows[row["name"]] = row["state"]
+            rows[f"{row['name']}.leader"] = "running" if row.get("leaders") else "stopped"
+        return rows.get(name) in words
+
+    return StatusCondition(holds)
 
 
 class Converged:

@@ -43,9 +43,13 @@ from conclave.cluster.management.params import (
     Slow,
 )
 from conclave.cluster.management.profile import profile_of
+from conclave.cluster.management.service_links import (
+    check_answer,
+    check_links,
+    cut_services,
+    wrong_answers,
+)
 from conclave.cluster.process.process import P, Process
-from conclave.cluster.services.service import Service
-from conclave.cluster.state import State
 from conclave.cluster.supervisor.table import Node
 from conclave.node.faults.failpoint_list import POINTS
 from conclave.node.faults.schema import (
@@ -64,7 +68,6 @@ SHAPES = {"ring": ring, "bridge": bridge}
 OPTIONS = {"duplicate": "dup"}
 """Options of `link` whose name differs from the parameter."""
 NO_QUORUM = "no node can reach a majority now: nothing is committed until conclave heal"
-SERVING = frozenset({State.RUNNING, State.PAUSED})
 Asked = TypeVar("Asked", bound=Params)
 
 
@@ -121,13 +124,23 @@ class FaultCommands:
                     f"a {params.shape} always cuts both directions", hint="leave out --one-way"
                 )
             return self._cut(params, params.shape, SHAPES[params.shape](nodes, random))
-        sides = part(params.groups, nodes, random, self._clients)
-        links = between(sides, self._clients)
-        if params.one_way:
-            links = [link for link in links if link.sender in sides[0]]
+        groups = [self._with_replicas(group) for group in params.groups]
+        sides = part(groups, nodes, random, self._clients)
+        links = [
+            link for link in between(sides, ()) if not params.one_way or link.sender in sides[0]
+        ]
+        links, ways = cut_services(links, self._services)
         named = [name for side in sides[: len(params.groups)] for name in side]
         self._commands.check_hit("partition", (n for n in named if n in self._supervisor.nodes))
-        return self._cut(params, "/".join(map(" ".join, params.groups)), links, named)
+        answer = self._cut(params, "/".join(map(" ".join, params.groups)), links, named)
+        if ways:
+            answer["warning"] = "; ".join(filter(None, [answer.get("warning"), ways]))
+        return answer
+
+    def _with_replicas(self, selectors: Sequence[str]) -> list[str]:
+        """Selectors in which services stand in place of their groups and roles."""
+        words = [word.strip() for selector in selectors for word in selector.split(",")]
+        return [name for word in words for name in self._services.select(word)]
 
     def _cut(
         self,
@@ -140,21 +153,27 @@ class FaultCommands:
         return self._warned(changed(selector, resolved or self._ends(made), made))
 
     def _link(self, params: Link) -> FaultsChanged:
-        wanted = [
-            self._impaired(link, impairment_of(params, link))
-            for link in self._resolve_links(params.ways)
-        ]
+        links = self._resolve_links(params.ways)
+        wanted = [self._impaired(link, impairment_of(params, link)) for link in links]
+        if params.answer is not None:
+            wanted = wrong_answers(wanted, params.answer)
         made = self._faults.set(wanted, params.for_ms)
         return self._warned(changed(" ".join(params.ways), self._ends(made), made))
 
     @property
     def _clients(self) -> list[str]:
         """The names of clients at the end of a link."""
-        return [CLIENT, *self._services.names]
+        return [CLIENT, *self._services.selectors]
 
     def _resolve_links(self, ways: Sequence[str]) -> list[LinkDirection]:
         nodes, random = self._commands.candidates(), self._commands.random
-        return resolve_links(ways, nodes, random, self._clients)
+        links = (
+            LinkDirection(sender, to)
+            for link in resolve_links(ways, nodes, random, self._clients)
+            for sender in self._services.select(link.sender)
+            for to in self._services.select(link.to)
+        )
+        return list(dict.fromkeys(links))
 
     def _impaired(self, link: LinkDirection, impairment: Impairment) -> NewFault:
         nodes = self._supervisor.nodes
@@ -247,6 +266,7 @@ class FaultCommands:
             links = set(map(str, self._resolve_links(ways)))
             chosen |= {entry.fault.id for entry in self._faults if entry.target in links}
         names = {name for name in (*params.ways, *params.nodes) if name in clients}
+        names |= {*self._with_replicas([*names])}
         chosen |= {entry.fault.id for entry in self._faults if names & {*entry.target.split(":")}}
         if rest := [name for name in params.nodes if name not in ways and name not in names]:
             members = {node.member_id for node in found(rest, self._commands.select_nodes(rest))}
@@ -273,6 +293,9 @@ def impairment_of(params: Link, link: LinkDirection) -> Impairment:
         BadRequest: there is none, or one has no effect on a connection of clients.
     """
     given = {name: getattr(params, name) for name in Impairment.__struct_fields__}
+    if params.answer is not None:
+        check_answer(params, link)
+        return Impairment(count=params.count)
     found = profile_of(params.profile, link) if params.profile else Impairment()
     if link.client:
         if hidden := next((name for name in HIDDEN if given[name]), None):
@@ -333,28 +356,6 @@ def check_slow(params: Slow, service: str) -> None:
     if not of_nodes and params.cpu is None:
         raise BadRequest(
             "say what to slow down", hint="for example --cpu 20%, --fsync 50ms or --clock 5s"
-        )
-
-
-def check_links(service: Service) -> None:
-    """Check that members can tell the connections of a service.
-
-    Raises:
-        BadRequest: they cannot.
-    """
-    container = service.container
-    if container is not None and container.rootless:
-        raise BadRequest(
-            f"{container.engine} runs without root, so members cannot tell the connections of "
-            f"{container.name} from others",
-            hint="use client for all clients, such as client-n2",
-        )
-    if container is not None and service.state in SERVING and not service.pid:
-        raise BadRequest(
-            f"the processes of {container.name} are not visible here, so members cannot tell its "
-            "connections from others",
-            hint="use client for all clients, such as client-n2, or run conclave on the host of "
-            f"{container.engine}",
         )
 
 

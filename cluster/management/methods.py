@@ -74,6 +74,8 @@ SECTIONS: Mapping[str, Mapping[str, Method]] = {
         "service.add": Method(params.AddService, "name port pid"),
         "service.rm": Method(params.RemoveService, "name"),
         "service.answers": Method(params.ServiceAnswers, document.AnswersDocument),
+        "service.record": Method(params.RecordService, "name"),
+        "service.promises": Method(params.ServicePromises, document.PromisesDocument),
     },
 }
 METHODS: Mapping[str, Method] = {

@@ -15,7 +15,13 @@ from typing import Annotated, Any, TypeVar
 import msgspec
 
 from conclave.cluster.config import NODES_MAX
-from conclave.cluster.document import DiskFailure, FailpointAction, PartitionShape, ProfileName
+from conclave.cluster.document import (
+    DiskFailure,
+    FailpointAction,
+    PartitionShape,
+    ProfileName,
+    WrongAnswer,
+)
 from conclave.cluster.errors import BadRequest
 from conclave.cluster.selector import SELECTORS_MAX
 from conclave.cluster.service_settings import ServiceSettings
@@ -268,9 +274,12 @@ class Link(Params, frozen=True):
     rate_bytes: Count = 0
     """Bandwidth in bytes per second; 0 = no limit."""
     count: Count = 0
-    """Affect only this many messages; 0 = all."""
+    """Affect only this many messages, or with `answer` writes; 0 = all."""
     blocked: bool = False
     """Lose all messages."""
+    answer: WrongAnswer | None = None
+    """What a client hears when it writes. `lost`: "request timed out", although the write is
+    applied. The others apply nothing."""
     for_ms: Milliseconds | None = None
     """End the fault after this time."""
 
@@ -298,6 +307,22 @@ class ServiceAnswers(Params, frozen=True):
     """The service."""
     since_ms: float = 0.0
     """Only of probes sent since then, by the clock of events."""
+
+
+class RecordService(Params, frozen=True):
+    """Ask `writes` and `fresh` of a service for a time. The earlier recording is forgotten."""
+
+    name: str
+    """The service."""
+    for_ms: Milliseconds
+    """Then the key of `fresh` is put back; 0 = end the recording now."""
+
+
+class ServicePromises(ServiceAnswers, frozen=True):
+    """Return what a service has answered to `leads`, `writes` and `fresh`."""
+
+    final: bool = False
+    """End the recording, and look for its writes."""
 
 
 class Slow(OnNodes, frozen=True):

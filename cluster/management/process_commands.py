@@ -12,17 +12,13 @@ import time
 from collections.abc import Sequence
 from typing import Protocol
 
-from conclave.cluster.document import AnswersDocument
-from conclave.cluster.errors import BadRequest, ClusterError, NoSuchNode
+from conclave.cluster.errors import BadRequest, ClusterError
 from conclave.cluster.management.commands import Commands, Result, one_by_one
 from conclave.cluster.management.params import (
-    AddService,
     Kill,
     OnNodes,
     Pause,
-    RemoveService,
     RestartNodes,
-    ServiceAnswers,
     Start,
     Stop,
 )
@@ -72,9 +68,6 @@ class ProcessCommands:
             pause=self._pause,
             resume=self._resume,
             logs=self._logs,
-            service_add=self._add_service,
-            service_rm=self._remove_service,
-            service_answers=self._answers,
         )
 
     async def _start(self, params: Start) -> Result:
@@ -195,13 +188,13 @@ class ProcessCommands:
         return True
 
     def _starting(self, processes: Sequence[Process]) -> Waves[Process]:
-        """All nodes, then one service after the other."""
+        """All nodes, then one service after the other, each with all of its replicas."""
         names = {process.name for process in processes}
-        services: list[Process] = [
-            service for service in self._services.in_order() if service.name in names
+        waves: Waves[Process] = [
+            [each for each in wave if each.name in names] for wave in self._services.in_waves()
         ]
         nodes: list[Process] = [each for each in processes if isinstance(each, Node)]
-        return [nodes, *([service] for service in services)]
+        return [nodes, *filter(None, waves)]
 
     def _stopping(self, processes: Sequence[Process]) -> Waves[Process]:
         """The reverse order."""
@@ -237,28 +230,6 @@ class ProcessCommands:
             for each in found
         }
         return {"paths": {name: str(path) for name, path in (paths | logs).items()}}
-
-    async def _add_service(self, params: AddService) -> Result:
-        if (permission := self._commands.engine.permission) is not None:
-            permission.check_service(params.settings.name)
-        service = await self._services.add(params.settings, params.environment)
-        return {"name": service.name, "port": service.port, "pid": service.pid}
-
-    async def _remove_service(self, params: RemoveService) -> Result:
-        await self._services.remove(self._service(params.name))
-        return {"name": params.name}
-
-    async def _answers(self, params: ServiceAnswers) -> AnswersDocument:
-        return {"answers": list(self._service(params.name).prober.answers(params.since_ms))}
-
-    def _service(self, name: str) -> Service:
-        if name not in self._services:
-            raise NoSuchNode(
-                f"there is no service {name!r}",
-                hint="conclave service ls",
-                data={"selector": name, "nodes": list(self._services.names)},
-            )
-        return self._services[name]
 
 
 def signal_of(params: Kill) -> signal.Signals:

@@ -5,18 +5,23 @@ from __future__ import annotations
 import asyncio
 import os
 import signal
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
 from conclave.cluster.probes.own_pause import OwnPauses
-from conclave.cluster.service_settings import PORT, Check, command_text, filled
+from conclave.cluster.service_settings import Check, command_text, filled
+from conclave.cluster.service_settings.settings import NO_PLACES
 
 if TYPE_CHECKING:
     import ssl
 
 BODY_BYTES_MAX = 1 << 20
+OUTPUT_BYTES_MAX = 64 << 20
+"""Of a command: room for five million ids."""
+ERROR_BYTES_MAX = 2_000
+ERROR_LINES = 2
 
 
 class CheckFailed(Exception):
@@ -29,13 +34,16 @@ async def ask(
     directory: str,
     environment: Callable[[], Mapping[str, str]],
     pauses: OwnPauses | None = None,
-) -> None:
-    """Run one check within its time limit.
+    places: Mapping[str, int] = NO_PLACES,
+) -> bytes:
+    """Run one check within its time limit; returns the output of a command, or the headers and the
+    body of an HTTP answer.
 
     Args:
         directory: the working directory of a command.
         environment: returns the environment variables for a command.
         pauses: finds pauses of this process, which do not count.
+        places: the numbers for placeholders other than `{port}`.
 
     Raises:
         CheckFailed: the answer is wrong, late or missing.
@@ -43,11 +51,9 @@ async def ask(
     try:
         async with (pauses or OwnPauses()).limit(check.timeout_ms / 1e3):
             if not check.url:
-                await _run(check, port, directory, environment())
-            elif check.url.startswith("tcp:"):
-                await _connect(check.url, port)
-            else:
-                await _get(check, port)
+                return await _run(filled(check.command, port, places), directory, environment())
+            (url,) = filled([check.url], port, places)
+            return await (_connect(url) if url.startswith("tcp:") else _get(check, url))
     except TimeoutError:
         raise CheckFailed(f"no answer within {check.timeout_ms:g} ms") from None
     except OSError as error:
@@ -68,42 +74,82 @@ async def ask(
         raise CheckFailed(f"cannot ask: {error}") from error
 
 
-async def _connect(url: str, port: int) -> None:
-    parts = urlsplit(url.replace(PORT, str(port)))
+async def _connect(url: str) -> bytes:
+    parts = urlsplit(url)
     _, writer = await asyncio.open_connection(parts.hostname, parts.port)
     writer.close()
+    return b""
 
 
-async def _run(check: Check, port: int, directory: str, environment: Mapping[str, str]) -> None:
-    starting = asyncio.create_task(
-        asyncio.create_subprocess_exec(
-            *filled(check.command, port),
-            cwd=directory,
-            env=environment,
-            stdin=asyncio.subprocess.DEVNULL,
-            stdout=asyncio.subprocess.DEVNULL,
-            stderr=asyncio.subprocess.DEVNULL,
-            process_group=0,
+class _Output:
+    """The end of what a command writes to a pipe.
+
+    asyncio's own pipes would make the check wait for all that the command has left running.
+    """
+
+    def __init__(self, bytes_max: int) -> None:
+        self.content = bytearray()
+        self.cut = False
+        self._bytes_max = bytes_max
+
+    def __enter__(self) -> int:
+        self._reader, self._writer = os.pipe()
+        os.set_blocking(self._reader, False)
+        asyncio.get_running_loop().add_reader(self._reader, self._read)
+        return self._writer
+
+    def __exit__(self, *_: object) -> None:
+        asyncio.get_running_loop().remove_reader(self._reader)
+        self._read()
+        os.close(self._reader)
+        os.close(self._writer)
+
+    def _read(self) -> None:
+        with suppress(BlockingIOError):
+            self.content += os.read(self._reader, 1 << 20)  # all that a pipe holds
+        self.cut |= len(self.content) > self._bytes_max
+        del self.content[: -self._bytes_max]
+
+
+async def _run(command: Sequence[str], directory: str, environment: Mapping[str, str]) -> bytes:
+    output, errors = _Output(OUTPUT_BYTES_MAX), _Output(ERROR_BYTES_MAX)
+    with output as stdout, errors as stderr:
+        starting = asyncio.create_task(
+            asyncio.create_subprocess_exec(
+                *command,
+                cwd=directory,
+                env=environment,
+                stdin=asyncio.subprocess.DEVNULL,
+                stdout=stdout,
+                stderr=stderr,
+                process_group=0,
+            )
         )
-    )
-    try:
-        code = await (await asyncio.shield(starting)).wait()
-    finally:
-        # The time may be over while the command starts. Only a started one can be ended.
-        process = await starting
-        with suppress(ProcessLookupError):
-            os.killpg(process.pid, signal.SIGKILL)  # with all that it has started
+        try:
+            code = await (await asyncio.shield(starting)).wait()
+        finally:
+            # The time may be over while the command starts. Only a started one can be ended.
+            process = await starting
+            with suppress(ProcessLookupError):
+                os.killpg(process.pid, signal.SIGKILL)  # with all that it has started
+    name = command_text(tuple(command))
     if code != 0:
-        raise CheckFailed(f"{command_text(check.command)} ended with exit code {code}")
+        # A line that was cut may begin within a secret, which could not be hidden.
+        lines = errors.content.decode(errors="replace").splitlines()[errors.cut :]
+        said = " ".join(" ".join(lines[-ERROR_LINES:]).split())
+        raise CheckFailed(f"{name} ended with exit code {code}" + (f": {said}" if said else ""))
+    if output.cut:
+        raise CheckFailed(f"{name} printed more than {OUTPUT_BYTES_MAX >> 20} MiB")
+    return bytes(output.content)
 
 
-async def _get(check: Check, port: int) -> None:
+async def _get(check: Check, url: str) -> bytes:
     # Imported here: most clusters have no services.
     import h11
 
     from conclave.transport.http1_client import Http1Client
 
-    parts = urlsplit(check.url.replace(PORT, str(port)))
+    parts = urlsplit(url)
     target = (parts.path or "/") + (f"?{parts.query}" if parts.query else "")
     tls = _tls(check.ca_file) if parts.scheme == "https" else None
     port = parts.port or (443 if tls else 80)
@@ -128,6 +174,7 @@ async def _get(check: Check, port: int) -> None:
         raise CheckFailed(f"HTTP status {status}")
     if check.contains.encode() not in body:
         raise CheckFailed(f"the answer does not contain {check.contains!r}")
+    return b"\n".join([*(value for _, value in client.headers), body])
 
 
 def _tls(ca_file: str) -> ssl.SSLContext:

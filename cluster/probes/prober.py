@@ -12,11 +12,10 @@ event when it begins and ends.
 
 from __future__ import annotations
 
-import asyncio
 from collections import deque
-from collections.abc import Awaitable, Callable, Coroutine, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Iterator, Mapping
+from functools import partial
 from operator import itemgetter
-from random import Random
 from typing import Any, Final
 
 from conclave.cluster.document import ProbeAnswer
@@ -24,14 +23,13 @@ from conclave.cluster.event import EventLog
 from conclave.cluster.probes.check import CheckFailed
 from conclave.cluster.probes.outages import Outages
 from conclave.cluster.probes.own_pause import OwnPauses
+from conclave.cluster.probes.tasks import Tasks
 from conclave.cluster.service_settings import Check
 
 OUTAGES_SHOWN: Final = 10
 ANSWERS_KEPT: Final = 100_000
 """Of each service, the newest: more than an hour of a probe every 50 ms."""
-IRREGULAR: Final = (0.5, 1.5)
-"""The time until the next probe, as a share of its interval."""
-Ask = Callable[[Check, OwnPauses], Awaitable[None]]
+Ask = Callable[[Check, OwnPauses], Awaitable[object]]
 
 
 class Prober:
@@ -63,19 +61,21 @@ class Prober:
         self._waiting: dict[tuple[str, int], float] = {}
         """When the probes without an answer were sent, by name and number."""
         self._pauses = OwnPauses()
-        self._random = Random()  # noqa: S311 -- moments, no secrets
-        self._tasks: set[asyncio.Task[None]] = set()
+        self._tasks = Tasks()
 
     def begin(self) -> None:
         """Send probes from now on. Further calls do nothing."""
         if not self._tasks:
             for name, check in self._checks.items():
-                self._spawn(self._probe(name, check))
+                self._tasks.repeat(check.every_ms, partial(self._probe_once, name, check))
 
     def end(self) -> None:
         """Send no more probes, and forget those without an answer."""
-        for task in self._tasks:
-            task.cancel()
+        self._tasks.cancel()
+
+    async def finish(self) -> None:
+        """Send no more probes, and wait for the results of those that were sent."""
+        await self._tasks.finish()
 
     def answers(self, since_ms: float) -> Iterator[ProbeAnswer]:
         """The results of the probes sent since then, and at the end those that still wait."""
@@ -105,16 +105,6 @@ class Prober:
             "unavailable_max_ms": round(max((longest for _, longest in lengths), default=0.0), 3),
             "outages": sorted(rows, key=itemgetter("began_ms"))[-OUTAGES_SHOWN:],
         }
-
-    async def _probe(self, name: str, check: Check) -> None:
-        """Send probes at irregular moments, whether earlier ones were answered or not."""
-        loop, number = asyncio.get_running_loop(), 0
-        due = loop.time()
-        while True:
-            self._spawn(self._probe_once(name, check, number))
-            number += 1
-            due = max(due + check.every_ms / 1e3 * self._random.uniform(*IRREGULAR), loop.time())
-            await asyncio.sleep(due - loop.time())
 
     async def _probe_once(self, name: str, check: Check, number: int) -> None:
         sent_ms, paused_s, error = self._events.now_ms(), self._pauses.total_s, ""
@@ -146,8 +136,3 @@ class Prober:
         else:
             after_ms = round(ended_ms - began_ms, 3)
             self._events.append("service.available", self._service, after_ms=after_ms, **probe)
-
-    def _spawn(self, work: Coroutine[Any, Any, None]) -> None:
-        task = asyncio.create_task(work)
-        self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)

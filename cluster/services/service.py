@@ -1,4 +1,4 @@
-"""One service: its program, its probes, and its entry in the status document."""
+"""One service: its program, its ports, and its entry in the status document."""
 
 from __future__ import annotations
 
@@ -6,24 +6,27 @@ import asyncio
 import signal
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import cast
+from typing import Any, cast
 
-from conclave.cluster.document import ServiceDocument
-from conclave.cluster.probes.prober import Prober
+from conclave.cluster.document import NamedPort, ServiceDocument
 from conclave.cluster.process.process import Process
 from conclave.cluster.process.usage import Usage
 from conclave.cluster.service_settings import ServiceSettings
+from conclave.cluster.service_settings.settings import REPLICA
 from conclave.cluster.services.container import Container
 from conclave.node.faults.service_sockets import processes_below
 
 
 @dataclass(slots=True, kw_only=True)
 class Service(Process):
-    """One service. Its process is a runner (`cluster.process.runner`), which starts the program."""
+    """One service or replica. Its process is a runner (`cluster.process.runner`), which starts the
+    program."""
 
     settings: ServiceSettings
     port: int
-    prober: Prober
+    ports: dict[str, NamedPort] = field(default_factory=dict)
+    replica: int = 1
+    """Its number among the replicas of its declaration."""
     program: int | None = None
     """The pid of the program."""
     checking: asyncio.Task[None] | None = None
@@ -43,6 +46,14 @@ class Service(Process):
         return bool(self.settings.container)
 
     @property
+    def places(self) -> dict[str, int]:
+        """The numbers for its placeholders, beside `{port}`."""
+        places = {REPLICA: self.replica}
+        for name, port in self.ports.items():
+            places |= {f"{{port.{name}}}": port["listen"], f"{{announce.{name}}}": port["announce"]}
+        return places
+
+    @property
     def pid(self) -> int | None:
         """The process of the program."""
         return self.program
@@ -58,8 +69,8 @@ class Service(Process):
         # The first one is the runner.
         return processes_below(self.child.pid)[1:] if self.child is not None else []
 
-    def document(self, now_ms: float, usage: Usage) -> ServiceDocument:
-        """The service in the status document."""
+    def document(self, now_ms: float, usage: Usage, figures: Mapping[str, Any]) -> ServiceDocument:
+        """The service in the status document, with the `figures` of its probes."""
         own = {
             "name": self.name,
             "state": self.state.value,
@@ -71,4 +82,6 @@ class Service(Process):
             "rss_bytes": usage.rss_bytes,
             "exit": self.exit,
         }
-        return cast(ServiceDocument, own | self.prober.figures(now_ms))
+        return cast(
+            ServiceDocument, own | ({"ports": self.ports} if self.ports else {}) | dict(figures)
+        )

@@ -11,12 +11,13 @@ import os
 import time
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Set
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import msgspec
 
-from conclave.cluster.document import Exit, exit_reason
+from conclave.cluster.document import Exit, ServiceDocument, exit_reason
 from conclave.cluster.environment.installation import OWN
 from conclave.cluster.environment.ownership import inner_folder
 from conclave.cluster.errors import (
@@ -32,16 +33,15 @@ from conclave.cluster.faults.active import ActiveFaults
 from conclave.cluster.log_file import last_lines, size_of
 from conclave.cluster.places import NAME
 from conclave.cluster.probes.check import CheckFailed, ask
-from conclave.cluster.probes.own_pause import OwnPauses
-from conclave.cluster.probes.prober import Prober
 from conclave.cluster.process.attendant import OutsideOrder
 from conclave.cluster.process.attendant import enter as attend
 from conclave.cluster.process.process import Processes, exit_document, in_waves
 from conclave.cluster.process.restart_policy import Decision, decide
 from conclave.cluster.process.runner import ServiceOrder, enter
 from conclave.cluster.process.throttle import Throttle
+from conclave.cluster.process.usage import Usage
 from conclave.cluster.process.zygote import ForkedChild, Target
-from conclave.cluster.resources.ports import PortClaims, free_port, reserve_port
+from conclave.cluster.resources.ports import PortClaims, reserve_port
 from conclave.cluster.service_settings import (
     SERVICES_MAX,
     Check,
@@ -50,13 +50,20 @@ from conclave.cluster.service_settings import (
     start_order,
     validate,
 )
+from conclave.cluster.service_settings.settings import ROLES
 from conclave.cluster.services.container import commands_of, find_container
+from conclave.cluster.services.group import Group, Surroundings
+from conclave.cluster.services.replicas import make_replicas, ports_of, release_ports
 from conclave.cluster.services.service import Service
 from conclave.cluster.services.stored import STORED, StoredService, read_services, write_services
 from conclave.cluster.state import State
+from conclave.cluster.variables import port_variables
 from conclave.node.faults.schema import CLIENTS
 from conclave.node.faults.schema import DOWN as NO_PROCESS
 from conclave.node.kernel import given_open_files
+
+if TYPE_CHECKING:
+    from conclave.cluster.probes.fresh import Connect
 
 READY_EVERY_S = 0.02
 SETTLE_S = 0.3
@@ -66,6 +73,14 @@ REMOVE_MS = 2_000
 LOG_LINES = 8
 CRASHED = 1
 """Stands for any exit code except 0. A service may use those of nodes with another meaning."""
+NOT_PROBED: Mapping[str, Any] = {
+    "probes": 0,
+    "failed": 0,
+    "available": None,
+    "unavailable_total_ms": 0.0,
+    "unavailable_max_ms": 0.0,
+    "outages": [],
+}
 RUNNER_KILLED = "its runner was killed"
 Fork = Callable[[str, bytes, Target], Awaitable[ForkedChild]]
 Variables = Callable[[], Mapping[str, str]]
@@ -78,6 +93,7 @@ class Services(Processes[Service]):
         folder: the data directory, for logs and `services.json`.
         fork: forks a process through the zygote.
         variables: returns the environment variables with which programs find the cluster.
+        connect: returns an etcd client, for the key of `fresh`.
     """
 
     kind = "service"
@@ -91,6 +107,7 @@ class Services(Processes[Service]):
         faults: ActiveFaults,
         fork: Fork,
         variables: Variables,
+        connect: Connect,
     ) -> None:
         super().__init__(events)
         self._folder = folder
@@ -99,6 +116,11 @@ class Services(Processes[Service]):
         self._fork_runner = fork
         self._variables = variables
         self._rows: dict[str, Service] = {}
+        self.groups: dict[str, Group] = {}
+        """All services as they were declared, in the order of their addition."""
+        self._around = Surroundings(
+            self._rows, events, self.environment, lambda name: size_of(self.log(name)), connect
+        )
         self._ports = PortClaims()
         faults.process_of = self._process_of
         events.follow(faults.on_event)
@@ -118,6 +140,40 @@ class Services(Processes[Service]):
     def __getitem__(self, name: str) -> Service:
         return self._rows[name]
 
+    @property
+    def selectors(self) -> set[str]:
+        """The words that name services: `lockd`, `db`, `db-1`, `db.leader`, `db.followers`."""
+        roles = (f"{name}.{role}" for name in self.groups for role in ROLES)
+        return {*self._rows, *self.groups, *roles}
+
+    def select(self, word: str) -> list[str]:
+        """The services that a word names; any other word stands for itself.
+
+        Raises:
+            NoSuchNode: as `Group.select`.
+        """
+        name, _, role = word.partition(".")
+        group = self.groups.get(name)
+        return group.select(role) if group is not None and role in ("", *ROLES) else [word]
+
+    def documents(self, usage: Callable[[Service], Usage]) -> list[ServiceDocument]:
+        """The services in the status document. Replicas have no probes of their own."""
+        now_ms, leaders = self.events.now_ms(), set[str]()
+        for group in self.groups.values():
+            leaders |= {*group.leaders} if group.plural else set()
+        rows = []
+        for service in self:
+            own = self.groups.get(service.name)
+            figures = NOT_PROBED if own is None else own.figures(now_ms)
+            leads = {"leaders": [service.name]} if service.name in leaders else {}
+            rows.append(service.document(now_ms, usage(service), {**leads, **figures}))
+        return rows
+
+    def group_documents(self) -> list[ServiceDocument]:
+        """The groups of replicas in the status document."""
+        now_ms = self.events.now_ms()
+        return [group.document(now_ms) for group in self.groups.values() if group.plural]
+
     def _process_of(self, name: str) -> int:
         """A process that is above all processes of a service, or the first one of a container."""
         service = self._rows.get(name)
@@ -132,11 +188,7 @@ class Services(Processes[Service]):
         path = self._folder / STORED
         try:
             for stored in read_services(path):
-                port = stored.port
-                if not stored.settings.container:
-                    port = port or free_port(self._host, 0, self._ports)
-                    self._ports.take(port)
-                self._admit(stored.settings, port)
+                self._admit(stored, known=True)
         except (OSError, ValueError, KeyError, ClusterError) as error:
             self.events.append("service.failed", reason=f"cannot read {path}: {error}")
 
@@ -153,26 +205,40 @@ class Services(Processes[Service]):
     async def resume_all(self) -> None:
         """Start the services of an earlier run, each when the one before is ready. An error is an
         event, and does not end the cluster."""
-        for service in self.in_order():
-            ready = all(needed.state is State.RUNNING for needed in self.needed_by(service))
-            if not service.starts and ready:
-                await self.start_quietly(service)
-                with suppress(ClusterError):
-                    await self.ready(service)
+        for wave in self.in_waves():
+            needed = (each for service in wave for each in self.needed_by(service))
+            if all(each.state is State.RUNNING for each in needed):
+                await asyncio.gather(*(self._resume(each) for each in wave if not each.starts))
 
-    def in_order(self) -> list[Service]:
-        """All services in the order of their start."""
-        needs = {service.name: service.settings.depends_on for service in self}
-        return [self[name] for name in start_order(needs)]
+    async def _resume(self, service: Service) -> None:
+        await self.start_quietly(service)
+        with suppress(ClusterError):
+            await self.ready(service)
+
+    def in_waves(self) -> list[list[Service]]:
+        """All services in the order of their start. Replicas start together, because they may wait
+        for each other."""
+        owners = {
+            each.name: name for name, group in self.groups.items() for each in group.own_replicas
+        }
+        needs = {
+            name: [
+                owners.get(each, each)
+                for each in (*group.settings.depends_on, *group.settings.group)
+            ]
+            for name, group in self.groups.items()
+        }
+        return [wave for name in start_order(needs) if (wave := self.groups[name].own_replicas)]
 
     def needed_by(self, service: Service) -> list[Service]:
         """The services that this one needs. They may have been removed."""
-        return [self[name] for name in service.settings.depends_on if name in self]
+        names = (name for word in service.settings.depends_on for name in self.select(word))
+        return [self[name] for name in names if name in self]
 
     async def add(
         self, settings: ServiceSettings, environment: Mapping[str, str] | None = None
-    ) -> Service:
-        """Start a new service; returns when it is ready. If it fails, it is removed.
+    ) -> Group:
+        """Start a new service; returns when all replicas are ready. If one fails, all are removed.
 
         Args:
             environment: that of the caller, which is not stored.
@@ -183,59 +249,70 @@ class Services(Processes[Service]):
             ClusterError: it did not become ready; data: `log`, its last lines.
         """
         validate(settings)
-        if settings.name in self._rows:
-            raise Conflict(
-                f"there is a service {settings.name} already",
-                hint=f"conclave service rm {settings.name}",
-            )
-        if len(self._rows) >= SERVICES_MAX:
-            raise Conflict(f"a cluster has at most {SERVICES_MAX} services")
-        if unknown := [name for name in settings.depends_on if name not in self._rows]:
-            raise BadRequest(
-                f"service {settings.name} needs {unknown[0]}, which the cluster does not have",
-                hint="conclave service ls",
-            )
-        port = settings.port
-        if not settings.container:
-            port = free_port(self._host, port, self._ports)
-        service = self._admit(settings, port)
-        service.caller = dict(environment or {})
-        try:
+        self._check_names(settings)
+        group = self._admit(StoredService(settings, 0), known=False)
+        group.caller = dict(environment or {})
+
+        async def start(service: Service) -> None:
+            service.caller = group.caller
             await self.start(service)
             await self.ready(service)
+
+        starts = [asyncio.create_task(start(service)) for service in group.own_replicas]
+        try:
+            await asyncio.gather(*starts)
+            group.begin()
+            await group.find_leader()
         except BaseException:
-            await self.remove(service)
+            for task in starts:
+                task.cancel()
+            await self.remove(group)
             raise
         self._save()
-        return service
+        return group
 
-    async def remove(self, service: Service) -> None:
-        """End a service, and remove it from the cluster. Its log is kept."""
-        await self._dismiss(service, REMOVE_MS)
-        if service.removed:
+    def _check_names(self, settings: ServiceSettings) -> None:
+        name, known = settings.name, {*self._rows, *self.groups}
+        own = () if settings.group else settings.replica_names
+        for taken in sorted(known & {name, *own}):
+            raise Conflict(
+                f"there is a service {taken} already", hint=f"conclave service rm {taken}"
+            )
+        if max(len(self._rows) + len(own), len(self.groups) + 1) > SERVICES_MAX:
+            raise Conflict(f"a cluster has at most {SERVICES_MAX} services")
+        for unknown in sorted({*settings.depends_on} - known | {*settings.group} - {*self._rows}):
+            raise BadRequest(
+                f"service {name} needs {unknown}, which the cluster does not have",
+                hint="conclave service ls",
+            )
+
+    async def remove(self, group: Group) -> None:
+        """End a service, and remove it from the cluster. Its logs are kept, and so are the services
+        of a `group`."""
+        replicas = group.own_replicas
+        await group.stop_recording()
+        await asyncio.gather(*(self._dismiss(service, REMOVE_MS) for service in replicas))
+        if self.groups.get(group.name) is not group:
             return  # another command was faster
-        service.removed = True
-        service.prober.end()
-        del self._rows[service.name]
-        if not service.outside:
-            self._ports.release(service.port)
+        del self.groups[group.name]
+        for service in replicas:
+            service.removed = True
+            del self._rows[service.name]
+            release_ports(service, self._ports)
         self._save()
-        self.events.append("service.removed", service.name)
+        for name in dict.fromkeys([*(service.name for service in replicas), group.name]):
+            self.events.append("service.removed", name)
+        await group.end()
 
-    def _admit(self, settings: ServiceSettings, port: int) -> Service:
-        prober = Prober(
-            settings.name,
-            settings.all_probes,
-            ask=lambda check, pauses: self._ask(check, service, pauses),
-            events=self.events,
-            log_size=lambda: size_of(self.log(service.name)),
-        )
-        service = Service(name=settings.name, settings=settings, port=port, prober=prober)
-        self._rows[service.name] = service
-        return service
+    def _admit(self, stored: StoredService, *, known: bool) -> Group:
+        """`known`: the service is one of an earlier run, and keeps its ports."""
+        for service in make_replicas(stored, self._host, self._ports, known=known):
+            self._rows[service.name] = service
+        group = self.groups[stored.settings.name] = Group(stored.settings, self._around)
+        return group
 
     def _save(self) -> None:
-        rows = (StoredService(service.settings, service.port) for service in self)
+        rows = (ports_of(group.settings, group.own_replicas) for group in self.groups.values())
         write_services(self._folder / STORED, rows)
 
     # Processes.
@@ -255,7 +332,7 @@ class Services(Processes[Service]):
         reserve_port(self._host, process.port)
         order = ServiceOrder(
             name=process.name,
-            command=filled(process.settings.run, process.port),
+            command=filled(process.settings.run, process.port, process.places),
             directory=process.settings.directory,
             environment=self.environment(process),
             log_path=str(log),
@@ -303,7 +380,9 @@ class Services(Processes[Service]):
     def _changed(self, process: Service, change: str, facts: dict[str, Any]) -> None:
         match change:
             case "ready":
-                process.prober.begin()
+                for group in self.groups.values():
+                    if process.name in group.names and all(each.starts for each in group.replicas):
+                        group.begin()
             case "paused":
                 self._faults.paused(process.name, CLIENTS, facts["for_ms"])
             case "resumed" | "stopping" | "exited":
@@ -377,9 +456,8 @@ class Services(Processes[Service]):
     async def close(self, timeout_ms: int) -> None:
         """Stop all services, and start none again."""
         self.closing = True
-        for service in self:
-            service.prober.end()
-        waves = [[service] for service in reversed(self.in_order())]
+        await asyncio.gather(*(group.end() for group in self.groups.values()))
+        waves = self.in_waves()[::-1]
         deadline = time.monotonic() + timeout_ms / 1e3
 
         async def end(service: Service) -> None:
@@ -389,15 +467,29 @@ class Services(Processes[Service]):
 
     # Environment and logs.
 
-    def environment(self, service: Service) -> dict[str, str]:
-        """The environment variables of a service and of its checks."""
+    def environment(
+        self, service: Service, more: Mapping[str, str] | None = None
+    ) -> dict[str, str]:
+        """The environment variables of a service and of its checks.
+
+        Args:
+            more: those of a group that asks the service. The cluster's own come first.
+        """
+        groups = (
+            group for group in self.groups.values() if group.plural and service.name in group.names
+        )
+        peers = [(each.name, each.port, each.ports) for group in groups for each in group.replicas]
         own = {
+            **port_variables(peers),
             "PORT": str(service.port),
             "CONCLAVE_SERVICE": service.name,
+            "CONCLAVE_REPLICA": str(service.replica),
             "PWD": service.settings.directory,
         }
         # Otherwise, what a Python program prints is in the log only when a buffer is full.
         usual = {"PYTHONUNBUFFERED": "1", **os.environ, **service.caller}
+        if more:
+            return {**usual, **service.settings.environment, **more, **self._variables(), **own}
         return {**usual, **self._variables(), **own, **service.settings.environment}
 
     def log(self, name: str) -> Path:
@@ -406,12 +498,16 @@ class Services(Processes[Service]):
 
     def has_log(self, name: str) -> bool:
         """Whether there is a log of this service. The service may have been removed."""
+        if name in self.groups and self.groups[name].plural:
+            return False
         return name in self or (NAME.fullmatch(name) is not None and self.log(name).exists())
 
     def _log_end(self, service: Service) -> list[str]:
         """The last lines that its current process has written."""
         return last_lines(self.log(service.name), LOG_LINES, after=service.log_offset)
 
-    async def _ask(self, check: Check, service: Service, pauses: OwnPauses | None = None) -> None:
-        directory = service.settings.directory
-        await ask(check, service.port, directory, lambda: self.environment(service), pauses)
+    async def _ask(self, check: Check, service: Service) -> None:
+        environment = partial(self.environment, service)
+        await ask(
+            check, service.port, service.settings.directory, environment, None, service.places
+        )

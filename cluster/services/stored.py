@@ -17,6 +17,8 @@ class StoredService(msgspec.Struct, frozen=True):
 
     settings: ServiceSettings
     port: int
+    claimed: dict[str, int] = {}
+    """The ports of its replicas, and named ports: `db-1`, `db-1 listen pg`, `db-1 announce pg`."""
 
 
 STORED = "services.json"
@@ -46,7 +48,11 @@ def replace_services(path: Path, wanted: Sequence[ServiceSettings]) -> None:
     Ports that were chosen stay the same."""
     stored = read_services(path)
     ports = {each.settings.name: each.port for each in stored}
+    claimed = {each.settings.name: each.claimed for each in stored}
     names = {settings.name for settings in wanted}
     others = [each for each in stored if each.settings.name not in names]
-    own = [StoredService(each, each.port or ports.get(each.name, 0)) for each in wanted]
+    own = [
+        StoredService(each, each.port or ports.get(each.name, 0), claimed.get(each.name, {}))
+        for each in wanted
+    ]
     write_services(path, [*others, *own])

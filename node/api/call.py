@@ -10,6 +10,7 @@ a cancellation, so handlers need not check. A `Call` is its own callback for `Me
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable, Sequence
 from enum import Enum
 from typing import Protocol
@@ -159,6 +160,10 @@ class ClientConnection(Scheduler, Protocol):
     @property
     def member(self) -> Member:
         """The member that answers."""
+
+    @property
+    def transport(self) -> asyncio.Transport | None:
+        """Leads to the client; None = it has left."""
 
     common_name: str
     """Name in the client's verified certificate. With required client certificates, it names the

@@ -12,6 +12,7 @@ Source: etcd server/embed/serve.go, grpc-gateway runtime (handler.go, errors.go)
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import Any, Final
@@ -197,6 +198,11 @@ class Exchange:
     def grpc(self) -> Exchange:
         """The exchange itself sends the answers."""
         return self
+
+    @property
+    def transport(self) -> asyncio.Transport | None:
+        """Leads to the client; None = it has left."""
+        return self._responder.transport
 
     def start_unary(
         self,

@@ -25,8 +25,10 @@ from conclave.transport.impaired_transport import BothWays
 class ClientLinks:
     """Selects the faults of a member's client connections."""
 
-    def __init__(self, member: int, hit: Callable[[int], None]) -> None:
-        """`hit` counts a hit of the fault with this ID."""
+    def __init__(self, member: int, hit: Callable[[int], None], *, answers: bool = False) -> None:
+        """`hit` counts a hit of the fault with this ID. `answers`: select the faults that change
+        answers, instead of those that impair streams."""
+        self._answers = answers
         self._member = member
         self._hit = hit
         self._faults: list[LinkFault] = []
@@ -41,19 +43,29 @@ class ClientLinks:
         self._faults = [
             fault
             for fault in active
-            if isinstance(fault, LinkFault) and {fault.sender, fault.to} == {CLIENTS, self._member}
+            if isinstance(fault, LinkFault)
+            and {fault.sender, fault.to} == {CLIENTS, self._member}
+            and (fault.answer is not None) is self._answers
         ]
         self._find_sockets()
         return bool(self._faults)
 
     def faults_of(self, connections: Sequence[asyncio.Transport]) -> list[BothWays]:
         """The faults of each connection: on the way from the client, and on the way to it."""
+        self._look_for(connections)
+        return [self._both_ways(connection) for connection in connections]
+
+    def concerning(self, connection: asyncio.Transport) -> list[LinkFault]:
+        """The faults of one connection."""
+        self._look_for([connection])
+        return [fault for fault in self._faults if self._concerns(fault, connection)]
+
+    def _look_for(self, connections: Sequence[asyncio.Transport]) -> None:
         if self._sockets:
             new = {self._end_of(each) for each in connections if each not in self._ends}
             if not new <= frozenset().union(*self._sockets.values()):
                 # The services may have connected after the last look.
                 self._find_sockets()
-        return [self._both_ways(connection) for connection in connections]
 
     def _both_ways(self, connection: asyncio.Transport) -> BothWays:
         found = [fault for fault in self._faults if self._concerns(fault, connection)]

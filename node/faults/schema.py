@@ -21,6 +21,7 @@ FAULTS_MAX: Final = 256
 """Active faults of a cluster."""
 
 DiskTrouble: TypeAlias = Literal["", "full", "error"]
+WrongAnswer: TypeAlias = Literal["lost", "no-leader", "leader-changed", "too-many-requests"]
 Action: TypeAlias = Literal["panic", "sleep", "error"]
 
 
@@ -43,6 +44,11 @@ class LinkFault(Fault, frozen=True, tag="link"):
     service: int = 0
     """Impair only one service of the `CLIENTS`: the process with this PID and its descendants, or
     the network of a container that it is in. 0 = all clients."""
+    answer: WrongAnswer | None = None
+    """Instead of an impairment, what the member answers to writes. `impairment.count` limits their
+    number."""
+    tickets: str = ""
+    """Faults with the same name here share their count (`node.faults.tickets`)."""
 
 
 DOWN: Final = -1

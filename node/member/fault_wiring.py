@@ -14,6 +14,7 @@ from typing import Any
 
 from conclave.node.api.member import Member
 from conclave.node.api.server import ClientPort, ListeningSocket
+from conclave.node.api.wrong_answers import WrongAnswers
 from conclave.node.config import NodeConfig
 from conclave.node.faults.active import CHECK_SECONDS, ActiveFaults
 from conclave.node.faults.failpoints import Failpoints
@@ -82,10 +83,16 @@ class FaultWiring:
             DocumentReader(config.faults_path), page.hits, page.publish_hits, reporter.report
         )
         self._client_connections = ImpairedConnections()
-        self.client_port = partial(ImpairedClientPort, self._client_connections)
-        """Creates a client port, with the arguments of `ClientPort`."""
         self._loop: Loop | None = None
         self._timer: TimerHandle | None = None
+
+    def client_port(self, member: Member, **options: Any) -> ClientPort:
+        """Create a client port whose connections and answers can be impaired. `options` are those
+        of `ClientPort`."""
+        port = ImpairedClientPort(self._client_connections, member, **options)
+        answers = WrongAnswers(self._member, port.services, self._faults.hit)
+        self._faults.subscribe(answers.update)
+        return port
 
     def wrap_mesh(self, mesh: MeshPort) -> MeshPort:
         """Return the same mesh with links that can be impaired."""

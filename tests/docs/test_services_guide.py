@@ -13,7 +13,7 @@ from tests.support.conclave_process import DEADLINE_S, ConclaveHome
 pytestmark = pytest.mark.e2e
 
 EXAMPLES = Path(__file__).parents[2] / "docs" / "guide" / "examples"
-PATIENT = "steady: {patience: 2m, operations_min: 1/s}\n"
+PATIENT = ("operations_min: 10/s", "patience: 2m, operations_min: 1/s")
 AWAIT_LOCK = """
 import os, time, urllib.request
 while True:
@@ -33,25 +33,26 @@ def home(tmp_path):
     shutil.rmtree(home.runtime)
 
 
-def run(home, *changes):
+def run(home, verdict, *changes):
     """Run the drill, with parts of its file replaced, and return its report."""
     drill = home.directory / "frozen-leader.yaml"
     text = drill.read_text()
-    for old, new in changes:
+    for old, new in (PATIENT, *changes):
         assert old in text
         text = text.replace(old, new)
-    drill.write_text(PATIENT + text)
+    drill.write_text(text)
     ran = home.start_shell(
         f"cd {quote(str(home.directory))} && conclave drill run --own frozen-leader.yaml"
     )
     _, errors = ran.communicate(timeout=5 * DEADLINE_S)
-    assert ran.returncode in (Exit.DONE, Exit.BUDGET, Exit.VOID), errors
+    assert ran.returncode == verdict, errors
     (folder,) = (home.directory / "data" / "conclave" / "drills").glob("*-frozen-leader")
     return load_report(folder)
 
 
 def test_client_without_timeout_hangs_as_long_as_the_leader(home):
-    report = run(home)
+    # No load of the machine can excuse an outage if none is allowed.
+    report = run(home, Exit.BUDGET, ("unavailable_max: 3s", "unavailable_max: 0s"))
 
     (pause,) = (each for each in report.injections if each.verb == "pause")
     (lockd,) = report.services
@@ -64,10 +65,11 @@ def test_client_with_timeout_is_served_while_the_leader_hangs(home):
 
     report = run(
         home,
+        Exit.DONE,
+        ("    budget: {unavailable_max: 3s}\n", ""),
         ("lockd.py {port}", "lockd.py {port} 0.5"),
         ("pause: {nodes: n1, for: 6s}", "pause: n1"),
         ("sleep: 7s", "exec: {command: python await_lock.py, timeout: 3m}"),
     )
 
     assert [each.verb for each in report.injections][:3] == ["transfer", "pause", "exec"]
-    assert "exec" not in [check.name for check in report.checks]  # it would have failed

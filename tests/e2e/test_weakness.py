@@ -1,38 +1,75 @@
-"""`conclave drill service` finds the planted weakness of a service, and none in its mended twin."""
+"""`conclave drill service` finds planted weaknesses of running services, with short faults.
+
+`tests/tools/drill/judge/test_recorded.py` judges recorded runs of all weaknesses and their twins.
+"""
 
 from __future__ import annotations
 
 import shutil
 import subprocess
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
-from tests.support.weakness import FOLDER, SERVICES, build_go, judge
+from conclave.tools.cli.framework.exit import Exit
+from tests.support.live_cluster import LiveCluster, running_cluster
+from tests.support.weakness import CASES, FOLDER, PROBE, URL, WORKER, Case, build_go, drill
 
-pytestmark = [pytest.mark.e2e, pytest.mark.quiet]
+pytestmark = pytest.mark.e2e
+
+IMPATIENT = ("--probe", URL, "--probe-timeout", "1s")
 
 
-def prepare(language: str, directory: Path) -> None:
-    """Make sure that a service can run, or skip the test."""
-    if language == "go":
-        build_go(directory)
-    elif language == "node" and not has_etcd3():
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LiveCluster]:
+    with running_cluster(tmp_path_factory.mktemp("weak"), "weak", 3, "--timeout", "55s") as running:
+        yield running
+
+
+def assert_found(cluster: LiveCluster, case: Case) -> None:
+    done = drill(cluster, case, allowed_s=1)
+
+    assert (done.exit_code, done.row["found"]) == (Exit.BUDGET, True), done.row
+    assert done.row["outage_ms"] > 0
+    assert done.recorded.outside["unavailable_max_ms"] > 1_000
+
+
+def test_python_client_with_one_endpoint_is_found(cluster: LiveCluster) -> None:
+    assert_found(cluster, CASES["endpoint"])
+
+
+def test_node_client_with_one_endpoint_is_found(cluster: LiveCluster) -> None:
+    find = ["node", "-e", "require('etcd3')"]
+    if not shutil.which("node") or subprocess.run(find, cwd=FOLDER, capture_output=True).returncode:
         pytest.skip("needs node, and `npm install etcd3` in the checkout")
 
-
-def has_etcd3() -> bool:
-    find = ["node", "-e", "require('etcd3')"]
-    return bool(shutil.which("node")) and not subprocess.run(find, cwd=FOLDER).returncode
+    assert_found(cluster, Case("kill", True, f"node {FOLDER / 'weak_service.js'} {{port}}"))
 
 
-@pytest.mark.parametrize(
-    ("engine", "mended"), [("conclave", False), ("conclave", True), ("etcd", False)]
-)
-@pytest.mark.parametrize("service", SERVICES)
-def test_weakness_is_found_unless_it_is_mended(
-    tmp_path: Path, service: str, engine: str, mended: bool
-) -> None:
-    prepare(service.split()[0], tmp_path)
+def test_go_client_without_a_time_limit_is_found(cluster: LiveCluster, tmp_path: Path) -> None:
+    case = Case("pause", True, f"{build_go(tmp_path)} {{port}}", IMPATIENT)
 
-    judge(tmp_path, service, engine, mended=mended)
+    done = drill(cluster, case, allowed_s=1.5)
+
+    assert (done.exit_code, done.row["found"]) == (Exit.BUDGET, True), done.row
+    assert done.row["failed_share"] > 0
+
+
+def test_what_no_key_can_show_is_not_tested(cluster: LiveCluster) -> None:
+    cluster.home.done(
+        "service", "add", "gate", "--run", f"{WORKER} watches", "--ready", URL, *PROBE
+    )
+    try:
+        ran = cluster.home("drill", "service", "gate", "--faults", "leader-cut,restore")
+    finally:
+        cluster.home.done("service", "rm", "gate")
+
+    assert ran.returncode == Exit.DONE, ran.stderr
+    assert ran.stdout.splitlines()[-1] == "gate: 0 found, 0 no, 2 not tested (add leads, fresh)"
+
+
+def test_probe_that_does_not_use_etcd_clears_no_client(cluster: LiveCluster) -> None:
+    done = drill(cluster, Case("quorum", None, f"{WORKER} watches"), allowed_s=2.5)
+
+    assert (done.exit_code, done.row["found"], done.row["needs"]) == (Exit.DONE, None, "fresh")

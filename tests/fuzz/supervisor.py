@@ -26,6 +26,7 @@ from conclave.cluster.management.commands import Commands
 from conclave.cluster.management.fault_commands import FaultCommands
 from conclave.cluster.management.http import ManagementSocket
 from conclave.cluster.management.process_commands import ProcessCommands
+from conclave.cluster.management.service_commands import ServiceCommands
 from conclave.cluster.process.zygote import ForkedChild
 from conclave.cluster.resources import ports
 from conclave.cluster.resources.served_nodes import ServedNodes
@@ -35,6 +36,7 @@ from conclave.cluster.state import State
 from conclave.cluster.supervisor.leadership import reigns
 from conclave.cluster.supervisor.supervisor import Supervisor
 from conclave.cluster.supervisor.table import Node
+from conclave.node.client.etcd_client import EtcdClient
 from conclave.node.metrics.status_page import StatusPageReader, create_page
 from conclave.tools.cli.commands.logs import line_filter
 from conclave.tools.cli.recorded import moment_before
@@ -268,12 +270,19 @@ class DaemonPort:
 
         supervisor = Supervisor(ClusterConfig(), nodes, self.events, fork, probe, lambda _: None)
         services = Services(
-            scratch("services"), "127.0.0.1", self.events, supervisor.faults, fork_service, dict
+            scratch("services"),
+            "127.0.0.1",
+            self.events,
+            supervisor.faults,
+            fork_service,
+            dict,
+            lambda _: EtcdClient([]),
         )
         self._verbs = Commands(supervisor, services, Random(1))
         ClusterCommands(self._verbs, self)
         ProcessCommands(self._verbs, self)
         FaultCommands(self._verbs)
+        ServiceCommands(self._verbs)
 
     def status(self) -> StatusDocument:
         """All nodes are down."""

@@ -14,7 +14,7 @@ import (
 	"strings"
 	"time"
 
-	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.etcd.io/etcd/clientv3"
 )
 
 const (
@@ -40,7 +40,7 @@ func main() {
 		return err
 	}
 	http.HandleFunc("/", func(answer http.ResponseWriter, _ *http.Request) {
-		for range tries {
+		for try := 0; try < tries; try++ {
 			if write(context.Background()) == nil {
 				return
 			}

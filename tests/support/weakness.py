@@ -1,193 +1,182 @@
-"""Services with a planted weakness, their mended twins, and a loop of requests that knows nothing
-of conclave.
+"""Services with a planted weakness, their mended twins, and recordings of their drills.
 
-    python -m tests.support.weakness [ENGINE…] [--only WORD]     prints what reports and loop say
+    python -m tests.support.weakness [CASE…]       records the cases again; each takes half a minute
+
+A recording has what the verdict on a service needs, and what a loop outside of conclave saw.
+Record on an idle machine.
 """
 
 from __future__ import annotations
 
-import argparse
 import json
 import os
 import shutil
 import subprocess
 import sys
 import tempfile
-import time
-import urllib.request
 from collections.abc import Mapping
-from datetime import datetime
-from functools import partial
-from itertools import pairwise
 from pathlib import Path
-from threading import Event, Thread
-from types import MappingProxyType
 from typing import Any, NamedTuple
 
+import msgspec
 import pytest
+from msgspec.structs import replace
 
-from conclave.tools.cli.framework.exit import Exit
-from conclave.tools.drill.judge.cause import busy_machine
+from conclave.tools.drill.judge.judge import Run
+from conclave.tools.drill.library.weakness import Target
 from conclave.tools.drill.report.archive import load_report
-from conclave.tools.drill.report.document import Report
-from tests.support.live_cluster import running_cluster
+from conclave.tools.drill.report.document import Outcome, Report
+from conclave.tools.drill.run.rejudge import RUN
+from conclave.tools.drill.run.weakness import lock_is_free, target_of
+from tests.support.live_cluster import LiveCluster, running_cluster
+from tests.support.outside_loop import LIMIT_S, OutsideLoop
 
 FOLDER = Path(__file__).parent
+RECORDED = FOLDER.parent / "tools" / "drill" / "judge" / "testdata"
 PYTHON = f"{sys.executable} {FOLDER / 'weak_service.py'} {{port}}"
-EVERY_S = 0.05
-LIMIT_S = 3.0
-"""For each answer. Services try several members within this time, also on a busy machine."""
-EXACT_MS = 200.0
-MODULE = "CLIENTV3_MODULE"
-"""The folder of any Go module that has go.etcd.io/etcd/client/v3, vendored or in the cache."""
+WORKER = f"{sys.executable} -S {FOLDER / 'elected_worker.py'} {{port}}"
+URL = "http://127.0.0.1:{port}/"
+GOPATH = Path("/usr/share/gocode")
+PROBE = ("--probe", URL, "--probe-timeout", f"{LIMIT_S}s", "--every", "200ms")
+LEADS = ("--replicas", "2", "--leads", f"{URL}leader", "--every", "200ms")
+WRITES = ("--writes-put", f"curl -sSf {URL}put/{{id}}", "--writes-list", f"curl -sSf {URL}ids")
+WRITES += ("--every", "400ms", "--probe-timeout", "5s")
+FRESH = ("--fresh", f"canary={URL}value", "--every", "200ms", "--probe-timeout", f"{LIMIT_S}s")
 
 
-class Weak(NamedTuple):
-    """A service with a weakness."""
+class Case(NamedTuple):
+    """A service, the drill for it, and the result that it has to get."""
 
     fault: str
-    """The drill that finds it."""
+    found: bool | None
     command: str
-    """Its last word `mended` makes it the mended twin."""
+    options: tuple[str, ...] = PROBE
+    engine: str = "conclave"
 
 
-SERVICES: Mapping[str, Weak] = MappingProxyType(
-    {
-        "python endpoint": Weak("kill", f"{PYTHON} endpoint"),
-        "python timeout": Weak("pause", f"{PYTHON} timeout"),
-        "python watch": Weak("compaction", f"{PYTHON} watch"),
-        "python lease": Weak("lease", f"{PYTHON} lease"),
-        "node endpoint": Weak("kill", f"node {FOLDER / 'weak_service.js'} {{port}}"),
-        "go timeout": Weak("pause", "{built} {port}"),
+def twins(weakness: str, fault: str, *, mended: bool | None = False) -> dict[str, Case]:
+    """`mended`: the result of the twin. A probe alone cannot clear it of some weaknesses."""
+    command = f"{PYTHON} {weakness}"
+    return {
+        weakness: Case(fault, True, command),
+        f"{weakness}-mended": Case(fault, mended, f"{command} mended"),
+        f"{weakness}-etcd": Case(fault, True, command, engine="etcd"),
     }
-)
 
 
-class Users:
-    """A request to a service every 50 ms, whether or not earlier ones are answered."""
-
-    def __init__(self, port: int) -> None:
-        self._url = f"http://127.0.0.1:{port}/"
-        self._over = Event()
-        self._served_s: list[float] = []
-        self.late_ms = 0.0
-        """The longest time that the loop itself got no processor."""
-        self._thread = Thread(target=self._send)
-
-    def __enter__(self) -> Users:
-        self._thread.start()
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self._over.set()
-        self._thread.join()
-
-    def _send(self) -> None:
-        while not self._over.is_set():
-            Thread(target=self._ask, daemon=True).start()
-            before = time.monotonic()
-            self._over.wait(EVERY_S)
-            self.late_ms = max(self.late_ms, 1e3 * (time.monotonic() - before - EVERY_S))
-
-    def _ask(self) -> None:
-        try:
-            with urllib.request.urlopen(self._url, timeout=LIMIT_S):
-                self._served_s.append(time.time())
-        except OSError:
-            pass
-
-    def outage_ms(self, report: Report) -> float:
-        """The longest time without an answer during a drill."""
-        if not report.events:  # the drill is void
-            return 0.0
-        event = report.events[0]
-        began_s = datetime.fromisoformat(event["ts"]).timestamp() - event["at_ms"] / 1e3
-        ended_s = began_s + report.duration_ms / 1e3
-        served = sorted(at_s for at_s in self._served_s if began_s < at_s < ended_s)
-        return 1e3 * max(after - before for before, after in pairwise([began_s, *served, ended_s]))
+CASES: Mapping[str, Case] = {
+    **twins("endpoint", "kill"),
+    **twins("timeout", "pause"),
+    **twins("watch", "compaction", mended=None),
+    **twins("lease", "lease", mended=None),
+    "deaf-leader": Case("lease", True, f"{WORKER} deaf", LEADS),
+    "deaf-leader-cut": Case("leader-cut", True, f"{WORKER} deaf", LEADS),
+    "steps-down": Case("lease", False, WORKER, LEADS),
+    "is-restarted": Case("lease", False, f"{WORKER} exits", (*LEADS, "--restart", "on-failure")),
+    "dead-watch": Case("compaction", True, f"{WORKER} watches", FRESH),
+    "reads-again": Case("compaction", False, WORKER, FRESH),
+    "doubles": Case("answer", True, f"{WORKER} doubles", WRITES),
+    "writes-once": Case("answer", False, WORKER, WRITES),
+}
 
 
-class Found(NamedTuple):
-    """What a drill says of a service, and what its users say."""
+class Recorded(msgspec.Struct, frozen=True):
+    """One drill of a service."""
+
+    run: Run
+    target: Target
+    lock_is_free: bool
+    outside: dict[str, float]
+    """What the loop saw, by the names of the report's figures."""
+    late_ms: float
+
+
+class Drilled(NamedTuple):
+    """The result of `conclave drill service`."""
 
     exit_code: int
     row: dict[str, Any]
-    """Of `conclave drill service --json`."""
-    outage_ms: float
-    users_ms: float
-    late_ms: float
-    busy: str
-    """Why the machine was too busy for exact figures; "" = it was not."""
+    report: Report
+    recorded: Recorded
 
 
-def drill(directory: Path, name: str, engine: str, *, mended: bool) -> Found:
-    """Run the drill for a service, on a cluster that loses its leaders as a real etcd does."""
-    weak = SERVICES[name]
-    run = weak.command.replace("{built}", str(directory / "built")) + " mended" * mended
-    check = "http://127.0.0.1:{port}/"
-    options = ("--ready", check, "--ready-timeout", "50s", "--probe", check, "--every", "50ms")
-    options += ("--probe-timeout", f"{LIMIT_S}s")
-    up = ("--timeout", "55s", "--engine", engine)
-    up += ("--leader-loss", "etcd") if engine == "conclave" else ()
-    with running_cluster(directory, "weak", 3, *up) as cluster:
-        added = cluster.home.document("service", "add", "web", "--run", run, *options)
-        assert "port" in added, added
-        with Users(added["port"]) as users:
-            process = cluster.home.start(
-                "drill", "service", "web", "--faults", weak.fault, "--json"
-            )
-            out, err = process.communicate(timeout=600)
-        assert out, err
-        ((row,),) = [json.loads(out)["weaknesses"]]
-        report = load_report(cluster.data / "drills" / row["report"])
-    (service,) = report.services
-    seen_ms = users.outage_ms(report)
-    busy = busy_machine(report.environment)
-    return Found(process.returncode, row, service.unavailable_max_ms, seen_ms, users.late_ms, busy)
+def drill(cluster: LiveCluster, case: Case, allowed_s: float = 5.0) -> Drilled:
+    """Add a service, run its drill beside a loop of requests, and remove it."""
+    home, ready = cluster.home, ("--ready", URL, "--ready-timeout", "50s")
+    added = home.document("service", "add", "web", "--run", case.command, *ready, *case.options)
+    assert "port" in added, added
+    figure, measure, path = "unavailable_max_ms", OutsideLoop.outage_ms, ""
+    if "--leads" in case.options:
+        figure, measure, path = "two_leaders_max_ms", OutsideLoop.together_ms, "leader"
+    elif "--fresh" in case.options:
+        figure, measure = "stale_max_ms", OutsideLoop.unchanged_ms
+    urls = [URL.format(**each) + path for each in added.get("replicas", [added])]
+    try:
+        with OutsideLoop(urls) as loop:
+            options = ("--faults", case.fault, "--allowed", f"{allowed_s}s", "--json")
+            process = home.start("drill", "service", "web", *options)
+            out, err = process.communicate(timeout=300)
+        assert "weaknesses" in out, out + err
+        (row,) = json.JSONDecoder().raw_decode(out)[0]["weaknesses"]
+        assert row["report"], row
+        target = target_of(cluster.client, "web", 1e3 * allowed_s)
+        free = lock_is_free(cluster.client)
+    finally:
+        home("service", "rm", "web")
+    folder = cluster.data / "drills" / row["report"]
+    report, run = load_report(folder), msgspec.json.decode((folder / RUN).read_bytes(), type=Run)
+    target = target._replace(keys=sorted(target.keys), snapshot="")
+    outside = {figure: measure(loop, report)} if report.injections else {}
+    return Drilled(
+        process.returncode, row, report, Recorded(run, target, free, outside, loop.late_ms)
+    )
 
 
-def judge(directory: Path, name: str, engine: str, *, mended: bool) -> None:
-    """The weakness is found, but not in the mended twin, and the report tells what users saw."""
-    found = drill(directory, name, engine, mended=mended)
-    if found.busy:
-        pytest.skip(found.busy)
+def record(name: str) -> None:
+    """Run a case on a cluster that loses its leaders as a real etcd does, and keep the run."""
+    case = CASES[name]
+    up = ("--timeout", "55s", "--engine", case.engine)
+    up += ("--leader-loss", "etcd") if case.engine == "conclave" else ()
+    with (
+        tempfile.TemporaryDirectory() as folder,
+        running_cluster(Path(folder), "weak", 3, *up) as c,
+    ):
+        done = drill(c, case)
+    sys.stdout.write(f"{name} {done.row} {done.recorded.outside}\n")
+    assert done.report.exit_code not in (Outcome.VOID, Outcome.ABORTED), done.report.reasons
+    run = done.recorded.run
+    small = replace(
+        run,
+        plan="",
+        environment={},
+        logs={},
+        recording=replace(run.recording, history=""),
+        events=tuple(each for each in run.events if each["type"].startswith("service.")),
+        services=tuple(replace(each, logs={}, lines=()) for each in run.services),
+    )
+    text = msgspec.json.encode(replace(done.recorded, run=small))
+    rounded = json.loads(text, parse_float=lambda number: round(float(number)))
+    RECORDED.mkdir(exist_ok=True)
+    (RECORDED / f"{name}.json").write_text(json.dumps(rounded, separators=(",", ":")) + "\n")
 
-    assert found.exit_code == (Exit.DONE if mended else Exit.BUDGET), found
-    assert found.row["found"] is not mended
-    if not mended:  # the answers of the twin are late at most
-        assert found.outage_ms == pytest.approx(found.users_ms, abs=EXACT_MS + found.late_ms)
 
-
-def build_go(directory: Path) -> None:
+def build_go(directory: Path) -> Path:
     """Build the service in Go, or skip the test."""
-    module = os.environ.get(MODULE)
-    if not module or not shutil.which("go"):
-        pytest.skip(f"needs go, and {MODULE}: a folder of a Go module that has clientv3")
-    command = ["go", "build", "-o", directory / "built", FOLDER / "weak_service.go"]
-    subprocess.run(command, cwd=module, check=True)
-
-
-def main() -> None:
-    parser = argparse.ArgumentParser()
-    parser.add_argument("engines", nargs="*", default=["conclave", "etcd"])
-    parser.add_argument("--only", default="")
-    parser.add_argument("--mended", action="store_true")
-    arguments = parser.parse_args()
-    say = partial(print, flush=True)
-    say(f"{'service':<16} {'engine':<9} found  report    users     difference  loop late")
-    for name in SERVICES:
-        for engine in arguments.engines if arguments.only in name else ():
-            with tempfile.TemporaryDirectory() as folder:
-                if name.startswith("go"):
-                    build_go(Path(folder))
-                found = drill(Path(folder), name, engine, mended=arguments.mended)
-            reported_s, seen_s, late_s = (
-                f"{each / 1e3:6.2f} s" for each in (found.outage_ms, found.users_ms, found.late_ms)
-            )
-            apart_s = f"{(found.outage_ms - found.users_ms) / 1e3:+6.2f} s"
-            say(f"{name:<16} {engine:<9} {found.row['found']!s:<5}", end=" ")
-            say(reported_s, seen_s, apart_s, late_s, found.busy or found.row["reason"], sep="  ")
+    if not shutil.which("go") or not (GOPATH / "src" / "go.etcd.io" / "etcd").exists():
+        pytest.skip("needs Debian's golang-go and golang-etcd-server-dev")
+    variables = {"GO111MODULE": "off", "GOPATH": str(GOPATH)}
+    command = [
+        "go",
+        "build",
+        "-ldflags=-s -w",
+        "-o",
+        directory / "built",
+        FOLDER / "weak_service.go",
+    ]
+    subprocess.run(command, env=os.environ | variables, check=True)
+    return directory / "built"
 
 
 if __name__ == "__main__":
-    main()
+    for each in sys.argv[1:] or CASES:
+        record(each)

@@ -5,23 +5,24 @@ from __future__ import annotations
 import shutil
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import msgspec
 from msgspec.structs import replace
 
 from conclave.cluster.client.client import SERVICE_MS
-from conclave.cluster.config import ClusterConfig, RestartPolicy, paths_of
+from conclave.cluster.config import ClusterConfig, paths_of
 from conclave.cluster.directories.known_clusters import describe
+from conclave.cluster.document import service_rows
 from conclave.cluster.errors import BadRequest, ClusterError, Conflict
 from conclave.cluster.service_settings import (
     SHELL_VARIABLES,
     ServiceSettings,
-    build_settings,
     command_text,
     start_order,
     validate,
 )
+from conclave.cluster.service_settings.declaration import declare
 from conclave.cluster.services.stored import STORED, read_services, replace_services
 from conclave.cluster.state import DOWN
 from conclave.tools.cli.framework.exit import Exit, Failure
@@ -70,12 +71,12 @@ def start_services(
     Raises:
         ClusterError: services did not start; the others have.
     """
-    rows = {row["name"]: row for row in status["services"]}
+    rows = service_rows(status)
     wanted = {settings.name: settings for settings in services}
-    others = [name for name in rows if launched and name not in wanted]
-    needs = {name: tuple[str, ...]() for name in others}
-    needs |= {name: settings.depends_on for name, settings in wanted.items()}
     stored = stored_settings(status) if rows else {}
+    others = [name for name in stored if launched and name in rows and name not in wanted]
+    needs = {name: tuple[str, ...]() for name in others}
+    needs |= {name: (*each.depends_on, *each.group) for name, each in wanted.items()}
     failures = list[ClusterError]()
     for name in start_order(needs):
         settings, before = wanted.get(name), stored.get(name)
@@ -130,7 +131,7 @@ def program_of(settings: ServiceSettings) -> str | None:
     """The program that the first word of a command finds on its PATH, or the container."""
     if settings.container:
         return f"container {settings.container}"
-    words = command_text(settings.run).split()
+    words = command_text(settings.run).split() if settings.run else []
     return shutil.which(words[0], path=settings.environment.get("PATH")) if words else None
 
 
@@ -149,45 +150,15 @@ def configured(name: str, table: object) -> ServiceSettings:
         Failure: a key is unknown, or its value cannot be read.
     """
     try:
-        if isinstance(table, dict):  # compose files have `depends_on`
-            table = {str(key).replace("_", "-"): value for key, value in table.items()}
-        found = msgspec.convert(table, _Table, strict=False)
-        settings = build_settings(
-            name,
-            found.run or (),
-            container=found.container,
-            port=found.port,
-            directory=found.directory,
-            env=found.env,
-            ready=found.ready,
-            ready_timeout_ms=parse_duration(found.ready_timeout),
-            probe=found.probe,
-            every_ms=parse_duration(found.every),
-            probe_timeout_ms=parse_duration(found.probe_timeout),
-            restart=found.restart,
-            depends_on=found.depends_on,
-        )
+        keys = msgspec.convert(table, dict[str, Any])
+        settings = declare(name, keys, lambda text: parse_duration(str(text)))
         validate(settings)
     except (ValueError, BadRequest) as error:
         raise Failure(
-            f"[services.{name}] of the settings file: {error}",
+            f"[services.{name}] of the settings file: "
+            + str(error).removeprefix(f"service {name}: "),
             code=Exit.USAGE,
             hint="write [services.NAME] on a line, and below it run = 'COMMAND' or "
             "container = 'NAME'; conclave service add --help shows the other keys",
         ) from error
     return settings
-
-
-class _Table(msgspec.Struct, forbid_unknown_fields=True, rename="kebab"):
-    run: str = ""
-    container: str = ""
-    port: int = 0
-    directory: str = "."
-    env: dict[str, str] = {}
-    ready: str | None = None
-    ready_timeout: str = "10s"
-    probe: str | dict[str, str] | None = None
-    every: str = "100ms"
-    probe_timeout: str = "1s"
-    restart: RestartPolicy = "never"
-    depends_on: tuple[str, ...] = ()

@@ -22,8 +22,12 @@ from tempfile import TemporaryDirectory
 from types import TracebackType
 from typing import Any, Self
 
+from msgspec.structs import replace
+
 from conclave.cluster.client.api import Cluster
+from conclave.cluster.document import service_rows
 from conclave.tools.drill.plan.drill import OPERATIONS_PER_SECOND_MIN, Drill, Steady, Workload
+from conclave.tools.drill.plan.service import ServicePlan
 from conclave.tools.drill.probe import Live
 from conclave.tools.drill.report.document import Report
 from conclave.tools.drill.run.perform import Performer
@@ -31,6 +35,7 @@ from conclave.tools.drill.run.recorded_run import RecordedRun, RunResult
 from conclave.tools.drill.run.rejudge import judge_recorded
 from conclave.tools.drill.run.runner import await_steady
 from conclave.tools.drill.run.script import RecordingClient
+from conclave.tools.drill.run.service_health import silent_services
 
 FAULTS_MS = 3_600_000.0
 """The supervisor ends a fault after an hour if the program does not end it."""
@@ -60,6 +65,9 @@ class Load:
         Raises:
             NotSteady: the cluster is not steady within 15 s.
         """
+        rows = service_rows(self._client.status())
+        judged = {name: ServicePlan() for name, row in rows.items() if row.get("promises")}
+        self._drill = replace(self._drill, services=judged)
         with ExitStack() as exits:
             # The end of the cluster deletes the folder too, also if this program is killed.
             folder = TemporaryDirectory(prefix=".load-", dir=self._client.status()["directory"])
@@ -67,7 +75,8 @@ class Load:
             self._recorded = exits.enter_context(
                 RecordedRun.on_cluster(self._drill, self._client, self._folder)
             )
-            await_steady(self._drill.steady, self._client, self._recorded.probe)
+            await_steady(self._drill.steady, self._client, self._recorded.probe, judged)
+            self._result = RunResult(steady_ms=self._recorded.clock.now_ms())
             self._exits = exits.pop_all()
         self._performer = Performer(
             self._client, self._recorded.clock.now_ms, lambda _: None, lifetime_ms=FAULTS_MS
@@ -86,8 +95,11 @@ class Load:
         self._cluster.client = self._client
         with self._exits:
             if kind is None:
-                done = self._performer
-                result = RunResult(done_steps=done.done_steps, compactions=done.compactions)
+                result, done = self._result, self._performer
+                result.done_steps, result.compactions = done.done_steps, done.compactions
+                if services := self._drill.services:
+                    now_ms = self._recorded.clock.supervisor_ms
+                    result.down = silent_services(services, self._client, now_ms)
                 self.report = judge_recorded(self._recorded.finish(result), self._folder)
 
 
@@ -95,7 +107,8 @@ class DrillCluster(Cluster):
     """A `Cluster` with `load`."""
 
     def load(self, rate: float = 200.0, *, seed: int = 1, **workload: Any) -> Load:
-        """Run clients that write `rate` times a second until the `with` block ends.
+        """Run clients that write `rate` times a second until the `with` block ends. Services with
+        `leads`, `writes` or `fresh` are judged too.
 
         Args:
             workload: other fields of `Workload`, such as `writers` or `keys`.

@@ -7,6 +7,7 @@ from typing import Any, Literal, get_args, get_origin
 
 import msgspec
 
+from conclave.cluster.service_settings.declaration import FreshPlan, WritesPlan
 from conclave.tools.drill.plan.drill import Abort, Budget, ClusterPlan, Drill, Steady, Workload
 from conclave.tools.drill.plan.file import STEP_LISTS
 from conclave.tools.drill.plan.notation import (
@@ -33,7 +34,9 @@ SECTIONS: dict[str, type[msgspec.Struct]] = {
     "cluster": ClusterPlan,
     "services": ServicePlan,
     "ready of a service": ReadyPlan,
-    "probe of a service": ProbePlan,
+    "probe and leads of a service": ProbePlan,
+    "writes of a service": WritesPlan,
+    "fresh of a service": FreshPlan,
     "budget of a service": ServiceBudget,
 }
 EXAMPLES = {

@@ -223,7 +223,7 @@ def default_of(field: FieldInfo) -> str:
     if field.required:
         return "required"
     made: Any = field.default if field.default is not msgspec.NODEFAULT else field.default_factory()
-    return code(json.dumps(made))
+    return code(json.dumps(made if not isinstance(made, msgspec.Struct) else {}))
 
 
 def answer_of(method: Method) -> str:
@@ -260,7 +260,7 @@ def reachable() -> list[type]:
 def documents_in(hint: Any) -> Iterator[type]:
     """The documents that an annotation names."""
     if isinstance(hint, type) and get_origin(hint) is None:
-        if hint.__module__ in (document.__name__, service_settings.__name__):
+        if hint.__module__.startswith((document.__name__, service_settings.__name__)):
             yield hint
         return
     for each in get_args(hint):

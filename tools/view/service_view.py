@@ -72,7 +72,8 @@ def _row(service: ServiceDocument, paint: Paint) -> list[str]:
     times = (service["unavailable_total_ms"], service["unavailable_max_ms"])
     return [
         printable(service["name"]),
-        service["state"] if running else paint(service["state"].upper(), "yellow"),
+        (service["state"] if running else paint(service["state"].upper(), "yellow"))
+        + (", leads" if service["name"] in service.get("leaders", ()) else ""),
         str(service["pid"] or NONE),
         NONE if uptime is None else format_duration(uptime),
         str(service["restarts"]),

@@ -64,7 +64,7 @@ def status_lines(
     lines += columns(rows)
     lines += external_members(document, paint)
     lines += reach_lines(document)
-    lines += service_lines(document["services"], paint, injected)
+    lines += service_lines([*document.get("groups", []), *document["services"]], paint, injected)
     problems = [
         *lost_installation(document),
         *unexpected_ends(nodes),

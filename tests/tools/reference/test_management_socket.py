@@ -52,6 +52,8 @@ CALLS: list[tuple[str, dict[str, Any]]] = [
     ("replace", {"nodes": ["paused"]}),
     ("service.add", {"settings": SERVICE}),
     ("service.answers", {"name": "sleeper"}),
+    ("service.record", {"name": "sleeper", "for_ms": 0}),
+    ("service.promises", {"name": "sleeper"}),
     ("service.rm", {"name": "sleeper"}),
 ]
 """A tour of all methods, except those that need real members, and `down`, which is the last."""

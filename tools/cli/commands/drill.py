@@ -339,7 +339,16 @@ def chaos_command(session: Session, /, **options: Any) -> None:
 
 @drill_command.command("service", short_help="Find the weaknesses of a service.")
 @click.argument("name", metavar="NAME", shell_complete=complete_service)
-@click.option("--faults", metavar="FAULT,…", help="Only some of the drills.  [default: all]")
+@click.option(
+    "--faults", metavar="FAULT,…", help="Only some of the drills.  [default: all but restore]"
+)
+@click.option(
+    "--allowed",
+    type=duration,
+    default="5s",
+    show_default=True,
+    help="Longest outage that is no weakness. The faults last accordingly.",
+)
 @click.option("--seed", type=click.IntRange(1), help="Seed of all random choices.")
 @click.option("--dry-run", is_flag=True, help="Print the drills, and do not run them.")
 @click.option(
@@ -351,17 +360,19 @@ def chaos_command(session: Session, /, **options: Any) -> None:
 def service_command(session: Session, /, name: str, faults: str | None, **options: Any) -> None:
     """Run the ready-made drills for service NAME of the running cluster.
 
-    Each member in turn is killed, suspended, cut off and slowed; a watch is cut off while the
-    history is compacted; the holder of a lock is suspended until its lease has ended. The table at
-    the end shows which weaknesses the service has, what they cost its users, and what usually
-    mends them.
+    Members are killed, suspended, cut off and slowed; the quorum is lost; a watch is cut off while
+    the history is compacted; the replica that leads is suspended and cut off; answers are lost. The
+    table at the end shows which weaknesses the service has, what they cost its users, and what
+    usually mends them. A weakness that no key of the service could show is "not tested".
 
     Exit codes: 0 none found, 10 found, 12 undecided.
     """
     from conclave.tools.cli.service_drills import drill_service
     from conclave.tools.drill.library.weakness import WEAKNESSES
 
-    chosen = faults.split(",") if faults else list(WEAKNESSES)
+    chosen = faults.split(",") if faults else []
+    if options["allowed"] <= 0:
+        raise click.BadParameter("it has to be more than 0", param_hint="--allowed")
     for fault in chosen:
         if fault not in WEAKNESSES:
             known = ", ".join(WEAKNESSES)

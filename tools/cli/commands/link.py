@@ -6,7 +6,7 @@ from typing import Any, get_args
 
 import click
 
-from conclave.cluster.document import ProfileName
+from conclave.cluster.document import ProfileName, WrongAnswer
 from conclave.tools.cli.fault_actions import change_faults, for_option
 from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.completion import complete_link
@@ -24,7 +24,14 @@ from conclave.tools.click_types import duration, share, throughput
 @click.option("--reorder", type=share, help="Share of messages to deliver after later ones.")
 @click.option("--corrupt", type=share, help="Share of messages in which one bit is flipped.")
 @click.option("--rate", "rate_bytes", type=throughput, help="Bandwidth limit, such as 1MB/s.")
-@click.option("--count", type=click.IntRange(min=1), help="Affect only this many messages.")
+@click.option(
+    "--count", type=click.IntRange(min=1), help="Affect only this many messages, or writes."
+)
+@click.option(
+    "--answer",
+    type=click.Choice(get_args(WrongAnswer)),
+    help="Answer writes of a client with this error of etcd. A lost one is applied.",
+)
 @click.option(
     "--profile",
     type=click.Choice(get_args(ProfileName)),
@@ -37,6 +44,7 @@ def link_command(session: Session, /, **params: Any) -> None:
 
     One end can be a service, such as lockd-n2, or `client` for all etcd clients. TCP repairs these
     connections, so everything arrives: blocked data after the fault, lost data when TCP sends it
-    again, after 200ms or more. --dup, --reorder, --corrupt and --count have no effect there.
+    again, after 200ms or more. --dup, --reorder and --corrupt have no effect there, and --count
+    only with --answer.
     """
     change_faults(session, "link", **params)

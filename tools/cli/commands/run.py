@@ -20,7 +20,8 @@ from click.core import ParameterSource
 
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.errors import NotRunning
-from conclave.cluster.service_settings import PORT, URL
+from conclave.cluster.service_settings import PORT
+from conclave.cluster.service_settings.declaration import check_keys
 from conclave.cluster.variables import TLS_VARIABLES, program_variables
 from conclave.start import python_command
 from conclave.tools.cli.drill_run import complete_drill, find_drill
@@ -30,7 +31,7 @@ from conclave.tools.cli.framework.session import STEPS, Session
 from conclave.tools.cli.framework.target import created_name
 from conclave.tools.cli.jobs import run_together
 from conclave.tools.cli.launch_progress import launch_cluster
-from conclave.tools.cli.options.probe_option import probe_option
+from conclave.tools.cli.options.probe_option import budget_of, probe_option
 from conclave.tools.cluster_options.config import cluster_config, up_options
 from conclave.tools.view.table import printable
 
@@ -180,29 +181,7 @@ def check_of(text: str) -> dict[str, str]:
         raise click.BadParameter(
             "use http://HOST:PORT/PATH, tcp://HOST:PORT or a command", param_hint="--probe"
         )
-    return {"tcp" if text.startswith("tcp:") else "http" if URL.match(text) else "command": text}
-
-
-def budget_of(limits: Sequence[str]) -> dict[str, float]:
-    """The fields of a service's budget, from texts such as `unavailable_max=1s`.
-
-    Raises:
-        click.BadParameter: there is no such limit, or its value cannot be read.
-    """
-    from conclave.tools.drill.plan.notation import fields_of, quantity_of
-    from conclave.tools.drill.plan.service import ServiceBudget
-
-    known, found = fields_of(ServiceBudget), dict[str, float]()
-    for text in limits:
-        name, _, value = text.partition("=")
-        if name not in known:
-            raise click.BadParameter(f"{text!r}: use {', '.join(known)}", param_hint="--budget")
-        field = known[name].name
-        try:
-            found[field] = quantity_of(field).read(value)
-        except ValueError as error:
-            raise click.BadParameter(f"{text!r}: {error}", param_hint="--budget") from error
-    return found
+    return check_keys(text)
 
 
 def drill_command(session: Session, name: str, *options: str) -> list[str]:

@@ -9,14 +9,13 @@ from typing import Any
 
 import click
 
-from conclave.cluster.config import RestartPolicy
 from conclave.cluster.errors import ClusterError
-from conclave.cluster.service_settings import build_settings
+from conclave.cluster.service_settings.declaration import check_keys, declare
 from conclave.tools.cli.framework.command import Command, CommandGroup
 from conclave.tools.cli.framework.completion import complete_service
 from conclave.tools.cli.framework.session import Session, pass_session
 from conclave.tools.cli.framework.target import connect
-from conclave.tools.cli.options.probe_option import probe_option
+from conclave.tools.cli.options.probe_option import budget_of, probe_option
 from conclave.tools.click_types import PathType, duration
 from conclave.tools.view.service_view import service_lines
 from conclave.tools.view.table import printable
@@ -34,7 +33,6 @@ def service_command() -> None:
 @click.argument("names", metavar="NAME", nargs=-1)
 @click.option(
     "--run",
-    "command",
     metavar="COMMAND",
     help="Shell command to run in the foreground.",
 )
@@ -46,6 +44,17 @@ def service_command() -> None:
     metavar="FILE",
     type=PathType(exists=True, dir_okay=False),
     help="Take the containers of this compose file: those of services NAME…, or all.",
+)
+@click.option(
+    "--group", metavar="SERVICE,…", help="Take these services of the cluster as its replicas."
+)
+@click.option(
+    "--replicas", type=click.IntRange(1), help="Run it this many times, as NAME-1, NAME-2, …"
+)
+@click.option(
+    "--ports",
+    metavar="PORT,…",
+    help="Names of more ports: {port.PORT} to listen on, {announce.PORT} for others.",
 )
 @click.option(
     "--port",
@@ -62,6 +71,25 @@ def service_command() -> None:
     help="End a service that is not ready after this time.",
 )
 @probe_option("Repeat this to measure outages.")
+@click.option("--leads", metavar="CHECK", help="Succeeds on a replica that thinks it leads.")
+@click.option(
+    "--writes-put", metavar="COMMAND", help="In drills: writes {id}; exit code 0 = acknowledged."
+)
+@click.option(
+    "--writes-list", metavar="COMMAND", help="After a drill: prints all ids, one on each line."
+)
+@click.option(
+    "--fresh",
+    metavar="KEY=CHECK",
+    help="In drills: write KEY; the answer has to contain the value.",
+)
+@click.option("--fresh-value", metavar="TEMPLATE", help="What --fresh writes, with {value} in it.")
+@click.option(
+    "--budget",
+    metavar="NAME=LIMIT",
+    multiple=True,
+    help="What drills may cost its users, such as stale_max=2s.",
+)
 @click.option("--every", type=duration, default="100ms", show_default=True, help="Between probes.")
 @click.option(
     "--probe-timeout",
@@ -96,49 +124,26 @@ def service_command() -> None:
 @pass_session
 def add(
     session: Session,
+    /,
     names: tuple[str, ...],
-    command: str | None,
     container: str | None,
     compose: str | None,
-    port: int,
-    ready: str | None,
-    ready_timeout: float,
-    probes: dict[str, str],
-    every: float,
-    probe_timeout: float,
-    variables: tuple[str, ...],
-    directory: str,
-    restart: RestartPolicy,
-    depends_on: tuple[str, ...],
+    **options: Any,
 ) -> None:
     """Start service NAME and return when it is ready.
 
-    {port} in COMMAND and CHECK stands for the port of the service. A CHECK is http://HOST:PORT/PATH,
-    tcp://HOST:PORT or a command. The program finds the cluster in ETCDCTL_ENDPOINTS and
-    CONCLAVE_ENDPOINTS.
+    {port} in COMMAND and CHECK stands for the port of the service, {replica} for its number. A
+    CHECK is http://HOST:PORT/PATH, tcp://HOST:PORT or a command. The program finds the cluster in
+    ETCDCTL_ENDPOINTS and CONCLAVE_ENDPOINTS.
 
     A container is left running when the service or the cluster ends.
     """
-    containers = _containers(names, command, container, compose)
+    containers = _containers(names, options["run"], options["group"], container, compose)
+    keys = _keys(options)
     client, added = connect(session), list[dict[str, Any]]()
     try:
         for name, each in containers.items():
-            settings = build_settings(
-                name,
-                command or (),
-                container=each,
-                port=port,
-                directory=directory,
-                env=dict(_pair(text) for text in variables),
-                ready=ready,
-                ready_timeout_ms=ready_timeout,
-                probe=probes,
-                every_ms=every,
-                probe_timeout_ms=probe_timeout,
-                restart=restart,
-                depends_on=depends_on,
-            )
-            added.append(client.add_service(settings))
+            added.append(client.add_service(declare(name, {**keys, "container": each})))
     except ClusterError:
         for row in added:
             client.remove_service(row["name"])
@@ -147,19 +152,45 @@ def add(
         f"{row['name']} runs"
         + (f" at port {row['port']}" if row["port"] else "")
         + (f" (pid {row['pid']})" if row["pid"] else "")
-        for row in added
+        for service in added
+        for row in service.get("replicas", [service])
     ]
     facts = {"services": added} if compose else added[0]
     session.done({"schema": "conclave/service-add.v1", **facts}, list(map(printable, lines)))
 
 
+def _keys(options: dict[str, Any]) -> dict[str, Any]:
+    """The options as the keys of a declaration. Most have its names already."""
+    put, listed = options.pop("writes_put"), options.pop("writes_list")
+    fresh, value = options.pop("fresh"), options.pop("fresh_value")
+    if (put is None) != (listed is None):
+        raise click.UsageError("--writes-put and --writes-list need each other")
+    if value is not None and fresh is None:
+        raise click.UsageError("--fresh-value needs --fresh")
+    if put is not None:
+        options["writes"] = {"put": put, "list": listed}
+    if fresh is not None:
+        key, check = _pair(fresh, "--fresh", "KEY=CHECK")
+        options["fresh"] = {"key": key, "value": value, **check_keys(check)}
+    for name in ("group", "ports"):
+        options[name] = options[name].split(",") if options[name] else None
+    options["probe"] = options.pop("probes")
+    options["env"] = dict(_pair(text, "--env") for text in options.pop("variables"))
+    options["budget"] = budget_of(options["budget"]) if options["budget"] else None
+    return options
+
+
 def _containers(
-    names: tuple[str, ...], command: str | None, container: str | None, compose: str | None
+    names: tuple[str, ...],
+    command: str | None,
+    group: str | None,
+    container: str | None,
+    compose: str | None,
 ) -> dict[str, str]:
     """The container of each service to add; "" = it runs a command."""
-    given = [each for each in (command, container, compose) if each is not None]
+    given = [each for each in (command, group, container, compose) if each is not None]
     if len(given) != 1:
-        raise click.UsageError("say what the service is: --run, --container or --compose")
+        raise click.UsageError("say what the service is: --run, --container, --compose or --group")
     if compose is not None:
         # Imported here: only this command needs it.
         from conclave.cluster.services.compose import compose_containers
@@ -174,9 +205,10 @@ def _containers(
 @pass_session
 def ls(session: Session) -> None:
     """List the services with their state and their outages."""
-    services = connect(session).status()["services"]
-    document = {"schema": "conclave/services.v1", "services": services}
-    session.result(document, service_lines(services, session.out) or ["no services"])
+    status = connect(session).status()
+    groups, services = status.get("groups", []), status["services"]
+    document = {"schema": "conclave/services.v1", "services": services, "groups": groups}
+    session.result(document, service_lines([*groups, *services], session.out) or ["no services"])
 
 
 @service_command.command("rm", cls=Command, short_help="End a service and forget it.")
@@ -189,8 +221,8 @@ def rm(session: Session, name: str) -> None:
     session.done(document, [printable(f"{name} removed")])
 
 
-def _pair(text: str) -> tuple[str, str]:
+def _pair(text: str, option: str, form: str = "NAME=VALUE") -> tuple[str, str]:
     name, equals, value = text.partition("=")
     if not name or not equals:
-        raise click.BadParameter(f"{text!r} is not NAME=VALUE", param_hint="--env")
+        raise click.BadParameter(f"{text!r} is not {form}", param_hint=option)
     return name, value

@@ -1,4 +1,5 @@
-"""The option `--probe CHECK`, or several with names: `--probe read=CHECK --probe write=CHECK`."""
+"""The option `--probe CHECK`, or several with names: `--probe read=CHECK --probe write=CHECK`.
+The limits of `--budget`."""
 
 from __future__ import annotations
 
@@ -45,4 +46,26 @@ def read_probes(texts: Sequence[str]) -> dict[str, str]:
         if named[1] in found:
             raise click.BadParameter(f"two probes have the name {named[1]!r}")
         found[named[1]] = named[2]
+    return found
+
+
+def budget_of(limits: Sequence[str]) -> dict[str, float]:
+    """The fields of a service's budget, from texts such as `unavailable_max=1s`.
+
+    Raises:
+        click.BadParameter: there is no such limit, or its value cannot be read.
+    """
+    from conclave.tools.drill.plan.notation import fields_of, quantity_of
+    from conclave.tools.drill.plan.service import ServiceBudget
+
+    known, found = fields_of(ServiceBudget), dict[str, float]()
+    for text in limits:
+        name, _, value = text.partition("=")
+        if name not in known:
+            raise click.BadParameter(f"{text!r}: use {', '.join(known)}", param_hint="--budget")
+        field = known[name].name
+        try:
+            found[field] = quantity_of(field).read(value)
+        except ValueError as error:
+            raise click.BadParameter(f"{text!r}: {error}", param_hint="--budget") from error
     return found

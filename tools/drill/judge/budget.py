@@ -13,6 +13,10 @@ from conclave.tools.drill.plan.service import ServiceBudget
 from conclave.tools.drill.report.document import UNKNOWN, BudgetLine, Report
 
 INFINITE: Final = inf
+SERVED_MS: Final = 15_000.0
+"""A service has this long to recover after the last fault, unless its budget allows more."""
+TWO_LEADERS_MS: Final = 1_000.0
+"""A leader that was suspended needs a moment to notice that its lease has ended."""
 
 
 def budget_lines(budget: Budget, report: Report) -> Iterator[BudgetLine]:
@@ -52,7 +56,17 @@ def service_budget_lines(services: Iterable[ServiceRun], report: Report) -> Iter
             "p99_max_ms": found.p99_ms,
         }
         known = figures if service.probes or service.answers else dict.fromkeys(figures)
-        yield from _lines(service.budget, known, f"{service.name}.")
+        promised = {
+            "two_leaders_max_ms": found.two_leaders_max_ms,
+            "no_leader_max_ms": found.no_leader_max_ms,
+            "stale_max_ms": found.stale_max_ms,
+        }
+        # Two leaders, and a state that does not end, are no pass without a budget either.
+        usual = {f"{kind.replace('-', '_')}_max_ms": SERVED_MS for kind in found.lasting}
+        if found.two_leaders_max_ms is not None:
+            usual["two_leaders_max_ms"] = TWO_LEADERS_MS
+        budget = ServiceBudget(**{**usual, **service.budget.limits})
+        yield from _lines(budget, {**known, **promised}, f"{service.name}.")
 
 
 def _lines(

@@ -45,7 +45,7 @@ from conclave.tools.drill.judge.measure import (
     windows_of,
 )
 from conclave.tools.drill.judge.resolve_unknown import compaction_gap, with_known_outcomes
-from conclave.tools.drill.judge.service import ServiceRun, service_results
+from conclave.tools.drill.judge.service import ServiceRun, service_results, writes_check
 from conclave.tools.drill.plan.drill import Budget, Steady
 from conclave.tools.drill.plan.service import ServiceBudget
 from conclave.tools.drill.probe.message import Recording
@@ -79,6 +79,7 @@ class Run(msgspec.Struct, frozen=True, kw_only=True):
     leader_loss: Literal["fast", "etcd", ""] = ""
     """As in the report; "" = the only way of the engine."""
     nodes: int
+    endpoints: dict[str, str] = {}
     budget: Budget = Budget()
     steady: Steady = Steady()
     plan: str = ""
@@ -181,7 +182,7 @@ def measure_run(run: Run, history: History) -> Report:
     samples = samples_of(history.operations, recording.began_ns, recording.ended_ns)
     first_ms = phases(run.injections, ended_ms).get("before", (0.0, 0.0))[1]
     stall_ms = stall_of(samples, first_ms)
-    services = {service.name for service in run.services}
+    services = {name for each in run.services for name in (each.name, *each.replicas)}
     on_cluster = [each for each in run.injections if {*each.nodes} - services or not each.nodes]
     losses = leader_losses(on_cluster, run.events)
     leaderless_ms = stall_of(samples, first_ms, 0.5)
@@ -195,6 +196,8 @@ def measure_run(run: Run, history: History) -> Report:
         engine=run.engine,
         leader_loss=run.leader_loss,
         nodes=run.nodes,
+        endpoints=run.endpoints,
+        warnings=tuple(_warnings(run.injections)),
         began=run.began,
         duration_ms=ended_ms,
         environment={
@@ -220,6 +223,15 @@ def measure_run(run: Run, history: History) -> Report:
     )
 
 
+def _warnings(injections: Sequence[Injection]) -> Iterator[str]:
+    """Yield the faults that did less than their step says."""
+    for number, fault in enumerate((each for each in injections if each.harmful), 1):
+        if fault.warning:
+            yield f"fault {number} left ways open: {fault.warning}"
+        if fault.idle:
+            yield f"fault {number} impaired nothing: {fault.text}"
+
+
 def _all_budget_lines(run: Run, report: Report, slower: float = 1.0) -> tuple[BudgetLine, ...]:
     """Compare the run with all of its limits, each multiplied by `slower`."""
     services = (replace(each, budget=_eased(each.budget, slower)) for each in run.services)
@@ -231,12 +243,19 @@ def _all_budget_lines(run: Run, report: Report, slower: float = 1.0) -> tuple[Bu
 
 def _eased(budget: SomeBudget, slower: float) -> SomeBudget:
     limits = {name: getattr(budget, name) for name in budget.__struct_fields__}
-    return type(budget)(**{name: limit and limit * slower for name, limit in limits.items()})
+    # A busy machine makes no second leader.
+    eased = {
+        name: limit and limit * slower
+        for name, limit in limits.items()
+        if name != "two_leaders_max_ms"
+    }
+    return replace(budget, **eased)
 
 
 def _user_checks(run: Run, report: Report) -> Iterator[CheckResult]:
     """Yield whether the user's services survived, and a command that failed."""
-    for service in report.services:
+    for recorded, service in zip(run.services, report.services, strict=True):
+        yield from writes_check(recorded, service)
         lost = service.outcome in ("died", "down")
         yield CheckResult(
             name=f"service {service.name}",
@@ -342,6 +361,9 @@ def _void_reasons(run: Run, report: Report) -> Iterator[Reason]:
             f"too little traffic{when}: {rate:.0f} operations per second were "
             f"acknowledged, {needed:.0f} are needed"
         )
+    faults = [each for each in report.injections if each.harmful]
+    if faults and all(each.idle for each in faults):
+        texts.append(f"no fault impaired anything, such as {faults[0].text}")
     if not run.recording.settled:
         texts.append(f"the final state is not known: {run.recording.note}")
     texts += [f"{each.name}: {each.note}" for each in report.checks if each.result == "unknown"]

@@ -2,7 +2,7 @@
 
     service.unavailable   the first probe without an answer was sent `late_ms` before the event
     service.available     the outage took `after_ms`
-    service.exited        it has died, unless a step or a user ended it
+    service.exited        it has died, unless a step or a user ended it, or it is started again
 
 Outages count from the first step on. An outage belongs to the last fault before its first error.
 """
@@ -11,11 +11,19 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from typing import Any, cast
+from typing import Any, Final, TypeVar, cast
 
 import msgspec
 
 from conclave.cluster.document import Exit, ending
+from conclave.tools.drill.judge.excerpt import LogLine, excerpt
+from conclave.tools.drill.judge.promise import (
+    PromiseRun,
+    leader_spans,
+    listed_stale,
+    stale_spans,
+    writes_of,
+)
 from conclave.tools.drill.judge.users import (
     ProbeResult,
     by_probe,
@@ -27,8 +35,18 @@ from conclave.tools.drill.judge.users import (
     worst_second,
 )
 from conclave.tools.drill.plan.service import ServiceBudget
-from conclave.tools.drill.report.document import Injection, ServiceOutage, ServiceResult
+from conclave.tools.drill.report.document import (
+    CheckResult,
+    Injection,
+    ServiceOutage,
+    ServiceResult,
+    ServiceSpan,
+)
 from conclave.tools.quantity import percentile
+
+IDS_SHOWN: Final = 10
+CAUSE_MS: Final = 500.0
+Effect = TypeVar("Effect", ServiceOutage, ServiceSpan)
 
 
 class ServiceRun(msgspec.Struct, frozen=True, kw_only=True):
@@ -44,6 +62,10 @@ class ServiceRun(msgspec.Struct, frozen=True, kw_only=True):
     """Why it did not answer any more after all faults had ended; "" = it did."""
     logs: dict[int, tuple[str, ...]] = {}
     """Its log lines around events, by the `seq` of the event."""
+    lines: tuple[LogLine, ...] = ()
+    """The unusual lines of its log, with their times."""
+    replicas: tuple[str, ...] = ()
+    promises: PromiseRun = PromiseRun()
 
 
 def service_results(
@@ -76,19 +98,83 @@ def service_results(
         lengths: dict[str, list[float]] = defaultdict(list)
         for each in outages:
             lengths[each.probe].append(each.length_ms(ended_ms))
-        death = next((event for event in own if is_death(event)), None)
+        death, restarts = _death_of(service, events)
         result = ServiceResult(
             name=service.name,
             outcome="died" if death is not None else "down" if service.down else "passed",
-            reason=service.down if death is None else _reason(death),
+            reason=service.down if death is None else _reason(death, service.name),
             log=() if death is None else service.logs.get(death.get("seq", 0), ()),
             unavailable_max_ms=max(map(max, lengths.values()), default=0.0),
             unavailable_total_ms=max(map(sum, lengths.values()), default=0.0),
             probes=service.probes,
             failed=service.failed,
-            outages=tuple(outages),
+            outages=tuple(_explained(each, service, injections) for each in outages),
+            replicas=service.replicas,
+            restarts=restarts,
         )
+        result = _with_promises(result, service, injections, ended_ms)
         yield _with_requests(result, answers, injections, ended_ms) if answers else result
+
+
+def _death_of(
+    service: ServiceRun, events: Sequence[Mapping[str, Any]]
+) -> tuple[Mapping[str, Any] | None, int]:
+    """Return the exit after which a replica stayed down, and how often the supervisor or the engine
+    has brought one back."""
+    deaths: dict[str, Mapping[str, Any]] = {}
+    returning, restarts = set[str](), 0
+    for event in events:
+        name, kind = event.get("node", ""), event["type"]
+        if name not in (service.name, *service.replicas):
+            continue
+        if is_death(event):
+            deaths.setdefault(name, event)
+        elif kind == "service.backoff" and name in deaths:
+            returning.add(name)
+        elif kind == "service.failed":
+            returning.discard(name)
+        elif kind == "service.ready" and name in returning:
+            returning.remove(name)
+            del deaths[name]
+            restarts += 1
+    return next(iter(deaths.values()), None), restarts
+
+
+def _with_promises(
+    result: ServiceResult, service: ServiceRun, injections: Sequence[Injection], ended_ms: float
+) -> ServiceResult:
+    """Return the result with the figures of the promises that were asked."""
+    run = service.promises
+    leads = leader_spans(run, ended_ms) if run.leads else None
+    stale = stale_spans(run, ended_ms) if run.fresh and run.commits else None
+
+    def longest_ms(spans: list[ServiceSpan] | None, kind: str) -> float | None:
+        lengths = (each.length_ms(ended_ms) for each in spans or () if each.kind == kind)
+        return None if spans is None else round(max(lengths, default=0.0), 3)
+
+    def explained(span: ServiceSpan) -> ServiceSpan:
+        if span.kind == "leader":
+            return span
+        # The last good answer, or the last commit, may precede the fault by a moment.
+        cause = _cause(injections, span.began_ms + min(span.length_ms(ended_ms), CAUSE_MS))
+        return _explained(msgspec.structs.replace(span, injection=cause), service, injections)
+
+    spans = sorted([*(leads or ()), *listed_stale(stale or (), ended_ms)], key=lambda e: e.began_ms)
+    return msgspec.structs.replace(
+        result,
+        two_leaders_max_ms=longest_ms(leads, "two-leaders"),
+        no_leader_max_ms=longest_ms(leads, "no-leader"),
+        stale_max_ms=longest_ms(stale, "stale"),
+        writes=None if run.writes is None else writes_of(run.writes),
+        spans=tuple(map(explained, spans)),
+    )
+
+
+def _explained(effect: Effect, service: ServiceRun, injections: Sequence[Injection]) -> Effect:
+    """Return an outage or a span with the lines of the log since its fault."""
+    causes = (each.at_ms for each in injections if each.number == effect.injection)
+    lines = excerpt(service.lines, next(causes, effect.began_ms), effect.began_ms)
+    return msgspec.structs.replace(effect, log=lines or effect.log)
 
 
 def _with_requests(
@@ -186,6 +272,26 @@ def is_death(event: Mapping[str, Any]) -> bool:
     return event["type"] == "service.exited" and not event["expected"]
 
 
-def _reason(death: Mapping[str, Any]) -> str:
+def _reason(death: Mapping[str, Any], service: str) -> str:
     detail = f": {death['detail']}" if death["detail"] else ""
-    return f"it ended by itself ({ending(cast(Exit, death))}){detail}"
+    subject = "it" if death["node"] == service else death["node"]
+    return f"{subject} ended by itself ({ending(cast(Exit, death))}){detail}"
+
+
+def writes_check(service: ServiceRun, result: ServiceResult) -> Iterator[CheckResult]:
+    """Yield whether the service has kept its writes, if it has `writes`."""
+    name, writes = f"writes of {service.name}", result.writes
+    if "writes" not in service.promises.keys:
+        return
+    if writes is None:
+        yield CheckResult(
+            name=name, result="unknown", note=f"no list: {service.promises.list_error}"
+        )
+        return
+    wrong = {"acknowledged writes were lost": writes.lost, "writes were doubled": writes.doubled}
+    findings = tuple(
+        f"{len(ids)} {what}: {' '.join(map(str, ids[:IDS_SHOWN]))}{' …' * (len(ids) > IDS_SHOWN)}"
+        for what, ids in wrong.items()
+        if ids
+    )
+    yield CheckResult(name=name, result="violated" if findings else "ok", findings=findings)

@@ -1,59 +1,174 @@
-"""Decides whether a drill has found its weakness in a service. Pure."""
+"""Decides whether a drill has found its weakness in a service. Pure.
+
+found        something went wrong, whichever probe or promise shows it
+no           nothing went wrong, and the service has the keys that would show it
+not tested   it lacks such a key, or the drill could not be run or judged
+"""
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+from typing import Final
+
 import msgspec
 
-from conclave.tools.drill.library.weakness import ALLOWED_MS, FAILED_MAX, WAIT_MAX_MS
-from conclave.tools.drill.report.document import Outcome, Report, ServiceResult
+from conclave.tools.drill.judge.budget import TWO_LEADERS_MS
+from conclave.tools.drill.library.weakness import ALLOWED_MS, WEAKNESSES, Target
+from conclave.tools.drill.report.document import Outcome, Report, ServiceOutage, ServiceSpan
+
+FAILED_MAX: Final = 0.1
+"""Share of failed requests. A client that still asks a member that hangs fails with every third."""
+WAIT_MAX: Final = 0.6
+"""How long 99 % of the requests may take, as a share of the allowed outage: longer than an
+election, and less than two late messages take."""
+HAND_OVERS: Final = frozenset({"lease", "leader-cut"})
+"""Faults after which a correct replica steps down."""
+LEASE_MS_MAX: Final = 60_000.0
+"""A drill waits for a longer lease only on request."""
+ISOLATE_NODES_MIN: Final = 3
 
 
 class Finding(msgspec.Struct, frozen=True, kw_only=True):
-    """The result of one drill."""
+    """The result of one drill. A figure that is None was not measured."""
 
     found: bool | None = None
-    """Whether the service has the weakness; None = not known."""
+    """Whether the service has the weakness; None = not tested."""
+    needs: str = ""
+    """The key of the service that would test it."""
+    undecided: bool = False
+    """The drill was void or aborted."""
     outage_ms: float | None = None
     """The longest outage. If the weakness shows after the fault, it counts from the fault's end."""
     failed_share: float | None = None
     """Share of failed requests in the whole drill."""
     p99_ms: float | None = None
     """How long 99 % of the requests took at most while faults were active."""
+    two_leaders_ms: float | None = None
+    no_leader_ms: float | None = None
+    stale_ms: float | None = None
+    lost: int | None = None
+    doubled: int | None = None
     reason: str = ""
-    """Why it is not known, or how the service died."""
+    """Why it was not tested, or how the service died."""
     report: str = ""
     """What `conclave drill report` takes."""
 
 
-def finding(report: Report, service: str, *, lasting: bool) -> Finding:
-    """Return what a drill has found.
+def not_testable(fault: str, target: Target, *, named: bool) -> Finding | None:
+    """Return why a drill is not worth running; None = it is.
+
+    Args:
+        named: the user has asked for this drill.
+    """
+    missing = WEAKNESSES[fault].missing(target.keys)
+    if missing and fault in ("leader-cut", "restore"):
+        return Finding(needs=missing, reason=f"it needs '{missing}'")
+    if fault in HAND_OVERS and not target.lease_ms:
+        return Finding(reason="it holds no lease")
+    if fault in HAND_OVERS and target.lease_ms > LEASE_MS_MAX and not named:
+        return Finding(reason=f"a lease lasts {target.lease_ms / 1e3:g} s: --faults {fault}")
+    if fault == "restore" and not target.snapshot:
+        return Finding(reason="a real etcd cannot be restored while it runs")
+    if fault == "isolate" and len(target.nodes) < ISOLATE_NODES_MIN:
+        return Finding(reason=f"it needs {ISOLATE_NODES_MIN} members")
+    return None
+
+
+def verdict(fault: str, target: Target, report: Report, *, lock_is_free: bool = False) -> Finding:
+    """Return the result of a row: what the drill has found, as far as the service could show it.
+
+    Args:
+        lock_is_free: after the drill, no key had a lease.
+    """
+    weakness, keys = WEAKNESSES[fault], target.keys
+    elects = "leads" in keys and "replicas" in keys
+    # A replica that has stepped down waits until its own old lease has ended.
+    grace_ms = target.lease_ms if "leads" in keys and weakness.lasting else 0.0
+    found = finding(
+        report,
+        target.service,
+        lasting=weakness.lasting,
+        allowed_ms=target.allowed_ms,
+        grace_ms=grace_ms,
+        keeps_writes=fault != "restore",
+    )
+    (result,) = (each for each in report.services if each.name == target.service)
+    # Alone, a holder that has handed over to another program looks like one that is down.
+    handed_over = fault in HAND_OVERS and not (elects or lock_is_free or result.outcome == "died")
+    missing = weakness.missing(keys)
+    if missing and not found.undecided and (handed_over or not found.found):
+        return msgspec.structs.replace(
+            found, found=None, needs=missing, reason=f"it needs '{missing}'"
+        )
+    return found
+
+
+def finding(
+    report: Report,
+    service: str,
+    *,
+    lasting: bool,
+    allowed_ms: float = ALLOWED_MS,
+    grace_ms: float = 0.0,
+    keeps_writes: bool = True,
+) -> Finding:
+    """Return what a drill has seen.
 
     Args:
         lasting: the weakness shows after the fault.
+        grace_ms: the service may be without a leader for this much longer.
+        keeps_writes: the fault itself takes no write back.
     """
-    if report.exit_code in (Outcome.VOID, Outcome.ABORTED):
-        return Finding(reason=report.reasons[0] if report.reasons else report.outcome)
     (result,) = (each for each in report.services if each.name == service)
     faults = [each for each in report.injections if each.harmful]
     since_ms = max((each.ended_ms or 0.0 for each in faults), default=0.0) if lasting else 0.0
-    outage_ms = _longest_ms(result, since_ms, report.duration_ms)
-    share, p99_ms = result.failed_share or 0.0, result.p99_ms
-    costly = share > FAILED_MAX or (p99_ms is not None and p99_ms > WAIT_MAX_MS)
-    return Finding(
-        found=result.outcome in ("died", "down")
-        or outage_ms > ALLOWED_MS
-        or (costly and not lasting),
-        outage_ms=outage_ms,
-        failed_share=share,
-        p99_ms=p99_ms,
+
+    def longest_ms(kind: str, whole_ms: float | None) -> float | None:
+        spans = (each for each in result.spans if each.kind == kind)
+        return (
+            _longest_ms(spans, since_ms, report.duration_ms) if lasting and whole_ms else whole_ms
+        )
+
+    writes = result.writes if keeps_writes else None
+    seen = Finding(
+        outage_ms=_longest_ms(result.outages, since_ms, report.duration_ms)
+        if result.probes
+        else None,
+        failed_share=result.failed_share,
+        p99_ms=result.p99_ms,
+        two_leaders_ms=result.two_leaders_max_ms,
+        no_leader_ms=longest_ms("no-leader", result.no_leader_max_ms),
+        stale_ms=longest_ms("stale", result.stale_max_ms),
+        lost=len(writes.lost) if writes else None,
+        doubled=len(writes.doubled) if writes else None,
         reason=result.reason,
     )
+    # No state of the machine excuses these.
+    if seen.lost or seen.doubled or (seen.two_leaders_ms or 0.0) > TWO_LEADERS_MS:
+        return msgspec.structs.replace(seen, found=True)
+    if faults and all(each.idle for each in faults):
+        return Finding(reason="the fault impaired nothing")
+    failed_step = any(check.name == "exec" for check in report.checks)
+    if failed_step or report.exit_code in (Outcome.VOID, Outcome.ABORTED):
+        return Finding(undecided=True, reason=(*report.reasons, report.outcome)[0])
+    unserved_ms = max(seen.outage_ms or 0.0, (seen.no_leader_ms or 0.0) if result.replicas else 0.0)
+    costly = (seen.failed_share or 0.0) > FAILED_MAX or (seen.p99_ms or 0.0) > WAIT_MAX * allowed_ms
+    found = (
+        result.outcome in ("died", "down")
+        or unserved_ms > allowed_ms + grace_ms
+        or (seen.stale_ms or 0.0) > allowed_ms
+        or (costly and not lasting and keeps_writes)
+        or bool(result.replicas and "no-leader" in result.lasting)
+    )
+    return msgspec.structs.replace(seen, found=found)
 
 
-def _longest_ms(result: ServiceResult, since_ms: float, ended_ms: float) -> float:
-    """Return the longest time without service after a moment."""
+def _longest_ms(
+    spans: Iterable[ServiceOutage | ServiceSpan], since_ms: float, ended_ms: float
+) -> float:
+    """Return the longest of these times after a moment."""
     lengths = [
         (ended_ms if each.ended_ms is None else each.ended_ms) - max(each.began_ms, since_ms)
-        for each in result.outages
+        for each in spans
     ]
     return max([0.0, *lengths])

@@ -1,27 +1,25 @@
 """The ready-made drills for services. Each finds one weakness of a client of etcd. Pure.
 
-    each member in turn  is killed │ hangs │ is cut off │ is slow    a client with one endpoint is
-                                                                     found every time
-    the watch            ends while the history is compacted
-    the lock's holder    is suspended until its lease has ended
-
-A fault lasts for `FAULT_MS`. A service that is served by another member in time comes back within
-`ALLOWED_MS`, also if the cluster has to elect a leader first. One with the weakness comes back when
-the fault ends, or not at all.
+All times follow from the longest outage that is allowed. A fault lasts longer than that. A service
+that turns to another member comes back in time, also if the cluster has to elect a leader first.
+One with the weakness comes back when the fault ends, or not at all.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from shlex import quote
 from typing import Final, NamedTuple
 
 from conclave.tools.drill.plan.drill import Drill, Steady, Workload
 from conclave.tools.drill.plan.service import ServicePlan
 from conclave.tools.drill.plan.step import (
     Compact,
+    Exec,
     Heal,
     Kill,
     Link,
+    Partition,
     Pause,
     Resume,
     Sleep,
@@ -30,23 +28,17 @@ from conclave.tools.drill.plan.step import (
     Wait,
 )
 
-FAULT_MS: Final = 8_000
-"""Longer than a client needs that turns to another member."""
 ALLOWED_MS: Final = 5_000.0
 """A real etcd needs up to 2 s for a new leader, and a client has to give up a request first."""
-FAILED_MAX: Final = 0.1
-"""Share of failed requests. A client that still asks a member that hangs fails with every third."""
-WAIT_MAX_MS: Final = 3_000.0
-"""How long 99 % of the requests may take: longer than an election, and less than two late messages
-take."""
-REST_MS: Final = 2_000.0
-DELAY_MS: Final = 2_000.0
 LEASE_MARGIN_MS: Final = 3_000
+"""etcd ends a lease up to half a second late, and another replica needs time to take over."""
+LOST_ANSWERS: Final = 3
 WORKLOAD: Final = Workload(
     writers=2, rate=50.0, linearizable=20.0, serializable=10.0, watchers=1, leases=1
 )
 """Light, because the service is judged, not the cluster."""
-STEADY: Final = Steady(operations_min=10.0, patience_ms=60_000.0)
+STEADY: Final = Steady(for_ms=1_000.0, operations_min=10.0, patience_ms=60_000.0)
+CONVERGED: Final = Wait(until="converged", timeout_ms=60_000.0)
 
 
 class Target(NamedTuple):
@@ -56,6 +48,22 @@ class Target(NamedTuple):
     nodes: Sequence[str]
     lease_ms: float
     """The longest time after which a lease of the service ends."""
+    keys: Collection[str] = ("probe",)
+    """Which of `probe`, `leads`, `writes`, `fresh` and `replicas` the service has."""
+    allowed_ms: float = ALLOWED_MS
+    """The longest outage that is no weakness."""
+    snapshot: str = ""
+    """The file for the snapshot of `restore`; "" = the engine cannot be restored while it runs."""
+
+    @property
+    def fault(self) -> Sleep:
+        """Waits longer than a service needs that has no weakness."""
+        return Sleep(for_ms=1.4 * self.allowed_ms)
+
+    @property
+    def rest(self) -> Sleep:
+        """Keeps two faults apart."""
+        return Sleep(for_ms=0.2 * self.allowed_ms)
 
 
 class Weakness(NamedTuple):
@@ -69,44 +77,69 @@ class Weakness(NamedTuple):
     """Completes "…: ", for the title of the drill."""
     steps: Callable[[Target], Iterator[Step]]
     lasting: bool = False
-    """It shows after the fault: the service does not come back."""
+    """Outages count only after the fault, because no client could avoid them before."""
+    needs: tuple[tuple[str, ...], ...] = (("probe", "fresh", "writes", "leads"),)
+    """The keys that show that a service does not have it: one of each group."""
+
+    def missing(self, keys: Collection[str]) -> str:
+        """Return the first key that it needs besides these; "" = none."""
+        return next((group[0] for group in self.needs if not {*group} & {*keys}), "")
 
 
-def _in_turn(step: Callable[[str, str], Step], end: Step) -> Callable[[Target], Iterator[Step]]:
-    """Return the steps of a fault that each member has for a time, one after the other.
-
-    Args:
-        step: takes the names of the service and of the member.
-    """
+def _in_turn(step: Callable[[Target, str], Step], end: Step) -> Callable[[Target], Iterator[Step]]:
+    """Return the steps of a fault that each member has for a time, one after the other. So a client
+    with one endpoint is found every time."""
 
     def steps(target: Target) -> Iterator[Step]:
         for node in target.nodes:
-            yield step(target.service, node)
-            yield Sleep(for_ms=FAULT_MS)
-            yield end
-            yield Wait(until="converged", timeout_ms=60_000.0)
-            yield Sleep(for_ms=REST_MS)
+            yield from (step(target, node), target.fault, end, CONVERGED, target.rest)
 
     return steps
+
+
+def _cut(target: Target, node: str) -> Step:
+    return Link(ways=(f"{target.service}-{node}",), blocked=True)
+
+
+def _slow(target: Target, node: str) -> Step:
+    return Link(ways=(f"{target.service}-{node}",), delay_ms=0.4 * target.allowed_ms)
+
+
+def _quorum(target: Target) -> Iterator[Step]:
+    yield from (Kill(nodes=("majority",)), target.fault, Start(), CONVERGED, target.fault)
 
 
 def _compaction(target: Target) -> Iterator[Step]:
     """The members restart one by one while the service is cut off, so its streams end. Its watches
     can only go on from a revision that is compacted."""
-    yield Link(ways=(f"{target.service}-all",), blocked=True)
-    yield Kill(nodes=("all",), rolling=True)
-    yield Wait(until="converged", timeout_ms=60_000.0)
-    yield Sleep(for_ms=REST_MS)
-    yield Compact()
-    yield Heal()
-    yield Sleep(for_ms=ALLOWED_MS + REST_MS)
+    yield from (_cut(target, "all"), Kill(nodes=("all",), rolling=True), CONVERGED, target.rest)
+    yield from (Compact(), Heal(), target.fault)
 
 
 def _lease(target: Target) -> Iterator[Step]:
-    yield Pause(nodes=(target.service,))
-    yield Sleep(for_ms=target.lease_ms + LEASE_MARGIN_MS)
-    yield Resume(nodes=(target.service,))
-    yield Sleep(for_ms=ALLOWED_MS + REST_MS)
+    holder = f"{target.service}.leader" if "leads" in target.keys else target.service
+    yield from (Pause(nodes=(holder,)), Sleep(for_ms=target.lease_ms + LEASE_MARGIN_MS))
+    yield from (Resume(), target.fault)
+
+
+def _leader_cut(target: Target) -> Iterator[Step]:
+    yield Link(ways=(f"{target.service}.leader-all",), blocked=True)
+    yield from (Sleep(for_ms=target.lease_ms + LEASE_MARGIN_MS), Heal(), target.fault)
+
+
+def _answer(target: Target) -> Iterator[Step]:
+    for _ in range(LOST_ANSWERS):
+        yield Link(ways=(f"{target.service}-all",), answer="lost", count=1)
+        yield from (Sleep(for_ms=0.6 * target.allowed_ms), Heal())
+    yield target.rest
+
+
+def _restore(target: Target) -> Iterator[Step]:
+    """A watch waits for its next revision. That takes as long as the time since the snapshot."""
+    file = quote(target.snapshot)
+    yield from (Exec(command=f"conclave snapshot save {file}"), target.fault, target.fault)
+    yield Exec(command=f"conclave snapshot restore {file} --yes && rm {file}")
+    yield from (CONVERGED, target.fault)
 
 
 WEAKNESSES: Final[Mapping[str, Weakness]] = {
@@ -126,15 +159,26 @@ WEAKNESSES: Final[Mapping[str, Weakness]] = {
         "keeps a connection that is dead",
         "keep-alive, and a time limit for each request",
         "each member in turn is cut off from the service",
-        _in_turn(lambda service, node: Link(ways=(f"{service}-{node}",), blocked=True), Heal()),
+        _in_turn(_cut, Heal()),
     ),
     "slow": Weakness(
         "stays with a member that is slow",
         "a time limit for each request, then another member",
-        "each member in turn answers the service 2 s late",
-        _in_turn(
-            lambda service, node: Link(ways=(f"{service}-{node}",), delay_ms=DELAY_MS), Heal()
-        ),
+        "each member in turn answers the service late",
+        _in_turn(_slow, Heal()),
+    ),
+    "isolate": Weakness(
+        "stays with a member that has no leader",
+        "a time limit for each request; for watches, 'require leader'",
+        "each member in turn is cut off from its peers",
+        _in_turn(lambda _, node: Partition(groups=((node,),)), Heal()),
+    ),
+    "quorum": Weakness(
+        "does not come back after a lost quorum",
+        "try again for as long as it takes, with a short pause",
+        "a majority of the members is killed, and started again",
+        _quorum,
+        lasting=True,
     ),
     "compaction": Weakness(
         "loses its watch when the history is compacted",
@@ -142,16 +186,43 @@ WEAKNESSES: Final[Mapping[str, Weakness]] = {
         "its watch is cut off while the history is compacted",
         _compaction,
         lasting=True,
+        needs=(("fresh",),),
     ),
     "lease": Weakness(
         "does not notice that its lease has ended",
-        "when the lease is not found: take a new one, and the lock again",
+        "when the lease is not found: step down, and take a new one",
         "the lock's holder is suspended until its lease has ended",
         _lease,
         lasting=True,
+        needs=(("leads",), ("replicas",)),
+    ),
+    "leader-cut": Weakness(
+        "goes on leading when it is cut off from etcd",
+        "step down when the lease was not renewed in time, without waiting for an answer",
+        "the replica that leads is cut off from etcd until its lease has ended",
+        _leader_cut,
+        lasting=True,
+        needs=(("leads",), ("replicas",)),
+    ),
+    "answer": Weakness(
+        "repeats a write whose answer was lost",
+        "after a time-out, read before writing again, or write with a comparison",
+        "writes are applied, and the service hears 'request timed out'",
+        _answer,
+        lasting=True,
+        needs=(("writes",),),
+    ),
+    "restore": Weakness(
+        "keeps its old data after a restore",
+        "read all keys again when the revision goes back",
+        "the cluster is restored to an older snapshot",
+        _restore,
+        needs=(("fresh",),),
     ),
 }
 """By the names of the faults."""
+USUAL: Final = tuple(fault for fault in WEAKNESSES if fault != "restore")
+"""A restore takes the user's writes back, so it runs only on request."""
 
 
 def service_drill(fault: str, target: Target) -> Drill:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 
 from conclave.tools.drill.plan.drill import Drill
+from conclave.tools.drill.plan.service import commands_of
 from conclave.tools.drill.plan.step import At, Every, Exec, Parallel, Repeat, Step
 from conclave.tools.drill.plan.variable import as_written
 
@@ -13,17 +14,10 @@ def programs_of(drill: Drill) -> list[str]:
     """Return the commands of services, their checks, steps and nodes, and the containers that the
     drill may break, as they stand in the file."""
     services = drill.services.values()
-    checks = [
-        check
-        for plan in services
-        for check in (plan.ready, plan.probe, *plan.probes.values())
-        if check
-    ]
     found = [
         drill.cluster.settings.get("etcd", "") if drill.cluster else "",
-        *(plan.run for plan in services),
+        *commands_of(drill.services),
         *(f"container {plan.container}" for plan in services if plan.container),
-        *(check.command for check in checks),
         *(
             step.command
             for step in _single((*drill.setup, *drill.steps, *drill.always))

@@ -7,99 +7,33 @@
         probe: {http: "http://127.0.0.1:{port}/lock", every: 50ms}
         budget: {unavailable_max: 2s}
 
-`settings_of` translates such an entry into the settings that the supervisor takes.
+The keys are those of `cluster.service_settings.declaration`. This module adds what only drill files
+have: variables, and services that the cluster runs already.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from typing import Any, Final
 
 import msgspec
 
 from conclave.cluster.errors import BadRequest
 from conclave.cluster.service_settings import (
-    URL,
-    Check,
+    SERVICES_MAX,
     ServiceSettings,
-    build_settings,
-    read_check,
+    declaration,
     start_order,
     validate,
 )
-from conclave.tools.drill.plan.variable import as_written, variables_in
+from conclave.cluster.service_settings.declaration import ProbePlan, ReadyPlan, ServicePlan
+from conclave.cluster.service_settings.settings import ROLES, ServiceBudget
+from conclave.tools.drill.plan.variable import for_shell, variables_in
 
+__all__ = ["ProbePlan", "ReadyPlan", "ServiceBudget", "ServicePlan"]
 
-class ReadyPlan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """The drill waits until the service passes this check. It takes one of the first three keys."""
-
-    http: str = ""
-    """A URL that answers with status 200 to 399."""
-    tcp: str = ""
-    """`HOST:PORT` that accepts connections."""
-    command: str = ""
-    """A command with exit code 0."""
-    timeout_ms: float = 10_000.0
-    """Give up after this time."""
-
-
-class ProbePlan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """This check is repeated to measure outages, failures and waiting times. It takes one of the
-    first three keys."""
-
-    http: str = ""
-    """A URL that answers with status 200 to 399."""
-    tcp: str = ""
-    """`HOST:PORT` that accepts connections."""
-    command: str = ""
-    """A command with exit code 0."""
-    every_ms: float = 100.0
-    """Time between two probes on average. Each comes at an irregular moment, also if earlier ones
-    are not answered yet."""
-    timeout_ms: float = 1_000.0
-    """A probe without an answer fails after this time."""
-
-
-class ServiceBudget(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """What the drill may cost the users of the service. Without a value, there is no limit."""
-
-    unavailable_max_ms: float | None = None
-    """The longest outage."""
-    unavailable_total_ms: float | None = None
-    """All outages together."""
-    failed_max: float | None = None
-    """Share of failed requests in the whole drill."""
-    p99_max_ms: float | None = None
-    """How long 99 % of the requests may take while faults are active."""
-
-
-class ServicePlan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """Your own program. `{port}` stands for its port, also in checks."""
-
-    run: str = ""
-    """The command. Default: the cluster already has a service of this name."""
-    container: str = ""
-    """A container that runs already, instead of a command: its name, such as `shop-1` or
-    `podman:shop-1`. The drill leaves it running."""
-    port: int = 0
-    """Default: a free port; for a container, the first that it publishes."""
-    env: dict[str, str] = {}
-    """Environment variables, beside those that tell where the cluster is."""
-    depends_on: tuple[str, ...] = ()
-    """Services that are started before it."""
-    ready: ReadyPlan | None = None
-    """When the service is ready."""
-    probe: ProbePlan | None = None
-    """What its users ask of it."""
-    probes: dict[str, ProbePlan] = {}
-    """Several probes by name, such as `read` and `write`, instead of `probe`. The budget holds for
-    each."""
-    budget: ServiceBudget = ServiceBudget()
-    """What the drill may cost its users."""
-
-    @property
-    def added(self) -> bool:
-        """Whether the drill adds it to the cluster, and removes it at the end."""
-        return bool(self.run or self.container)
+COMMANDS: Final = frozenset({"run", "command", "put", "list"})
+"""The fields that the shell reads."""
 
 
 def settings_of(name: str, plan: ServicePlan) -> ServiceSettings:
@@ -108,24 +42,61 @@ def settings_of(name: str, plan: ServicePlan) -> ServiceSettings:
     Raises:
         BadRequest: the entry cannot work.
     """
-    ready = plan.ready or ReadyPlan()
-    settings = build_settings(
-        name,
-        str(as_written(plan.run)) if plan.run else (),  # the shell replaces the variables
-        container=plan.container,
-        port=plan.port,
-        env=_variables_of_commands(plan) | {k: str(value) for k, value in plan.env.items()},
-        ready=_check_text(plan.ready) if plan.ready else None,
-        ready_timeout_ms=ready.timeout_ms,
-        depends_on=plan.depends_on,
-    )
-    settings = msgspec.structs.replace(
-        settings,
-        probe=_check(plan.probe) if plan.probe else None,
-        probes={each: _check(probe) for each, probe in plan.probes.items()},
-    )
+    env = variables_in(tuple(commands_of(plan))) | plan.env
+    settings = declaration.settings_of(name, _plain(msgspec.structs.replace(plan, env=env)))
     validate(settings)
     return settings
+
+
+def commands_of(part: object) -> Iterator[str]:
+    """Yield the commands of a service and of its checks."""
+    if isinstance(part, dict):
+        for each in part.values():
+            yield from commands_of(each)
+    elif isinstance(part, msgspec.Struct):
+        for name, value in msgspec.structs.asdict(part).items():
+            yield from [value] if name in COMMANDS else commands_of(value)
+
+
+def _plain(part: Any, field: str = "") -> Any:
+    """Return a plan with plain texts. Commands keep `${NAME}`, which their shell replaces."""
+    if isinstance(part, msgspec.Struct):
+        values = msgspec.structs.asdict(part)
+        return type(part)(**{name: _plain(value, name) for name, value in values.items()})
+    if isinstance(part, dict):
+        return {str(key): _plain(value) for key, value in part.items()}
+    if isinstance(part, tuple):
+        return tuple(map(_plain, part))
+    if isinstance(part, str):
+        return str(for_shell(part) if field in COMMANDS else part)
+    return part
+
+
+def service_order(plans: Mapping[str, ServicePlan]) -> list[str]:
+    """Return the names, each after the services that it needs or groups.
+
+    Raises:
+        BadRequest: some need each other.
+    """
+    owners = {
+        f"{name}-{n + 1}": name
+        for name, plan in plans.items()
+        for n in range(min(plan.replicas, SERVICES_MAX))
+    }
+    needs = {name: (*plan.depends_on, *plan.group) for name, plan in plans.items()}
+    return start_order({name: [owners.get(each, each) for each in needs[name]] for name in needs})
+
+
+def service_selectors(plans: Mapping[str, ServicePlan]) -> frozenset[str]:
+    """Return the words with which steps may name services. A service of the cluster may have any
+    replicas and roles."""
+    words = set(plans)
+    for name, plan in plans.items():
+        count = plan.replicas if plan.added else SERVICES_MAX
+        words |= {*plan.group, *(f"{name}-{number + 1}" for number in range(count))}
+        if plan.leads or not plan.added:
+            words |= {f"{name}.{role}" for role in ROLES}
+    return frozenset(words)
 
 
 def validate_services(plans: Mapping[str, ServicePlan]) -> None:
@@ -134,7 +105,7 @@ def validate_services(plans: Mapping[str, ServicePlan]) -> None:
     Raises:
         BadRequest: with the name of the service.
     """
-    start_order({name: plan.depends_on for name, plan in plans.items()})
+    service_order(plans)
     for name, plan in plans.items():
         if plan.added:
             settings_of(name, plan)
@@ -143,39 +114,8 @@ def validate_services(plans: Mapping[str, ServicePlan]) -> None:
                     f"service {name} has 'probe' and 'probes'",
                     hint="move the first one to 'probes', and give it a name",
                 )
-            if plan.probe is None and not plan.probes and plan.budget != ServiceBudget():
-                raise BadRequest(
-                    f"service {name} has a budget and no 'probe' that measures its outages",
-                    hint='probe: {http: "http://127.0.0.1:{port}/"}',
-                )
         elif plan != ServicePlan(budget=plan.budget):
             raise BadRequest(
-                f"service {name} has no 'run' and no 'container'",
+                f"service {name} has no 'run', 'container' or 'group'",
                 hint="without them, it is a service of the cluster, and only 'budget' is allowed",
             )
-
-
-def _with_scheme(scheme: str, address: str) -> str:
-    return f"{scheme}://{address}" if address and not URL.match(address) else address
-
-
-def _check(plan: ProbePlan) -> Check:
-    return read_check(_check_text(plan), every_ms=plan.every_ms, timeout_ms=plan.timeout_ms)
-
-
-def _variables_of_commands(plan: ServicePlan) -> dict[str, str]:
-    """Return the variables in the commands of a service, for the shell that runs them."""
-    checks = (plan.ready, plan.probe, *plan.probes.values())
-    commands = (check.command for check in checks if check is not None)
-    return variables_in((plan.run, *commands))
-
-
-def _check_text(plan: ReadyPlan | ProbePlan) -> str:
-    texts = [_with_scheme("http", plan.http), _with_scheme("tcp", plan.tcp), plan.command]
-    given = [text for text in texts if text]
-    if len(given) != 1:
-        raise BadRequest(
-            "a check takes one of the keys http, tcp and command",
-            hint='http: "http://127.0.0.1:{port}/"',
-        )
-    return str(as_written(given[0]) if plan.command else given[0])

@@ -33,7 +33,7 @@ from conclave.tools.drill.errors import BadDrill
 from conclave.tools.drill.plan.drill import Drill
 from conclave.tools.drill.plan.file import describe_step
 from conclave.tools.drill.plan.notation import key_of
-from conclave.tools.drill.plan.service import validate_services
+from conclave.tools.drill.plan.service import service_selectors, validate_services
 from conclave.tools.drill.plan.step import (
     NEW_LEADER,
     Add,
@@ -107,7 +107,7 @@ def validate_drill(drill: Drill, names: Sequence[str]) -> None:
         validate_services(drill.services)
     except BadRequest as error:
         raise BadDrill(f"services: {error.message}", hint=error.hint) from error
-    expected = ExpectedState(list(names), services=frozenset(drill.services))
+    expected = ExpectedState(list(names), services=service_selectors(drill.services))
     for number, step in enumerate(drill.setup):
         if not isinstance(step, Exec | Wait | Sleep):
             raise BadDrill(
@@ -133,7 +133,10 @@ def validate_new_cluster(drill: Drill, config: ClusterConfig) -> None:
                 f"the drill starts a new cluster, which has no service {name!r}",
                 hint=f"add 'run' to the drill's service {name}, or use a running cluster",
             )
-        if unknown := [each for each in plan.depends_on if each not in drill.services]:
+        known = service_selectors(
+            {key: each for key, each in drill.services.items() if key != name}
+        )
+        if unknown := [each for each in (*plan.depends_on, *plan.group) if each not in known]:
             raise BadDrill(
                 f"services: {name} needs {unknown[0]}, which the drill does not have",
                 hint=f"add {unknown[0]} to 'services'",
@@ -178,6 +181,8 @@ def _unsupported(step: Step, client_links: bool) -> str:
             return "failpoints"
         case Kill(power_loss=True):
             return "a power loss: it does not record what it has synced"
+        case Link() if step.answer:
+            return "wrong answers"
         case Link() if step.duplicate or step.corrupt:
             return "duplicated or corrupted data, which TCP repairs"
         case Link() if not client_links and any(CLIENT in re.split("[-:,]", w) for w in step.ways):
@@ -304,7 +309,9 @@ def _resolve_names(selector: str, expected: ExpectedState) -> list[str] | None:
     except NoSuchNode as error:
         if expected.members_change:
             return None
-        if NAME.fullmatch(selector) and not TAKEN_NAME.fullmatch(selector):
+        if selector.partition(".")[0] in expected.services:
+            error.hint = "NAME.leader and NAME.followers need the key 'leads' of the service"
+        elif NAME.fullmatch(selector) and not TAKEN_NAME.fullmatch(selector):
             error.hint = f"if it is a service, the drill needs services: {{{selector}: {{}}}}"
         raise
     by_name = all(word in (*expected.names, "all") for word in words)

@@ -21,6 +21,7 @@ FAILOVER: Final = "failover"
 
 Phase: TypeAlias = Literal["before", "during", "after"]
 """Before the first fault, until the end of the last fault, or after it."""
+SpanKind: TypeAlias = Literal["leader", "two-leaders", "no-leader", "stale"]
 
 
 class Outcome(IntEnum):
@@ -55,6 +56,10 @@ class Injection(msgspec.Struct, frozen=True, kw_only=True):
     """When the step was executed."""
     ended_ms: float | None = None
     """When the fault ended; None = it lasted until the end of the run."""
+    idle: bool = False
+    """The fault impaired nothing: it met no message, connection, write or failpoint."""
+    warning: str = ""
+    """Which ways between services a partition has left open."""
 
 
 class Window(msgspec.Struct, frozen=True, kw_only=True):
@@ -232,14 +237,48 @@ class ServicePhase(msgspec.Struct, frozen=True, kw_only=True):
     """99 % of them waited less."""
 
 
+class ServiceSpan(msgspec.Struct, frozen=True, kw_only=True):
+    """A time in which a replica led, two or none did, or a replica answered with old data."""
+
+    kind: SpanKind
+    """Which of these."""
+    replicas: tuple[str, ...] = ()
+    """The replicas that led, or were stale."""
+    began_ms: float
+    """For stale data, the first commit that the answers lacked."""
+    ended_ms: float | None
+    """None = it lasted until the end of the run."""
+    injection: int | None = None
+    """The fault that caused it: the last one before it."""
+    log: tuple[str, ...] = ()
+    """The unusual lines of the service's log since that fault."""
+
+    def length_ms(self, run_ended_ms: float) -> float:
+        """Return its duration. One that lasts counts until the end of the run."""
+        return (run_ended_ms if self.ended_ms is None else self.ended_ms) - self.began_ms
+
+
+class ServiceWrites(msgspec.Struct, frozen=True, kw_only=True):
+    """The writes through a service, and what it listed after it had recovered."""
+
+    acked: int
+    """Their command ended with exit code 0."""
+    unanswered: int
+    """All others. They may be listed or not."""
+    lost: tuple[int, ...]
+    """Acknowledged ids that are not listed."""
+    doubled: tuple[int, ...]
+    """Ids that are listed more than once."""
+
+
 class ServiceResult(msgspec.Struct, frozen=True, kw_only=True):
     """What the drill cost the users of one service. With several probes, the worst one counts."""
 
     name: str
     """The service."""
     outcome: Literal["passed", "budget", "died", "down"]
-    """`budget`: an outage was too long. `died`: it ended by itself. `down`: it runs, and did not
-    answer any more at the end."""
+    """`budget`: an outage was too long. `died`: it ended by itself for good. `down`: it runs, and
+    did not answer any more at the end."""
     reason: str = ""
     """How it died, or what it answered last."""
     unavailable_max_ms: float
@@ -265,6 +304,25 @@ class ServiceResult(msgspec.Struct, frozen=True, kw_only=True):
     """The log lines before it died."""
     outages: tuple[ServiceOutage, ...] = ()
     """In order of time."""
+    replicas: tuple[str, ...] = ()
+    """The services of a group."""
+    restarts: int = 0
+    """How often it ended by itself, and was started again."""
+    two_leaders_max_ms: float | None = None
+    """The longest time with two leaders. None = not tested, as for the next three."""
+    no_leader_max_ms: float | None = None
+    """The longest time without a leader."""
+    stale_max_ms: float | None = None
+    """The longest time from a commit until an answer that still lacked it."""
+    writes: ServiceWrites | None = None
+    """Which writes it has lost or doubled."""
+    spans: tuple[ServiceSpan, ...] = ()
+    """Its leaders and its stale data, in order of time."""
+
+    @property
+    def lasting(self) -> set[SpanKind]:
+        """The broken promises that lasted until the end of the run."""
+        return {each.kind for each in self.spans if each.ended_ms is None} - {"leader"}
 
 
 class MemberState(msgspec.Struct, frozen=True, kw_only=True):
@@ -306,6 +364,8 @@ class Report(msgspec.Struct, frozen=True, kw_only=True):
     """The exit code of `conclave drill run`."""
     reasons: tuple[str, ...] = ()
     """Why the drill did not pass, the most important reason first."""
+    warnings: tuple[str, ...] = ()
+    """Faults that did less than their step says."""
     seed: int
     """It determines all random choices."""
     engine: Literal["conclave", "etcd"] = "conclave"
@@ -315,6 +375,8 @@ class Report(msgspec.Struct, frozen=True, kw_only=True):
     older ones get the only value that their engine had."""
     nodes: int
     """Number of nodes."""
+    endpoints: dict[str, str] = {}
+    """The name of the node at each endpoint."""
     began: str
     """RFC 3339, UTC."""
     duration_ms: float

@@ -12,14 +12,25 @@ from typing import Any, Final
 
 import msgspec
 
-from conclave.cluster.document import Event
+from conclave.cluster.document import NOT_CUT, Event
 from conclave.tools.check.history import ClockRate
 from conclave.tools.drill.plan.file import describe_step
-from conclave.tools.drill.plan.step import Command, Pause, Slow, Step, Transfer, step_name
+from conclave.tools.drill.plan.step import (
+    Command,
+    InjectFault,
+    Link,
+    Pause,
+    Slow,
+    Step,
+    Transfer,
+    step_name,
+)
 from conclave.tools.drill.report.document import Injection
 
 CLOCK_SET_MS: Final = 100.0
 """A running member corrects its clock within this time after the fault."""
+COUNTED: Final = frozenset({"link", "disk", "point"})
+"""Kinds of faults that act only when something meets them."""
 FOR_EVER_NS: Final = 1 << 62
 
 
@@ -34,6 +45,7 @@ class DoneStep(msgspec.Struct, frozen=True, kw_only=True):
     returned_ms: float
     output: str = ""
     """The last line that a command of the user has printed."""
+    warning: str = ""
 
 
 def done_step(step: Step, answer: Mapping[str, Any], at_ms: float, returned_ms: float) -> DoneStep:
@@ -50,6 +62,7 @@ def done_step(step: Step, answer: Mapping[str, Any], at_ms: float, returned_ms: 
         at_ms=at_ms,
         returned_ms=returned_ms,
         output=answer.get("output", ""),
+        warning=answer.get("warning", "").partition(NOT_CUT)[2],
     )
 
 
@@ -72,6 +85,17 @@ def _injection(number: int, done: DoneStep, events: Sequence[Event]) -> Injectio
         harmful=isinstance(done.step, Command) and done.step.harmful,
         at_ms=_began_ms(done, events),
         ended_ms=_ended_ms(done, events),
+        idle=_is_idle(done, events),
+        warning=done.warning,
+    )
+
+
+def _is_idle(done: DoneStep, events: Sequence[Event]) -> bool:
+    """Return whether a step has injected only faults that count their hits, and none had any."""
+    own = [event for event in events if event.get("fault") in done.faults]
+    counted = all(event.get("kind") in COUNTED and event["type"] != "fault.hit" for event in own)
+    return (
+        counted and isinstance(done.step, InjectFault) and bool(own or isinstance(done.step, Link))
     )
 
 

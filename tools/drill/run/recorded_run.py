@@ -18,6 +18,8 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import NamedTuple, Self
 
+from msgspec.structs import replace
+
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.document import Event, StatusDocument, endpoints_of
 from conclave.cluster.errors import ClusterError
@@ -26,8 +28,8 @@ from conclave.cluster.state import DOWN, State
 from conclave.cluster.tls import files_of
 from conclave.tools.check import HistoryWriter, Operation
 from conclave.tools.drill.judge.judge import Run
+from conclave.tools.drill.judge.promise import PromiseRun
 from conclave.tools.drill.judge.service import ServiceRun
-from conclave.tools.drill.judge.users import ProbeResult
 from conclave.tools.drill.plan.drill import Drill
 from conclave.tools.drill.plan.file import write_drill
 from conclave.tools.drill.plan.step import At, Step
@@ -35,7 +37,7 @@ from conclave.tools.drill.probe import Probe, Recording
 from conclave.tools.drill.run.environment import Logs, engine_of, environment, leader_loss_of
 from conclave.tools.drill.run.injections import DoneStep, clock_rates, injections
 from conclave.tools.drill.run.secret import program_variables, without_values
-from conclave.tools.drill.run.services import rows_of, service_runs
+from conclave.tools.drill.run.services import budget_of, recording_promises, rows_of, service_run
 from conclave.transport.tls import ClientFiles
 
 LAST_LOOK_S = 30.0
@@ -59,7 +61,8 @@ class Clock:
     def __init__(self, client: ClusterClient, began_ns: int) -> None:
         self._began_ns = began_ns
         _, started_ns = min(_measure_start(client) for _ in range(CALIBRATIONS))
-        self._offset_ms = (started_ns - began_ns) / 1e6
+        self.offset_ms = (started_ns - began_ns) / 1e6
+        """Turns a time of the supervisor's events into one of the report."""
 
     def now_ms(self) -> float:
         """Return the milliseconds since the load began."""
@@ -67,19 +70,11 @@ class Clock:
 
     def supervisor_ms(self) -> float:
         """Return the time on the clock of the supervisor's events."""
-        return self.now_ms() - self._offset_ms
-
-    def answers(self, client: ClusterClient, service: str) -> tuple[ProbeResult, ...]:
-        """Return the results of a service's probes since the load began."""
-        found = client.service_answers(service, since_ms=-self._offset_ms)
-        return tuple(
-            ProbeResult(probe, sent_ms + self._offset_ms, took_ms, ok)
-            for probe, sent_ms, took_ms, ok in found
-        )
+        return self.now_ms() - self.offset_ms
 
     def dated(self, events: Sequence[Event]) -> list[Event]:
         """Return the events with `at_ms`."""
-        return [{**event, "at_ms": event["t_ms"] + self._offset_ms} for event in events]
+        return [{**event, "at_ms": event["t_ms"] + self.offset_ms} for event in events]
 
 
 def _measure_start(client: ClusterClient) -> tuple[int, float]:
@@ -106,6 +101,8 @@ class RunResult:
     down: Mapping[str, str] = field(default_factory=dict)
     """Services that did not answer after all faults had ended, each with the reason."""
     interruption: BaseException | None = None
+    steady_ms: float = 0.0
+    """When the cluster and the services were steady."""
     void: str = ""
     slow: bool = False
 
@@ -164,7 +161,7 @@ class RecordedRun:
             )
             if self._client is not None:
                 self.clock = Clock(self._client, self.probe.began_ns)
-                self._before = rows_of(drill.services, self._client.status())
+                exits.enter_context(recording_promises(drill.services, self._client))
             self._exits = exits.pop_all()
         return self
 
@@ -178,6 +175,8 @@ class RecordedRun:
         _record_compactions(recording, result.compactions)
         earlier, events = self._events()
         done = injections(result.done_steps, events)
+        if status is not None and "target" in status:  # its commands count no hits
+            done = tuple(replace(each, idle=False) for each in done)
         run = Run(
             name=drill.name,
             title=drill.title,
@@ -199,7 +198,8 @@ class RecordedRun:
             refused=result.refused,
             void=result.void,
             slow=result.slow,
-            services=self._services(events, result),
+            services=self._services(events, result, recording),
+            endpoints={node["client"]: node["name"] for node in status["nodes"]} if status else {},
             exec_failed=result.exec_failed,
         )
         return without_values(run, drill)
@@ -220,16 +220,28 @@ class RecordedRun:
                 return self.clock.dated(self._earlier), self.clock.dated(events)
         return [], []
 
-    def _services(self, events: Sequence[Event], result: RunResult) -> tuple[ServiceRun, ...]:
-        plans, client = self._drill.services, self._client
+    def _services(
+        self, events: Sequence[Event], result: RunResult, recording: Recording
+    ) -> tuple[ServiceRun, ...]:
+        plans, client, hide = self._drill.services, self._client, program_variables(self._drill)
         if client is None or not plans:
             return ()
-        after, logs = rows_of(plans, client.status()), client.logs(list(plans))
-        answers = {name: self.clock.answers(client, name) for name in plans}
-        hide = program_variables(self._drill)
-        return tuple(
-            service_runs(plans, self._before, after, events, logs, hide, answers, result.down)
-        )
+        found = []
+        for name, row in rows_of(plans, client.status()).items():
+            run = service_run(
+                client, row, events, self.clock.offset_ms, recording.began_at_ms, hide
+            )
+            found.append(
+                replace(
+                    run,
+                    budget=budget_of(plans[name], row),
+                    down=hide(result.down.get(name, "")),
+                    promises=PromiseRun()
+                    if result.void
+                    else replace(run.promises, since_ms=result.steady_ms),
+                )
+            )
+        return tuple(found)
 
 
 def _record_compactions(recording: Recording, compactions: Iterable[Operation]) -> None:

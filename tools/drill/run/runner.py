@@ -39,13 +39,13 @@ from conclave.tools.drill.run.recorded_run import Access, Clock, RecordedRun, Ru
 from conclave.tools.drill.run.rejudge import judge_recorded
 from conclave.tools.drill.run.script import Script, act_out
 from conclave.tools.drill.run.secret import program_variables
-from conclave.tools.drill.run.services import (
+from conclave.tools.drill.run.service_health import (
     ended_service,
-    exec_variables,
-    running_services,
     service_trouble,
     silent_services,
+    unsteady_service,
 )
+from conclave.tools.drill.run.services import exec_variables, running_services
 from conclave.tools.drill.run.undo import Guardian, undo
 from conclave.tools.drill.run.watchdog import Watchdog
 from conclave.transport.tls import ClientFiles
@@ -137,9 +137,13 @@ def _run_steps(
     except NotSteady as error:
         status = client.status()
         result.void = error.message
-        result.slow = all_running(status) and not service_trouble(drill.services, status)
+        of_service = error.message.partition(": ")[2].startswith("service ")
+        result.slow = all_running(status) and not (
+            of_service or service_trouble(drill.services, status)
+        )
         return result
     say("steady")
+    result.steady_ms = clock.now_ms()
     steps: tuple[Step, ...] = (Repeat(times=drill.repeat, steps=drill.steps),)
     bound_ms = SCRIPT_MS if isinstance(drill, Script) else longest_ms(steps)
     probe_lock = Lock()  # parallel branches ask at the same time
@@ -229,11 +233,14 @@ def await_steady(
     """
     deadline_s = time.monotonic() + (steady.patience_ms + steady.for_ms) / 1e3
     since_s: float | None = None
+    began_ms = client.ping()["uptime_ms"]
     while True:
         status = client.status()
         if ended := ended_service(services, status):
             raise NotSteady(ended, hint="conclave service ls")
-        trouble = unsteady_reason(steady, status, probe.live()) or service_trouble(services, status)
+        trouble = unsteady_reason(steady, status, probe.live()) or unsteady_service(
+            services, client, status, began_ms
+        )
         now_s = time.monotonic()
         since_s = None if trouble else since_s or now_s
         if since_s is not None and now_s - since_s >= steady.for_ms / 1e3:

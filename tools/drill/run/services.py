@@ -7,38 +7,30 @@ command belongs to the cluster. If a step has stopped it, it is started again.
 from __future__ import annotations
 
 import os
-import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import Any, Final
 
 from msgspec.structs import replace
 
 from conclave.cluster.client.client import ClusterClient
-from conclave.cluster.document import ServiceDocument, StatusDocument, exit_reason
+from conclave.cluster.document import ServiceDocument, StatusDocument, service_rows
 from conclave.cluster.errors import ClusterError, NoSuchNode, StartFailed, WaitTimeout
-from conclave.cluster.service_settings import ServiceSettings, start_order
-from conclave.cluster.state import State
-from conclave.cluster.variables import TLS_VARIABLES, program_variables
+from conclave.cluster.service_settings import ServiceSettings
+from conclave.cluster.variables import TLS_VARIABLES, port_variables, program_variables
+from conclave.tools.drill.judge.promise import PromiseRun
 from conclave.tools.drill.judge.service import ServiceRun, is_death
 from conclave.tools.drill.judge.users import ProbeResult
-from conclave.tools.drill.plan.service import ServicePlan, settings_of
+from conclave.tools.drill.plan.service import ServiceBudget, ServicePlan, service_order, settings_of
 from conclave.tools.drill.run.requirements import in_order, part_of
+from conclave.tools.drill.run.service_log import lines_around, timed_lines
 from conclave.tools.kube.control_plane.files import PlaneFiles
 from conclave.tools.kube.control_plane.part import APISERVER, FAKE_NODES, FAKE_NODES_PATTERN
 from conclave.tools.kube.control_plane.plane import last_port
 
-SERVED_MS: Final = 15_000.0
-"""A service has this long to serve its users again after the last fault."""
-POLL_S: Final = 0.1
-ENDED: Final = frozenset({State.EXITED.value, State.FAILED.value, State.STOPPED.value})
-"""States in which a service stays until a command starts it."""
-LINES_BEFORE: Final = 6
-LINES_AFTER: Final = 6
-LINE_MAX: Final = 400
-LOG_BYTES: Final = 16_384
-"""Read before and after the position in the log."""
+RECORD_MS: Final = 24 * 3_600_000
+"""The supervisor ends a recording after a day if neither the drill nor its guardian does."""
 LOGS_MAX: Final = 100
 """Failures of one service with log lines."""
 
@@ -63,8 +55,7 @@ def running_services(
                 to_end[name] = plan
 
     try:
-        needs = {name: plan.depends_on for name, plan in in_order(plans).items()}
-        names = start_order(needs)
+        names = service_order(in_order(plans))
         early = max((n for n, name in enumerate(names, 1) if part_of(plans[name])), default=0)
         start(names[:early])
         set_up()
@@ -105,6 +96,7 @@ def end_services(plans: Mapping[str, ServicePlan], client: ClusterClient) -> Non
             if plan.added:
                 client.remove_service(name)
             else:
+                _stop_recording(client, name)
                 client.resume([name])
                 client.start([name])
 
@@ -115,7 +107,7 @@ def rows_of(plans: Mapping[str, ServicePlan], status: StatusDocument) -> dict[st
     Raises:
         NoSuchNode: the cluster has no such service.
     """
-    rows = {row["name"]: row for row in status["services"]}
+    rows = service_rows(status)
     for name in plans:
         if name not in rows:
             raise NoSuchNode(
@@ -125,122 +117,92 @@ def rows_of(plans: Mapping[str, ServicePlan], status: StatusDocument) -> dict[st
     return {name: rows[name] for name in plans}
 
 
-def service_runs(
-    plans: Mapping[str, ServicePlan],
-    before: Mapping[str, ServiceDocument],
-    after: Mapping[str, ServiceDocument],
+def budget_of(plan: ServicePlan, row: ServiceDocument) -> ServiceBudget:
+    """Return the limits of a drill, and where it sets none, those of the cluster's service."""
+    return ServiceBudget(**{**row.get("budget", {}), **plan.budget.limits})
+
+
+@contextmanager
+def recording_promises(plans: Mapping[str, ServicePlan], client: ClusterClient) -> Iterator[None]:
+    """Let the supervisor ask `writes` and `fresh` of these services while the block lasts."""
+    with ExitStack() as exits:
+        for name, row in rows_of(plans, client.status()).items():
+            if row.get("promises"):
+                exits.callback(_stop_recording, client, name)
+                client.record_service(name, RECORD_MS)
+        yield
+
+
+def _stop_recording(client: ClusterClient, name: str) -> None:
+    with suppress(ClusterError):  # it is gone already, or the cluster is
+        client.record_service(name, 0)
+
+
+def service_run(
+    client: ClusterClient,
+    row: ServiceDocument,
     events: Sequence[Mapping[str, Any]],
-    logs: Mapping[str, str],
+    offset_ms: float,
+    began_at_ms: float,
     hide: Callable[[str], str],
-    answers: Mapping[str, tuple[ProbeResult, ...]],
-    down: Mapping[str, str],
-) -> Iterator[ServiceRun]:
-    """Yield what the verdict has to know about each service.
+) -> ServiceRun:
+    """End the recording of a service, and return its answers and its log.
 
     Args:
-        logs: the paths of the services' log files.
+        offset_ms: turns a time of the supervisor's events into one of the report.
+        began_at_ms: when the load began, in milliseconds since the epoch.
         hide: removes secrets from a line.
-        answers: the results of their probes.
-        down: as `silent_services`.
     """
-    for name, plan in plans.items():
-        failures = [
-            event
-            for event in events
-            if event.get("node") == name
-            and (event["type"] == "service.unavailable" or is_death(event))
-        ]
-        yield ServiceRun(
-            name=name,
-            budget=plan.budget,
-            probes=after[name]["probes"] - before[name]["probes"],
-            failed=after[name]["failed"] - before[name]["failed"],
-            answers=answers[name],
-            down=hide(down.get(name, "")),
-            logs={
-                event["seq"]: lines_around(Path(logs[name]), event["log_offset"], hide)
-                for event in failures[:LOGS_MAX]
-            },
-        )
+    name, replicas = row["name"], tuple(row.get("replicas", ()))
+    promises = _promises(client, row, offset_ms, hide) if row.get("promises") else PromiseRun()
+    answers = tuple(
+        ProbeResult(probe, sent_ms + offset_ms, took_ms, ok)
+        for probe, sent_ms, took_ms, ok in client.service_answers(name, since_ms=-offset_ms)
+    )
+    known = [each for each in answers if each.took_ms is not None]
+    paths = client.logs([name])
+    failures = [
+        event
+        for event in events
+        if event.get("node") in paths
+        and (event["type"] == "service.unavailable" or is_death(event))
+    ]
+    return ServiceRun(
+        name=name,
+        replicas=replicas,
+        probes=len(known),
+        failed=sum(not each.ok for each in known),
+        answers=answers,
+        promises=promises,
+        lines=timed_lines(paths, began_at_ms, hide),
+        logs={
+            event["seq"]: lines_around(Path(paths[event["node"]]), event["log_offset"], hide)
+            for event in failures[:LOGS_MAX]
+        },
+    )
 
 
-def lines_around(path: Path, offset: int, hide: Callable[[str], str] = str) -> tuple[str, ...]:
-    """Return the lines of a log before and after an offset in bytes, without secrets."""
-    try:
-        with open(path, "rb") as file:
-            # A log that was begun again is shorter.
-            offset = min(offset, os.fstat(file.fileno()).st_size)
-            file.seek(max(0, offset - LOG_BYTES))
-            before, after = file.read(min(offset, LOG_BYTES)), file.read(LOG_BYTES)
-    except OSError:
-        return ()
-    whole = before.rfind(b"\n") + 1  # the last line may go on after the offset
-    earlier = before[:whole].decode(errors="replace").splitlines()[-LINES_BEFORE:]
-    later = (before[whole:] + after).decode(errors="replace").splitlines()[:LINES_AFTER]
-    return tuple(hide(line)[:LINE_MAX] for line in [*earlier, *later])
+def _promises(
+    client: ClusterClient, row: ServiceDocument, offset_ms: float, hide: Callable[[str], str]
+) -> PromiseRun:
+    found = client.service_promises(row["name"], -offset_ms, final=True)
+    return PromiseRun(
+        keys=tuple(row["promises"]),
+        leads=tuple(
+            (each, sent + offset_ms, known + offset_ms, yes)
+            for each, sent, known, yes in found["leads"]
+        ),
+        commits=tuple((number, at_ms + offset_ms) for number, at_ms in found["commits"]),
+        fresh=tuple((each, at_ms + offset_ms, number) for each, at_ms, number in found["fresh"]),
+        writes=None if found["writes"] is None else tuple(found["writes"]),
+        list_error=hide(found["errors"].get("list", "")),
+    )
 
 
 def exec_variables(status: StatusDocument) -> dict[str, str]:
     """Return the environment of a drill's commands: where the cluster and its services are."""
-    ports = {
-        f"{row['name'].replace('-', '_').upper()}_PORT": str(row["port"])
-        for row in status["services"]
-    }
+    ports = port_variables(
+        (row["name"], row["port"], row.get("ports", {})) for row in status["services"]
+    )
     kept = {name: text for name, text in os.environ.items() if name not in TLS_VARIABLES}
     return {**kept, **program_variables(status), **ports}
-
-
-def ended_service(plans: Mapping[str, ServicePlan], status: StatusDocument) -> str:
-    """Return which service has ended for good; "" = none."""
-    for name, row in rows_of(plans, status).items():
-        if row["state"] in ENDED and row["exit"] is not None:
-            return f"service {name} has ended: {exit_reason(row['exit'])}"
-    return ""
-
-
-def service_trouble(plans: Mapping[str, ServicePlan], status: StatusDocument) -> str:
-    """Return why a service does not serve its users; "" = all do."""
-    for name, row in rows_of(plans, status).items():
-        if row["state"] != "running":
-            return f"service {name} is {row['state']}"
-        if row["available"] and not row["probes"]:
-            return f"service {name} has not answered its first probe yet"
-        if row["available"] is False:
-            return f"service {name} does not answer its probe: {row['outages'][-1]['error']}"
-    return ""
-
-
-def silent_services(
-    plans: Mapping[str, ServicePlan], client: ClusterClient, now_ms: Callable[[], float]
-) -> dict[str, str]:
-    """End the pauses of services, and wait until the probes of all are answered again. Return
-    those that were not, each with the reason.
-
-    Args:
-        now_ms: returns the time on the clock of the supervisor's events.
-    """
-    if plans:
-        client.resume(list(plans))
-    began_ms = now_ms()
-    waiting = {
-        name: {probe for probe, *_ in client.service_answers(name)}
-        for name, row in rows_of(plans, client.status()).items()
-        if row["state"] not in ENDED
-    }
-    while waiting:
-        for name, probes in tuple(waiting.items()):
-            probes -= {probe for probe, _, _, ok in client.service_answers(name, began_ms) if ok}
-            if not probes:
-                del waiting[name]
-        if not waiting or now_ms() - began_ms > SERVED_MS:
-            break
-        time.sleep(POLL_S)
-    rows = rows_of(plans, client.status())
-    return {name: _last_error(rows[name]) for name in sorted(waiting)}
-
-
-def _last_error(row: ServiceDocument) -> str:
-    """Return what a service that does not answer did last."""
-    outages = row["outages"]
-    why = outages[-1]["error"] if outages and outages[-1]["ended_ms"] is None else "no answer"
-    return f"it did not answer any more after the last fault had ended: {why}"

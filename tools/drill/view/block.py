@@ -134,6 +134,8 @@ class Chart(NamedTuple):
     """The course of the run: bars of characters, on the page a drawing."""
 
     depth: Depth = Depth.SUMMARY
+    services: bool = False
+    """It shows the user's services, instead of etcd."""
 
 
 Block = Table | Items | Lines | Note | Chart
@@ -181,3 +183,5 @@ class Verdict(NamedTuple):
     facts: Sequence[str]
     """The conditions of the run."""
     highlights: Sequence[Highlight]
+    warnings: Sequence[str] = ()
+    """Faults that did less than their step says."""

@@ -11,6 +11,7 @@ Both drawings have the same time axis, so that they can be read one below the ot
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from itertools import pairwise
 from math import ceil, floor, log10
@@ -18,7 +19,9 @@ from typing import Final, NamedTuple
 
 from conclave.tools.drill.report.document import FAILOVER, Report
 from conclave.tools.drill.view.markup import Html, element, join
+from conclave.tools.drill.view.service_summary import SPANS
 from conclave.tools.drill.view.story import Fault, Stretch, course, faults, leaderships, moment
+from conclave.tools.drill.view.word import short
 from conclave.tools.view.table import printable
 
 Colours = Mapping[str, str]
@@ -38,8 +41,10 @@ OF_PAGE: Final[Colours] = {name: f"var(--{name})" for name in COLOURS}
 """Variables of the page, so that drawings follow its light and dark mode."""
 
 WIDTH: Final = 960
+NARROW: Final = 380
+"""The width for a phone, on which the letters of a wide drawing would be too small."""
 LEFT: Final = 120
-RIGHT: Final = WIDTH - 12
+MARGIN: Final = 12
 LANE: Final = 24
 LOAD: Final = 110
 LATENCY: Final = 140
@@ -51,9 +56,11 @@ LETTER: Final = 7
 POINTS_MAX: Final = 600
 BARS_MAX: Final = 400
 """In one lane. If there are more, the longest are drawn."""
+NAME_MAX: Final = 16
 LABELS_MAX: Final = 40
 CLIENTS_MAX: Final = 12
-TICKS_MAX: Final = 10
+TICK: Final = 82
+"""The smallest distance of ticks on the time axis."""
 LATENCY_MIN_MS: Final = 0.01
 LOOPBACK: Final = "127.0.0.1"
 
@@ -77,8 +84,9 @@ class Lane(NamedTuple):
 class Pen:
     """Draws on one time axis, in the colours of a file or of the page."""
 
-    def __init__(self, duration_ms: float, colours: Colours) -> None:
-        self._scale = (RIGHT - LEFT) / max(duration_ms, 1.0)
+    def __init__(self, duration_ms: float, colours: Colours, width: int = WIDTH) -> None:
+        self.right = width - MARGIN
+        self._scale = (self.right - LEFT) / max(duration_ms, 1.0)
         self._duration_ms = duration_ms
         self._colours = colours
 
@@ -114,12 +122,12 @@ class Pen:
 
     def seconds(self, top: float, bottom: float, shown: Sequence[Fault]) -> list[Html]:
         """Return the time axis below a drawing, and a line where each fault began."""
-        step = round_step(self._duration_ms / 1e3 / TICKS_MAX)
+        step = round_step(self._duration_ms / 1e3 / ((self.right - LEFT) // TICK))
         count = floor(self._duration_ms / 1e3 / step + 1e-9)
         at = [self.x(fault.injection.at_ms) for fault in shown[:BARS_MAX]]
         return [
             *(self.line((x, top, x, bottom), "fault", "2 2") for x in at),
-            self.line((LEFT, bottom, RIGHT, bottom), "line"),
+            self.line((LEFT, bottom, self.right, bottom), "line"),
             *(
                 self.text(self.x(place * step * 1e3), bottom + 15, f"{place * step:g} s", "middle")
                 for place in range(count + 1)
@@ -129,7 +137,7 @@ class Pen:
     def legend(self, y: float, entries: Sequence[tuple[str, str]]) -> list[Html]:
         """Return names with their colours, aligned to the right."""
         found: list[Html] = []
-        x = float(RIGHT)
+        x = float(self.right)
         for name, colour in reversed(entries):
             found.append(self.text(x, y, name, "end"))
             x -= len(name) * LETTER + 14
@@ -138,21 +146,58 @@ class Pen:
         return found
 
 
-def timeline_svg(report: Report, colours: Colours = COLOURS) -> str:
+def service_svg(report: Report, colours: Colours = COLOURS, width: int = WIDTH) -> str:
+    """Return the faults above what they have done to services."""
+    pen, rows = Pen(report.duration_ms, colours, width), service_lanes(report)
+    parts = [part for place, row in enumerate(rows) for part in _lane(pen, place * LANE, row)]
+    parts += pen.seconds(0, LANE * len(rows), faults(report))
+    title = "Faults, and the leaders, outages and stale data of services, over time"
+    return _svg(width, LANE * len(rows) + AXIS, title, parts, colours)
+
+
+def service_lanes(report: Report) -> list[Lane]:
+    """Return the faults, and a row for each state of a service; [] = no service had any."""
+    rows: dict[tuple[str, str], list[Bar]] = defaultdict(list)
+    for service in report.services[:CLIENTS_MAX]:
+        own = f"{service.name} " if len(report.services) > 1 else ""
+        for span in service.spans:
+            leads = span.kind == "leader"
+            name = f"{span.replicas[0]} leads" if leads else own + SPANS[span.kind]
+            bar = Bar(span.began_ms, span.length_ms(report.duration_ms))
+            rows[name, "reign" if leads else "gap"].append(bar)
+        for one in service.outages:
+            bar = Bar(one.began_ms, one.length_ms(report.duration_ms))
+            rows[f"{own}outage {one.probe}".rstrip(), "gap"].append(bar)
+    keys = sorted(rows, key=lambda key: key[1] != "reign")[: 2 * CLIENTS_MAX]
+    return [_fault_lane(report), *(Lane(*key, rows[key]) for key in keys)] if rows else []
+
+
+def service_strips(report: Report, cells: int) -> list[tuple[str, str]]:
+    """Return the rows of `service_lanes` as names and characters."""
+    cell_ms = max(report.duration_ms, 1.0) / cells
+
+    def strip(bars: Sequence[Bar]) -> str:
+        spans = [(b.began_ms // cell_ms, (b.began_ms + b.length_ms) // cell_ms) for b in bars]
+        return "".join("█" if any(a <= n <= b for a, b in spans) else "·" for n in range(cells))
+
+    return [(short(row.name, NAME_MAX), strip(row.bars)) for row in service_lanes(report)]
+
+
+def timeline_svg(report: Report, colours: Colours = COLOURS, width: int = WIDTH) -> str:
     """Return faults, leaders, campaigns and outages above the load, on one time axis."""
-    pen, rows = Pen(report.duration_ms, colours), lanes(report)
+    pen, rows = Pen(report.duration_ms, colours, width), lanes(report)
     top = LANE * len(rows) + LEGEND
     parts = [part for place, row in enumerate(rows) for part in _lane(pen, place * LANE, row)]
     parts += _load(pen, top, course(report, POINTS_MAX))
     parts += pen.seconds(top, top + LOAD, faults(report))
     parts += pen.legend(top - 5, [("acked/s", "load"), ("failed/s", "gap")])
     title = "Faults, leaders, campaigns and outages of each client above the load, over time"
-    return _svg(top + LOAD + AXIS, title, parts, colours)
+    return _svg(width, top + LOAD + AXIS, title, parts, colours)
 
 
-def latency_svg(report: Report, colours: Colours = COLOURS) -> str:
+def latency_svg(report: Report, colours: Colours = COLOURS, width: int = WIDTH) -> str:
     """Return p50 and p99 over the run, on a logarithmic scale."""
-    pen, intervals = Pen(report.duration_ms, colours), course(report, POINTS_MAX)
+    pen, intervals = Pen(report.duration_ms, colours, width), course(report, POINTS_MAX)
     lines = (
         ("p50", "load", [one.p50_ms for one in intervals]),
         ("p99", "late", [one.p99_ms for one in intervals]),
@@ -169,7 +214,7 @@ def latency_svg(report: Report, colours: Colours = COLOURS) -> str:
     parts: list[Html] = []
     for power in range(low, high + 1):
         level = y(10.0**power)
-        parts.append(pen.line((LEFT, level, RIGHT, level), "line"))
+        parts.append(pen.line((LEFT, level, pen.right, level), "line"))
         parts.append(pen.text(LEFT - 8, level + 4, latency_text(10.0**power), "end"))
     for _, colour, values in lines:
         points = [
@@ -180,14 +225,13 @@ def latency_svg(report: Report, colours: Colours = COLOURS) -> str:
         parts.append(element("path", d=_path(points), style=style))
     parts += pen.seconds(LEGEND, bottom, faults(report))
     parts += pen.legend(LEGEND - 5, [(name, colour) for name, colour, _ in lines])
-    return _svg(bottom + AXIS, "Latency over time, p50 and p99", parts, colours)
+    return _svg(width, bottom + AXIS, "Latency over time, p50 and p99", parts, colours)
 
 
 def lanes(report: Report) -> list[Lane]:
     """Return the rows of the timeline, causes above effects. Empty rows are left out."""
-    numbered = enumerate(faults(report), 1)
     rows = [
-        Lane("faults", "fault", [_fault_bar(report, place, fault) for place, fault in numbered]),
+        _fault_lane(report),
         Lane(
             "leader",
             "reign",
@@ -211,7 +255,11 @@ def lanes(report: Report) -> list[Lane]:
             for one in report.windows
             if one.client == client and one.kind == "write"
         ]
-        rows.append(Lane(f"outage {client.removeprefix(LOOPBACK)}", "gap", gaps))
+        rows.append(
+            Lane(
+                f"outage {report.endpoints.get(client, client).removeprefix(LOOPBACK)}", "gap", gaps
+            )
+        )
     for service in report.services[:CLIENTS_MAX]:
         outages = [Bar(one.began_ms, one.length_ms(report.duration_ms)) for one in service.outages]
         rows.append(Lane(f"outage {service.name}", "gap", outages))
@@ -229,6 +277,11 @@ def latency_text(milliseconds: float) -> str:
     return f"{milliseconds / 1e3:g} s" if milliseconds >= 1e3 else f"{milliseconds:g} ms"
 
 
+def _fault_lane(report: Report) -> Lane:
+    numbered = enumerate(faults(report), 1)
+    return Lane("faults", "fault", [_fault_bar(report, place, fault) for place, fault in numbered])
+
+
 def _fault_bar(report: Report, place: int, fault: Fault) -> Bar:
     began, ended = fault.injection.at_ms, fault.injection.ended_ms
     return Bar(began, (report.duration_ms if ended is None else ended) - began, str(place))
@@ -236,7 +289,7 @@ def _fault_bar(report: Report, place: int, fault: Fault) -> Bar:
 
 def _lane(pen: Pen, y: float, row: Lane) -> list[Html]:
     """Return the name of a lane, its longest bars, and the texts that fit into them."""
-    parts = [pen.text(LEFT - 8, y + LANE / 2 + 4, row.name[:16], "end")]
+    parts = [pen.text(LEFT - 8, y + LANE / 2 + 4, row.name[:NAME_MAX], "end")]
     labels = LABELS_MAX
     for bar in sorted(sorted(row.bars, key=lambda bar: -bar.length_ms)[:BARS_MAX]):
         left, right = pen.x(bar.began_ms), pen.x(bar.began_ms + bar.length_ms)
@@ -257,7 +310,7 @@ def _load(pen: Pen, top: float, intervals: Sequence[Stretch]) -> list[Html]:
     parts: list[Html] = []
     for place in range(1, floor(highest / step + 1e-9) + 1):
         level = top + LOAD * (1 - place * step / highest)
-        parts.append(pen.line((LEFT, level, RIGHT, level), "line"))
+        parts.append(pen.line((LEFT, level, pen.right, level), "line"))
         parts.append(pen.text(LEFT - 8, level + 4, f"{place * step:g}", "end"))
     for rates, colour in ((asked, "gap"), (acked, "load")):
         path = [f"M{LEFT} {top + LOAD}"]
@@ -278,14 +331,14 @@ def _path(points: Sequence[tuple[float, float] | None]) -> str:
     return "".join(steps)
 
 
-def _svg(height: float, title: str, parts: Sequence[Html], colours: Colours) -> str:
+def _svg(width: int, height: float, title: str, parts: Sequence[Html], colours: Colours) -> str:
     paper = element("rect", width="100%", height="100%", style=f"fill:{colours['paper']}")
     return element(
         "svg",
         paper,
         join(parts, "\n"),
         xmlns="http://www.w3.org/2000/svg",
-        viewBox=f"0 0 {WIDTH} {height:g}",
+        viewBox=f"0 0 {width} {height:g}",
         font_family="system-ui, sans-serif",
         font_size=12,
         role="img",

@@ -42,6 +42,11 @@ from conclave.tools.drill.view.service import (
     service_logs,
     service_rows,
 )
+from conclave.tools.drill.view.service_summary import (
+    fault_sentences,
+    service_figures,
+    service_highlights,
+)
 from conclave.tools.drill.view.story import (
     MEANINGS,
     Fault,
@@ -57,6 +62,7 @@ from conclave.tools.view.status_view import number
 
 BROKEN: Final = Tone("", "✗", "red")
 """The state of a count that should be 0."""
+REFUSED: Final = "failed and unknown operations break no promise: they were never acked"
 PLAN: Final = "The executed drill"
 
 
@@ -77,17 +83,19 @@ def verdict(report: Report) -> Verdict:
         report.reasons,
         facts,
         highlights(report),
+        report.warnings,
     )
 
 
 def sections(report: Report) -> list[Section]:
     """Return all sections. Those without content stay empty and are not shown."""
+    of_etcd = " (etcd)" if report.services else ""
     return [
-        Section("cost", "Cost", cost(report)),
-        Section("promises", "Promises", promises(report)),
-        Section("faults", "Faults", fault_blocks(report)),
         Section("services", "Services", service_blocks(report)),
-        Section("timeline", "Timeline", timeline(report)),
+        Section("cost", f"Cost{of_etcd}", cost(report)),
+        Section("promises", f"Promises{of_etcd}", promises(report)),
+        Section("faults", f"Faults{of_etcd}", fault_blocks(report)),
+        Section("timeline", f"Timeline{of_etcd}", timeline(report)),
         Section("target", "Target", target_blocks(report.target) if report.target else []),
         Section("events", "Events", [event_table(report)]),
         Section("logs", "Logs", logs(report)),
@@ -96,7 +104,14 @@ def sections(report: Report) -> list[Section]:
 
 
 def highlights(report: Report) -> list[Highlight]:
-    """Return the four results that readers look for first."""
+    """Return the results that readers look for first: those of their services, then of etcd."""
+    label = "etcd: " if report.services else ""
+    of_etcd = (each._replace(label=label + each.label) for each in etcd_highlights(report))
+    return [*service_highlights(report), *of_etcd]
+
+
+def etcd_highlights(report: Report) -> list[Highlight]:
+    """Return what conclave's own clients saw."""
     by_name = {figure.name: figure for figure in figures(report)}
     recover, done = by_name["recover"], report.operations
     broken = done.lost + done.duplicated + done.stale
@@ -159,8 +174,14 @@ def cost(report: Report) -> list[Block]:
     others = [
         Item(f"{line.name} {line.found} ≤ {line.limit}", budget_tone(line))
         for line in other_budget(report)
+        if "." not in line.name
     ]
     return [
+        Note(
+            "the figures below are those of etcd, under conclave's own load"
+            if report.services
+            else ""
+        ),
         Note(leader_loss_note(report.leader_loss)),
         Table("figures", [Column(title, title in titles[1:4]) for title in titles], rows),
         Note(slow_note(report)),
@@ -187,6 +208,7 @@ def promises(report: Report) -> list[Block]:
     ]
     return [
         Items("operations", counts),
+        Note(REFUSED if done.failed or done.unknown else ""),
         Items("promises", broken),
         Items("checks", [check_item(check) for check in report.checks]),
     ]
@@ -222,7 +244,9 @@ def fault_row(place: str, fault: Fault) -> Row:
     """Return the row of one fault."""
     done, failover = fault.injection, fault.failover
     lasted = None if done.ended_ms is None else done.ended_ms - done.at_ms
-    moments = (fault.detect_ms, fault.elect_ms, fault.commit_ms, fault.client_ms)
+    # A client without an outage had nothing to come back from.
+    client_ms = fault.client_ms if failover and failover.unavailable_ms else None
+    moments = (fault.detect_ms, fault.elect_ms, fault.commit_ms, client_ms)
     cells: tuple[Cell, ...] = (
         f"{place}  {done.text}",
         format_measured(done.at_ms),
@@ -236,7 +260,7 @@ def fault_row(place: str, fault: Fault) -> Row:
 
 
 def service_blocks(report: Report) -> list[Block]:
-    """Return the outages of the user's services, with the log around them."""
+    """Return the figures of the user's services, their outages, and the log around them."""
     titles = ("service", "outage", "fault", "served", "cluster", "first error")
     rows = [Row(cells) for cells in service_rows(report)]
     legend = (
@@ -251,7 +275,18 @@ def service_blocks(report: Report) -> list[Block]:
         )
     ]
     measures = ("requests", "failed", "p50", "p99")
+    limits = [
+        Item(
+            f"{line.name} {line.found} {'≤' if line.kept else '>'} {line.limit}", budget_tone(line)
+        )
+        for line in report.budget
+        if "." in line.name
+    ]
     return [
+        *map(service_figures, report.services),
+        Items("budget", limits),
+        Chart(services=True),
+        *fault_sentences(report),
         Table("outages of services", [Column(title) for title in titles], rows),
         Note(legend if rows else "", Depth.REPORT),
         Items("failed", [Item(text) for text in failure_texts(report)]),
@@ -280,7 +315,12 @@ def timeline(report: Report) -> list[Block]:
     ]
     gaps = [
         Row(
-            (one.client, one.kind, format_measured(one.began_ms), format_measured(one.length_ms)),
+            (
+                report.endpoints.get(one.client, one.client),
+                one.kind,
+                format_measured(one.began_ms),
+                format_measured(one.length_ms),
+            ),
             one.length_ms,
         )
         for one in sorted(report.windows, key=lambda one: -one.length_ms)

@@ -24,6 +24,7 @@ from conclave.tools.drill.view.block import (
     Table,
     Tone,
 )
+from conclave.tools.drill.view.chart import service_strips
 from conclave.tools.drill.view.content import sections, verdict
 from conclave.tools.drill.view.markup import put
 from conclave.tools.drill.view.story import course_rows
@@ -34,7 +35,7 @@ CELLS: Final = 72
 ROWS_MAX: Final = 50
 FINDINGS_MAX: Final = 10
 TITLE_MAX: Final = 200
-VERDICT: Final = frozenset({"cost", "promises"})
+VERDICT: Final = frozenset({"services", "cost", "promises"})
 """Sections that a GitHub summary of a passed drill has."""
 MARKS: Final = re.compile(r"([\\`*\[\]<>|#~&@]|\b_|_\b)")
 """An underscore inside a word needs no escape."""
@@ -59,12 +60,13 @@ def opening(report: Report) -> list[str]:
     found = verdict(report)
     facts = (plain(found.title), *found.facts, f"exit code {report.exit_code}")
     reasons, more = first(found.reasons, FINDINGS_MAX, "report.json")
-    highlights = [f"{one.label} **{one.value}** ({one.below})" for one in found.highlights]
+    highlights = [f"{plain(one.label)} **{one.value}** ({one.below})" for one in found.highlights]
     blocks = [
         f"## {found.tone.glyph} {plain(found.name)}: {found.tone.word.lower()}",
         " · ".join(filter(None, facts)),
         f"{found.meaning}{':' if reasons else '.'}".capitalize(),
         bullets([*map(plain, reasons), more]),
+        bullets([f"Warning: {plain(text)}" for text in found.warnings[:FINDINGS_MAX]]),
         " · ".join(highlights),
     ]
     return [block for block in blocks if block]
@@ -92,6 +94,11 @@ def block_text(report: Report, block: Block) -> str:
             return folded(block) if any(block.lines) else ""
         case Note():
             return plain(block.sentence)
+        case Chart(services=True):
+            strips = service_strips(report, CELLS)
+            return (
+                fenced("\n".join(f"{name:<17}{strip}" for name, strip in strips)) if strips else ""
+            )
         case Chart():
             rows = course_rows(report, CELLS)
             return fenced("\n".join(f"{name:<9}{bars}" for name, _, bars in rows)) if rows else ""
@@ -132,7 +139,7 @@ def items_text(block: Items) -> str:
     """Return a list: entries without findings on one line, each other one on its own."""
     short = [item_text(item) for item in block.items if not item.findings]
     long = [finding_text(item) for item in block.items if item.findings]
-    line = f"{block.label}: {' · '.join(short)}" if short else ""
+    line = f"{plain(block.label)}: {' · '.join(short)}" if short else ""
     return "\n\n".join(filter(None, (line, bullets(long))))
 
 

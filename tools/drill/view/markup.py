@@ -56,17 +56,22 @@ def table(label: str, titles: Sequence[str], rows: Iterable[Sequence[object]]) -
         element("th", title.lstrip("#"), scope="col", **_kind(number))
         for title, number in zip(titles, figures, strict=True)
     )
-    body = [_row(row, figures) for row in rows]
+    body = [_row(row, titles) for row in rows]
     if not body:
         return Html("")
     whole = element("table", element("thead", element("tr", head)), element("tbody", *body))
     return element("div", whole, class_="scroll", role="region", tabindex=0, aria_label=label)
 
 
-def _row(cells: Sequence[object], figures: Sequence[bool]) -> Html:
+def _row(cells: Sequence[object], titles: Sequence[str]) -> Html:
+    """Each cell has its title, which a narrow screen shows in place of the head."""
     first, *rest = cells
-    others = [element("td", cell, **_kind(n)) for cell, n in zip(rest, figures[1:], strict=True)]
-    return element("tr", element("th", first, scope="row", **_kind(figures[0])), *others)
+    others = [
+        element("td", cell, **_kind(title.startswith("#")), data_title=title.lstrip("#"))
+        for cell, title in zip(rest, titles[1:], strict=True)
+    ]
+    head = element("th", first, scope="row", **_kind(titles[0].startswith("#")))
+    return element("tr", head, *others)
 
 
 def _kind(number: bool) -> dict[str, str]:

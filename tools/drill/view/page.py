@@ -1,8 +1,8 @@
 """Writes a report as report.html, one page that loads no other file. Pure.
 
-The outcome comes first, then the drawing, then costs, then evidence. The script only filters
-events, so the page works without it. The content security policy allows no other script and no
-loading, whatever keys and logs contain.
+The outcome comes first, then the user's services, the drawing, then costs, then evidence. The
+script only filters events, so the page works without it. The content security policy allows no
+other script and no loading, whatever keys and logs contain.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ from __future__ import annotations
 import base64
 import hashlib
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from importlib.resources import files
 from typing import Final
 
@@ -31,7 +31,16 @@ from conclave.tools.drill.view.block import (
     Verdict,
     few_logs,
 )
-from conclave.tools.drill.view.chart import OF_PAGE, latency_svg, timeline_svg
+from conclave.tools.drill.view.chart import (
+    NARROW,
+    OF_PAGE,
+    WIDTH,
+    Colours,
+    latency_svg,
+    service_lanes,
+    service_svg,
+    timeline_svg,
+)
 from conclave.tools.drill.view.content import sections, verdict
 from conclave.tools.drill.view.markup import Html, details, element, join, note, section, table
 from conclave.tools.drill.view.word import clipped, first
@@ -49,7 +58,9 @@ LOGS_MAX: Final = 50
 def html_page(report: Report) -> str:
     """Return the page."""
     found = verdict(report)
-    shown = sorted(sections(report), key=lambda one: one.name != "timeline")
+    shown = sorted(
+        sections(report), key=lambda one: (one.name != "services", one.name != "timeline")
+    )
     parts = [(one, section_html(report, one)) for one in shown]
     links = [
         element("a", one.title.partition(" ")[0], href=f"#{one.name}")
@@ -93,6 +104,7 @@ def header(report: Report, found: Verdict) -> Html:
     facts = (*found.facts, began, f"exit code {report.exit_code}")
     chosen, more = first(found.reasons, FINDINGS_MAX, "report.json")
     reasons = [element("li", clipped(reason)) for reason in chosen]
+    warnings = [element("li", clipped(text)) for text in found.warnings[:FINDINGS_MAX]]
     return element(
         "header",
         element("h1", clipped(found.name, 120), " ", badge(found.tone)),
@@ -100,6 +112,7 @@ def header(report: Report, found: Verdict) -> Html:
         element("p", found.meaning, class_="meaning"),
         element("ul", *reasons, class_=f"reasons {found.tone.colour}") if reasons else "",
         note(more),
+        element("ul", *warnings, class_="reasons yellow") if warnings else "",
         element("p", " · ".join(facts), class_="facts"),
     )
 
@@ -144,16 +157,19 @@ def block_html(report: Report, block: Block) -> Html:
             return lines_html(block)
         case Note():
             return note(block.sentence)
+        case Chart(services=True):
+            return drawings(report, [service_svg] if service_lanes(report) else [])
         case Chart():
-            return drawings(report)
+            return drawings(report, [timeline_svg, latency_svg] if report.slices else [])
 
 
-def drawings(report: Report) -> Html:
-    """Return faults, load and latency on a common time axis."""
-    if not report.slices:
-        return Html("")
-    plots = (timeline_svg(report, OF_PAGE), latency_svg(report, OF_PAGE))
-    return join(element("div", Html(plot), class_="plot", tabindex=0) for plot in plots)
+def drawings(report: Report, plots: Sequence[Callable[[Report, Colours, int], str]]) -> Html:
+    """Return drawings on a common time axis. The style shows the width that fits the screen."""
+    return join(
+        element("div", Html(plot(report, OF_PAGE, width)), class_=f"plot {name}")
+        for plot in plots
+        for name, width in (("wide", WIDTH), ("narrow", NARROW))
+    )
 
 
 def table_html(block: Table) -> Html:

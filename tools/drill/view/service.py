@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from conclave.tools.drill.report.document import Report, ServiceOutage, ServiceResult
+from conclave.tools.drill.view.service_summary import SPANS
 from conclave.tools.drill.view.story import Fault, faults
 from conclave.tools.drill.view.word import NONE, clipped
 from conclave.tools.quantity import format_measured, format_offset
@@ -17,7 +18,7 @@ ERROR_MAX: Final = 200
 
 
 def service_rows(report: Report) -> list[tuple[str, ...]]:
-    """Return a row for each outage, or one for a service without any."""
+    """Return a row for each outage, or one for a service that was probed and had none."""
     numbered = {fault.injection.number: (n, fault) for n, fault in enumerate(faults(report), 1)}
     rows: list[tuple[str, ...]] = []
     for service in report.services:
@@ -27,7 +28,11 @@ def service_rows(report: Report) -> list[tuple[str, ...]]:
                 *_cells(one, report, numbered.get(one.injection or 0)),
             )
             for one in shown_outages(service, report)
-        ] or [(service.name, "none" if service.probes else NONE, *[NONE] * 3, service.reason)]
+        ]
+        if not service.outages and (service.probes or service.reason):
+            rows.append(
+                (service.name, "none" if service.probes else NONE, *[NONE] * 3, service.reason)
+            )
     return rows
 
 
@@ -64,7 +69,7 @@ def share(part: float) -> str:
 
 
 def service_logs(report: Report) -> list[tuple[str, Sequence[str]]]:
-    """Return a title and the log lines for each death and each outage shown in the table.
+    """Return a title and the log lines for each death, each listed outage, and broken promises.
 
     The lines are without colours.
     """
@@ -79,6 +84,12 @@ def service_logs(report: Report) -> list[tuple[str, Sequence[str]]]:
                     format_measured(max(0.0, one.began_ms)),
                 )
                 found.append((f"log of {service.name}, outage of {length} at {began}", one.log))
+        shown = {lines for _, lines in found}
+        for span in service.spans:
+            if span.log and span.log not in shown and len(shown) < 2 * OUTAGES_MAX:
+                shown.add(span.log)
+                began = format_measured(span.began_ms)
+                found.append((f"log of {service.name}, {SPANS[span.kind]} at {began}", span.log))
     return [(title, [ESCAPE.sub("", line) for line in lines]) for title, lines in found]
 
 

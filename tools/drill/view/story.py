@@ -34,7 +34,7 @@ OUTCOMES: Final[Mapping[str, Tone]] = {
 }
 MEANINGS: Final[Mapping[str, str]] = {
     "passed": "all promises were kept, within the budget",
-    "budget": "all promises were kept, but the budget was exceeded",
+    "budget": "no data was lost, but the budget was exceeded",
     "violated": "a promise was broken",
     "void": "the run shows nothing about the cluster",
     "aborted": "a step failed, the drill was interrupted, or a target needs repair",

@@ -27,6 +27,7 @@ from conclave.tools.drill.view.block import (
     Verdict,
     few_logs,
 )
+from conclave.tools.drill.view.chart import service_strips
 from conclave.tools.drill.view.content import sections, verdict
 from conclave.tools.drill.view.story import course_rows
 from conclave.tools.drill.view.word import plural, short
@@ -51,6 +52,8 @@ LOGS_MAX: Final = 3
 def report_lines(report: Report, paint: Paint = PLAIN) -> list[str]:
     """Return the summary."""
     lines = headlines(report, paint)
+    for warning in report.warnings[:REASONS_MAX]:
+        lines += [paint(line, "yellow") for line in wrapped(short(warning, REASON_MAX), "  ")]
     for section in sections(report):
         summary = [block for block in section.blocks if block.depth is Depth.SUMMARY]
         blocks, hidden = few_logs(summary, LOGS_MAX)
@@ -105,6 +108,9 @@ def block_lines(report: Report, block: Block, paint: Paint) -> list[str]:
             return log_lines(block, paint)
         case Note():
             return list(wrapped(block.text, "  "))
+        case Chart(services=True):
+            strips = service_strips(report, WIDTH - 20)
+            return [f"{name:<18}{paint(strip, 'cyan')}" for name, strip in strips]
         case Chart():
             rows = course_rows(report, WIDTH - 20)
             return [f"{label:<8}{most:>8}  {paint(bars, 'cyan')}" for label, most, bars in rows]

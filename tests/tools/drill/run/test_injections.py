@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from conclave.tools.drill.plan.step import Heal, Kill, Partition, Pause, Step, Transfer
+from conclave.tools.drill.plan.step import Heal, Kill, Link, Partition, Pause, Step, Transfer
 from conclave.tools.drill.run.injections import done_step, injections, text_of
 
 
@@ -81,3 +81,13 @@ def test_rows_are_numbered_in_the_order_of_time() -> None:
         (1, "kill leader → n1", True),
         (2, "heal", False),
     ]
+
+
+def test_fault_without_a_hit_is_idle() -> None:
+    step = done_step(
+        Link(ways=("app-n1",), blocked=True), {"faults": [{"id": 1}], "resolved": []}, 1, 2
+    )
+    begun = {"type": "fault.set", "fault": 1, "kind": "link", "at_ms": 1.5}
+
+    assert injections([step], [begun])[0].idle
+    assert not injections([step], [begun, {**begun, "type": "fault.hit"}])[0].idle

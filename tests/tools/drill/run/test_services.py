@@ -2,7 +2,7 @@
 
 import pytest
 
-from conclave.tools.drill.run.services import LINE_MAX, lines_around
+from conclave.tools.drill.run.service_log import LINE_MAX, lines_around
 
 LOG = b"".join(b"line %d\n" % number for number in range(100))
 

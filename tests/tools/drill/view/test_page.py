@@ -97,7 +97,7 @@ def test_html_page_shows_hostile_text_as_text() -> None:
 def test_html_page_draws_the_run_in_the_colours_of_the_page() -> None:
     text = html_page(drill_report.leader_kill())
 
-    assert text.count("<svg") == 2
+    assert text.count("<svg") == 4  # each for a wide and a narrow screen
     assert "fill:var(--load)" in text
 
 

@@ -38,6 +38,7 @@ unavailable      223 ms  281 ms  318 ms  max ≤ 1.5s ✓
 recover           61 ms  177 ms  232 ms
 elections             1       1       1  max ≤ 2 ✓
 operations  11\N{NARROW NO-BREAK SPACE}904 acked · 61 failed · 9 unknown (7 applied)
+  failed and unknown operations break no promise: they were never acked
 promises    0 lost · 0 duplicated · 0 stale
 checks      linearizability ✓ · revisions ✓ · watch ✓ · leases ✓ · agreement ✓
 fault                 detect    elect   commit   client  outage  recover

@@ -1,0 +1,74 @@
+"""The commands that add and remove services, and read what their probes and promises show."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from conclave.cluster.document import AnswersDocument, PromisesDocument
+from conclave.cluster.errors import BadRequest, NoSuchNode
+from conclave.cluster.management.commands import Commands, Result
+from conclave.cluster.management.params import (
+    AddService,
+    RecordService,
+    RemoveService,
+    ServiceAnswers,
+    ServicePromises,
+)
+from conclave.cluster.services.group import Group
+from conclave.cluster.services.service import Service
+
+
+class ServiceCommands:
+    """Registers the commands."""
+
+    def __init__(self, commands: Commands) -> None:
+        self._services = commands.services
+        self._engine = commands.engine
+        commands.register(
+            service_add=self._add,
+            service_rm=self._remove,
+            service_answers=self._answers,
+            service_record=self._record,
+            service_promises=self._promises,
+        )
+
+    async def _add(self, params: AddService) -> Result:
+        if (permission := self._engine.permission) is not None:
+            permission.check_service(params.settings.name)
+        group = await self._services.add(params.settings, params.environment)
+        replicas = [_facts(service) for service in group.replicas]
+        if group.plural or not replicas:
+            return {"name": group.name, "port": 0, "pid": None, "replicas": replicas}
+        return replicas[0]
+
+    async def _remove(self, params: RemoveService) -> Result:
+        await self._services.remove(self._group(params.name))
+        return {"name": params.name}
+
+    async def _answers(self, params: ServiceAnswers) -> AnswersDocument:
+        return {"answers": self._group(params.name).answers(params.since_ms)}
+
+    async def _record(self, params: RecordService) -> Result:
+        group = self._group(params.name)
+        await (group.record(params.for_ms) if params.for_ms else group.stop_recording())
+        return {"name": params.name}
+
+    async def _promises(self, params: ServicePromises) -> PromisesDocument:
+        return await self._group(params.name).promises(params.since_ms, final=params.final)
+
+    def _group(self, name: str) -> Group:
+        groups = self._services.groups
+        if name in groups:
+            return groups[name]
+        for group in groups.values():
+            if name in group.names:
+                raise BadRequest(f"{name} is a replica of {group.name}", hint=f"name {group.name}")
+        raise NoSuchNode(
+            f"there is no service {name!r}",
+            hint="conclave service ls",
+            data={"selector": name, "nodes": list(self._services.names)},
+        )
+
+
+def _facts(service: Service) -> dict[str, Any]:
+    return {"name": service.name, "port": service.port, "pid": service.pid}

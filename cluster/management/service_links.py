@@ -1,0 +1,126 @@
+"""Faults on the links of services: which ones can act, and wrong answers to their writes."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from secrets import token_hex
+
+import psutil
+from msgspec.structs import replace
+
+from conclave.cluster.config import NODE_NAME
+from conclave.cluster.document import NOT_CUT, WrongAnswer
+from conclave.cluster.errors import BadRequest
+from conclave.cluster.faults.fault import NewFault
+from conclave.cluster.link_selector import LinkDirection
+from conclave.cluster.management.params import Link
+from conclave.cluster.services.service import Service
+from conclave.cluster.services.services import Services
+from conclave.cluster.state import State
+from conclave.node.faults.schema import CLIENTS, LinkFault
+from conclave.node.faults.tickets import TICKETS_MAX
+
+SERVING = frozenset({State.RUNNING, State.PAUSED})
+WAYS_SHOWN = 6
+
+
+def check_links(service: Service) -> None:
+    """Check that members can tell the connections of a service.
+
+    Raises:
+        BadRequest: they cannot.
+    """
+    container = service.container
+    if container is not None and container.rootless:
+        raise BadRequest(
+            f"{container.engine} runs without root, so members cannot tell the connections of "
+            f"{container.name} from others",
+            hint="use client for all clients, such as client-n2",
+        )
+    if container is not None and service.state in SERVING and not service.pid:
+        raise BadRequest(
+            f"the processes of {container.name} are not visible here, so members cannot tell its "
+            "connections from others",
+            hint="use client for all clients, such as client-n2, or run conclave on the host of "
+            f"{container.engine}",
+        )
+
+
+def cut_services(
+    links: Iterable[LinkDirection], services: Services
+) -> tuple[list[LinkDirection], str]:
+    """Return the links of a partition that can be cut, and which ways between services stay open;
+    "" = none.
+
+    Only connections to the announced ports of a service lead through the supervisor.
+    """
+    cut, ways = list[LinkDirection](), list[str]()
+    for link in links:
+        if link.sender not in services or link.to not in services:
+            cut += (
+                [link] if NODE_NAME.fullmatch(link.sender) or NODE_NAME.fullmatch(link.to) else []
+            )
+            continue
+        sender, to = services[link.sender], services[link.to]
+        relayed = (sender.ports or to.ports) and not (sender.outside or to.outside)
+        cut += [link] if relayed else []
+        if not relayed or not to.ports:
+            ways.append(f"{sender.name} still reaches {to.name}")
+        elif ports := _direct_ports(sender, to):
+            ways.append(
+                f"{sender.name} still reaches {to.name} at port {', '.join(map(str, ports))}"
+            )
+    if not ways:
+        return cut, ""
+    shown = ", ".join(ways[:WAYS_SHOWN]) + (" …" if len(ways) > WAYS_SHOWN else "")
+    return (
+        cut,
+        f"{NOT_CUT}{shown}; a partition cuts only the announced ports of services (key 'ports')",
+    )
+
+
+def _direct_ports(sender: Service, to: Service) -> list[int]:
+    """The ports of a service that another one reaches without the supervisor: those without a
+    name, and named ones to which it is connected."""
+    named = {port["listen"] for port in to.ports.values()}
+    sockets, own, others = psutil.net_connections("tcp"), to.processes(), sender.processes()
+    listening = {
+        each.laddr[1]
+        for each in sockets
+        if each.pid in own and each.laddr and each.status == psutil.CONN_LISTEN
+    }
+    connected = {each.raddr[1] for each in sockets if each.pid in others and each.raddr}
+    return sorted(listening - named | named & connected)
+
+
+def check_answer(params: Link, link: LinkDirection) -> None:
+    """Check that a link can have wrong answers.
+
+    Raises:
+        BadRequest: it joins two nodes, or the command has other impairments too.
+    """
+    if not link.client:
+        raise BadRequest(
+            f"--answer needs a client at one end, and {link} has none",
+            hint="for example: conclave link shop-all --answer lost --count 1",
+        )
+    alone = Link(ways=params.ways, answer=params.answer, count=params.count, for_ms=params.for_ms)
+    if any(getattr(params, name) != getattr(alone, name) for name in Link.__struct_fields__):
+        raise BadRequest("--answer takes only --count and --for", hint="one command for each fault")
+    if params.count > TICKETS_MAX:
+        raise BadRequest(
+            f"--answer counts up to {TICKETS_MAX} writes", hint="leave out --count, and use --for"
+        )
+
+
+def wrong_answers(links: Sequence[NewFault], answer: WrongAnswer) -> list[NewFault]:
+    """Return one fault for each pair of a client and a member. All share one count."""
+    tickets, faults = token_hex(8), dict[str, LinkFault]()
+    for target, fault in links:
+        assert isinstance(fault, LinkFault)
+        ends = target.split(":")[:: 1 if fault.sender == CLIENTS else -1]
+        member = fault.sender or fault.to
+        faults[":".join(ends)] = replace(
+            fault, sender=CLIENTS, to=member, answer=answer, tickets=tickets
+        )
+    return list(faults.items())

@@ -1,0 +1,55 @@
+"""Asks each replica of a service again and again whether it thinks that it leads."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import deque
+from collections.abc import Callable
+
+from conclave.cluster.document import LeadsAnswer
+from conclave.cluster.probes.check import CheckFailed
+from conclave.cluster.probes.own_pause import OwnPauses
+from conclave.cluster.probes.prober import ANSWERS_KEPT
+from conclave.cluster.probes.replicas import Replicas
+from conclave.cluster.probes.tasks import Tasks
+from conclave.cluster.service_settings import Check
+
+
+class LeadsProbe:
+    """The answers of all replicas. A replica that does not answer does not lead."""
+
+    def __init__(self, check: Check, replicas: Replicas, now_ms: Callable[[], float]) -> None:
+        self.answers: deque[LeadsAnswer] = deque(maxlen=ANSWERS_KEPT * len(replicas.names))
+        self._check = check
+        self._replicas = replicas
+        self._now_ms = now_ms
+        self._latest: dict[str, tuple[float, bool]] = {}
+        """The answer to the newest question that each replica has answered, with its time."""
+        self._pauses = OwnPauses()
+        self._tasks = Tasks()
+
+    def begin(self) -> None:
+        """Ask from now on. Further calls do nothing."""
+        if not self._tasks:
+            self._tasks.repeat(self._check.every_ms, lambda _: self.ask_all())
+
+    def end(self) -> None:
+        """Ask no more."""
+        self._tasks.cancel()
+
+    def leads(self, replica: str) -> bool:
+        """Whether its last answer was yes."""
+        return self._latest.get(replica, (0.0, False))[1]
+
+    async def ask_all(self) -> None:
+        """Ask each replica once."""
+        await asyncio.gather(*map(self._ask, self._replicas.names))
+
+    async def _ask(self, replica: str) -> None:
+        sent_ms, leads = round(self._now_ms(), 3), True
+        try:
+            await self._replicas.ask(replica, self._check, self._pauses)
+        except CheckFailed:
+            leads = False
+        self.answers.append((replica, sent_ms, round(self._now_ms(), 3), leads))
+        self._latest[replica] = max(self._latest.get(replica, (0.0, False)), (sent_ms, leads))

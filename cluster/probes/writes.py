@@ -1,0 +1,81 @@
+"""Writes numbered ids through a service, and asks at the end which of them it has.
+
+Each id is sent once, to one replica. So an id that is listed twice was doubled by the service.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections import Counter
+from itertools import count
+from typing import Final
+
+from conclave.cluster.document import WriteResult
+from conclave.cluster.probes.check import CheckFailed
+from conclave.cluster.probes.own_pause import OwnPauses
+from conclave.cluster.probes.replicas import Replicas
+from conclave.cluster.service_settings.settings import ID, Check, Writes
+
+IDS: Final = 2_000_000_000
+"""Ids fit into a column of 32-bit integers."""
+WRITES_MAX: Final = 1_000_000
+"""Later writes are sent, and not looked for."""
+LIST_MS: Final = 15_000.0
+LIST_TRIES: Final = 3
+"""A list that fails or lacks ids is asked for again: a replica may be a moment behind."""
+LIST_PAUSE_S: Final = 1.0
+
+
+class WritesProbe:
+    """The writes of one drill."""
+
+    def __init__(self, writes: Writes, replicas: Replicas) -> None:
+        self._list = Check(command=writes.list, timeout_ms=LIST_MS)
+        self._replicas = replicas
+        # There is at most one write in 10 ms, so the ids of earlier drills are lower.
+        self._ids = count(int(time.time() * 100) % IDS)
+        self._turns = count()
+        self._acknowledged: dict[int, bool] = {}
+
+    async def put(self, check: Check, pauses: OwnPauses) -> None:
+        """Write the next id.
+
+        Raises:
+            CheckFailed: the write was not acknowledged.
+        """
+        number, kept = next(self._ids), len(self._acknowledged) < WRITES_MAX
+        if kept:
+            self._acknowledged[number] = False
+        await self._replicas.ask(self._next_replica(), check, pauses, {ID: number})
+        if kept:
+            self._acknowledged[number] = True
+
+    async def results(self) -> list[WriteResult]:
+        """Look for all ids.
+
+        Raises:
+            CheckFailed: the service did not list them.
+        """
+        found: list[WriteResult] | None = None
+        for tries in range(1, LIST_TRIES + 1):
+            try:
+                output = await self._replicas.ask(self._next_replica(), self._list, None)
+            except CheckFailed:
+                if found is None and tries == LIST_TRIES:
+                    raise
+            else:
+                listed = Counter(output.split())
+                found = [(n, ok, listed[b"%d" % n]) for n, ok in self._acknowledged.items()]
+                if all(times or not ok for _, ok, times in found):
+                    break
+            await asyncio.sleep(LIST_PAUSE_S if tries < LIST_TRIES else 0)
+        assert found is not None
+        return found
+
+    def _next_replica(self) -> str:
+        """The replica that leads. If several or none do, each in turn."""
+        names = self._replicas.leaders or self._replicas.names
+        if not names:
+            raise CheckFailed("it has no replica")
+        return names[next(self._turns) % len(names)]

@@ -1,0 +1,25 @@
+title: How long does Traefik serve old routes while a member is cut off from its peers?
+setup:
+  - conclave kv put traefik/http/routers/canary/rule 'Path(`/canary`)'
+  - conclave kv put traefik/http/routers/canary/service ping@internal
+  - conclave kv put traefik/http/routers/canary/middlewares/0 canary
+  - conclave kv put traefik/http/middlewares/canary/headers/customResponseHeaders/X-Canary none
+services:
+  gate:
+    run: >-
+      traefik --entrypoints.web.address=127.0.0.1:{port} --ping.manualrouting
+      --providers.etcd.endpoints=$ETCDCTL_ENDPOINTS --providers.providersthrottleduration=100ms
+      --global.checknewversion=false
+    ready: {http: "http://127.0.0.1:{port}/canary", timeout: 1m}
+    fresh:
+      key: traefik/http/middlewares/canary/headers/customResponseHeaders/X-Canary
+      http: "http://127.0.0.1:{port}/canary"
+      every: 250ms
+    budget: {stale_max: 4s}
+steps:
+  - partition: {groups: n1, for: 6s}
+  - sleep: 7s
+  - partition: {groups: n2, for: 6s}
+  - sleep: 7s
+  - partition: {groups: n3, for: 6s}
+  - sleep: 7s

@@ -1,0 +1,101 @@
+"""Injects etcd's usual errors into the answers to writes (`conclave link --answer`).
+
+    lost                 the write is applied, and the client hears "request timed out"
+    no-leader, …         the write is refused, and nothing is applied
+
+The handlers of writes are replaced only while there is such a fault, so others pay nothing.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from functools import partial
+from typing import Any, Final, cast
+
+from conclave.node.api.call import Call, ClientConnection, UnaryHandler
+from conclave.node.api.errors import ETCD_ERRORS, GrpcError
+from conclave.node.api.service import ELECTION, KV, LOCK, Services
+from conclave.node.faults.client_links import ClientLinks
+from conclave.node.faults.schema import FaultSet, LinkFault
+from conclave.node.faults.tickets import Tickets
+from conclave.node.machine.validate import is_read_only
+from conclave.node.proto import rpc
+
+ERRORS: Final[Mapping[str, GrpcError]] = {
+    "lost": ETCD_ERRORS["Timeout"],
+    "no-leader": ETCD_ERRORS["NoLeader"],
+    "leader-changed": ETCD_ERRORS["LeaderChanged"],
+    "too-many-requests": ETCD_ERRORS["RequestTooManyRequests"],
+}
+TXN: Final = f"/{KV}/Txn"
+WRITES: Final = (
+    *(f"/{KV}/Put", f"/{KV}/DeleteRange", TXN),
+    *(f"/{LOCK}/Lock", f"/{LOCK}/Unlock"),
+    *(f"/{ELECTION}/{name}" for name in ("Campaign", "Proclaim", "Resign")),
+)
+"""The methods that change keys."""
+
+
+class WrongAnswers:
+    """The faults of one member that change answers."""
+
+    def __init__(self, member: int, services: Services, hit: Callable[[int], None]) -> None:
+        """`hit` counts a hit of the fault with this ID."""
+        self._links = ClientLinks(member, hit, answers=True)
+        self._hit = hit
+        self._table = services.unary
+        self._usual = {path: services.unary[path] for path in WRITES}
+        self._tickets: dict[str, Tickets] = {}
+
+    def update(self, active: FaultSet) -> None:
+        """Replace the handlers of writes while there are faults."""
+        faults = [each for each in active if isinstance(each, LinkFault) and each.answer]
+        counts = {fault.tickets: fault.impairment.count for fault in faults}
+        for name in self._tickets.keys() - counts.keys():
+            self._tickets.pop(name).close()
+        for name in counts.keys() - self._tickets.keys():
+            self._tickets[name] = Tickets(name, counts[name])
+        impaired = self._links.update(active)
+        for path, (method, handler) in self._usual.items():
+            self._table[path] = method, partial(self._handle, handler) if impaired else handler
+
+    def _handle(self, handler: UnaryHandler, call: Call, message: bytes) -> None:
+        fault = self._fault_of(call, message)
+        if fault is not None and fault.answer is not None:
+            self._hit(fault.id)
+            if fault.answer != "lost":
+                call.fail(ERRORS[fault.answer])
+                return
+            call.connection = cast(ClientConnection, _LosingConnection(call.connection))
+        handler(call, message)
+
+    def _fault_of(self, call: Call, message: bytes) -> LinkFault | None:
+        transport = call.connection.transport
+        faults = [] if transport is None else self._links.concerning(transport)
+        if faults and call.method.path == TXN and is_read_only(rpc.TxnRequest.FromString(message)):
+            return None
+        return next((fault for fault in faults if self._tickets[fault.tickets].take()), None)
+
+
+class _LosingConnection:
+    """A connection that sends a time-out in place of a response."""
+
+    def __init__(self, connection: ClientConnection) -> None:
+        self._connection = connection
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._connection, name)
+
+    @property
+    def grpc(self) -> _LosingConnection:
+        return self
+
+    def reply(self, call_id: int, _: object) -> None:
+        self.finish(call_id, ERRORS["lost"].status, ERRORS["lost"].text)
+
+    def send_parts(self, call: Call, *_: object) -> None:
+        self.reply(call.call_id, None)
+        self._connection.touch()
+
+    def finish(self, call_id: int, status: int, text: str) -> None:
+        self._connection.grpc.finish(call_id, status, text)

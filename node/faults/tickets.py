@@ -1,0 +1,40 @@
+"""Lets the members of a host share the count of a fault, without a message between them.
+
+Each use of the fault is a name in the kernel (an abstract unix socket). Only one process can bind
+it, and keeps it until the fault ends.
+"""
+
+from __future__ import annotations
+
+import socket
+from typing import Final
+
+TICKETS_MAX: Final = 100
+
+
+class Tickets:
+    """The uses of one fault."""
+
+    def __init__(self, name: str, count: int) -> None:
+        """`count` 0 = no limit."""
+        self._unlimited = not count
+        self._names = [f"\0conclave-ticket-{name}-{number}" for number in range(count)]
+        self._held: list[socket.socket] = []
+
+    def take(self) -> bool:
+        """Use the fault once; False = it is used up."""
+        while self._names:
+            ticket = socket.socket(socket.AF_UNIX)
+            try:
+                ticket.bind(self._names.pop())
+            except OSError:  # another member has it
+                ticket.close()
+            else:
+                self._held.append(ticket)
+                return True
+        return self._unlimited
+
+    def close(self) -> None:
+        """Release the names."""
+        for ticket in self._held:
+            ticket.close()

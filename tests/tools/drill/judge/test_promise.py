@@ -1,0 +1,84 @@
+"""Two leaders, no leader, stale data and lost writes, from answers that the tests make up."""
+
+import pytest
+
+from conclave.tools.drill.judge.excerpt import excerpt, unusual
+from conclave.tools.drill.judge.promise import PromiseRun, leader_spans, stale_spans, writes_of
+
+
+def answers(replica, text, took_ms=5.0):
+    """One answer for each 100 ms: y = yes, n = no, a dot = none was asked."""
+    return [
+        (replica, 100.0 * place, 100.0 * place + took_ms, letter == "y")
+        for place, letter in enumerate(text)
+        if letter != "."
+    ]
+
+
+def lengths(kind, leads, ended_ms=1_000.0):
+    spans = leader_spans(PromiseRun(leads=tuple(leads), since_ms=10.0), ended_ms)
+    return [round(each.length_ms(ended_ms), -2) for each in spans if each.kind == kind]
+
+
+@pytest.mark.parametrize(
+    ("a", "b", "two", "none"),
+    [
+        ("yyyyyyyyyy", "nnnnnnnnnn", [], []),
+        ("yyyyynnnnn", "nnnnyyyyyy", [], []),  # a hand-over between the two answers explains it
+        ("yyyyyyynnn", "nnnyyyyyyy", [300], []),
+        ("yyyyyyyyyy", "nnnnynnnnn", [0], []),  # asked before and after the other one
+        ("yyynnnnnnn", "nnnnnnnyyy", [], [500]),
+        ("yyyyyyyyyy", "nnnnnyyyyy", [500], []),
+        ("yyynnnnnnn", "nnnnnnnnnn", [], [800]),
+    ],
+)
+def test_two_answers_are_two_leaders_only_if_no_hand_over_explains_them(a, b, two, none):
+    leads = answers("a", a) + answers("b", b)
+
+    assert (lengths("two-leaders", leads), lengths("no-leader", leads)) == (two, none)
+
+
+def test_late_answer_of_the_old_leader_is_no_second_leader():
+    leads = [*answers("a", "yyy"), ("a", 300.0, 900.0, True), *answers("b", "nnnnyyyyyy")]
+
+    assert lengths("two-leaders", leads) == []
+
+
+def test_leader_does_not_lead_while_it_is_suspended():
+    suspended = [("a", 100.0 * place, 5_000.0, True) for place in range(3, 50)]
+    woken = answers("a", "." * 50 + "yyyn")
+    leads = [*answers("a", "yyy"), *suspended, *woken, *answers("b", "n" * 30 + "y" * 30)]
+
+    assert lengths("two-leaders", leads, 6_000.0) == [200]
+
+
+def stale(seen, ended_ms):
+    """Value n is committed at n seconds. Half a second later, the replica answers with `seen`."""
+    commits = tuple((number, 1e3 * number) for number in range(1, len(seen) + 1))
+    fresh = tuple(("a", 1e3 * place + 500, number) for place, number in enumerate(seen, 1))
+    spans = stale_spans(PromiseRun(commits=commits, fresh=fresh), ended_ms)
+    return [(each.began_ms, each.ended_ms) for each in spans]
+
+
+def test_staleness_counts_from_the_commit():
+    assert stale([1, 2, 3], 4_000) == []
+    assert stale([1, 1, 1, 1, 5], 6_000) == [(2_000, 4_500)]
+    assert stale([1, 1, 1, 1], 4_600) == [(2_000, None)]
+
+
+def test_unanswered_write_may_go_either_way():
+    results = [(1, True, 1), (2, True, 0), (3, True, 2), (4, False, 0), (5, False, 1)]
+
+    writes = writes_of(results)
+
+    assert (writes.acked, writes.unanswered, writes.lost, writes.doubled) == (3, 2, (2,), (3,))
+
+
+def test_excerpt_keeps_the_explanation_among_routine_and_tracebacks():
+    log = [(10.0 * n, f"GET /primary 200 in {n} ms") for n in range(3_000)]
+    log += [(21_000.0, f'  File "{letter}.py", in call') for letter in "ghijklmnopqrstuvwxyzGHIJKL"]
+    log += [(20_500.0, "demoting self because DCS is not accessible"), (1_000.0, "started")]
+
+    lines = excerpt(list(unusual(sorted(log))), cause_ms=15_000.0, began_ms=21_000.0)
+
+    assert lines == ("demoting self because DCS is not accessible",)

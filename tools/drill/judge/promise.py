@@ -1,0 +1,185 @@
+"""Measures what a service promises: one leader, fresh data, and no lost write. Pure.
+
+    db-1    yes yes yes yes yes no  no  no
+    db-2    no  no  yes yes yes yes yes yes
+                    ├───────┤                 two leaders
+
+A replica has led at some moment between a question and its answer "yes". Between two such answers
+in a row, it is taken to lead all the time. So a hand-over never counts as two leaders, however late
+the last answer of the old leader arrives. A replica that does not answer does not lead.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import combinations, pairwise
+from math import inf
+from statistics import median
+from typing import Final, NamedTuple
+
+import msgspec
+
+from conclave.cluster.document import FreshAnswer, LeadsAnswer, WriteResult
+from conclave.tools.drill.report.document import ServiceSpan, ServiceWrites, SpanKind
+
+SILENCE_MS: Final = 1_000.0
+"""A replica that gives no answer for this long, or for three intervals, has stopped leading."""
+STALE_MIN_MS: Final = 500.0
+"""Shorter times of old data count for the longest one, and are not listed."""
+
+
+class PromiseRun(msgspec.Struct, frozen=True, kw_only=True):
+    """The answers to the promises of a service, as `PromisesDocument` on the report's clock."""
+
+    keys: tuple[str, ...] = ()
+    """Which of `leads`, `writes` and `fresh` it has."""
+    since_ms: float = 0.0
+    """When it was steady. Earlier answers are not judged."""
+    leads: tuple[LeadsAnswer, ...] = ()
+    commits: tuple[tuple[int, float], ...] = ()
+    fresh: tuple[FreshAnswer, ...] = ()
+    writes: tuple[WriteResult, ...] | None = None
+    list_error: str = ""
+
+
+class Reign(NamedTuple):
+    """Answers "yes" of one replica in a row."""
+
+    replica: str
+    began_ms: float
+    """When the first answer arrived."""
+    asked_ms: float
+    """When the last question was sent. With a single answer, that is before `began_ms`."""
+    ended_ms: float
+    """When the last answer arrived; infinite if it is the replica's last answer of the run."""
+
+
+def reigns_of(answers: Iterable[LeadsAnswer]) -> list[Reign]:
+    """Return the times in which each replica led, ordered by their beginning."""
+    own: dict[str, list[LeadsAnswer]] = defaultdict(list)
+    for answer in answers:
+        own[answer[0]].append(answer)
+    return sorted(
+        (reign for rows in own.values() for reign in _reigns(rows)), key=lambda each: each.began_ms
+    )
+
+
+def _reigns(answers: Sequence[LeadsAnswer]) -> Iterator[Reign]:
+    sent = sorted(sent_ms for _, sent_ms, _, _ in answers)
+    silence_ms = max(SILENCE_MS, 3 * median([b - a for a, b in pairwise(sent)] or [0.0]))
+    reign: Reign | None = None
+    for replica, sent_ms, known_ms, leads in sorted(answers, key=lambda each: each[2]):
+        if reign is not None and not leads and sent_ms < reign.asked_ms:
+            continue  # a lost question, while later ones were answered
+        if reign is not None and (not leads or known_ms - reign.ended_ms > silence_ms):
+            yield reign
+            reign = None
+        if leads:
+            reign = reign or Reign(replica, known_ms, sent_ms, known_ms)
+            reign = reign._replace(asked_ms=max(reign.asked_ms, sent_ms), ended_ms=known_ms)
+    if reign is not None:
+        yield reign._replace(ended_ms=inf)
+
+
+def leader_spans(run: PromiseRun, ended_ms: float) -> list[ServiceSpan]:
+    """Return the times with one leader, with two, and with none."""
+    reigns = reigns_of(run.leads)
+    spans = [
+        *(_span("leader", each.began_ms, each.ended_ms, each.replica) for each in reigns),
+        *_merged(_overlaps(reigns)),
+    ]
+    covered_ms = run.since_ms
+    for reign in reigns:
+        if reign.began_ms > covered_ms:
+            spans.append(_span("no-leader", covered_ms, reign.began_ms))
+        covered_ms = max(covered_ms, reign.ended_ms)
+    if covered_ms < ended_ms:
+        spans.append(_span("no-leader", covered_ms, inf))
+    return list(_within(spans, run.since_ms, ended_ms))
+
+
+def _overlaps(reigns: Sequence[Reign]) -> Iterator[ServiceSpan]:
+    for one, other in combinations(reigns, 2):
+        # Each was asked after the other's first answer, so neither has simply followed the other.
+        crossed = one.began_ms <= other.asked_ms and other.began_ms <= one.asked_ms
+        if crossed and one.replica != other.replica:
+            began_ms, ended_ms = sorted((other.began_ms, min(one.asked_ms, other.asked_ms)))
+            lasts = one.ended_ms == other.ended_ms == inf
+            yield _span(
+                "two-leaders", began_ms, inf if lasts else ended_ms, one.replica, other.replica
+            )
+
+
+def stale_spans(run: PromiseRun, ended_ms: float) -> list[ServiceSpan]:
+    """Return each time from a commit until the last question that was answered with an older
+    value."""
+    numbers = [number for number, _ in run.commits]
+    until: dict[tuple[str, float], float] = {}
+    last: dict[str, tuple[str, float] | None] = {}
+    for replica, sent_ms, number in sorted(run.fresh, key=lambda each: each[1]):
+        newer = bisect_right(numbers, number)
+        last[replica] = None
+        if newer < len(numbers) and run.commits[newer][1] < sent_ms:
+            last[replica] = stale = replica, run.commits[newer][1]
+            until[stale] = sent_ms
+    for lasting in last.values():
+        if lasting is not None and ended_ms - until[lasting] < SILENCE_MS < ended_ms - lasting[1]:
+            until[lasting] = inf
+    spans = (_span("stale", since_ms, end_ms, name) for (name, since_ms), end_ms in until.items())
+    return list(_within(spans, run.since_ms, ended_ms))
+
+
+def listed_stale(spans: Iterable[ServiceSpan], ended_ms: float) -> list[ServiceSpan]:
+    """Return the stale times that a report lists: the longest of those that overlap."""
+    kept = list[ServiceSpan]()
+    long = (each for each in spans if each.length_ms(ended_ms) >= STALE_MIN_MS)
+    for span in sorted(long, key=lambda each: each.began_ms):
+        if not kept or span.began_ms >= _end_ms(kept[-1]):
+            kept.append(span)
+        elif span.length_ms(ended_ms) > kept[-1].length_ms(ended_ms):
+            kept[-1] = span
+    return kept
+
+
+def writes_of(results: Iterable[WriteResult]) -> ServiceWrites:
+    """Count the writes. One without an answer may be listed or not, but not twice."""
+    rows = list(results)
+    acked = sum(ok for _, ok, _ in rows)
+    return ServiceWrites(
+        acked=acked,
+        unanswered=len(rows) - acked,
+        lost=tuple(number for number, ok, times in rows if ok and not times),
+        doubled=tuple(number for number, _, times in rows if times > 1),
+    )
+
+
+def _span(kind: SpanKind, began_ms: float, ended_ms: float, *replicas: str) -> ServiceSpan:
+    until_ms = None if ended_ms == inf else ended_ms
+    return ServiceSpan(kind=kind, began_ms=began_ms, ended_ms=until_ms, replicas=replicas)
+
+
+def _end_ms(span: ServiceSpan) -> float:
+    return inf if span.ended_ms is None else span.ended_ms
+
+
+def _merged(spans: Iterable[ServiceSpan]) -> list[ServiceSpan]:
+    """Join spans that overlap, as those of three leaders do."""
+    joined = list[ServiceSpan]()
+    for span in sorted(spans, key=lambda each: each.began_ms):
+        if joined and span.began_ms <= _end_ms(joined[-1]):
+            before = joined.pop()
+            replicas = sorted({*before.replicas, *span.replicas})
+            ended_ms = max(_end_ms(before), _end_ms(span))
+            joined.append(_span(span.kind, before.began_ms, ended_ms, *replicas))
+        else:
+            joined.append(span)
+    return joined
+
+
+def _within(spans: Iterable[ServiceSpan], lo_ms: float, hi_ms: float) -> Iterator[ServiceSpan]:
+    for span in spans:
+        if span.began_ms < hi_ms and _end_ms(span) > lo_ms:
+            ended_ms = inf if span.ended_ms is None else min(span.ended_ms, hi_ms)
+            yield _span(span.kind, max(span.began_ms, lo_ms), ended_ms, *span.replicas)

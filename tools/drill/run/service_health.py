@@ -1,0 +1,133 @@
+"""Tells whether the services of a drill serve their users: before the first fault, and after the
+last one. Times are those of the supervisor's events."""
+
+from __future__ import annotations
+
+import time
+from collections import Counter
+from collections.abc import Callable, Mapping
+from typing import Final
+
+from conclave.cluster.client.client import ClusterClient
+from conclave.cluster.document import ServiceDocument, StatusDocument, exit_reason, service_rows
+from conclave.cluster.state import State
+from conclave.tools.drill.judge.budget import SERVED_MS
+from conclave.tools.drill.plan.service import ServicePlan
+from conclave.tools.drill.run.services import budget_of, rows_of
+
+POLL_S: Final = 0.1
+RECENT_MS: Final = 5_000.0
+FAILED_MAX: Final = 1 / 3
+"""A service that has failed this share of its recent probes is not steady."""
+ENDED: Final = frozenset({State.EXITED.value, State.FAILED.value, State.STOPPED.value})
+"""States in which a service stays until a command starts it."""
+RETURNING: Final = frozenset({State.BACKOFF.value, State.STARTING.value})
+
+
+def replica_rows(row: ServiceDocument, status: StatusDocument) -> list[ServiceDocument]:
+    """Return the replicas of a service, or the service itself."""
+    rows = service_rows(status)
+    return [rows[name] for name in row.get("replicas", [row["name"]])]
+
+
+def ended_service(plans: Mapping[str, ServicePlan], status: StatusDocument) -> str:
+    """Return which service has ended for good; "" = none."""
+    for row in rows_of(plans, status).values():
+        for each in replica_rows(row, status):
+            if each["state"] in ENDED and each["exit"] is not None:
+                return f"service {each['name']} has ended: {exit_reason(each['exit'])}"
+    return ""
+
+
+def service_trouble(plans: Mapping[str, ServicePlan], status: StatusDocument) -> str:
+    """Return why a service does not serve its users at this moment; "" = all do."""
+    for name, row in rows_of(plans, status).items():
+        for each in (*replica_rows(row, status), row):
+            if each["state"] != "running":
+                return f"service {each['name']} is {each['state']}"
+        if row["available"] and not row["probes"]:
+            return f"service {name} has not answered its first probe yet"
+        if row["available"] is False:
+            return f"service {name} does not answer its probe: {row['outages'][-1]['error']}"
+    return ""
+
+
+def unsteady_service(
+    plans: Mapping[str, ServicePlan], client: ClusterClient, status: StatusDocument, since_ms: float
+) -> str:
+    """Return why a service has not been steady since a moment; "" = all have."""
+    recent_ms = max(since_ms, status["uptime_ms"] - RECENT_MS)
+    for name, row in rows_of(plans, status).items():
+        known = [each for each in client.service_answers(name, recent_ms) if each[2] is not None]
+        failed = Counter(probe for probe, _, _, ok in known if not ok)
+        if trouble := unkept(row, client, status, since_ms):
+            return f"service {name}: {trouble}"
+        for probe, sent in Counter(probe for probe, *_ in known).items():
+            if failed[probe] >= FAILED_MAX * sent:
+                return f"service {name} has failed {failed[probe]} of its last {sent} probes"
+    return service_trouble(plans, status)
+
+
+def unkept(
+    row: ServiceDocument, client: ClusterClient, status: StatusDocument, since_ms: float
+) -> str:
+    """Return which promise a service has not shown to keep since a moment; "" = none."""
+    name, keys, leaders = row["name"], row.get("promises", []), row.get("leaders", [])
+    if "leads" in keys and len(leaders) != 1:
+        return f"{' and '.join(leaders)} lead" if leaders else "no replica leads"
+    if not {"writes", "fresh"} & {*keys}:
+        return ""
+    found = client.service_promises(name, since_ms)
+    errors = {key: f": {error}" for key, error in found["errors"].items()}
+    answered = {probe for probe, _, _, ok in client.service_answers(name, since_ms) if ok}
+    if "writes" in keys and "writes" not in answered:
+        return f"no write was acknowledged{errors.get('writes', '')}"
+    first = min((number for number, _ in found["commits"]), default=None)
+    fresh = {each for each, _, number in found["fresh"] if first is not None and number >= first}
+    for each in replica_rows(row, status) if "fresh" in keys else ():
+        if each["name"] not in fresh and each["state"] not in ENDED:
+            return (
+                f"{each['name']} does not answer with the value of 'fresh'{errors.get('fresh', '')}"
+            )
+    return ""
+
+
+def silent_services(
+    plans: Mapping[str, ServicePlan], client: ClusterClient, now_ms: Callable[[], float]
+) -> dict[str, str]:
+    """End the pauses of services, and wait until all have recovered, or have had their time. Return
+    those whose probes were not answered again, each with the reason."""
+    client.resume(list(plans))
+    began_ms = now_ms()
+    silent = {
+        name: {probe for probe, *_ in client.service_answers(name)}
+        for name, row in rows_of(plans, client.status()).items()
+        if row["state"] not in ENDED
+    }
+    waiting = set(silent)
+    while waiting:
+        status = client.status()
+        rows = rows_of(plans, status)
+        for name in sorted(waiting):
+            silent[name] -= {each[0] for each in client.service_answers(name, began_ms) if each[3]}
+            returns = any(each["state"] in RETURNING for each in replica_rows(rows[name], status))
+            budget = budget_of(plans[name], rows[name])
+            limits = (budget.unavailable_max_ms, budget.no_leader_max_ms, budget.stale_max_ms)
+            if now_ms() - began_ms > max([SERVED_MS, *filter(None, limits)]) or not (
+                silent[name] or returns or unkept(rows[name], client, status, began_ms)
+            ):
+                waiting.remove(name)
+        time.sleep(POLL_S if waiting else 0)
+    rows = rows_of(plans, client.status())
+    return {
+        name: _last_error(rows[name], min(each), client) for name, each in silent.items() if each
+    }
+
+
+def _last_error(row: ServiceDocument, probe: str, client: ClusterClient) -> str:
+    """Return what a service that does not answer a probe did last."""
+    outages = row["outages"]
+    why = outages[-1]["error"] if outages and outages[-1]["ended_ms"] is None else "no answer"
+    if probe in row.get("promises", []):
+        why = client.service_promises(row["name"], 0.0)["errors"].get(probe, why)
+    return f"it did not answer any more after the last fault had ended: {why}"

@@ -1,0 +1,105 @@
+"""What a drill has cost the users of services, in figures and in one sentence for each fault.
+Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import Final
+
+from conclave.tools.drill.report.document import (
+    Injection,
+    Report,
+    ServiceOutage,
+    ServiceResult,
+    ServiceSpan,
+)
+from conclave.tools.drill.view.block import Highlight, Item, Items, Note
+from conclave.tools.drill.view.word import plural, short
+from conclave.tools.quantity import format_measured
+from conclave.tools.view.status_view import number
+
+NOT_TESTED: Final = "not tested"
+SPANS: Final[Mapping[str, str]] = {
+    "two-leaders": "two leaders",
+    "no-leader": "no leader",
+    "stale": "stale data",
+}
+SERVICES_MAX: Final = 4
+SENTENCES_MAX: Final = 10
+TEXT_MAX: Final = 80
+
+
+def highlights_of(service: ServiceResult) -> Iterator[Highlight]:
+    """Yield the figures of a service that were measured."""
+    if service.probes:
+        failed = f"{number(service.failed)} of {plural(service.probes, 'request')} failed"
+        yield Highlight("longest outage", format_measured(service.unavailable_max_ms), failed)
+    if (writes := service.writes) is not None:
+        counts = f"{number(len(writes.lost))} lost, {number(len(writes.doubled))} doubled"
+        colour = "red" if writes.lost or writes.doubled else ""
+        yield Highlight("writes", counts, f"of {number(writes.acked)} acked", colour)
+    longest = (service.two_leaders_max_ms, service.no_leader_max_ms, service.stale_max_ms)
+    for (kind, name), length_ms in zip(SPANS.items(), longest, strict=True):
+        if length_ms is not None:
+            below = "until the end" if kind in service.lasting else "at the longest"
+            yield Highlight(name, format_measured(length_ms), below)
+
+
+def service_highlights(report: Report) -> list[Highlight]:
+    """Return the figures of the first services, each with the name of its service."""
+    return [
+        each._replace(label=f"{short(service.name, TEXT_MAX)}: {each.label}")
+        for service in report.services[:SERVICES_MAX]
+        for each in highlights_of(service)
+    ]
+
+
+def service_figures(service: ServiceResult) -> Items:
+    """Return the figures of a service, and the keys that would measure more."""
+    items = [
+        Item(f"{each.label} {each.value}", meaning=each.below) for each in highlights_of(service)
+    ]
+    if service.restarts:
+        items.append(Item(f"ended, and was back after {plural(service.restarts, 'restart')}"))
+    figures = {
+        "leads": service.two_leaders_max_ms,
+        "writes": service.writes,
+        "fresh": service.stale_max_ms,
+    }
+    missing = ["probe"] * (not service.probes) + [key for key in figures if figures[key] is None]
+    items += [Item(f"{NOT_TESTED}: {', '.join(missing)}")] if missing else []
+    return Items("service", [Item(service.name), *items])
+
+
+def fault_sentences(report: Report) -> list[Note]:
+    """Return what each fault has done to the services. Of many, those with an effect come first."""
+    if not any(any(highlights_of(service)) for service in report.services):
+        return []
+    faults = [each for each in report.injections if each.harmful]
+    told = [(place, fault, _effects(report, fault)) for place, fault in enumerate(faults, 1)]
+    chosen = sorted(told, key=lambda row: not row[2])[:SENTENCES_MAX]
+    return [
+        Note(f"Fault {place}, {short(fault.text, TEXT_MAX)}: {effects or _no_effect(fault)}.")
+        for place, fault, effects in sorted(chosen, key=lambda row: row[0])
+    ]
+
+
+def _no_effect(fault: Injection) -> str:
+    return "it impaired nothing" if fault.idle else "no outage was seen"
+
+
+def _effects(report: Report, fault: Injection) -> str:
+    sentences = []
+    for service in report.services[:SERVICES_MAX]:
+        longest: dict[str, float] = {}
+        effects: list[tuple[str, ServiceOutage | ServiceSpan]] = [
+            *((f"no answer{f' to {e.probe}' if e.probe else ''}", e) for e in service.outages),
+            *((SPANS[e.kind], e) for e in service.spans if e.kind in SPANS),
+        ]
+        for name, effect in effects:
+            if effect.injection == fault.number:
+                longest[name] = max(longest.get(name, 0.0), effect.length_ms(report.duration_ms))
+        if longest:
+            said = (f"{name} for {format_measured(ms)}" for name, ms in longest.items())
+            sentences.append(f"{short(service.name, TEXT_MAX)} had {', '.join(said)}")
+    return "; ".join(sentences)
