@@ -56,7 +56,7 @@ def test_limit_is_suspected_only_where_nothing_else_is_named() -> None:
 
 
 @pytest.mark.e2e
-@pytest.mark.parametrize(("option", "value"), [("-f", 2048), ("-n", 20), ("-d", 20_000)])
+@pytest.mark.parametrize(("option", "value"), [("-f", 128), ("-n", 20), ("-d", 20_000)])
 def test_up_names_the_limit_that_it_meets(home: ConclaveHome, option: str, value: int) -> None:
     up = home.shell(f"ulimit {option} {value}; conclave up -n 1")
 
