@@ -258,6 +258,9 @@ class ServiceDocument(TypedDict):
     cpu_percent: float | None
     rss_bytes: int | None
     exit: Exit | None
+    by_owner: NotRequired[bool]
+    """A container that was paused or has ended without an order of conclave. `heal`, the selectors
+    `down` and `paused`, and the end of a drill leave it alone."""
     probes: int
     failed: int
     available: bool | None
@@ -308,8 +311,11 @@ class ReachDocument(TypedDict):
 
     listen: list[str]
     """Addresses at which all nodes listen."""
+    advertise: NotRequired[str]
+    """The setting; "" = conclave has chosen the address."""
     endpoints: list[str]
-    """What clients in containers and on other machines connect to, in node order."""
+    """What clients in containers and on other machines connect to, in node order; [] = the bridges
+    at which a real etcd listens are gone."""
     open_to: OpenTo
     """Clients of other machines that are served: none (`containers`), those with a certificate, or
     all. With `users`, they are served while authentication is enabled. Containers always are."""

@@ -2,12 +2,15 @@
 
     listen         the nodes listen at                    clients elsewhere connect to
     ""             loopback                               nothing: all clients are on this machine
-    containers     loopback, the bridges to containers    the first bridge's address
+    containers     all addresses, for guests only         see `address_for_guests`
     192.168.1.5    loopback, 192.168.1.5                  192.168.1.5
     0.0.0.0        all addresses                          the address of this machine's main route
 
 `advertise` replaces the last column. Members announce these addresses, so that clients find them in
 the list of members. conclave's own tools use loopback.
+
+Engines create and delete bridges at any time. So for `containers`, the nodes listen everywhere and
+refuse other machines. A real etcd cannot refuse them, and listens at the bridges that exist.
 
 Imports are inside of functions, because most clusters only listen at loopback.
 """
@@ -16,7 +19,7 @@ from __future__ import annotations
 
 import re
 import socket
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
 from conclave.cluster.errors import BadRequest
@@ -29,6 +32,7 @@ if TYPE_CHECKING:
 CONTAINERS = "containers"
 ENGINE_NAMES = ("host.docker.internal", "host.containers.internal")
 """Names that containers have for this machine."""
+FOR_GUESTS = ANY_ADDRESS[0]
 ELSEWHERE = "192.0.2.1"
 """An address for examples (RFC 5737). The route to it is the main one. Nothing is sent there."""
 HOST = re.compile(r"(?=.{1,253}$)[a-zA-Z0-9_]([a-zA-Z0-9_-]*[a-zA-Z0-9_])?(\.[a-zA-Z0-9_-]+)*\.?")
@@ -47,6 +51,26 @@ class Reach:
     """The port of n1 there, followed by those of the others; 0 = the ports of this machine."""
     names: tuple[str, ...] = ()
     """Names and addresses for certificates, besides loopback."""
+    guests_only: bool = False
+    """At `FOR_GUESTS`, other machines are refused."""
+    follows_bridges: bool = False
+    """`host` is the choice of the start. Another address takes its place when it is gone."""
+    certified: bool = False
+    """Clients check that the address is one of `names`."""
+
+    def present_host(self) -> str:
+        """Where clients elsewhere connect now; "" = no address is left."""
+        if not self.follows_bridges:
+            return self.host
+        own = own_addresses()
+        if self.host in own:
+            return self.host
+        if not self.guests_only:
+            return next((each for each in self.addresses[1:] if each in own), "")
+        usable = {
+            each: name for each, name in own.items() if each in self.names or not self.certified
+        }
+        return address_for_guests(usable)
 
     def endpoint(self, number: int, port: int) -> str:
         """host:port of a node for clients elsewhere; "" = there are none.
@@ -55,11 +79,24 @@ class Reach:
             number: 3 for n3.
             port: the node's port on this machine.
         """
-        host = f"[{self.host}]" if ":" in self.host else self.host
-        return f"{host}:{self.first_port + number - 1 if self.first_port else port}" if host else ""
+        host = self.present_host()
+        outer_port = self.first_port + number - 1 if self.first_port else port
+        return host_and_port(host, outer_port) if host else ""
 
 
 LOCAL = Reach()
+
+
+def host_and_port(host: str, port: int) -> str:
+    """Both as in a URL."""
+    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
+
+
+def present_addresses(addresses: tuple[str, ...]) -> tuple[str, ...]:
+    """Those of the addresses that this machine has now."""
+    return addresses and tuple(
+        each for each in addresses if each in (*ANY_ADDRESS, *own_addresses())
+    )
 
 
 def read_listen(text: str) -> tuple[str, ...]:
@@ -110,6 +147,8 @@ def is_address(text: str) -> bool:
 
 def open_to(config: ClusterConfig) -> OpenTo:
     """Which clients of other machines are served."""
+    if config.engine == "conclave" and read_listen(config.listen) == (CONTAINERS,):
+        return "containers"
     if config.tls.client_cert_auth or config.tls.trusted_ca_file:
         return "certificates"
     if config.open_to_network:
@@ -128,18 +167,28 @@ def is_known(host: str) -> bool:
         return False
 
 
-def find_reach(listen: str, advertise: str, loopback: str) -> Reach:
+def reach_of(config: ClusterConfig) -> Reach:
+    """Look up the addresses of a cluster. Raises what `find_reach` raises."""
+    guards = config.engine == "conclave"
+    found = find_reach(config.listen, config.advertise, config.host, guards=guards)
+    return replace(found, certified=config.tls.own)
+
+
+def find_reach(listen: str, advertise: str, loopback: str, *, guards: bool = True) -> Reach:
     """Look up the addresses for these settings.
 
+    Args:
+        guards: the members can refuse other machines.
+
     Raises:
-        BadRequest: this machine does not have an address, or no bridge to containers.
+        BadRequest: this machine does not have an address, or no bridge that is needed.
     """
     host, first_port = read_advertise(advertise)
     wanted = read_listen(listen)
     if not wanted:
         return Reach((), host, first_port, (host,) if host else ())
     own = own_addresses()
-    found = [each for item in wanted for each in ([item] if item != CONTAINERS else bridges(own))]
+    found = [item for item in wanted if item != CONTAINERS]
     everywhere = next((address for address in found if address in ANY_ADDRESS), "")
     missing = [each for each in found if each not in (*ANY_ADDRESS, *own)]
     if missing:
@@ -147,13 +196,37 @@ def find_reach(listen: str, advertise: str, loopback: str) -> Reach:
             f"--listen {missing[0]}: this machine does not have this address",
             hint=f"use one of {', '.join(own)}, or 0.0.0.0 for all",
         )
-    names = (*([host] if host else []), *(own if everywhere else found), *ENGINE_NAMES)
+    guests = CONTAINERS in wanted and not everywhere
+    if guests and not guards and not bridges(own):
+        raise BadRequest(
+            "--listen containers: a real etcd listens at the bridges to containers; there is none",
+            hint="start a container first, so that docker or podman creates one",
+        )
+    if guests:
+        found += [FOR_GUESTS] if guards else bridges(own)
+    chosen = main_address() if everywhere else found[0]
+    chosen = address_for_guests(own) if guests and chosen == FOR_GUESTS else chosen
+    everything = everywhere or FOR_GUESTS in found
+    names = (*([host] if host else []), *(own if everything else found), *ENGINE_NAMES)
     return Reach(
         (everywhere,) if everywhere else tuple(dict.fromkeys((loopback, *found))),
-        host or (main_address() if everywhere else found[0]),
+        host or chosen,
         first_port,
         tuple(dict.fromkeys(names)),
+        guests_only=guests and guards,
+        follows_bridges=wanted == (CONTAINERS,) and not host,
     )
+
+
+def address_for_guests(own: dict[str, str]) -> str:
+    """The most lasting of these addresses of this machine. Containers reach all of them.
+
+    docker keeps its first bridge. podman deletes each bridge with its last container.
+    """
+    at_bridges = bridges(own)
+    lasting = [address for address in at_bridges if own[address] == "docker0"]
+    main = [address for address in [main_address()] if own.get(address, "lo") != "lo"]
+    return next(iter([*lasting, *main, *at_bridges]), ENGINE_NAMES[1])
 
 
 def own_addresses() -> dict[str, str]:
@@ -170,22 +243,11 @@ def own_addresses() -> dict[str, str]:
 
 
 def bridges(own: dict[str, str]) -> list[str]:
-    """The IPv4 addresses of this machine in the networks of its containers.
-
-    Raises:
-        BadRequest: there is no such network.
-    """
+    """The IPv4 addresses of this machine in the networks of its containers."""
     from conclave.transport.guest_network import guest_bridges
 
     guests = guest_bridges()
-    found = [address for address, interface in own.items() if interface in guests]
-    if not found:
-        raise BadRequest(
-            "--listen containers: this machine has no network of containers",
-            hint="start a container first, so that docker or podman creates one; rootless "
-            "containers need an address of this machine: --listen ADDRESS",
-        )
-    return [address for address in found if ":" not in address] or found
+    return [address for address, name in own.items() if name in guests and ":" not in address]
 
 
 def main_address() -> str:

@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import asdict, dataclass, fields
 from datetime import UTC, datetime
 from enum import Enum, auto
@@ -28,6 +29,8 @@ if TYPE_CHECKING:
 
 DIRECTORY = "tls"
 """Folder of the generated certificates, below the data directory."""
+PUBLIC_FILES = ("ca.crt", "client.crt")
+"""Containers with any account can read these if they are mounted. Their folder stays private."""
 
 
 class Kind(Enum):
@@ -172,6 +175,9 @@ def prepare(
                 f"cannot generate certificates: {error}",
                 hint=f"rm -r {directory}, which holds them",
             ) from error
+    for name in PUBLIC_FILES if tls.own else ():
+        with suppress(OSError):  # `examine` reports a missing file
+            (directory / name).chmod(0o644)
     return examine(tls, data, host)
 
 

@@ -61,9 +61,12 @@ def kube_variables(directory: Path) -> dict[str, str]:
     return {"KUBECONFIG": str(earlier if earlier.exists() and not own.exists() else own)}
 
 
-def elsewhere_variables(status: StatusDocument) -> dict[str, str]:
+def elsewhere_variables(status: StatusDocument, host: str = "") -> dict[str, str]:
     """Variables for clients in containers and on other machines. The files of TLS must be there
     too.
+
+    Args:
+        host: their name for this machine; "" = the address that the members announce.
 
     Raises:
         Conflict: they cannot reach the cluster.
@@ -74,7 +77,16 @@ def elsewhere_variables(status: StatusDocument) -> dict[str, str]:
             f"only programs of this machine reach cluster {status['cluster']!r}",
             hint="conclave down, then conclave up --listen containers, or --listen ADDRESS",
         )
-    return etcdctl_variables(reach["endpoints"], status["tls"])
+    if not reach["endpoints"]:
+        raise Conflict(
+            f"the bridges at which cluster {status['cluster']!r} listens are gone",
+            hint="start a container, then conclave down and conclave up",
+        )
+    endpoints = reach["endpoints"]
+    if host:
+        scheme = "https://" if status["tls"] else ""
+        endpoints = [f"{scheme}{host}:{each.rpartition(':')[2]}" for each in endpoints]
+    return etcdctl_variables(endpoints, status["tls"])
 
 
 def socket_name(known: KnownCluster) -> str:

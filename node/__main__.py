@@ -47,6 +47,7 @@ from conclave.node.metrics.event_log import EventLog, Reporter
 from conclave.node.metrics.status import Identity, MemberRecord
 from conclave.node.metrics.status_page import NodeStatus, StatusPage
 from conclave.node.peers.addresses import AddressBook
+from conclave.node.peers.host_names import HostNames
 from conclave.node.peers.messages import PARCEL_BYTES_MAX
 from conclave.node.raft.message import ConfState
 from conclave.node.raft.storage import FOUNDING_INDEX, FOUNDING_TERM
@@ -68,7 +69,7 @@ from conclave.transport.claim import Claimed
 from conclave.transport.errors import TransportError
 from conclave.transport.mesh.mesh import FRAME_BYTES_MAX, Mesh, MeshConfig, MeshPort
 from conclave.transport.mesh.route import Routes, TcpRoutes, UnixRoutes
-from conclave.transport.tcp_socket import bind_shared
+from conclave.transport.tcp_socket import ANY_ADDRESS, bind_shared
 
 STDERR = 2
 EXIT_CONFIG = 64
@@ -179,7 +180,9 @@ def serve(config: NodeConfig, context: ProcessContext) -> int:
     faulthandler.enable(STDERR)  # logs the stacks of all threads after a crash in native code
     store = open_store_when_free(config, reporter)
     check_not_removed(store, config.member_id)
-    book = AddressBook(config.cluster_id, config.members)
+    book = AddressBook(
+        config.cluster_id, config.members, HostNames() if config.peers_on_network else None
+    )
     mesh: MeshPort = open_mesh(config, incarnation, book, reporter)
     page = StatusPage(config.page_path) if config.page_path else StatusPage.private()
     events = uvloop.new_event_loop()
@@ -263,6 +266,7 @@ def client_sockets(config: NodeConfig) -> Iterator[ListeningSocket]:
             bind_shared(address, config.spec.client_port),
             secure=config.tls is not None,
             guarded=not (certified or config.open_to_network),
+            guests_only=config.guests_only and address in ANY_ADDRESS,
         )
 
 

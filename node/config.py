@@ -179,10 +179,14 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):
     """Directory of the peer sockets. Their paths are limited to 107 bytes."""
     listen: tuple[str, ...] = ()
     """Addresses of the client port; () = `client_host` of this member."""
+    guests_only: bool = False
+    """At the address 0.0.0.0, clients of other machines are always refused."""
     open_to_network: bool = False
     """Whether clients of other machines may connect although there are no users."""
     peer_address: str = ""
-    """Loopback "host:port" for the other members; "" = sockets in the run directory."""
+    """The "host:port" for the other members; "" = sockets in the run directory."""
+    peers_on_network: bool = False
+    """Peer URLs may name other containers of this machine. Otherwise only loopback counts."""
     shared_memory: bool = True
     """The log goes through shared memory to members in the run directory. False = ZeroMQ only."""
     announced_address: str = ""

@@ -1,62 +1,117 @@
 """Tells clients of this machine from those of other machines.
 
-Containers and virtual machines are *guests*. They connect through a bridge whose ports all lead to
-guests. A bridge with a network card, a bond or a tunnel leads to other machines as well.
+Containers are *guests*. They connect through a bridge whose ports are all virtual cables into other
+network namespaces. Any other port may lead to another machine: a network card, a tunnel, or a tap
+device, which VPNs and virtual machines use alike.
 
-Source: Linux, Documentation/ABI/testing/sysfs-class-net, and proc_net_route(5).
+Source: rtnetlink(7), linux/if_link.h, and proc_net_route(5).
 """
 
 from __future__ import annotations
 
-import os
+import socket
+import struct
 import sys
-from ipaddress import IPv4Address, ip_address
+from collections.abc import Iterator
+from ipaddress import IPv4Address, IPv6Address, ip_address
 from pathlib import Path
+from typing import NamedTuple
 
-INTERFACES = Path("/sys/class/net")
-ROUTES = Path("/proc/net/route")
+ROUTES = Path("/proc/thread-self/net/route")
+CABLES = ("veth", "netkit")
+MESSAGE = struct.Struct("=IHHII")
+"""nlmsghdr: length, type, flags, sequence number, sender."""
+LINK = struct.Struct("=4xi8x")
+"""ifinfomsg, of which only the index counts."""
+ATTRIBUTE = struct.Struct("=HH")
+RTM_NEWLINK, RTM_GETLINK, NLM_F_REQUEST_DUMP = 16, 18, 0x301
+IFLA_IFNAME, IFLA_MASTER, IFLA_LINKINFO, IFLA_LINK_NETNSID, IFLA_INFO_KIND = 3, 10, 18, 37, 1
 
 
-def guest_bridges(interfaces: Path = INTERFACES) -> list[str]:
+class Interface(NamedTuple):
+    """A network interface of this machine."""
+
+    number: int
+    name: str
+    kind: str
+    """As in `ip link add … type KIND`; "" = a network card, or loopback."""
+    bridge: int
+    """The number of the interface that has it as a port; 0 = none."""
+    ends_elsewhere: bool
+    """Its other end is in another network namespace."""
+
+
+def guest_bridges() -> list[str]:
     """The names of the bridges to guests, also of those without a guest at the moment."""
-    return sorted(path.name for path in interfaces.glob("*") if _is_guest_bridge(path))
+    try:
+        found = list(_interfaces())
+    except OSError:  # a sandbox forbids netlink, so no guest is known
+        return []
+    shared = {each.bridge for each in found if not (each.kind in CABLES and each.ends_elsewhere)}
+    return sorted(
+        each.name for each in found if each.kind == "bridge" and each.number not in shared
+    )
 
 
-def is_on_this_machine(client: str, here: str) -> bool:
-    """Whether a client is a program or a guest of this machine.
+def is_program_here(client: str, here: str) -> bool:
+    """Whether a client is a program of this machine, and no guest.
 
     Args:
         client, here: the addresses of both ends of its connection.
     """
-    address = ip_address(client.partition("%")[0])
-    if address.version == 6 and address.ipv4_mapped is not None:
-        address = address.ipv4_mapped
-    if address.is_loopback or client == here:
+    return _address(client).is_loopback or client == here
+
+
+def is_on_this_machine(client: str, here: str) -> bool:
+    """Whether a client is a program or a guest of this machine."""
+    if is_program_here(client, here):
         return True
+    address = _address(client)
     return isinstance(address, IPv4Address) and _interface_to(address) in guest_bridges()
 
 
-def _is_guest_bridge(interface: Path) -> bool:
-    if not (interface / "bridge").exists():
-        return False
-    return all(map(_is_guest_port, (interface.parent / port for port in _ports(interface))))
+def _address(text: str) -> IPv4Address | IPv6Address:
+    address = ip_address(text.partition("%")[0])
+    return address.ipv4_mapped or address if isinstance(address, IPv6Address) else address
 
 
-def _ports(bridge: Path) -> list[str]:
-    try:
-        return os.listdir(bridge / "brif")
-    except OSError:  # the bridge has just been deleted
-        return []
+def _interfaces() -> Iterator[Interface]:
+    with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, socket.NETLINK_ROUTE) as kernel:
+        head = MESSAGE.pack(MESSAGE.size + LINK.size, RTM_GETLINK, NLM_F_REQUEST_DUMP, 1, 0)
+        kernel.send(head + LINK.pack(0))
+        while True:
+            messages = kernel.recv(1 << 16)
+            while messages:
+                length, kind, *_ = MESSAGE.unpack_from(messages)
+                if kind != RTM_NEWLINK:
+                    return
+                yield _interface(messages[MESSAGE.size : length])
+                messages = messages[_aligned(length) :]
 
 
-def _is_guest_port(interface: Path) -> bool:
-    """Whether this is one end of a virtual cable. A network card has a device, and other virtual
-    interfaces have a type."""
-    try:
-        described = (interface / "uevent").read_text()
-    except OSError:
-        return False
-    return not (interface / "device").exists() and "DEVTYPE=" not in described
+def _interface(message: bytes) -> Interface:
+    found = _attributes(message[LINK.size :])
+    kind = _attributes(found.get(IFLA_LINKINFO, b"")).get(IFLA_INFO_KIND, b"")
+    return Interface(
+        number=LINK.unpack_from(message)[0],
+        name=found[IFLA_IFNAME].rstrip(b"\0").decode(errors="replace"),
+        kind=kind.rstrip(b"\0").decode(),
+        bridge=int.from_bytes(found.get(IFLA_MASTER, b""), sys.byteorder),
+        ends_elsewhere=IFLA_LINK_NETNSID in found,
+    )
+
+
+def _attributes(data: bytes) -> dict[int, bytes]:
+    found = {}
+    while data:
+        length, kind = ATTRIBUTE.unpack_from(data)
+        found[kind & 0x3FFF] = data[ATTRIBUTE.size : length]  # the upper bits are flags
+        data = data[_aligned(length) :]
+    return found
+
+
+def _aligned(length: int) -> int:
+    return (length + 3) & ~3
 
 
 def _interface_to(address: IPv4Address, routes: Path = ROUTES) -> str:

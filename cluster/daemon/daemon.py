@@ -62,7 +62,7 @@ from conclave.cluster.process.forker import Forker
 from conclave.cluster.process.orphans import Orphans
 from conclave.cluster.process.usage import NOTHING, Meter, Usage
 from conclave.cluster.process.zygote import ForkedChild, Zygote, become_subreaper
-from conclave.cluster.reach import Reach, find_reach
+from conclave.cluster.reach import Reach, reach_of
 from conclave.cluster.resources.ports import Reservation, choose
 from conclave.cluster.resources.served_nodes import ServedNodes
 from conclave.cluster.services.services import Services
@@ -584,7 +584,7 @@ def _run_locked(
     wipe, failure = wanted.ephemeral, ""
     try:
         config, identity, new_base = _settle(wanted, paths)
-        reach = find_reach(config.listen, config.advertise, config.host)
+        reach = reach_of(config)
         credentials = _credentials(config, paths, reach)
         names = [name for name, _ in identity.members] if identity else config.names
         places = max(node_number(name) for name in names)  # removed nodes leave gaps

@@ -31,7 +31,8 @@ from conclave.cluster.errors import BadRequest, StartFailed
 from conclave.cluster.faults.fault import CpuFault, InjectedFault, PauseFault
 from conclave.cluster.process.child import REPORT_BYTES_MAX, readable, wait_exit
 from conclave.cluster.process.zygote import ForkedChild
-from conclave.cluster.resources.node_config import NodeResources
+from conclave.cluster.reach import host_and_port, present_addresses
+from conclave.cluster.resources.node_config import NodeResources, advertised_urls
 from conclave.cluster.resources.ports import Reservation, choose_peer_ports, remember, reserve
 from conclave.cluster.resources.shared_memory import SharedMemory
 from conclave.cluster.state import State
@@ -115,13 +116,19 @@ class EtcdEngine(Engine):
     ) -> MemberOrder:
         """The command line. etcd elects the first leader itself."""
         self._post_routes(identity, shared)
-        start = f"{'http' if tls is None else 'https'}://{config.host}"
+        scheme = "http" if tls is None else "https"
         port = shared[name].port
+        # etcd does not start with an address that is gone, such as that of a bridge.
+        addresses = present_addresses(shared[name].reach.addresses) or (config.host,)
+        own_port = self._second_port(name) if self._client_links else port
         place = MemberAddress(
             name=name,
             data=str(paths.database(name)),
-            client_url=f"{start}:{port}",
-            client_listener=f"{start}:{self._second_port(name) if self._client_links else port}",
+            client_url=",".join(advertised_urls(name, shared[name], scheme))
+            or f"{scheme}://{config.host}:{port}",
+            client_listener=",".join(
+                f"{scheme}://{host_and_port(each, own_port)}" for each in addresses
+            ),
             peer_url=self.peer_url(name),
             peer_socket=_socket(name),
         )

@@ -157,9 +157,11 @@ class NodeRegistry:
         scheme = "" if self._tls is None else "https://"
         return {
             "listen": list(self._reach.addresses or [self.config.host]),
+            "advertise": self.config.advertise,
             "endpoints": [
-                scheme + self._reach.endpoint(node_number(name), self._shared[name].port)
+                scheme + endpoint
                 for name, _ in self._identity.members
+                if (endpoint := self._reach.endpoint(node_number(name), self._shared[name].port))
             ],
             "open_to": open_to(self.config),
         }

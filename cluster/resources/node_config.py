@@ -70,6 +70,7 @@ def node_config(
         campaign_first=campaign_first,
         tls=tls,
         listen=shared[name].reach.addresses,
+        guests_only=shared[name].reach.guests_only,
         open_to_network=config.open_to_network,
         shared_memory=config.transport == "shared-memory",
         ticks=node_ticks(config),

@@ -25,7 +25,7 @@ from typing import TypeAlias
 from conclave.cluster.config import ANY_PORTS
 from conclave.cluster.errors import Conflict, PortHeld
 from conclave.cluster.places import read_json, write_json
-from conclave.transport.tcp_socket import tcp_socket
+from conclave.transport.tcp_socket import ANY_ADDRESS, tcp_socket
 
 BASES = (2379, 22379, 32379, 12379)
 """Ports of nodes 1 to 4. Later nodes have the same ports plus 100, 200, …"""
@@ -300,6 +300,8 @@ def _candidates(nodes: int, floor: int) -> Iterator[list[int]]:
 def _claim(addresses: Addresses, port: int) -> list[socket.socket]:
     """Bind a port at each address: at all, or at none."""
     sockets: list[socket.socket] = []
+    if ANY_ADDRESS[0] in addresses:  # it includes the others of IPv4
+        addresses = tuple(each for each in addresses if ":" in each or each in ANY_ADDRESS)
     try:
         for address in addresses:
             sockets.append(_bind(address, port))

@@ -28,10 +28,12 @@ import msgspec
 from conclave.node.api import debug
 from conclave.node.api.browser import PageRules, host_of
 from conclave.node.api.gateway import PREFIX, Gateway
+from conclave.node.api.identity import token_of
 from conclave.node.api.metrics import CONTENT_TYPE, KeyTotal, Metrics
 from conclave.node.api.probe import JSON, TEXT, Endpoint, Probes
 from conclave.node.config import minor_version
 from conclave.node.options.settings import items_of
+from conclave.transport.guest_network import is_program_here
 from conclave.transport.http1 import (
     Headers,
     Http1Protocol,
@@ -157,11 +159,13 @@ class HttpEndpoints:
             secure: the client speaks TLS.
             metrics_only: the client may only see metrics and health checks.
         """
+        client, here = map(transport.get_extra_info, ("peername", "sockname"))
+        outside = isinstance(client, tuple) and not is_program_here(client[0], here[0])
         return HttpConnection(
             transport,
             self.handle_metrics_only
             if metrics_only
-            else partial(self.handle, common_name=common_name, secure=secure),
+            else partial(self.handle, common_name=common_name, secure=secure, outside=outside),
             self._limits,
             self._memory,
             self._member.now,
@@ -175,10 +179,12 @@ class HttpEndpoints:
         common_name: str = "",
         *,
         secure: bool = False,
+        outside: bool = False,
     ) -> None:
         """Answer a request, now or when its result is known.
 
         `common_name`: the user that the client's certificate names; "" = none.
+        `outside`: the client is in a container or on another machine.
         """
         host = host_of(request.headers.get("host", ""))
         if not secure and self._hosts.isdisjoint((ANY_HOST, host)):
@@ -188,7 +194,20 @@ class HttpEndpoints:
         if refusal:
             responder.respond(403, TEXT, refusal.encode())
             return
+        if outside and request.path == "/debug/vars" and not self._is_user(request, common_name):
+            responder.respond(401, TEXT, b"this page needs a user's token in Authorization\n")
+            return
         self._serve(request, responder, common_name)
+
+    def _is_user(self, request: Request, common_name: str) -> bool:
+        """Whether a client has a certificate or a token. Without users, every client counts."""
+        auth = self._member.machine.auth
+        token = token_of({b"authorization": request.headers.get("authorization", "").encode()})
+        return bool(
+            not auth.enabled
+            or common_name
+            or (token and self._member.tokens.find(token, auth.revision))
+        )
 
     def _serve(self, request: Request, responder: Responder, common_name: str = "") -> None:
         gateway = self._member.limits.gateway and self._gateway.serves(request.path)

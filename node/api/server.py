@@ -100,6 +100,10 @@ class ListeningSocket:
     """Clients get /metrics and the health endpoints only."""
     guarded: bool = False
     """Clients of other machines are refused while authentication is disabled."""
+    guests_only: bool = False
+    """Clients of other machines are always refused."""
+    after_users: bool = False
+    """Clients wait in the socket's queue until authentication is enabled for the first time."""
 
 
 class ClientPort:
@@ -137,6 +141,7 @@ class ClientPort:
         self._waiting_http: list[WaitingHttpClient] = []
         """Clients of plain HTTP that wait while its modules are loaded."""
         self._servers: list[asyncio.Server] = []
+        self._opening: list[asyncio.Task[None]] = []
         self._loop: asyncio.AbstractEventLoop | None = None
         self._sweeper: asyncio.TimerHandle | None = None
         self._transports: set[asyncio.Transport] = set()
@@ -180,16 +185,25 @@ class ClientPort:
             OSError: the address is taken or is not an address of this machine.
         """
         self._loop = asyncio.get_running_loop()
-        serve = partial(self._loop.create_server, backlog=BACKLOG)
-        serve_unix = partial(self._loop.create_unix_server, backlog=BACKLOG)
         for listener in listening_sockets:
-            listen = serve_unix if listener.socket.family == socket.AF_UNIX else serve
-            new_client = partial(self._new_client, listener)
-            self._servers.append(await listen(new_client, sock=listener.socket))
+            if listener.after_users:
+                self._opening.append(self._loop.create_task(self._open(listener)))
+            else:
+                await self._open(listener)
         if not listening_sockets:
-            self._servers.append(await serve(self._new_client, host, port, reuse_port=True))
-        first = self._servers[0].sockets[0]
+            serve = partial(self._loop.create_server, backlog=BACKLOG, reuse_port=True)
+            self._servers.append(await serve(self._new_client, host, port))
+        first = listening_sockets[0].socket if listening_sockets else self._servers[0].sockets[0]
         return 0 if first.family == socket.AF_UNIX else int(first.getsockname()[1])
+
+    async def _open(self, listener: ListeningSocket) -> None:
+        while listener.after_users and not self.member.machine.auth.enabled:
+            await asyncio.sleep(SWEEP_SECONDS)
+        loop = asyncio.get_running_loop()
+        is_unix = listener.socket.family == socket.AF_UNIX
+        serve = loop.create_unix_server if is_unix else loop.create_server
+        new_client = partial(self._new_client, listener)
+        self._servers.append(await serve(new_client, sock=listener.socket, backlog=BACKLOG))
 
     def flush(self) -> None:
         """Write the answers of this turn, with one write for each connection."""
@@ -201,6 +215,8 @@ class ClientPort:
         """Stop: refuse new clients and calls, wait up to `grace` seconds for open calls, then
         disconnect."""
         self._closing = True
+        for task in self._opening:
+            task.cancel()
         for server in self._servers:
             server.close()
         self.services.stop()
@@ -223,10 +239,19 @@ class ClientPort:
     # For connections.
 
     def accept(
-        self, transport: asyncio.Transport, *, metrics_only: bool, guarded: bool = False
+        self,
+        transport: asyncio.Transport,
+        *,
+        metrics_only: bool,
+        guarded: bool = False,
+        guests_only: bool = False,
     ) -> bool:
         """Register a new client. Returns False if it was disconnected: there are too many, or it
-        is on another machine, and `guarded` keeps those out."""
+        is on another machine, and `guarded` or `guests_only` keeps those out."""
+        if guests_only and is_remote(transport):
+            self.refusals.note(transport, REMOTE, "this address is for containers only")
+            transport.abort()
+            return False
         if guarded and is_remote(transport):
             if not self.member.machine.auth.enabled:
                 self._refuse_remote(transport)
@@ -458,13 +483,19 @@ class SniffProtocol(asyncio.Protocol):
         self._port = port
         self._metrics_only = listener is not None and listener.metrics_only
         self._guarded = listener is not None and listener.guarded
+        self._guests_only = listener is not None and listener.guests_only
         self._transport: asyncio.Transport | None = None
         self._first = b""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         # uvloop's transports do not inherit from asyncio.Transport.
         client = cast(asyncio.Transport, transport)
-        if self._port.accept(client, metrics_only=self._metrics_only, guarded=self._guarded):
+        if self._port.accept(
+            client,
+            metrics_only=self._metrics_only,
+            guarded=self._guarded,
+            guests_only=self._guests_only,
+        ):
             self._transport = client
 
     def data_received(self, data: bytes) -> None:

@@ -21,6 +21,7 @@ import msgspec
 
 from conclave.node.config import MemberSpec
 from conclave.node.metrics.status import MemberRecord
+from conclave.node.peers.host_names import HostNames, machine_id
 from conclave.transport.mesh.route import is_port, loopback_address, socket_address
 
 SOCKET_SCHEME = "unix"
@@ -41,6 +42,8 @@ class Introduction(msgspec.Struct, frozen=True, kw_only=True):
 
     cluster_id: int
     members: tuple[Introduced, ...]
+    machine: str = ""
+    """The machine of the member that answers; "" = it is reached over loopback only."""
 
 
 class AddressBook:
@@ -50,8 +53,12 @@ class AddressBook:
     the word of a peer about the leader.
     """
 
-    def __init__(self, cluster_id: int, configured: Iterable[MemberSpec]) -> None:
-        """`configured` are the members that this one was started with."""
+    def __init__(
+        self, cluster_id: int, configured: Iterable[MemberSpec], hosts: HostNames | None = None
+    ) -> None:
+        """`configured` are the members that this one was started with. Without `hosts`, all members
+        are on loopback."""
+        self._find = hosts.address if hosts else None
         self._cluster_id = cluster_id
         self._configured = {spec.id: spec for spec in configured}
         self._leader_address: dict[int, str] = {}
@@ -66,10 +73,11 @@ class AddressBook:
     def advertised(self, member: int) -> str:
         """Return the address without the member's own announcement; "" = unknown."""
         for record in self.members():
-            if record.id == member and (address := address_of(record.peer_urls)):
+            if record.id == member and (address := address_of(record.peer_urls, self._find)):
                 return address
         spec = self._configured.get(member)
-        return (address_of(spec.peer_urls) if spec else "") or self._leader_address.get(member, "")
+        configured = address_of(spec.peer_urls, self._find) if spec else ""
+        return configured or self._leader_address.get(member, "")
 
     def set_announced(self, member: int, address: str) -> None:
         """Remember the address that a member announced when it connected.
@@ -86,13 +94,16 @@ class AddressBook:
 
     def set_leader_address(self, leader: int, address: str) -> None:
         """Remember the leader's address as given by a peer, for use if nothing better is known."""
-        if _is_local(address):
+        if _is_local(address) or (self._find and is_port(address)):
             self._leader_address = {leader: address}
 
     def introduction(self) -> bytes:
         """Return the `Introduction` of this cluster as JSON."""
         members = tuple(self._introduced(record) for record in self.members())
-        return msgspec.json.encode(Introduction(cluster_id=self._cluster_id, members=members))
+        machine = machine_id() if self._find else ""
+        return msgspec.json.encode(
+            Introduction(cluster_id=self._cluster_id, members=members, machine=machine)
+        )
 
     def _introduced(self, record: MemberRecord) -> Introduced:
         """A member publishes its client URLs when it starts. Before that, its name may change."""
@@ -113,8 +124,12 @@ def socket_url(directory: str, member: int) -> str:
     return f"{SOCKET_SCHEME}://{quote(socket_address(directory, member))}"
 
 
-def address_of(urls: Iterable[str]) -> str:
-    """Return the address of the first peer URL that names a loopback port or a socket; else ""."""
+def address_of(urls: Iterable[str], find: Callable[[str], str] | None = None) -> str:
+    """Return the address of the first peer URL that names a loopback port or a socket; else "".
+
+    Args:
+        find: returns the address of any other host, or "". With it, such hosts count too.
+    """
     for url in urls:
         try:
             parts = urlsplit(url)
@@ -125,4 +140,6 @@ def address_of(urls: Iterable[str]) -> str:
             return unquote(parts.path)
         if parts.scheme == "http" and (address := loopback_address(host, port)):
             return address
+        if parts.scheme == "http" and find and host and port and (address := find(host)):
+            return f"{address}:{port}"
     return ""

@@ -104,7 +104,8 @@ def test_own_certificates_are_made_once_and_for_their_owner_only(
     assert sorted(files) == [
         *("ca.crt", "ca.key", "client.crt", "client.key", "server.crt", "server.key")
     ]
-    assert {stat.S_IMODE(path.stat().st_mode) for path in (tmp_path / "tls").iterdir()} == {0o600}
+    modes = {path.name: stat.S_IMODE(path.stat().st_mode) for path in (tmp_path / "tls").iterdir()}
+    assert modes == dict.fromkeys(files, 0o600) | {"ca.crt": 0o644, "client.crt": 0o644}
     assert stat.S_IMODE((tmp_path / "tls").stat().st_mode) == 0o700
     shown = (str(tmp_path / "tls/client.crt"), str(tmp_path / "tls/client.key"))
     assert (first.client.cert, first.client.key) == (shown if tls is STRICT else ("", ""))

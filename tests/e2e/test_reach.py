@@ -12,14 +12,15 @@ import pytest
 from tests.support.conclave_process import ConclaveHome
 from tests.support.etcdctl import BINARY, Etcdctl
 from tests.support.home import at_home
-from tests.support.other_host import ONLY_ROOT, OtherHost
+from tests.support.other_host import ONLY_ROOT, OtherHost, own_network
 
 pytestmark = [pytest.mark.e2e, ONLY_ROOT]
 
 
 @pytest.fixture
-def home(tmp_path: Path) -> Iterator[ConclaveHome]:
-    with at_home(tmp_path) as home:
+def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[ConclaveHome]:
+    monkeypatch.setenv("DOCKER_HOST", f"unix://{tmp_path}/none.sock")
+    with own_network(), at_home(tmp_path) as home:
         yield home
         home("down", "--all", "--wipe", "--yes")
 
@@ -87,3 +88,54 @@ def test_member_starts_again_while_the_containers_network_is_gone(home: Conclave
     home.done("restart", "n2")
 
     assert home.document("status")["state"] == "READY"
+
+
+def offered(home: ConclaveHome) -> str:
+    return str(home.document("env", "--for", "container")["variables"]["ETCDCTL_ENDPOINTS"])
+
+
+def test_containers_are_served_while_bridges_come_and_go(home: ConclaveHome) -> None:
+    home.done("up", "1", "--listen", "containers")
+    assert offered(home) == "host.containers.internal:2379"
+
+    for _ in range(2):
+        with OtherHost("guest") as container:
+            assert offered(home) == f"{container.gateway}:2379"
+            assert etcdctl(container, offered(home), "put", "a", "b").stdout == "OK\n"
+
+
+def test_port_for_containers_is_closed_to_other_machines_in_any_case(home: ConclaveHome) -> None:
+    home.done("up", "1", "--listen", "containers", "--open-to-network")
+
+    with OtherHost("machine") as other:
+        assert other.run("curl", "-sS", f"{other.gateway}:2379/version").returncode != 0
+    assert "for containers only" in home.done("logs", "n1")
+
+
+def test_real_etcd_listens_where_it_announces(home: ConclaveHome) -> None:
+    with OtherHost("guest") as container:
+        home.done("up", "1", "--engine", "etcd", "--listen", "containers")
+        checked = etcdctl(container, offered(home), "endpoint", "health", "--cluster")
+
+    assert checked.returncode == 0, checked.stderr
+    assert "are gone" in home("env", "--for", "container").stderr
+    home.done("restart", "n1")
+
+
+def test_variables_of_the_process_need_a_user_from_elsewhere(home: ConclaveHome) -> None:
+    with OtherHost("machine") as other:
+        home.done("up", "1", "--listen", other.gateway)
+        here = Etcdctl(["127.0.0.1:2379"])
+        here.done("user", "add", "root:secret")
+        here.done("auth", "enable")
+        curl, url = ("curl", "-sS", "--fail"), f"{other.gateway}:2379"
+        login = other.run(
+            *curl, f"{url}/v3/auth/authenticate", "-d", '{"name":"root","password":"secret"}'
+        )
+
+        def page(token: str) -> subprocess.CompletedProcess[str]:
+            return other.run(*curl, f"{url}/debug/vars", "-H", f"Authorization: {token}")
+
+        assert "401" in page("").stderr
+        assert "401" in page("guessed.1").stderr
+        assert "cmdline" in page(json.loads(login.stdout)["token"]).stdout

@@ -8,11 +8,13 @@ The addresses are from the range for tests of network devices (RFC 2544), so the
 
 from __future__ import annotations
 
+import ctypes
 import itertools
 import os
 import shutil
 import subprocess
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from ipaddress import ip_network
 from types import TracebackType
 
@@ -23,6 +25,21 @@ NUMBERS = itertools.count()
 ONLY_ROOT = pytest.mark.skipif(
     os.geteuid() != 0 or not shutil.which("ip"), reason="only root makes networks, with iproute2"
 )
+
+
+@contextmanager
+def own_network() -> Iterator[None]:
+    """Move this thread, and the programs that it starts, into an empty network. All ports are free
+    there, and bridges come and go unseen by other tests. Needs root."""
+    libc, network = ctypes.CDLL(None, use_errno=True), 0x4000_0000  # CLONE_NEWNET
+    with open("/proc/thread-self/ns/net") as former:
+        if libc.unshare(network):
+            pytest.skip("this machine allows no own network")
+        try:
+            _ip("link", "set", "lo", "up")
+            yield
+        finally:
+            assert libc.setns(former.fileno(), network) == 0
 
 
 class OtherHost:

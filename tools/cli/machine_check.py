@@ -28,7 +28,7 @@ from conclave.cluster.config import ClusterConfig, load
 from conclave.cluster.environment.refusal import LIMITS, Limit, unusable, with_limit
 from conclave.cluster.errors import BadRequest, Conflict, StartFailed
 from conclave.cluster.places import HOMELESS, SOCKET_PATH_MAX
-from conclave.cluster.reach import find_reach, is_known, open_to
+from conclave.cluster.reach import is_known, open_to, reach_of
 from conclave.cluster.resources.ports import recall
 from conclave.cluster.tls import ClusterTls
 from conclave.cluster.tls import examine as examine_tls
@@ -342,7 +342,7 @@ def check_certificates(tls: ClusterTls, data: Path, host: str, now: float) -> Fi
 def check_clients(cluster: ClusterConfig) -> Finding:
     """The addresses at which a cluster listens exist, and the announced name is known."""
     try:
-        reach = find_reach(cluster.listen, cluster.advertise, cluster.host)
+        reach = reach_of(cluster)
     except BadRequest as error:
         return Finding("clients", "fail", error.message, error.hint)
     if not reach.host:
@@ -350,6 +350,9 @@ def check_clients(cluster: ClusterConfig) -> Finding:
     if not is_known(reach.host):
         fix = "conclave up --advertise HOST, with a name that clients elsewhere know"
         return Finding("clients", "warn", f"this machine does not know the name {reach.host}", fix)
+    if reach.follows_bridges and not reach.guests_only:
+        text = "containers, at the bridges that exist when the cluster starts"
+        return Finding("clients", "ok", text)
     return Finding("clients", "ok", f"via {reach.host}: {OPEN_TO[open_to(cluster)]}")
 
 

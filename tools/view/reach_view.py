@@ -24,5 +24,5 @@ def reach_lines(status: StatusDocument) -> list[str]:
     reach = status.get("reach")
     if not reach:
         return []
-    endpoints = ",".join(map(printable, reach["endpoints"]))
+    endpoints = ",".join(map(printable, reach["endpoints"])) or "no address is left"
     return [f"from elsewhere: {endpoints}, for {OPEN_TO[reach['open_to']]}"]

@@ -1,0 +1,54 @@
+"""Addresses of members that have host names, as containers of one compose project do.
+
+A look-up can take seconds, above all for the name of a stopped container. So each name has a thread
+that repeats it, and the member reads the last result. ZeroMQ would look names up in the thread that
+carries all messages.
+"""
+
+from __future__ import annotations
+
+import socket
+import time
+from pathlib import Path
+from threading import Thread
+
+REPEAT_S = 0.5
+VALID_S = 2.0
+"""An engine may give the address of a stopped container to another one."""
+NAMES_MAX = 64
+
+
+class HostNames:
+    """The present address of each name that was asked for."""
+
+    def __init__(self) -> None:
+        self._found: dict[str, tuple[str, float]] = {}
+        """Name → its address, and when that was found."""
+
+    def address(self, name: str) -> str:
+        """Return the address at once; "" = it is not known at the moment."""
+        if name not in self._found and len(self._found) < NAMES_MAX:
+            self._found[name] = "", 0.0
+            Thread(target=self._follow, args=(name,), daemon=True).start()
+        address, found_at = self._found.get(name, ("", 0.0))
+        return address if time.monotonic() - found_at < VALID_S else ""
+
+    def _follow(self, name: str) -> None:
+        while True:
+            self._found[name] = look_up(name), time.monotonic()
+            time.sleep(REPEAT_S)
+
+
+def look_up(name: str) -> str:
+    """Return the address of a host as it stands before a port, if possible of IPv4; "" = none."""
+    try:
+        found = socket.getaddrinfo(name, None, type=socket.SOCK_STREAM)
+    except (OSError, ValueError):
+        return ""
+    family, address = min((each[0], each[4][0]) for each in found)
+    return f"[{address}]" if family == socket.AF_INET6 else str(address)
+
+
+def machine_id() -> str:
+    """Return a text that is the same in all containers with one kernel, and so with one clock."""
+    return Path("/proc/sys/kernel/random/boot_id").read_text().strip()
