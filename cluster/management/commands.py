@@ -123,7 +123,9 @@ class Commands:
         parts = [name for part in typed for name in self.services.select(part)]
         states = {state for part in parts if words for state in OF_BOTH.get(part, ())}
         services = [
-            service for service in self.services if service.name in parts or service.state in states
+            service
+            for service in self.services
+            if service.name in parts or (service.state in states and not service.by_owner)
         ]
         if not self.services.selectors.isdisjoint(typed):
             selectors = [part for part in parts if part not in self.services]

@@ -51,6 +51,7 @@ END_LOOKS = 8
 WATCH = "while (\n{check}\n) >/dev/null 2>&1; do echo; sleep 1; done"
 """Repeats the check where the process runs. It also ends with the connection, because then it
 cannot write any more."""
+PAUSE_LOOK_S = 2.0
 LOG_LOOK_S = 0.2
 LOG_END_S = 1.0
 """Time for the rest of the log after the end of the process."""
@@ -79,6 +80,8 @@ class Outside(msgspec.Struct, frozen=True, kw_only=True):
     """`{signal}` stands for the name of a signal. Without it, only KILL can be sent."""
     pause: str = ""
     resume: str = ""
+    is_paused: str = ""
+    """Exit code 0 = it is paused, perhaps by its owner."""
     wait: str = ""
     """Ends with the process, and prints its exit code; "" = `check` is repeated."""
     logs: str = ""
@@ -106,7 +109,8 @@ def enter(payload: bytes, lifeline: Descriptor, report: Descriptor) -> NoReturn:
         lifeline: read end; each byte is START, REPLACED or the number of a signal.
         report: write end for JSON lines. `spawned` has the pid or null, `ended` the status and a
             reason, `obeyed` a byte of the lifeline and an error ("" = none). `returned` tells that
-            the process runs again without an order, `resumed` the same of a paused one.
+            the process runs again without an order, `resumed` the same of a paused one, and
+            `paused` that its owner has paused it.
     """
     try:
         order = msgspec.msgpack.decode(payload, type=OutsideOrder)
@@ -133,6 +137,8 @@ class Attendant:
         self._turn = asyncio.Lock()
         """Held by each command, except KILL, which does not wait for a slow stop."""
         self._seen = self._runs = self._paused = False
+        self._owner_paused = False
+        """Only an order ends this pause, no undo."""
         self._signalled = 0
         """The signal of the last command that ends the process; 0 = it ended by itself."""
         self._pid = 0
@@ -244,6 +250,7 @@ class Attendant:
         text = self._outside.logs.replace(SINCE, f"{since:.3f}")
         logs = self._shell.follow(text) if text else None
         growth = asyncio.create_task(self._note_log())
+        owner = asyncio.create_task(self._note_pauses())
         try:
             status = await self._status()
             if logs is not None:
@@ -254,7 +261,8 @@ class Attendant:
             if logs is not None:
                 end_group(logs)
             growth.cancel()
-        self._runs = self._paused = False
+            owner.cancel()
+        self._runs = self._paused = self._owner_paused = False
         tell(self._report, "ended", status=status, reason="")
         pauses = _growing_pauses()
         while self._breaking or not await self._is(running=True):
@@ -305,6 +313,24 @@ class Attendant:
         except CommandFailed:
             return False
 
+    async def _note_pauses(self) -> None:
+        """Report when the owner pauses or resumes the process."""
+        while self._outside.is_paused:
+            await asyncio.sleep(PAUSE_LOOK_S)
+            if self._paused or await self._is_paused() is self._owner_paused:
+                continue
+            async with self._turn:  # the change may have been that of an order
+                if not self._paused and await self._is_paused() is not self._owner_paused:
+                    self._owner_paused = not self._owner_paused
+                    tell(self._report, "paused" if self._owner_paused else "resumed")
+
+    async def _is_paused(self) -> bool:
+        try:
+            await self._shell.run(self._outside.is_paused or "false")
+        except CommandFailed:
+            return False
+        return True
+
     async def _note_log(self) -> None:
         log = LogFile(str(self._log))
         while True:
@@ -319,9 +345,9 @@ class Attendant:
             self._paused = True
 
     async def _resume(self) -> None:
-        if self._paused:
+        if self._paused or self._owner_paused:
             await self._run("resume")
-            self._paused = False
+            self._paused = self._owner_paused = False
             await self._dismiss()
 
     async def _end(self, number: int) -> None:
@@ -368,7 +394,10 @@ class Attendant:
         await self._arm(action, undo)
         try:
             await self._run(action, number)
-        except CommandFailed:
+        except CommandFailed as failure:
+            if action == "pause" and failure.code and await self._is_paused():
+                await self._dismiss()  # the owner was first, and the undo would end that pause
+                raise
             if action != "pause" and await self._is(running=False):
                 return  # it ended before the command, or in spite of its failure
             # It may have an effect later.

@@ -8,20 +8,21 @@ Sources: docker/compose, pkg/api/labels.go; containers/podman-compose, podman_co
 
 from __future__ import annotations
 
+import re
 from collections import defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
+from itertools import chain, count
 from pathlib import Path
 from typing import Any
 
 from conclave.cluster.errors import BadRequest
 from conclave.cluster.places import parse_json
 from conclave.cluster.process.shell import CommandFailed, Shell
-from conclave.cluster.services.container import installed_engines
+from conclave.cluster.selector import WORDS
+from conclave.cluster.service_settings import TAKEN_NAME
+from conclave.cluster.services.container import ask, installed_engines
+from conclave.cluster.services.published_port import SERVICE, files_of
 
-PROJECT = "com.docker.compose.project"
-FILES = f"{PROJECT}.config_files"
-DIRECTORY = f"{PROJECT}.working_dir"
-SERVICE = "com.docker.compose.service"
 NUMBER = "com.docker.compose.container-number"
 ONE_OFF = "com.docker.compose.oneoff"
 """`True` for a container of `compose run`."""
@@ -31,8 +32,8 @@ INSPECT_BYTES_MAX = 16 << 20
 async def compose_containers(
     file: Path, names: Sequence[str], environment: Mapping[str, str]
 ) -> dict[str, str]:
-    """The running containers of a compose project, by the names of their services. Several of one
-    service have numbers, such as `shop-1` and `shop-2`.
+    """The running containers of a compose project, by names for their services
+    (`service_name`). Several of one service have numbers, such as `shop-1` and `shop-2`.
 
     Args:
         names: services of the file; () = all that run.
@@ -41,12 +42,15 @@ async def compose_containers(
         BadRequest: one of them does not run.
     """
     found, failures = defaultdict[str, list[tuple[int, str]]](list), list[str]()
+    seen = set[str]()  # both programs may speak to one engine
     for engine in installed_engines(environment):
         try:
             rows = await _rows(Shell(environment=environment), engine)
         except CommandFailed as failure:
             failures.append(f"{engine} does not answer: {failure.reason}")
             continue
+        rows = [row for row in rows if row["Id"] not in seen]
+        seen.update(row["Id"] for row in rows)
         for row in rows:
             labels = row["Config"]["Labels"]
             if row["State"]["Status"] == "running" and file.resolve() in files_of(labels):
@@ -56,25 +60,33 @@ async def compose_containers(
         has = f"it has {' '.join(sorted(found))}" if found else "nothing of this file runs"
         text = f"no container runs for {missing[0]} of {file.name}: {has}"
         raise BadRequest("; ".join([text, *failures]), hint=f"docker compose -f {file} up --detach")
-    return {
+    chosen = {
         name if len(containers) == 1 else f"{name}-{number}": container
         for name, containers in found.items()
         if not names or name in names
         for number, container in sorted(containers)
     }
+    named = {name: each for name, each in chosen.items() if service_name(name, ()) == name}
+    for name in sorted(chosen.keys() - named.keys()):
+        named[service_name(name, named)] = chosen[name]
+    return named
 
 
 async def _rows(shell: Shell, engine: str) -> list[dict[str, Any]]:
     """What an engine knows about the containers of all projects."""
-    ids = await shell.run(f"{engine} container ls --quiet --filter label={SERVICE}")
+    ids = await ask(shell, f"{engine} container ls --quiet --filter label={SERVICE}")
     if not ids:
         return []
     text = f"{engine} container inspect {' '.join(ids.split())}"
-    rows = parse_json((await shell.run(text, bytes_max=INSPECT_BYTES_MAX)).encode())
+    rows = parse_json((await ask(shell, text, bytes_max=INSPECT_BYTES_MAX)).encode())
     return [row for row in rows if row["Config"]["Labels"].get(ONE_OFF) != "True"]
 
 
-def files_of(labels: Mapping[str, str]) -> Iterator[Path]:
-    """The files that a container was started from."""
-    for name in labels.get(FILES, "").split(","):
-        yield Path(labels.get(DIRECTORY, "/"), name).resolve()
+def service_name(name: str, taken: Collection[str]) -> str:
+    """A name for conclave's commands, which allow fewer than compose does.
+
+    `Web.UI` becomes `web-ui`, and `client`, which means all clients, `client-1`.
+    """
+    plain = re.sub(r"[^a-z0-9_-]", "-", name.lower()).lstrip("-_")[:32] or "service"
+    names = chain([plain], (f"{plain[:28]}-{number}" for number in count(1)))
+    return next(n for n in names if not (n in taken or n in WORDS or TAKEN_NAME.fullmatch(n)))

@@ -1,7 +1,8 @@
 """Containers as services: finds the engine that has one, and the commands that control it.
 
 conclave uses docker's or podman's own command, as the user would. It creates, changes and removes
-nothing. Both engines have the commands, options and fields that are used here.
+nothing. Both engines have the commands, options and fields that are used here, except those of
+`info`. The program `docker` may be podman under another name, or speak to podman's socket.
 
 Sources: `docker container --help` and podman-container(1), with the pages of their commands.
 """
@@ -13,7 +14,8 @@ import re
 import shlex
 import shutil
 from collections.abc import Mapping
-from typing import Any
+from contextlib import suppress
+from typing import Any, NamedTuple
 
 import msgspec
 
@@ -21,15 +23,19 @@ from conclave.cluster.errors import BadRequest
 from conclave.cluster.places import parse_json
 from conclave.cluster.process.attendant import SINCE, Outside
 from conclave.cluster.process.shell import CommandFailed, Shell
+from conclave.cluster.reach import ENGINE_NAMES
+from conclave.cluster.services.published_port import first_port
 
 ENGINES = ("docker", "podman")
 REFERENCE = re.compile(rf"(?:({'|'.join(ENGINES)}):)?([a-zA-Z0-9][a-zA-Z0-9_.-]*)")
 """A container as it is typed: its name or ID, if need be after that of its engine."""
-ROOTLESS = {
-    "docker": ("{{.SecurityOptions}}", "name=rootless"),
-    "podman": ("{{.Host.Security.Rootless}}", "true"),
-}
-"""What `info` prints, and the text in it if the engine runs without root."""
+INFO_TEMPLATES = (
+    "{{.Host.Security.Rootless}}",
+    "{{.SecurityOptions}} {{.OperatingSystem}} {{.DockerRootDir}}",
+)
+"""For `info` of podman's program, and of docker's. Each refuses that of the other."""
+INFO_S = 10.0
+PAUSED = "'{{.State.Paused}}'"
 INSPECT_BYTES_MAX = 1 << 20
 NAMES_SHOWN = 8
 STATES = {
@@ -53,6 +59,52 @@ class Container(msgspec.Struct, frozen=True):
     own."""
     port: int
     """The first port that it publishes on this machine; 0 = none."""
+
+
+class Engine(NamedTuple):
+    """What is behind the program `docker` or `podman`."""
+
+    rootless: bool
+    host_name: str
+    """The only way from its containers to this machine; "" = they reach all of its addresses."""
+
+
+async def ask(shell: Shell, text: str, **options: Any) -> str:
+    """Run a command of an engine, and return its answer without the warnings beside it.
+
+    Raises:
+        CommandFailed: with all that it has printed.
+    """
+    quiet = f'{{ said=$({text} 2>&1 >&3) || {{ code=$?; echo "$said"; exit $code; }}; }} 3>&1'
+    return await shell.run(quiet, **options)
+
+
+async def describe_engine(shell: Shell, program: str) -> Engine:
+    """Ask an engine about itself.
+
+    Raises:
+        CommandFailed: it does not answer.
+    """
+    of_podman, of_docker = (f"{program} info --format {shlex.quote(t)}" for t in INFO_TEMPLATES)
+    try:
+        found = await ask(shell, of_podman, limit_s=INFO_S)
+    except CommandFailed:
+        found = await ask(shell, of_docker, limit_s=INFO_S)
+    if "Docker Desktop" in found:
+        return Engine(rootless=False, host_name=ENGINE_NAMES[0])
+    rootless = found == "true" or "name=rootless" in found
+    # With pasta, a container has this machine's main address as its own.
+    is_podman = found == "true" or found.endswith("containers/storage")
+    return Engine(rootless, ENGINE_NAMES[1] if rootless and is_podman else "")
+
+
+async def name_of_this_machine(environment: Mapping[str, str]) -> str:
+    """The `host_name` of the first engine that answers; "" also if none does."""
+    for program in ENGINES:
+        if shutil.which(program, path=environment.get("PATH")):
+            with suppress(CommandFailed):
+                return (await describe_engine(Shell(environment=environment), program)).host_name
+    return ""
 
 
 async def find_container(text: str, environment: Mapping[str, str]) -> Container:
@@ -110,11 +162,11 @@ def installed_engines(environment: Mapping[str, str], wanted: str | None = None)
 async def _inspect(shell: Shell, engine: str, name: str) -> dict[str, Any] | str:
     """What an engine knows about a container, or why it knows nothing."""
     try:
-        text = f"{engine} container inspect {name} 2>/dev/null"
-        (found,) = parse_json((await shell.run(text, bytes_max=INSPECT_BYTES_MAX)).encode())
+        text = f"{engine} container inspect {name}"
+        (found,) = parse_json((await ask(shell, text, bytes_max=INSPECT_BYTES_MAX)).encode())
     except (CommandFailed, ValueError):
         try:
-            listed = await shell.run(f"{engine} container ls --all --format '{{{{.Names}}}}'")
+            listed = await ask(shell, f"{engine} container ls --all --format '{{{{.Names}}}}'")
         except CommandFailed as failure:
             return f"{engine} does not answer: {failure.reason}"
         names = listed.split()
@@ -129,9 +181,8 @@ async def _running(shell: Shell, engine: str, found: Mapping[str, Any]) -> Conta
     if status != "running":
         reason, hint = STATES.get(status, (f"does not run ({status})", START_HINT))
         raise BadRequest(f"container {name} {reason}", hint=hint.format(engine=engine, name=name))
-    template, word = ROOTLESS[engine]
     try:
-        rootless = word in await shell.run(f"{engine} info --format {shlex.quote(template)}")
+        rootless = (await describe_engine(shell, engine)).rootless
     except CommandFailed as failure:
         raise BadRequest(
             f"{engine} does not answer: {failure.reason}", hint=f"{engine} info"
@@ -142,18 +193,14 @@ async def _running(shell: Shell, engine: str, found: Mapping[str, Any]) -> Conta
         name=name,
         removed_at_end=found["HostConfig"]["AutoRemove"],
         rootless=rootless,
-        port=first_port(found["NetworkSettings"]["Ports"] or {}),
+        port=first_port(found),
     )
 
 
-def first_port(published: Mapping[str, list[dict[str, str]] | None]) -> int:
-    """The port of this machine that leads to the lowest TCP port of a container; 0 = none."""
-    ports = {
-        int(inner.removesuffix("/tcp")): int(outer[0]["HostPort"])
-        for inner, outer in published.items()
-        if outer and inner.endswith("/tcp")
-    }
-    return ports[min(ports)] if ports else 0
+async def present_port(container: Container, environment: Mapping[str, str]) -> int:
+    """The first published port now; 0 = unknown. docker chooses a random one at each start."""
+    found = await _inspect(Shell(environment=environment), container.engine, container.name)
+    return first_port(found) if isinstance(found, dict) else 0
 
 
 def commands_of(container: Container) -> Outside:
@@ -181,7 +228,8 @@ exit 0"""
         kill=f"{engine} kill {name}" if ends else "",
         pause=f"{engine} pause {name}",
         resume=f"{engine} unpause {name}",
-        wait=f"exec {engine} wait {name}",
+        is_paused=f'[ "$({engine} inspect --format {PAUSED} {name} 2>/dev/null)" = true ]',
+        wait=f"exec {engine} wait {name} 2>/dev/null",
         logs=f"exec {engine} logs --follow --since {SINCE} {name}",
         reason=f"{container.engine} removes it when it ends; run it without --rm, or pause it",
     )

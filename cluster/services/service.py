@@ -40,6 +40,14 @@ class Service(Process):
     container: Container | None = None
     """The container that it is; None = it is none, or was not started yet."""
 
+    owner_paused: bool = False
+
+    @property
+    def by_owner(self) -> bool:
+        """Whether it is a container that was paused or has ended without an order of conclave."""
+        ended = not self.live and self.exit is not None and not self.exit["expected"]
+        return self.outside and (self.owner_paused or ended)
+
     @property
     def outside(self) -> bool:
         """Whether it is a container."""
@@ -81,6 +89,7 @@ class Service(Process):
             "cpu_percent": usage.cpu_percent,
             "rss_bytes": usage.rss_bytes,
             "exit": self.exit,
+            "by_owner": self.by_owner,
         }
         return cast(
             ServiceDocument, own | ({"ports": self.ports} if self.ports else {}) | dict(figures)

@@ -51,12 +51,12 @@ from conclave.cluster.service_settings import (
     validate,
 )
 from conclave.cluster.service_settings.settings import ROLES
-from conclave.cluster.services.container import commands_of, find_container
+from conclave.cluster.services.container import commands_of, find_container, present_port
 from conclave.cluster.services.group import Group, Surroundings
 from conclave.cluster.services.replicas import make_replicas, ports_of, release_ports
 from conclave.cluster.services.service import Service
 from conclave.cluster.services.stored import STORED, StoredService, read_services, write_services
-from conclave.cluster.state import State
+from conclave.cluster.state import State, Trigger
 from conclave.cluster.variables import port_variables
 from conclave.node.faults.schema import CLIENTS
 from conclave.node.faults.schema import DOWN as NO_PROCESS
@@ -367,6 +367,10 @@ class Services(Processes[Service]):
             process.program = report["pid"]
             self.tell(process, "spawned", pid=process.program)
             process.checking = self._spawn(self._check(process))
+        elif kind == "paused" and process.state is State.RUNNING:
+            process.owner_paused = True
+            process.move(Trigger.PAUSE)
+            self.tell(process, "paused", for_ms=None)
         elif kind == "ended":
             process.exit_status, process.exit_message = int(report["status"]), str(report["reason"])
 
@@ -383,9 +387,10 @@ class Services(Processes[Service]):
                 for group in self.groups.values():
                     if process.name in group.names and all(each.starts for each in group.replicas):
                         group.begin()
-            case "paused":
+            case "paused" if not process.owner_paused:
                 self._faults.paused(process.name, CLIENTS, facts["for_ms"])
             case "resumed" | "stopping" | "exited":
+                process.owner_paused = False
                 self._faults.resumed(process.name)
         if change == "exited" and process.checking is not None:
             process.checking.cancel()
@@ -406,6 +411,9 @@ class Services(Processes[Service]):
     async def _check(self, service: Service) -> None:
         """Wait until a program is ready."""
         check = service.settings.ready
+        if service.container is not None and not service.settings.port:
+            port = await present_port(service.container, self.environment(service))
+            service.port = port or service.port
         while True:
             # Without a check, a program that ends at once must not count as ready.
             await asyncio.sleep(SETTLE_S if check is None else READY_EVERY_S)

@@ -2,19 +2,24 @@
 
 from __future__ import annotations
 
+import fcntl
 import json
 import os
 import shutil
 import subprocess
-from collections.abc import Iterator
+import time
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import cache
 from itertools import count
 from pathlib import Path
 from typing import Any
+from zlib import crc32
 
 import pytest
 
+ROOT = Path(__file__).parents[2]
+CNI_PLUGINS = ("/usr/lib/cni", "/usr/libexec/cni")
 BASE = "localhost/conclave-test-base"
 """Debian with Python."""
 SETTINGS = """\
@@ -27,6 +32,14 @@ runtime = "runc"
 DEADLINE_S = 300
 """Only ends a hang."""
 NUMBERS = count(1)
+
+
+def until(true: Callable[[], object]) -> None:
+    """Wait for something that has no event."""
+    deadline = time.monotonic() + DEADLINE_S
+    while not true():
+        assert time.monotonic() < deadline, "it did not come true"
+        time.sleep(0.1)
 
 
 @cache
@@ -46,7 +59,12 @@ class Podman:
     def __init__(self, folder: Path) -> None:
         settings = folder / "containers.conf"
         settings.write_text(SETTINGS)
-        self.environment = {**os.environ, "CONTAINERS_CONF": str(settings)}
+        self.socket = folder / "engine.sock"
+        self.environment = {
+            **os.environ,
+            "CONTAINERS_CONF": str(settings),
+            "DOCKER_HOST": f"unix://{self.socket}",  # never a docker of this machine
+        }
 
     def run(self, *words: str) -> subprocess.CompletedProcess[str]:
         """Run a command, which may fail."""
@@ -84,6 +102,39 @@ class Podman:
             yield name
         finally:
             self("rm", "--force", "--ignore", "--time", "0", "--volumes", name)
+
+    @contextmanager
+    def serving(self) -> Iterator[None]:
+        """Serve docker's API at `socket`, for the programs of docker and docker-compose."""
+        if not shutil.which("docker-compose"):
+            pytest.skip("docker-compose is not installed")
+        has_names = any(Path(folder, "dnsname").exists() for folder in CNI_PLUGINS)
+        if not has_names and self("info", "--format={{.Host.NetworkBackend}}").strip() == "cni":
+            pytest.skip("containers have no names here: podman lacks the CNI plug-in dnsname")
+        command = ["podman", "system", "service", "--time=0", f"unix://{self.socket}"]
+        with subprocess.Popen(command, env=self.environment, stderr=subprocess.DEVNULL) as service:
+            try:
+                until(self.socket.exists)
+                yield
+            finally:
+                service.terminate()
+
+    def build_image(self) -> str:
+        """The name of the image of this checkout. Layers are kept, so only a change costs time."""
+        image = f"localhost/conclave-test-image:{crc32(bytes(ROOT)):x}"
+        with open(ROOT / "Containerfile") as lock:
+            fcntl.flock(lock, fcntl.LOCK_EX)  # files of tests run in parallel
+            former = self.run("image", "inspect", "--format={{.Id}}", image).stdout.strip()
+            built = self.run(
+                "build", "--format=docker", "--layers", "--network=host",
+                f"--build-arg=BASE={BASE}", f"--tag={image}", str(ROOT),
+            )  # fmt: skip
+            if "No matching distribution" in built.stdout + built.stderr:
+                pytest.skip("a build reaches no packages here")
+            assert built.returncode == 0, built.stdout + built.stderr
+            if former and former not in built.stdout:
+                self.run("image", "rm", former)
+        return image
 
     def state(self, name: str) -> str:
         """What a container does: running, paused, exited, …"""

@@ -10,10 +10,12 @@ from pathlib import Path
 import pytest
 
 from conclave import BadRequest
-from conclave.cluster.services.container import Container, find_container
+from conclave.cluster.services.compose import service_name
+from conclave.cluster.services.container import Container, find_container, name_of_this_machine
 
 Install = Callable[..., dict[str, str]]
 ENGINE = """#!/bin/sh
+echo "WARNING: something is deprecated" >&2
 case "$*" in
 "container inspect shop") printf '%s' '{found}' ;;
 "container ls"*) echo shop; echo db ;;
@@ -97,3 +99,38 @@ def test_refusal_names_the_cause_and_the_next_command(
         find(name, install(**programs))
 
     assert hint in error.value.hint
+
+
+@pytest.mark.parametrize(
+    ("info", "name"),
+    [
+        ("false", ""),
+        ("true", "host.containers.internal"),
+        ("[name=seccomp] Debian /var/lib/docker", ""),
+        ("[name=rootless] Debian /home/a/.local/share/docker", ""),
+        (
+            "[name=rootless] debian /home/a/.local/share/containers/storage",
+            "host.containers.internal",
+        ),
+        ("[name=seccomp] Docker Desktop /var/lib/docker", "host.docker.internal"),
+    ],
+)
+def test_engine_decides_how_containers_call_this_machine(
+    install: Install, info: str, name: str
+) -> None:
+    assert asyncio.run(name_of_this_machine(install(docker=engine("a", info=info)))) == name
+
+
+@pytest.mark.parametrize(
+    ("name", "usable"),
+    [
+        ("shop", "shop"),
+        ("Web.UI", "web-ui"),
+        ("client", "client-1"),
+        ("n1", "n1-1"),
+        ("leader", "leader-1"),
+        ("DB", "db-1"),
+    ],
+)
+def test_name_in_a_compose_file_becomes_one_for_commands(name: str, usable: str) -> None:
+    assert service_name(name, {"db"}) == usable

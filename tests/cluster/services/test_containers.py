@@ -5,18 +5,23 @@ from __future__ import annotations
 import asyncio
 import os
 import signal
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path
-from time import sleep
 from urllib.request import urlopen
 
 import psutil
 import pytest
 
 from conclave import BadRequest, Cluster, ClusterError
-from conclave.cluster.services.compose import DIRECTORY, FILES, NUMBER, SERVICE, compose_containers
-from tests.support.containers import Podman, need_podman
+from conclave.cluster.services.compose import NUMBER, compose_containers
+from conclave.cluster.services.container import find_container
+from conclave.cluster.services.published_port import DIRECTORY, FILES, SERVICE
+from conclave.tools.drill.plan.service import ServicePlan
+from conclave.tools.drill.run.services import end_services
+from tests.support.containers import BASE, Podman, need_podman, until
 from tests.support.home import at_home
+from tests.support.other_host import own_network
 from tests.support.ports import free_block
 from tests.support.process_end import end_all, wait_ended
 
@@ -38,8 +43,12 @@ while True:
 
 
 @pytest.fixture(scope="module")
-def podman(tmp_path_factory: pytest.TempPathFactory) -> Podman:
-    return need_podman(tmp_path_factory.mktemp("podman"))
+def podman(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Podman]:
+    podman = need_podman(tmp_path_factory.mktemp("podman"))
+    with own_network(), pytest.MonkeyPatch.context() as patch:
+        for name in ("CONTAINERS_CONF", "DOCKER_HOST"):
+            patch.setenv(name, podman.environment[name])
+        yield podman
 
 
 @pytest.fixture(scope="module")
@@ -55,21 +64,17 @@ def cluster(podman: Podman, tmp_path_factory: pytest.TempPathFactory) -> Iterato
 def shop(podman: Podman) -> Iterator[str]:
     """A web server with a port of this machine."""
     port = free_block(1)
-    with podman.running(*SERVE, options=f"--publish 127.0.0.1:{port}:8000") as name:
+    with podman.running(
+        *SERVE, options=f"--stop-signal=INT --publish 127.0.0.1:{port}:8000"
+    ) as name:
         yield name
-
-
-def until(true: Callable[[], bool]) -> None:
-    """The timeout of the test ends a hang."""
-    while not true():
-        sleep(0.05)
 
 
 def test_container_is_killed_and_started(cluster: Cluster, podman: Podman, shop: str) -> None:
     with cluster.service("shop", container=shop, probe=URL) as service:
         service.kill()
         assert podman.state(shop) == "exited"
-        service.start()
+        cluster.start("down")
         urlopen(URL.format(port=service.port)).close()
         until(lambda: service.outages != [] and service.outages[-1]["ended_ms"] is not None)
 
@@ -143,7 +148,8 @@ def test_link_fault_concerns_one_container(
 ) -> None:
     script = tmp_path / "ask.py"
     script.write_text(ASK)
-    command = ("python3", "/ask.py", cluster.status()["reach"]["endpoints"][0])
+    port = cluster.status()["reach"]["endpoints"][0].rpartition(":")[2]
+    command = ("python3", "/ask.py", f"host.containers.internal:{port}")
     mount = f"--volume {script}:/ask.py:ro"
 
     def last(name: str) -> str:
@@ -203,3 +209,56 @@ def test_services_of_a_compose_file_have_their_names(podman: Podman, tmp_path: P
         assert found("shop") == shops
         with pytest.raises(BadRequest, match="no container runs for cache"):
             found("cache")
+
+
+@pytest.mark.parametrize(("command", "state"), [("pause", "paused"), ("kill", "exited")])
+def test_container_that_its_owner_has_halted_is_shown_so_and_left_alone(
+    cluster: Cluster, podman: Podman, shop: str, command: str, state: str
+) -> None:
+    with cluster.service("shop", container=shop) as service:
+        podman(command, shop)
+        until(lambda: service.status()["state"] == state)
+
+        cluster.heal().start()
+        cluster.client.resume(["paused"])
+        end_services({"shop": ServicePlan()}, cluster.client)
+
+    assert podman.state(shop) == state
+
+
+def test_pause_that_comes_after_that_of_the_owner_is_not_undone(
+    cluster: Cluster, podman: Podman, shop: str
+) -> None:
+    with cluster.service("shop", container=shop) as service:
+        podman("pause", shop)
+        with suppress(ClusterError):  # unless conclave has seen the pause already
+            service.pause()
+        until(lambda: service.status()["by_owner"])
+
+    assert podman.state(shop) == "paused"
+
+
+def test_port_follows_the_container(cluster: Cluster, podman: Podman) -> None:
+    """docker gives a container another random port at each start. podman needs a new container."""
+    ports = "--publish 127.0.0.1::8000 --publish 127.0.0.1::22"
+    with (
+        podman.running(*SERVE, options=ports) as name,
+        cluster.service("shop", container=name, ready=URL) as service,
+    ):
+        service.kill()
+        podman("create", "--replace", f"--name={name}", *ports.split(), BASE, *SERVE)
+        service.start()
+
+        assert podman("port", name, "8000").strip() == f"127.0.0.1:{service.status()['port']}"
+
+
+def test_docker_may_be_podman_and_print_warnings(podman: Podman, tmp_path: Path) -> None:
+    (tmp_path / "docker").write_text('#!/bin/sh\necho "WARNING: podman" >&2\nexec podman "$@"\n')
+    (tmp_path / "docker").chmod(0o755)
+    environment = {**os.environ, "PATH": f"{tmp_path}:{os.environ['PATH']}"}
+    labels = f"--label={FILES}={tmp_path}/compose.yaml --label={SERVICE}=Web.UI"
+
+    with podman.running("sleep", "1000", options=labels) as name:
+        found = asyncio.run(compose_containers(tmp_path / "compose.yaml", ["Web.UI"], environment))
+        assert found == {"web-ui": f"docker:{name}"}
+        assert not asyncio.run(find_container(name, environment)).rootless

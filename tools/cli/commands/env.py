@@ -6,6 +6,7 @@ import os
 
 import click
 
+from conclave.cluster.document import StatusDocument
 from conclave.cluster.variables import (
     CLUSTER_VARIABLES,
     TLS_VARIABLES,
@@ -22,6 +23,7 @@ from conclave.tools.cli.shell_variables import (
     unset_line,
     unset_option,
 )
+from conclave.transport.tcp_socket import ANY_ADDRESS
 
 PLACES = ("host", "container", "network")
 """This machine, a container of it, another machine."""
@@ -56,10 +58,29 @@ def env_command(session: Session, shell: str, unset: bool, place: str) -> None:
         return
     status = connect(session).status()
     warn_about_byte_order_marks(session, status)
-    here = place == PLACES[0]
-    variables = cluster_variables(status) if here else elsewhere_variables(status)
+    if place == "host":
+        variables = cluster_variables(status)
+    else:
+        variables = elsewhere_variables(
+            status, _engine_host(status) if place == "container" else ""
+        )
+    reach = status.get("reach")
+    if place == "network" and reach and reach["open_to"] == "containers":
+        session.note("note: other machines are refused; for them: conclave up --listen ADDRESS")
     lines = [export_line(*pair, shell) for pair in variables.items()]
     # TLS variables of another cluster would keep etcdctl from connecting to this one.
     left = [name for name in TLS_VARIABLES if name in os.environ and name not in variables]
     lines += [unset_line(name, shell) for name in left]
     session.source({"schema": "conclave/env.v1", "variables": variables}, lines)
+
+
+def _engine_host(status: StatusDocument) -> str:
+    """The name by which containers must reach the cluster; "" = its announced address serves."""
+    reach = status.get("reach")
+    if not reach or reach.get("advertise") or set(reach["listen"]).isdisjoint(ANY_ADDRESS):
+        return ""
+    import asyncio
+
+    from conclave.cluster.services.container import name_of_this_machine
+
+    return asyncio.run(name_of_this_machine(os.environ))

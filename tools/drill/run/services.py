@@ -90,13 +90,17 @@ def _add(client: ClusterClient, settings: ServiceSettings) -> None:
 
 
 def end_services(plans: Mapping[str, ServicePlan], client: ClusterClient) -> None:
-    """Remove the services that the drill has started, and repair the others."""
+    """Remove the services that the drill has started, and repair the others, unless their owner
+    has paused or stopped them."""
     for name, plan in plans.items():
         with suppress(ClusterError):  # it is gone already, or the cluster is
             if plan.added:
                 client.remove_service(name)
             else:
                 _stop_recording(client, name)
+                rows = client.status()["services"]
+                if any(row["name"] == name and row.get("by_owner") for row in rows):
+                    continue
                 client.resume([name])
                 client.start([name])
 
