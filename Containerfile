@@ -1,23 +1,41 @@
-# podman build -t conclave . && podman run -p 127.0.0.1:2379-2381:2379-2381 conclave
+# podman build --format docker -t conclave . && podman run -p 127.0.0.1:2379-2381:2379-2381 conclave
 # BASE is any image with Python 3.11 or newer, and its module venv.
 ARG BASE=docker.io/library/python:3.13-slim
 
-FROM ${BASE} AS build
-COPY . /source
+# The dependencies have layers of their own, which outlive a change of the code.
+FROM ${BASE} AS dependencies
+COPY setup.cfg /source/
 RUN python3 -m venv /opt/conclave \
- && /opt/conclave/bin/pip install --no-cache-dir /source \
- && /opt/conclave/bin/pip uninstall --yes setuptools pip
+ && python3 -c "import configparser as c; p = c.ConfigParser(); p.read('/source/setup.cfg'); print(p['options']['install_requires'])" > /source/needs.txt \
+ && /opt/conclave/bin/pip install --no-cache-dir --requirement /source/needs.txt
+
+FROM dependencies AS without-pip
+RUN /opt/conclave/bin/pip uninstall --yes setuptools pip
+
+FROM dependencies AS code
+COPY . /source
+RUN /opt/conclave/bin/pip install --no-cache-dir --no-deps --root /installed /source
 
 FROM ${BASE}
-COPY --from=build /opt/conclave /opt/conclave
-RUN install -d -m 700 -o 1000 -g 1000 /data
+COPY --from=without-pip /opt/conclave /opt/conclave
+# One program with the names that it has in the images of etcd and of Bitnami: see tools/image.
+RUN mkdir -p /opt/conclave/image /opt/bitnami/etcd/bin /opt/bitnami/scripts/etcd \
+ && printf '%s\n' '#!/opt/conclave/bin/python' 'from conclave.programs import prepare' 'prepare()' \
+      'from conclave.tools.image.start import main' 'main()' > /opt/conclave/image/start \
+ && chmod 755 /opt/conclave/image/start \
+ && for name in /opt/conclave/image/conclave /opt/conclave/image/conclave-etcd /opt/conclave/image/health \
+      /usr/local/bin/etcd /usr/local/bin/etcdctl /opt/bitnami/etcd/bin/etcd /opt/bitnami/etcd/bin/etcdctl \
+      /opt/bitnami/scripts/etcd/run.sh /opt/bitnami/scripts/etcd/healthcheck.sh; \
+    do ln -s /opt/conclave/image/start "$name"; done \
+ && install -d -m 1777 /data /bitnami/etcd
 # /dev/shm is the only folder that every engine makes writable in a read-only container.
-ENV PATH=/opt/conclave/bin:$PATH HOME=/data XDG_DATA_HOME=/data XDG_RUNTIME_DIR=/dev/shm
-USER 1000:1000
+ENV PATH=/opt/conclave/image:/opt/conclave/bin:$PATH HOME=/data XDG_DATA_HOME=/data XDG_RUNTIME_DIR=/dev/shm
+# The volumes of etcd images often belong to root. The programs leave root where they can.
+USER 0:1000
 VOLUME /data
 WORKDIR /data
 EXPOSE 2379-2381
-HEALTHCHECK --start-period=30s CMD ["conclave", "status", "--quiet"]
-ENTRYPOINT ["conclave"]
-# Who reaches the members is decided by the engine's mapping of ports.
-CMD ["up", "--attach", "--ports=2379", "--listen=0.0.0.0", "--advertise=localhost", "--open-to-network"]
+HEALTHCHECK --start-period=30s CMD ["/opt/conclave/image/health"]
+ENTRYPOINT ["/opt/conclave/image/start"]
+CMD []
+COPY --from=code /installed/opt/conclave /opt/conclave

@@ -57,17 +57,36 @@ class Address:
     host: str
     port: int
     secure: bool = False
+    path: str = ""
+    """The path of a unix socket; "" = TCP."""
 
     def __str__(self) -> str:
         return f"{self.host}:{self.port}"
 
+    def connect(self, timeout_s: float) -> socket.socket:
+        """Open a connection without TLS.
+
+        Raises:
+            OSError: it failed.
+        """
+        if not self.path:
+            connected = socket.create_connection((self.host, self.port), timeout_s)
+            connected.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            return connected
+        with socket.socket(socket.AF_UNIX) as connected:
+            connected.settimeout(timeout_s)
+            connected.connect(self.path)
+            return connected.dup()
+
     @classmethod
     def parse(cls, endpoint: str) -> Address:
-        """Parse "host:port", "http://host:port" or "https://host:port".
+        """Parse "host:port", "http://host:port", "https://host:port" or "unix://path".
 
         Raises:
             ClientError: `endpoint` has another form.
         """
+        if endpoint.startswith("unix://"):
+            return cls("localhost", 0, path=endpoint.removeprefix("unix://"))
         secure = endpoint.startswith("https://")
         place = endpoint.removeprefix("https://" if secure else "http://").rstrip("/")
         host, _, port = place.rpartition(":")
@@ -97,8 +116,7 @@ class Connection:
         Raises:
             OSError: the connection failed; see `describe_error`.
         """
-        self._socket = socket.create_connection((address.host, address.port), timeout_s)
-        self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        self._socket = address.connect(timeout_s)
         if address.secure and tls is not None:
             try:
                 self._socket = tls.wrap_socket(self._socket, server_hostname=address.host)

@@ -17,6 +17,8 @@ import time
 from collections.abc import Generator, Iterator, Sequence
 from typing import Final, Self
 
+from google.protobuf.message import Message
+
 from conclave.node.client.connection import (
     Address,
     AnswerLost,
@@ -108,6 +110,10 @@ class EtcdClient:
         self.token = rpc.AuthenticateResponse.FromString(answer).token
         self._login = name, password
         self.close()  # the old connection uses the old token
+
+    def change_auth(self, method: str, request: Message) -> None:
+        """Call a method of the service Auth that changes users or roles, such as `UserAdd`."""
+        self._write(f"Auth/{method}", request.SerializeToString())
 
     def range(self, request: rpc.RangeRequest) -> rpc.RangeResponse:
         """Read keys."""

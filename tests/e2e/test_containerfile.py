@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import json
 from pathlib import Path
 
 from conclave.tools.cluster_options.config import config_from
+from conclave.tools.image.start import up_arguments
 
 ROOT = Path(__file__).parents[2]
 
@@ -16,13 +16,13 @@ def instruction(name: str) -> str:
 
 
 def test_default_command_opens_the_ports_that_the_image_exposes() -> None:
-    command, *options = json.loads(instruction("CMD"))
+    command, *options = up_arguments([], "10.88.0.2")
     config = config_from("default", options)
 
     assert command == "up"
     first, last = map(int, instruction("EXPOSE").split("-"))
     assert (config.port_base, config.nodes) == (first, last - first + 1)
-    assert (config.listen, config.advertise) == ("0.0.0.0", "localhost")
+    assert (config.listen, config.advertise) == ("0.0.0.0", "10.88.0.2")
 
 
 def test_build_context_has_the_whole_package() -> None:

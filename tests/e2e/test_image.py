@@ -3,20 +3,21 @@
 from __future__ import annotations
 
 import json
+import os
 import signal
+import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 from time import sleep
 
 import pytest
 
-from tests.support.containers import BASE, Podman, need_podman
-from tests.support.etcdctl import Etcdctl
+from conclave.tools.cli.framework.exit import Exit
+from tests.support.containers import Podman, need_podman, until
+from tests.support.etcdctl import BINARY, Etcdctl
 from tests.support.ports import free_block
 
 pytestmark = pytest.mark.e2e
-ROOT = Path(__file__).parents[2]
-IMAGE = "localhost/conclave-test-image"
 MEMBERS = 3
 USER = "1000"
 TERMINATED = 128 + signal.SIGTERM
@@ -32,17 +33,13 @@ steps:
 
 
 @pytest.fixture(scope="module")
-def podman(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Podman]:
-    podman = need_podman(tmp_path_factory.mktemp("podman"))
-    built = podman.run(
-        "build", "--format=docker", "--layers=false", "--network=host",
-        f"--build-arg=BASE={BASE}", f"--tag={IMAGE}", str(ROOT),
-    )  # fmt: skip
-    if "No matching distribution" in built.stdout + built.stderr:
-        pytest.skip("a build reaches no packages here")
-    assert built.returncode == 0, built.stderr
-    yield podman
-    podman("image", "rm", "--force", IMAGE)
+def podman(tmp_path_factory: pytest.TempPathFactory) -> Podman:
+    return need_podman(tmp_path_factory.mktemp("podman"))
+
+
+@pytest.fixture(scope="module")
+def image(podman: Podman) -> str:
+    return podman.build_image()
 
 
 def wait_ready(podman: Podman, name: str) -> None:
@@ -53,11 +50,11 @@ def wait_ready(podman: Podman, name: str) -> None:
 
 
 @pytest.fixture(scope="module")
-def endpoints(podman: Podman) -> Iterator[list[str]]:
+def endpoints(podman: Podman, image: str) -> Iterator[list[str]]:
     """Where the host reaches the members of a container with the image's own command."""
     first = free_block(MEMBERS)
     ports = f"127.0.0.1:{first}-{first + MEMBERS - 1}:2379-2381"
-    with podman.running(image=IMAGE, options=f"--read-only --publish {ports}") as name:
+    with podman.running(image=image, options=f"--read-only --publish {ports}") as name:
         podman("exec", name, *LEAVE_ORPHAN)
         wait_ready(podman, name)
         yield [name, *(f"127.0.0.1:{first + number}" for number in range(MEMBERS))]
@@ -80,7 +77,8 @@ def test_host_reaches_each_member_at_its_mapped_port(endpoints: list[str]) -> No
 
 
 def test_image_runs_without_root_and_writes_only_its_data(podman: Podman, container: str) -> None:
-    assert podman("exec", container, "id", "-u").strip() == USER
+    rows = podman("exec", container, "ps", "-eo", "uid=,comm=").splitlines()
+    assert {row.split()[0] for row in rows if row.split()[1] not in ("ps", "sleep")} == {USER}
     written = podman.run("exec", "--user=0", container, "touch", "/opt/conclave/written")
     assert "Read-only file system" in written.stderr
 
@@ -97,28 +95,130 @@ def test_first_process_waits_for_orphans(podman: Podman, container: str) -> None
     assert not [line for line in processes.splitlines() if line.startswith("Z")]
 
 
-def test_stop_ends_the_cluster_in_order(podman: Podman) -> None:
-    with podman.running(image=IMAGE) as name:
+def test_stop_ends_the_cluster_in_order(podman: Podman, image: str) -> None:
+    with podman.running(image=image) as name:
         wait_ready(podman, name)
         podman("stop", name)
 
         assert podman.inspect(name)["State"]["ExitCode"] == TERMINATED
 
 
-def test_volume_of_another_user_is_refused_with_a_way_out(podman: Podman, tmp_path: Path) -> None:
-    ran = podman.run("run", "--rm", f"--volume={tmp_path}:/data", IMAGE)
+def test_volume_of_another_user_is_refused_with_a_way_out(
+    podman: Podman, image: str, tmp_path: Path
+) -> None:
+    ran = podman.run("run", "--rm", f"--volume={tmp_path}:/data", image)
 
-    assert "belongs to root, not to 1000" in ran.stderr
+    assert "belongs to root, not to uid 1000" in ran.stderr
     assert "--user 0" in ran.stderr
     assert "chown -R 1000 FOLDER, the one that is mounted at /data" in ran.stderr
 
 
-def test_command_may_be_a_drill(podman: Podman, tmp_path: Path) -> None:
+def test_command_may_be_a_drill(podman: Podman, image: str, tmp_path: Path) -> None:
     (tmp_path / "mine.yaml").write_text(DRILL)
     tmp_path.chmod(0o755)
 
     ran = podman.run(
-        "run", "--rm", f"--volume={tmp_path}:/drills:ro", IMAGE, "drill", "run", "/drills/mine.yaml"
+        "run", "--rm", f"--volume={tmp_path}:/drills:ro", image, "drill", "run", "/drills/mine.yaml"
     )
 
     assert "0 lost" in ran.stdout, ran.stderr
+
+
+def test_member_list_serves_the_host_and_the_next_container(
+    podman: Podman, image: str, endpoints: list[str]
+) -> None:
+    address = podman.inspect(endpoints[0])["NetworkSettings"]["IPAddress"]
+
+    said = podman(
+        "run",
+        "--rm",
+        image,
+        "etcdctl",
+        f"--endpoints={address}:2379",
+        "endpoint",
+        "health",
+        "--cluster",
+    )
+
+    assert said.count("is healthy") == MEMBERS
+    Etcdctl(endpoints[1:2]).done("endpoint", "health", "--cluster")
+
+
+def test_any_account_runs_it_and_a_second_container_on_its_volume_is_refused(
+    podman: Podman, image: str
+) -> None:
+    account = "--user=4242:0 --network=none"
+    with podman.running("--nodes", "1", image=image, options=account) as first:
+        wait_ready(podman, first)
+
+        second = podman.run(
+            "run", "--rm", *account.split(), f"--volumes-from={first}", image, "--nodes", "1"
+        )
+
+        assert second.returncode == Exit.CONFLICT
+        assert "already runs in another container" in second.stderr
+        status = json.loads(podman("exec", first, "conclave", "status", "--json"))
+        assert (status["state"], len(status["nodes"])) == ("READY", 1)
+
+
+def test_health_check_asks_the_port_of_a_member(podman: Podman, image: str) -> None:
+    url = "http://127.0.0.1:4001"
+    flags = (f"--listen-client-urls={url}", f"--advertise-client-urls={url}")
+    with podman.running(
+        *flags, image=image, options="--network=none --entrypoint=conclave-etcd"
+    ) as name:
+        until(lambda: "ready to serve" in podman.run("logs", name).stderr)
+        podman("healthcheck", "run", name)
+
+
+def test_health_check_fails_where_nothing_serves(podman: Podman, image: str) -> None:
+    with podman.running("sleep", "1000", image=image, options="--network=none") as name:
+        assert "refused" in podman.run("exec", name, "/opt/conclave/image/health").stderr
+
+
+def test_data_of_a_real_etcd_stays_as_it_is_and_is_imported_as_the_message_says(
+    podman: Podman, image: str, tmp_path: Path
+) -> None:
+    old, saved = tmp_path / "old", tmp_path / "saved"
+    saved.mkdir()
+    first = free_block(2)
+    client, peer = (f"http://127.0.0.1:{first + number}" for number in range(2))
+    flags = [f"--data-dir={old}/data", f"--listen-peer-urls={peer}"]
+    flags += [f"--listen-client-urls={client}", f"--advertise-client-urls={client}"]
+    with subprocess.Popen(
+        [BINARY.with_name("etcd"), *flags], stderr=subprocess.DEVNULL, start_new_session=True
+    ) as etcd:
+        try:
+            until(lambda: Etcdctl([client]).run(["put", "greeting", "hello"]).code == 0)
+            Etcdctl([client]).done("snapshot", "save", str(saved / "old.db"))
+        finally:
+            os.killpg(etcd.pid, signal.SIGKILL)
+    (saved / "old.db").chmod(0o644)
+    before = {path: path.is_file() and path.read_bytes() for path in old.rglob("*")}
+
+    refused = podman.run("run", "--rm", "--network=none", f"--volume={old}:/bitnami/etcd", image)
+
+    assert refused.returncode == 1
+    assert "ETCD_START_FROM_SNAPSHOT=yes" in refused.stderr
+    assert {path: path.is_file() and path.read_bytes() for path in old.rglob("*")} == before
+    options = (
+        f"--network=none --volume={saved}:/init-snapshot:ro --env=ETCD_START_FROM_SNAPSHOT=yes "
+        "--env=ETCD_INIT_SNAPSHOT_FILENAME=old.db"
+    )
+    with podman.running(image=image, options=options) as name:
+        until(
+            lambda: (
+                "ready to serve" in podman.run("logs", name).stderr
+                or podman.state(name) != "running"
+            )
+        )
+        assert podman("exec", name, "etcdctl", "get", "greeting") == "greeting\nhello\n"
+
+
+def test_up_refuses_a_password_that_it_would_ignore(podman: Podman, image: str) -> None:
+    ran = podman.run(
+        "run", "--rm", "--network=none", "--env=ETCD_ROOT_PASSWORD=secret", image, "--nodes", "1"
+    )
+
+    assert ran.returncode == Exit.USAGE
+    assert "ETCD_ROOT_PASSWORD would have no effect" in ran.stderr

@@ -39,6 +39,8 @@ ROOT = Path(__file__).parents[2]
 NO_TEST_HAS = {
     "the-submodule": "a project with conclave as its git submodule",
     "your-controller": "a Kubernetes controller of the reader",
+    "a-registry": "images from a registry",
+    "conda-forge": "a network; test_kube_start.py has one, and types this block",
     "kwok": "neither Debian nor conda-forge has it",
     "kwokctl": "neither Debian nor conda-forge has it",
 }

@@ -22,7 +22,7 @@ import platform
 import signal
 import socket
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import closing, suppress
 from dataclasses import replace
 from pathlib import Path
@@ -63,20 +63,30 @@ SECURE = "serving client traffic securely"
 INSECURE = "serving client traffic insecurely; this is strongly discouraged!"
 
 
-def main() -> NoReturn:
-    """Run the `conclave-etcd` program."""
+Prepare = Callable[[ParsedFlags], Settings]
+"""Makes the settings. The container image has a way of its own (`tools.image.member`)."""
+
+
+def main(
+    arguments: Sequence[str] | None = None,
+    environment: Mapping[str, str] = os.environ,
+    prepare: Prepare = build_settings,
+) -> NoReturn:
+    """Run the `conclave-etcd` program; by default, with the arguments of this process."""
     code = EXIT_FAILED
     for number in (signal.SIGUSR1, signal.SIGUSR2):
         signal.signal(number, signal.SIG_IGN)  # as programs in Go do
     try:
-        code = run(sys.argv[1:], os.environ)
+        code = run(sys.argv[1:] if arguments is None else arguments, environment, prepare)
     finally:
         sys.stdout.flush()
         sys.stderr.flush()
         os._exit(code)  # a failed member must not run any more code
 
 
-def run(arguments: Sequence[str], environment: Mapping[str, str]) -> int:
+def run(
+    arguments: Sequence[str], environment: Mapping[str, str], prepare: Prepare = build_settings
+) -> int:
     """Run the program, and return its exit code, if it returns."""
     journal = Journal([2], "info", "json")  # until the flags are known
     try:
@@ -94,7 +104,7 @@ def run(arguments: Sequence[str], environment: Mapping[str, str]) -> int:
     if parsed.switch("version"):
         sys.stdout.write("\n".join(version_lines()) + "\n")
         return 0
-    return start(arguments, parsed, journal)
+    return start(arguments, parsed, journal, prepare)
 
 
 def read_file(path: Path, journal: Journal) -> ParsedFlags:
@@ -122,7 +132,7 @@ def read_file(path: Path, journal: Journal) -> ParsedFlags:
     return parsed
 
 
-def start(arguments: Sequence[str], parsed: ParsedFlags, journal: Journal) -> int:
+def start(arguments: Sequence[str], parsed: ParsedFlags, journal: Journal, prepare: Prepare) -> int:
     """Start the member, and return the exit code, unless a signal ends it."""
     for message, facts in parsed.warnings:
         journal.write("warn", message, facts)
@@ -132,7 +142,7 @@ def start(arguments: Sequence[str], parsed: ParsedFlags, journal: Journal) -> in
             what = "scheme is http while flags for TLS are set; ignoring them for this URL"
             journal.write("warn", what, {"client-url": url.text, "flags": ignored})
     try:
-        settings = build_settings(parsed)
+        settings = prepare(parsed)
         targets = open_targets(settings.log_outputs)
     except (Refused, OSError) as error:
         return refuse(journal, "failed to verify flags", error)
@@ -182,7 +192,9 @@ def run_member(listeners: Listeners, journal: Journal) -> End:
     journal.ready = lambda: report_ready(journal, settings)
     name_process(NAME)
     listening_sockets = tuple(
-        ListeningSocket(each.socket, each.url.secure, each.metrics_only)
+        ListeningSocket(
+            each.socket, each.url.secure, each.metrics_only, after_users=each.after_users
+        )
         for each in listeners.clients
     )
     return live(

@@ -13,12 +13,15 @@ import socket
 import time
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
+from pathlib import Path
 
 import msgspec
 
 from conclave.node.config import MemberSpec, NodeConfig
+from conclave.node.errors import ConfigError
 from conclave.node.kernel import OF_MEMBER, refusal
 from conclave.node.peers.addresses import Introduction, address_of
+from conclave.node.peers.host_names import look_up, machine_id
 from conclave.tools.etcd.data_directory import DataDirectory, Record
 from conclave.tools.etcd.errors import Refused
 from conclave.tools.etcd.identity import (
@@ -61,6 +64,8 @@ def bootstrap(settings: Settings, journal: Journal) -> tuple[DataDirectory, Reco
         host = next(url.bind_host for url in settings.client_urls if url.secure)
         make_certificates(settings.generated_certs, settings.name, [host or "localhost"])
     record = data_dir.load()
+    if settings.peers_on_network:
+        _check_one_machine(settings)
     facts = {"data-dir": str(settings.directory)}
     if record is not None:
         journal.write("info", "server has already been initialized", facts)
@@ -77,7 +82,12 @@ def bootstrap(settings: Settings, journal: Journal) -> tuple[DataDirectory, Reco
 
 
 def node_config(settings: Settings, data_dir: DataDirectory, record: Record) -> NodeConfig:
-    """Return the configuration of the node."""
+    """Return the configuration of the node.
+
+    Raises:
+        Refused: the snapshot for a new cluster cannot be used.
+    """
+    snapshot = None if record.served or record.join else settings.snapshot
     identity = record.identity
     first = min(member.id for member in identity.members)
     # After a move, the member's own roster may have its old address. If the advertised URLs differ
@@ -93,13 +103,35 @@ def node_config(settings: Settings, data_dir: DataDirectory, record: Record) -> 
         data_directory=str(data_dir.database),
         peer_address=settings.peer_address,
         announced_address=settings.peer_address if advertises_itself else "",
+        peers_on_network=settings.peers_on_network,
         bootstrap=not record.served,
+        seed_path=str(snapshot or ""),
+        seed_digest=_digest_of(snapshot) if snapshot else "",
         join=record.join,
         campaign_first=first == identity.member_id and not record.served and not record.join,
         tls=settings.tls,
         ticks=settings.ticks,
         limits=settings.limits,
     )
+
+
+def _digest_of(snapshot: Path) -> str:
+    from conclave.node.storage.restore import digest_of
+
+    try:
+        return digest_of(snapshot)
+    except ConfigError as error:
+        raise Refused(str(error), "save it again: etcdctl snapshot save FILE") from error
+
+
+def _check_one_machine(settings: Settings) -> None:
+    """Refuse to join members that run on another machine, because their clocks differ."""
+    others = _others(settings) if settings.name in settings.members else []
+    if any(each.machine not in ("", machine_id()) for each in _introductions(others)):
+        raise Refused(
+            "a member of --initial-cluster runs on another machine",
+            "run all containers of a cluster on one machine, or use a real etcd",
+        )
 
 
 def _specs(settings: Settings, identity: ClusterIdentity) -> Iterator[MemberSpec]:
@@ -128,7 +160,9 @@ def _new_identity(settings: Settings) -> ClusterIdentity:
     if settings.existing:
         check_members(members, name)
         return _join(settings)
-    identity = new_cluster(members, settings.token, name, settings.peer_urls)
+    identity = new_cluster(
+        members, settings.token, name, settings.peer_urls, settings.peers_on_network
+    )
     for introduction in _introductions(_others(settings)):
         check_new(identity, introduction)
     if settings.announces_chosen_port and len(identity.members) == 1:
@@ -150,7 +184,9 @@ def _join(settings: Settings) -> ClusterIdentity:
         )
         for introduction in _introductions(_others(settings)):
             try:
-                return joined_cluster(settings.members, settings.name, introduction)
+                return joined_cluster(
+                    settings.members, settings.name, introduction, settings.peers_on_network
+                )
             except Refused as error:
                 refusal = error
         if time.monotonic() > until:
@@ -162,7 +198,8 @@ def _others(settings: Settings) -> list[str]:
     """Return the addresses of the other members of the list that can be reached."""
     own = urls_key(texts(settings.members[settings.name]))
     lists = [texts(urls) for urls in settings.members.values() if urls_key(texts(urls)) != own]
-    return [address for urls in lists if (address := address_of(urls))]
+    find = look_up if settings.peers_on_network else None
+    return [address for urls in lists if (address := address_of(urls, find))]
 
 
 def _introductions(addresses: Iterable[str]) -> Iterator[Introduction]:

@@ -54,6 +54,11 @@ class DataDirectory:
         """The path of the store."""
         return self._member / "db"
 
+    @property
+    def is_of_etcd(self) -> bool:
+        """Whether a real etcd has kept its data here."""
+        return (self._member / "wal").exists() or (self._member / "snap").exists()
+
     def lock(self) -> None:
         """Create the directory if needed, and lock it until this process ends.
 
@@ -72,7 +77,7 @@ class DataDirectory:
                 if time.monotonic() > until:
                     raise Refused(
                         f"data directory {self.directory} is in use by process {error.holder}",
-                        "another --data-dir, or stop that process",
+                        "another --data-dir, or stop that process; it may be in another container",
                     ) from error
                 time.sleep(0.01)
 
@@ -105,7 +110,7 @@ class DataDirectory:
 
     def _refuse_others(self) -> None:
         """Refuse a directory with data of another program."""
-        if (self._member / "wal").exists() or (self._member / "snap").exists():
+        if self.is_of_etcd:
             raise Refused(
                 f"data directory {self.directory} was made by etcd, whose files conclave does not "
                 "read in place",

@@ -225,12 +225,15 @@ def _note_former_name(name: str, parsed: ParsedFlags) -> None:
         parsed.warnings.append(("etcd 3.7 refuses the former name of a flag", facts))
 
 
+def flags_by_variable(flags: Mapping[str, Flag]) -> dict[str, str]:
+    """Return the flag that each environment variable stands for, former names included."""
+    return {PREFIX + name.upper().replace("-", "_"): name for name in (*flags, *FORMER_NAMES)}
+
+
 def _read_environment(
     environment: Mapping[str, str], flags: Mapping[str, Flag], parsed: ParsedFlags
 ) -> None:
-    by_variable = {
-        PREFIX + name.upper().replace("-", "_"): name for name in (*flags, *FORMER_NAMES)
-    }
+    by_variable = flags_by_variable(flags)
     for variable, value in sorted(environment.items()):
         given = by_variable.get(variable, "")
         name = current_name(given)

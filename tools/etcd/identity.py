@@ -44,7 +44,7 @@ class ClusterIdentity:
 
 
 def new_cluster(
-    members: Members, token: str, name: str, advertised: Sequence[Url]
+    members: Members, token: str, name: str, advertised: Sequence[Url], on_network: bool = False
 ) -> ClusterIdentity:
     """Compute the IDs of a new cluster.
 
@@ -60,12 +60,14 @@ def new_cluster(
         )
     )
     if len(initial) > 1:
-        check_loopback(initial)
+        check_reachable(initial, on_network)
     own = member_id(texts(members[name]), token)
     return ClusterIdentity(cluster_id([member.id for member in initial]), own, initial)
 
 
-def joined_cluster(members: Members, name: str, introduction: Introduction) -> ClusterIdentity:
+def joined_cluster(
+    members: Members, name: str, introduction: Introduction, on_network: bool = False
+) -> ClusterIdentity:
     """Find this member in a running cluster.
 
     Raises:
@@ -85,7 +87,7 @@ def joined_cluster(members: Members, name: str, introduction: Introduction) -> C
             for key, member in known.items()
         )
     )
-    check_loopback(initial)
+    check_reachable(initial, on_network)
     own = known[urls_key(texts(members[name]))]
     if own.name and own.name != name:
         raise Refused(
@@ -111,18 +113,19 @@ def check_new(identity: ClusterIdentity, introduction: Introduction) -> None:
         )
 
 
-def check_loopback(initial: Sequence[InitialMember]) -> None:
-    """Check that all members can be reached over loopback.
+def check_reachable(initial: Sequence[InitialMember], on_network: bool) -> None:
+    """Check that all members can be reached: over loopback or, if `on_network`, at any host.
 
     Raises:
         Refused: a member has another address.
     """
+    way, host = ("plain TCP", "etcd1") if on_network else ("loopback", "127.0.0.1")
     for member in initial:
-        if not address_of(member.peer_urls):
+        if not address_of(member.peer_urls, str if on_network else None):
             raise Refused(
                 f"member {member.name} at {','.join(member.peer_urls)} cannot be reached: the "
-                "members of a cluster run on one machine, and use loopback",
-                "use peer URLs such as http://127.0.0.1:2380, without TLS",
+                f"members of a cluster run on one machine, and use {way}",
+                f"use peer URLs such as http://{host}:2380, without TLS",
             )
 
 

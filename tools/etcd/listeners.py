@@ -30,6 +30,8 @@ class Listener(NamedTuple):
     url: Url
     metrics_only: bool
     """Whether it only serves metrics and health checks."""
+    after_users: bool
+    """Whether its clients wait until authentication is enabled."""
 
 
 class Listeners:
@@ -55,7 +57,8 @@ class Listeners:
             ):
                 for url in urls:
                     bound = bind(url)
-                    self.clients.append(Listener(bound, _as_bound(url, bound), metrics_only))
+                    waits = url in settings.closed_without_users
+                    self.clients.append(Listener(bound, _as_bound(url, bound), metrics_only, waits))
             undo.pop_all()
         self.settings = _with_ports(settings, peer, self.clients)
         """The settings with the ports that the system chose."""

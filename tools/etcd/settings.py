@@ -49,7 +49,9 @@ class Settings:
     peer_url: Url
     """The listener for other members, as the flag has it."""
     peer_address: str
-    """Its address on loopback, "host:port"; port 0 = the system chooses."""
+    """Its address, "host:port"; port 0 = the system chooses."""
+    peers_on_network: bool
+    """Other members may be in other containers of this machine. Otherwise all use loopback."""
     peer_urls: tuple[Url, ...]
     """URLs that are announced to other members."""
     announces_chosen_port: bool
@@ -68,9 +70,13 @@ class Settings:
     log_level: str
     log_format: str
     log_outputs: tuple[str, ...]
+    closed_without_users: tuple[Url, ...] = ()
+    """Listeners that accept their first client when authentication is enabled."""
+    snapshot: Path | None = None
+    """The data with which a new cluster begins."""
 
 
-def build_settings(parsed: ParsedFlags) -> Settings:
+def build_settings(parsed: ParsedFlags, *, peers_on_network: bool = False) -> Settings:
     """Check the flags, and derive missing values.
 
     Raises:
@@ -90,7 +96,7 @@ def build_settings(parsed: ParsedFlags) -> Settings:
         raise Refused(
             "--advertise-client-urls is required when --listen-client-urls is set explicitly"
         )
-    peer_address = _peer_address(peers)
+    peer_address = _peer_address(peers, peers_on_network)
     if peer_address in {url.address for url in client_urls if url.port}:
         raise Refused(f"{peer_address} cannot serve both clients and members")
     name = parsed.text("name")
@@ -105,6 +111,7 @@ def build_settings(parsed: ParsedFlags) -> Settings:
         metrics_urls=_metrics_urls(parsed, tls),
         peer_url=peers[0],
         peer_address=peer_address,
+        peers_on_network=peers_on_network,
         peer_urls=parsed.urls("initial-advertise-peer-urls"),
         announces_chosen_port=_announces_chosen_port(parsed),
         members=_members(parsed, name),
@@ -130,8 +137,8 @@ def _members(parsed: ParsedFlags, name: str) -> dict[str, tuple[Url, ...]]:
         raise Refused(f"error setting up initial cluster: {error}") from error
 
 
-def _peer_address(urls: Sequence[Url]) -> str:
-    """Return the peer address on loopback.
+def _peer_address(urls: Sequence[Url], on_network: bool) -> str:
+    """Return the peer address, which is on loopback unless `on_network`.
 
     Raises:
         Refused: the URL has another host.
@@ -141,6 +148,8 @@ def _peer_address(urls: Sequence[Url]) -> str:
             f"--listen-peer-urls has {len(urls)} URLs, and one is served", "give one URL only"
         )
     [url] = urls
+    if on_network and url.scheme == "http" and url.port:
+        return url.address
     host = "127.0.0.1" if url.host in ANY_ADDRESS else url.host
     address = "" if url.secure else loopback_address(host, url.port or ANY_PORT)
     if not address:

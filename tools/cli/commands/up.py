@@ -56,6 +56,8 @@ def up_command(ctx: click.Context, /, **options: Any) -> None:
     if ended:
         session.note(f" ! the last supervisor ended: {ended}")
     status = launched.status or ClusterClient(config.name).status()
+    if launched.already_up and options["attach"]:
+        check_visible(config.name, status)
     if launched.already_up:
         check_settings(config, status)
     if services or (status["services"] and not launched.already_up):
@@ -74,6 +76,22 @@ def up_command(ctx: click.Context, /, **options: Any) -> None:
         attach(session, ClusterClient(config.name), announce)
     else:
         announce()
+
+
+def check_visible(name: str, status: StatusDocument) -> None:
+    """Check that a running cluster is not that of another container with the same volume.
+
+    Raises:
+        Failure: it is. Its ports are not those of this container.
+    """
+    with ClusterClient(name).supervisor_process() as supervisor:
+        if not supervisor.pid:
+            raise Failure(
+                f"cluster {name!r} already runs in another container",
+                code=Exit.CONFLICT,
+                cause=f"both have the data directory {status['directory']}",
+                hint="stop that container first, or give this one a volume of its own",
+            )
 
 
 def check_settings(wanted: ClusterConfig, status: StatusDocument) -> None:

@@ -1,10 +1,8 @@
 services:
   shop:
     image: docker.io/library/python:3.13-slim
-    command: python -u /shop.py
+    command: python3 -u /shop.py
     volumes: ["./shop.py:/shop.py:ro"]
     env_file: etcd.env
     ports: ["127.0.0.1:8000:8000"]
-    depends_on: [db]
-  db:
-    image: docker.io/library/redis:8
+    stop_signal: SIGINT

@@ -1,12 +1,7 @@
-"""A shop: its price is in etcd, its orders are in a Redis database.
-
-It answers each request with the number of the order, or with status 503 if etcd or the database
-does not answer.
-"""
+"""A shop that answers each request with the price in etcd, or with status 503 if etcd is silent."""
 
 import json
 import os
-import socket
 from base64 import b64decode, b64encode
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from urllib.request import urlopen
@@ -29,19 +24,12 @@ def price() -> str:
     raise OSError("no member of etcd answers")
 
 
-def order() -> int:
-    """Count an order in the database."""
-    with socket.create_connection(("db", 6379), TIMEOUT_S) as database:
-        database.sendall(b"INCR orders\r\n")
-        return int(database.recv(100).strip(b":\r\n"))
-
-
 class Shop(BaseHTTPRequestHandler):
     """Sells one thing per request."""
 
     def do_GET(self) -> None:
         try:
-            status, text = 200, f"order {order()} for {price()}\n"
+            status, text = 200, f"sold for {price()}\n"
         except OSError as error:
             status, text = 503, f"{error}\n"
         self.send_response(status)

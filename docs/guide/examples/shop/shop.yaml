@@ -6,6 +6,6 @@ steps:
   - kill: leader
   - wait: new leader
   - start: down
-  - sleep: 3s
-  - pause: {nodes: leader, for: 4s}
-  - sleep: 6s
+  - wait: converged
+  - pause: {nodes: leader, for: 3s}
+  - sleep: 4s

@@ -1,0 +1,10 @@
+"""The programs of conclave's container image, which can take the place of an etcd image.
+
+start       the entry point: chooses what the container runs
+member      `etcd`: one member, with the defaults of the usual etcd images
+variables   the environment variables of Bitnami's image
+root_user   ETCD_ROOT_PASSWORD
+container   volumes, the account and the address of this container
+etcdctl     the commands of `etcdctl` that health checks and scripts use
+health      the image's own health check
+"""

@@ -1,0 +1,90 @@
+"""What a program can find out about its container: volumes, its address, and its account.
+
+The image starts as user 0 in group 1000. No engine chooses this pair by itself, so it means that
+the user has chosen no account. The programs then leave root where the volumes allow it.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import stat
+from contextlib import suppress
+from glob import glob
+from pathlib import Path
+
+DATA = Path("/data")
+"""The image's own volume."""
+BITNAMI_DATA = Path("/bitnami/etcd/data")
+WORKING_DIRECTORIES = (Path("/var/lib/etcd"), Path("/"))
+"""Those of etcd's own images, newer and older ones. Relative data directories are below them."""
+USUAL_ID = 1000
+"""User and group of conclave's commands."""
+
+
+def mount_points() -> set[Path]:
+    """Return where file systems are mounted, besides the root. Source: proc_pid_mountinfo(5)."""
+    lines = Path("/proc/self/mountinfo").read_text(errors="surrogateescape").splitlines()
+    escaped = (line.split()[4] for line in lines)
+    plain = (re.sub(r"\\([0-7]{3})", lambda code: chr(int(code[1], 8)), each) for each in escaped)
+    return set(map(Path, plain)) - {Path("/")}
+
+
+def is_in_volume(path: Path, mounts: set[Path]) -> bool:
+    """Return whether a file outlives the container, given its mount points."""
+    return not mounts.isdisjoint((path, *path.parents))
+
+
+def volume_for(data_dir: str, name: str, mounts: set[Path]) -> Path | None:
+    """Return where an etcd image would keep its data, if that is in a volume.
+
+    Args:
+        data_dir: the flag; "" = it is not set.
+    """
+    places = [folder / (data_dir or f"{name}.etcd") for folder in WORKING_DIRECTORIES]
+    places = places if data_dir else [BITNAMI_DATA, *places]
+    return next((place for place in places if is_in_volume(place, mounts)), None)
+
+
+def has_cluster() -> bool:
+    """Return whether the image's volume holds a cluster of `conclave up`."""
+    return bool(glob(f"{DATA}/conclave/*/cluster.json"))
+
+
+def own_address() -> str:
+    """Return the address at which other containers and the host reach this container.
+
+    Without root, slirp4netns and pasta connect a container by a tap device. Its address leads
+    nowhere from outside, and only published ports do.
+    """
+    from conclave.cluster.reach import main_address, own_addresses
+
+    own, address = own_addresses(), main_address()
+    if address.startswith("127."):  # an internal network has no main route
+        address = next((each for each, name in own.items() if name != "lo"), "")
+    if not address or Path("/sys/class/net", own[address], "tun_flags").exists():
+        return "localhost"
+    return f"[{address}]" if ":" in address else address
+
+
+def owner_of(directory: Path) -> tuple[int, int]:
+    """Return the user and the group that can write a directory, which may not exist yet."""
+    found = next(each for each in (directory, *directory.parents) if os.path.exists(each)).stat()
+    return (USUAL_ID, USUAL_ID) if found.st_mode & stat.S_IWOTH else (found.st_uid, found.st_gid)
+
+
+def become(user: int = USUAL_ID, group: int = USUAL_ID) -> None:
+    """Continue as this account, unless the container was started with `--user`."""
+    if (os.geteuid(), os.getegid()) == (0, USUAL_ID):
+        with suppress(OSError):  # the container lacks the capability, or this ID
+            os.setgroups([each for each in os.getgroups() if each not in (0, USUAL_ID)])
+            os.setgid(group)
+            os.setuid(user)
+
+
+def private_folder() -> Path:
+    """Return the folder for what the programs of this container tell each other.
+
+    Containers can share /dev/shm, but never their mount namespace.
+    """
+    return Path(f"/dev/shm/conclave-etcd-{os.stat('/proc/self/ns/mnt').st_ino}")  # noqa: S108

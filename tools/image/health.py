@@ -1,0 +1,82 @@
+"""The image's health check: a client port of this container says that its member serves."""
+
+from __future__ import annotations
+
+import sys
+from contextlib import closing, suppress
+from http import HTTPStatus
+from http.client import HTTPConnection, HTTPException
+
+from conclave.cluster.errors import ClusterError
+from conclave.node.client.connection import Address, ClientError, tls_context
+from conclave.tools.image import container
+from conclave.transport.tls.files import ClientFiles
+
+CLIENT_URLS = "client-urls"
+"""The file in which a member lists its URLs. The last one is its private socket."""
+USUAL_ENDPOINT = "127.0.0.1:2379"
+TIMEOUT_S = 3.0
+
+
+def check_health(endpoint: str, tls: ClientFiles | None, timeout_s: float = TIMEOUT_S) -> None:
+    """Ask for /health, which needs a quorum and no user.
+
+    Raises:
+        ClientError: the member does not serve.
+    """
+    address = Address.parse(endpoint)
+    try:
+        with closing(HTTPConnection(address.host, address.port)) as http:
+            http.sock = address.connect(timeout_s)
+            if address.secure:
+                http.sock = tls_context(tls).wrap_socket(http.sock, server_hostname=address.host)
+            http.request("GET", "/health")
+            answer = http.getresponse()
+            if answer.status != HTTPStatus.OK:
+                raise ClientError(answer.read(200).decode(errors="replace"))
+    except (OSError, HTTPException) as error:
+        raise ClientError(str(error)) from error
+
+
+def main() -> int:
+    """Return the exit code of the check."""
+    reasons = []
+    try:
+        endpoints, tls = _endpoints()
+    except OSError as error:
+        endpoints, tls, reasons = [], None, [str(error)]
+    for endpoint in endpoints:
+        try:
+            check_health(endpoint, tls)
+        except ClientError as error:
+            reasons.append(f"{endpoint}: {error}")
+        else:
+            return 0
+    sys.stderr.write(f"unhealthy: {'; '.join(reasons)}\n")
+    return 1
+
+
+def _endpoints() -> tuple[list[str], ClientFiles | None]:
+    """Return the endpoints of the member or the cluster that runs here.
+
+    Raises:
+        OSError: the member's port is closed.
+    """
+    with suppress(FileNotFoundError):
+        first, *_, private = (container.private_folder() / CLIENT_URLS).read_text().splitlines()
+        if not first.startswith(("https:", "unixs:")):
+            return [first], None
+        # The check has no certificate. So it only connects to this port.
+        if first.startswith("https:"):
+            Address.parse(first).connect(TIMEOUT_S).close()
+        return [private], None
+    from conclave.cluster.client.client import ClusterClient
+    from conclave.cluster.directories.known_clusters import known_clusters
+    from conclave.cluster.tls import files_of
+
+    container.become()
+    for known in known_clusters():
+        with suppress(ClusterError):
+            status = ClusterClient(known.name).status()
+            return status["endpoints"], files_of(status)
+    return [USUAL_ENDPOINT], None

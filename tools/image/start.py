@@ -1,0 +1,119 @@
+"""The entry point of the image, and its programs. They are one file with several names.
+
+container's command      what runs
+none                     one member if variables or a volume are those of an etcd image,
+                         otherwise a cluster of three nodes
+--nodes 1 …              that cluster, with these options of `up`
+status, drill run …      this command of conclave
+etcd …, sh -c …          this program
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import shutil
+import sys
+from collections.abc import Sequence
+from pathlib import Path
+from typing import NoReturn
+
+from conclave.tools.image import container
+from conclave.tools.image.variables import member_variables
+
+COMMON_OPTION = re.compile(r"-[vq]+|--(json|verbose|quiet|cluster=.*|color=.*)")
+MEMBER_FLAGS = ("listen-client-urls", "advertise-client-urls", "config-file")
+"""A command of nothing but flags is one of etcd if it has one of these."""
+
+
+def main() -> NoReturn:
+    """Run the program that has the name of this process."""
+    program, arguments = Path(sys.argv[0]).name, sys.argv[1:]
+    if program in ("etcd", "conclave-etcd", "run.sh"):
+        _member(arguments, for_others=program == "run.sh")
+    if program == "etcdctl":
+        from conclave.tools.image import etcdctl
+
+        sys.exit(etcdctl.main(arguments))
+    if program in ("health", "healthcheck.sh"):
+        from conclave.tools.image import health
+
+        sys.exit(health.main())
+    if program == "conclave":
+        _conclave(arguments)
+    _enter(arguments)
+
+
+def _enter(arguments: Sequence[str]) -> NoReturn:
+    from conclave.tools.cli.__main__ import conclave
+
+    command = command_of(arguments)
+    flags = {word.lstrip("-").partition("=")[0] for word in arguments if word.startswith("-")}
+    if (not arguments and _is_meant_as_member()) or (not command and flags & {*MEMBER_FLAGS}):
+        _member(arguments, for_others=True)
+    if not command and flags.isdisjoint(("h", "help", "version")):
+        command, arguments = "up", up_arguments(arguments, container.own_address())
+    if command == "up":
+        _check_up(has_own_place="data" in flags)
+    is_own = command in (*conclave.names, *conclave.aliases)
+    if command and not is_own and shutil.which(arguments[0]):
+        os.execvp(arguments[0], list(arguments))  # noqa: S606
+    _conclave(arguments)
+
+
+def command_of(arguments: Sequence[str]) -> str:
+    """Return the first word after the options that all commands have; "" = there is none."""
+    words = iter(arguments)
+    for word in words:
+        if word in ("-c", "--cluster", "--color"):
+            next(words, "")
+        elif not COMMON_OPTION.fullmatch(word):
+            return "" if word.startswith("-") else word
+    return ""
+
+
+def up_arguments(options: Sequence[str], address: str) -> list[str]:
+    """Return the image's own command. The engine decides which clients reach its ports."""
+    given = {word.partition("=")[0] for word in options}
+    usual = {"--ports": "2379", "--listen": "0.0.0.0", "--advertise": address}  # noqa: S104
+    defaults = [f"{name}={value}" for name, value in usual.items() if name not in given]
+    return ["up", "--attach", *defaults, "--open-to-network", *options]
+
+
+def _is_meant_as_member() -> bool:
+    has_member = os.path.exists(container.DATA / "default.etcd") and not container.has_cluster()
+    return has_member or bool(member_variables(os.environ) or _etcd_volume())
+
+
+def _etcd_volume() -> Path | None:
+    return container.volume_for("", "default", container.mount_points())
+
+
+def _check_up(*, has_own_place: bool) -> None:
+    """End the container if `conclave up` would ignore what was meant for an etcd."""
+    if named := member_variables(os.environ):
+        _refuse(f"{', '.join(named)} would have no effect on `conclave up`")
+    if not has_own_place and (volume := _etcd_volume()):
+        _refuse(f"`conclave up` would not keep its data in {volume}")
+    if unknown := sorted(name for name in os.environ if name.startswith("ETCD_")):
+        sys.stderr.write(f"warning: without effect: {', '.join(unknown)}\n")
+
+
+def _member(arguments: Sequence[str], *, for_others: bool) -> NoReturn:
+    from conclave.tools.image import member
+
+    member.main(arguments, for_others=for_others)
+
+
+def _conclave(arguments: Sequence[str]) -> NoReturn:
+    container.become()
+    program = str(Path(sys.executable).with_name("conclave"))
+    os.execv(program, [program, *arguments])  # noqa: S606
+
+
+def _refuse(reason: str) -> NoReturn:
+    sys.stderr.write(
+        f"error: {reason}\n  next: remove the container's command, so that it runs one member as "
+        "an etcd image does; or remove what was meant for that image\n"
+    )
+    sys.exit(2)

@@ -1,0 +1,111 @@
+"""The environment variables of etcd images: etcd's own, and those that Bitnami's image adds.
+
+A variable has its effect, or the container does not start. Source: bitnami/containers,
+bitnami/etcd/README.md.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from pathlib import Path
+
+from conclave.tools.etcd.errors import Refused
+from conclave.tools.etcd.flag import flags_by_variable
+from conclave.tools.etcd.flag_table import FLAGS
+
+OF_ETCD = frozenset(flags_by_variable(FLAGS)) - {"ETCD_VERSION"}
+SERVED = frozenset(
+    {
+        "ALLOW_NONE_AUTHENTICATION",
+        "ETCD_ROOT_PASSWORD",
+        "ETCD_CONF_FILE",
+        "ETCD_START_FROM_SNAPSHOT",
+        "ETCD_INIT_SNAPSHOTS_DIR",
+        "ETCD_INIT_SNAPSHOT_FILENAME",
+    }
+)
+NOT_SERVED = {
+    "ETCD_DISASTER_RECOVERY": "start from a snapshot with ETCD_START_FROM_SNAPSHOT",
+    "ETCD_ON_K8S": "the members of a cluster run on one machine",
+    "ETCD_CLUSTER_DOMAIN": "name the members in ETCD_INITIAL_CLUSTER",
+}
+"""Variables that are refused unless they say no, with the advice."""
+OF_FILE = "ETCD_CFG_"
+"""Bitnami's image writes variables with this prefix into a configuration file."""
+KNOWN = OF_ETCD | SERVED | NOT_SERVED.keys()
+CONFIG_FILES = ("/opt/bitnami/etcd/conf/etcd.yaml", "/opt/bitnami/etcd/conf/etcd.conf.yml")
+YES = ("yes", "true", "1")
+
+
+@dataclass(frozen=True, slots=True)
+class Variables:
+    """What the environment asks of a member."""
+
+    of_etcd: dict[str, str]
+    """The environment without Bitnami's variables."""
+    of_bitnami: bool
+    """Whether it was written for Bitnami's image."""
+    root_password: str
+    snapshot: Path | None
+    """The data with which a new member begins."""
+
+
+def member_variables(environment: Mapping[str, str]) -> list[str]:
+    """Return the names of the variables that are meant for an etcd.
+
+    Other names with `ETCD_` do not count: Kubernetes sets ETCD_PORT beside a service `etcd`.
+    """
+    return sorted(
+        name
+        for name, value in environment.items()
+        if value and ({name, name.removesuffix("_FILE")} & KNOWN or name.startswith(OF_FILE))
+    )
+
+
+def read_variables(environment: Mapping[str, str]) -> Variables:
+    """Sort the environment.
+
+    Raises:
+        Refused: a variable cannot have its effect.
+    """
+    given = _with_files(environment)
+    for name, value in given.items():
+        if name in NOT_SERVED and value.lower() not in ("", "no", "false", "0"):
+            raise Refused(f"{name} is not served", f"remove it; {NOT_SERVED[name]}")
+        if name.startswith(OF_FILE):
+            raise Refused(f"{name} is not served", f"write ETCD_{name.removeprefix(OF_FILE)}")
+    password = given.get("ETCD_ROOT_PASSWORD", "")
+    if not password and (given.get("ALLOW_NONE_AUTHENTICATION") or "yes").lower() not in YES:
+        raise Refused(
+            "ALLOW_NONE_AUTHENTICATION asks for a password, and there is none",
+            "set ETCD_ROOT_PASSWORD, or ALLOW_NONE_AUTHENTICATION=yes",
+        )
+    of_etcd = {name: value for name, value in given.items() if name not in KNOWN - OF_ETCD}
+    mounted = next((path for path in CONFIG_FILES if Path(path).exists()), "")
+    if config_file := given.get("ETCD_CONF_FILE") or mounted:
+        of_etcd.setdefault("ETCD_CONFIG_FILE", config_file)
+    return Variables(of_etcd, not SERVED.isdisjoint(given), password, _snapshot(given))
+
+
+def _with_files(environment: Mapping[str, str]) -> dict[str, str]:
+    """Replace NAME_FILE by NAME with the content of that file, as for secrets of compose."""
+    given = dict(environment)
+    for name in sorted(KNOWN):
+        variable = f"{name}_FILE"
+        if variable not in KNOWN and (path := given.pop(variable, "")):
+            try:
+                given[name] = Path(path).read_text().rstrip("\r\n")
+            except (OSError, ValueError) as error:
+                raise Refused(f"{variable} cannot be read: {error}", "mount the file") from error
+            if not given[name]:
+                raise Refused(f"{variable}: {path} is empty", "fill it, or remove the variable")
+    return given
+
+
+def _snapshot(given: Mapping[str, str]) -> Path | None:
+    if given.get("ETCD_START_FROM_SNAPSHOT", "").lower() not in YES:
+        return None
+    if not (name := given.get("ETCD_INIT_SNAPSHOT_FILENAME")):
+        raise Refused("ETCD_START_FROM_SNAPSHOT has no file", "set ETCD_INIT_SNAPSHOT_FILENAME")
+    return Path(given.get("ETCD_INIT_SNAPSHOTS_DIR") or "/init-snapshot", name)
