@@ -51,8 +51,11 @@ class Permission(msgspec.Struct, frozen=True, kw_only=True):
         Raises:
             Unsafe: it was not in the plan.
         """
+        allowed = self.faults.get(command, ())
+        if command == "transfer":  # a leader hands over as a part of its restart
+            allowed += self.faults.get("restart", ())
         for name in members:
-            if name not in self.faults.get(command, ()):
+            if name not in allowed:
                 raise Unsafe(
                     f"{command} {name} was not in the plan for this target",
                     hint=f'add the step to the drill, in Python as @drill(faults=["{command}"])',

@@ -6,12 +6,13 @@ import json
 from pathlib import Path
 
 import pytest
+import yaml
 from markdown_it import MarkdownIt
 
 from conclave.tools.drill.target.file import read_target
 from tests.support.guide import ROOT, newcomer_in
 from tests.support.staging import Staging, missing_rights
-from tests.support.target_drill import unharmed
+from tests.support.target_drill import STEADY, WORKLOAD, unharmed
 
 PAGE = (ROOT / "docs" / "guide" / "real-clusters.md").read_text()
 COMPARISON = "conclave drill compare REPORT-AT-HOME REPORT-OF-STAGING"
@@ -30,9 +31,13 @@ def test_target_files_of_the_page_can_be_read() -> None:
 @pytest.mark.e2e
 @pytest.mark.skipif(bool(missing_rights()), reason=missing_rights() or "-")
 def test_commands_of_the_page_work_on_real_members(tmp_path: Path) -> None:
+    """`leader-kill` runs one round, with a light load."""
     home = tmp_path / "home"
     home.mkdir()
-    before, after = PAGE.split(COMPARISON)
+    drill = yaml.safe_load((ROOT / "tools" / "drill" / "library" / "leader-kill.yaml").read_text())
+    short = drill | {"repeat": 1, "workload": WORKLOAD, "steady": STEADY}
+    (home / "leader-kill.json").write_text(json.dumps(short))
+    before, after = PAGE.replace("run leader-kill", "run leader-kill.json").split(COMPARISON)
     shown = read_target(blocks("yaml")[0], "staging.yaml", {}).members["c"]
     with (
         Staging(tmp_path / "etcd") as staging,

@@ -403,7 +403,7 @@ def missing_rights() -> str:
     """Why this machine cannot make networks; "" = it can."""
     if os.geteuid() != 0:
         return "only root makes networks"
-    needed = ("ip", "ssh", "sshd", "sudo", *LOGIN_SHELLS)
+    needed = ("ip", "ssh", "sshd", "sudo", "pgrep", *LOGIN_SHELLS)
     missing = [name for name in needed if not shutil.which(name, path=SYSTEM_PATH)]
     return f"needs {', '.join(missing)}" if missing else ""
 

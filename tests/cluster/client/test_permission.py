@@ -56,6 +56,10 @@ def test_compaction_needs_its_own_permission() -> None:
     Permission(compaction=True).check_write("KV/Compact", b"")
 
 
+def test_restart_of_a_leader_includes_its_transfer() -> None:
+    Permission(faults={"restart": ("a",)}).check_fault("transfer", ["a"])
+
+
 def test_fault_is_permitted_for_its_members_only() -> None:
     PERMISSION.check_fault("kill", ["a"])
 

@@ -95,8 +95,9 @@ def troubles(members: list[LiveMember]) -> Iterator[str]:
             yield f"{member.name} and {ids[member.id]} are the same member"
         ids[member.id] = member.name
     if len(answered) == len(members):
-        for number in first.listed.keys() - ids.keys():
-            name = first.listed[number] or f"{number:x}"
+        listed = max((member.listed for member in answered), key=len)  # a learner lists none
+        for number in listed.keys() - ids.keys():
+            name = listed[number] or f"{number:x}"
             yield f"the cluster has a member {name!r} that the target file lacks"
     if not any(member.leads for member in answered):
         yield "no member leads"
