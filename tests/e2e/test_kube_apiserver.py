@@ -9,11 +9,13 @@ The variables are not needed for programs on PATH. Without the programs, the tes
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from pathlib import Path
 
 import pytest
 
+from conclave.tools.kube.control_plane.programs import require
 from tests.e2e.kube_objects import ConfigMaps
-from tests.support.control_plane import NEEDS_BOTH, ControlPlane
+from tests.support.control_plane import NEEDS_BOTH, PLACES, ControlPlane
 from tests.support.kube_client import Document, KubeClient, Refused
 from tests.support.live_cluster import LiveCluster
 
@@ -25,11 +27,13 @@ REPLICA_SETS = "/apis/apps/v1/namespaces/default/replicasets"
 LABELS = {"app": "web"}
 GONE = 410
 PAUSE_MS = 2_000
+STORE_FLAGS = ("--etcd-compaction-interval=5s", "--event-ttl=5s")
+"""Both happen within the time of a test."""
 
 
 @pytest.fixture(scope="module")
 def plane(shared: LiveCluster) -> Iterator[ControlPlane]:
-    with ControlPlane(shared) as running:
+    with ControlPlane(shared, "--", *STORE_FLAGS) as running:
         yield running
 
 
@@ -99,18 +103,43 @@ def test_pages_are_of_one_revision_until_it_is_compacted(plane: ControlPlane) ->
     plane.await_true(lambda: refused(client, rest) == GONE, "a compaction")
 
 
-@pytest.mark.parametrize("option", ["--tls", "--engine=etcd"])
-def test_objects_and_control_plane_return_with_the_cluster(
-    fresh: Callable[..., LiveCluster], option: str
+@pytest.fixture
+def only_api_server(tmp_path_factory: pytest.TempPathFactory) -> list[str]:
+    """Options of `kube up` that start no other part."""
+    folder = tmp_path_factory.mktemp("programs")
+    (folder / "kube-apiserver").symlink_to(require("kube-apiserver", PLACES))
+    return ["--bin", str(folder)]
+
+
+def test_objects_and_control_plane_return_with_a_real_etcd_over_tls(
+    fresh: Callable[..., LiveCluster], only_api_server: list[str]
 ) -> None:
-    cluster = fresh(1, option)
-    with ControlPlane(cluster) as plane:
+    cluster = fresh(1, "--engine=etcd", "--tls")
+    with ControlPlane(cluster, *only_api_server) as plane:
         plane.client.create("/api/v1/namespaces", "kept")
         cluster.down()
         cluster.up()
         plane.await_true(plane.ready, "the API server is ready")
 
         assert "kept" in plane.client.names("/api/v1/namespaces")
+
+
+def test_lists_are_right_after_a_restore_over_tls(
+    fresh: Callable[..., LiveCluster], only_api_server: list[str], tmp_path: Path
+) -> None:
+    cluster, file, path = fresh(1, "--tls"), str(tmp_path / "saved.db"), f"{DEFAULT}/configmaps"
+    with ControlPlane(cluster, *only_api_server) as plane:
+        plane.await_true(lambda: plane.client.text(DEFAULT)[0] == 200, "the default namespace")
+        plane.client.create(path, "before")
+        cluster.home.done("-c", cluster.name, "snapshot", "save", file)
+        plane.client.create(path, "later")
+        plane.client.delete(f"{path}/before")
+
+        told = cluster.home.done("-c", cluster.name, "snapshot", "restore", file, "--yes")
+
+        assert "apiserver" in told
+        assert plane.client.names(path) == ["before"]
+        assert refused(plane.client, f"{path}/later") == 404
 
 
 def kill(cluster: LiveCluster) -> None:

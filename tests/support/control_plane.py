@@ -14,13 +14,13 @@ from base64 import b64decode
 from collections.abc import Callable
 from pathlib import Path
 from time import monotonic, sleep
-from typing import Any, Final, Self
+from typing import Any, Self
 from urllib.parse import urlsplit
 
 import pytest
 import yaml
 
-from conclave.tools.kube.control_plane.part import APISERVER, CONTROLLER_MANAGER
+from conclave.tools.kube.control_plane.part import APISERVER, CONTROLLER_MANAGER, PARTS
 from conclave.tools.kube.control_plane.programs import find, folders
 from tests.support.kube_client import KubeClient
 from tests.support.live_cluster import LiveCluster
@@ -28,8 +28,6 @@ from tests.support.live_cluster import LiveCluster
 DEADLINE_S = 300.0
 """Only ends a hang."""
 LOOK_S = 0.1
-STORE_FLAGS: Final = ("--etcd-compaction-interval=5s", "--event-ttl=5s")
-"""Both happen within the time of a test."""
 NAMED = [Path(os.environ["KUBE_BIN"])] if "KUBE_BIN" in os.environ else []
 NAMED += [
     Path(os.environ[variable]).parent
@@ -37,15 +35,23 @@ NAMED += [
     if variable in os.environ
 ]
 PLACES = [*NAMED, *folders()]
-NEEDS_BOTH = pytest.mark.skipif(
-    not all(find(part.program, PLACES) for part in (APISERVER, CONTROLLER_MANAGER)),
-    reason="put kube-apiserver and kube-controller-manager on PATH, or name them by "
-    "KUBE_APISERVER and KUBE_CONTROLLER_MANAGER",
-)
+SEARCH_PATH = os.pathsep.join(map(str, PLACES))
+
+
+def needs(*programs: str) -> pytest.MarkDecorator:
+    """Skip a test where one of these programs is missing."""
+    missing = [name for name in programs if not find(name, PLACES)]
+    return pytest.mark.skipif(
+        bool(missing), reason=f"needs {', '.join(missing)} on PATH or in KUBE_BIN"
+    )
+
+
+NEEDS_BOTH = needs(APISERVER.program, CONTROLLER_MANAGER.program)
+NEEDS_ALL = needs("kubectl", *(part.program for part in PARTS.values()))
 
 
 class ControlPlane:
-    """The services apiserver and controller-manager of a cluster, and a client.
+    """The parts of a control plane, and a client.
 
     Args:
         options: of `kube up`.
@@ -55,10 +61,11 @@ class ControlPlane:
         self._cluster = cluster
         self._options = options
         self.client: KubeClient
+        self.folder = cluster.data / "kube"
 
     def __enter__(self) -> Self:
-        """Start both, and wait until the API server is ready."""
-        told = self._run("up", *self._options, "--", *STORE_FLAGS)
+        """Start the parts, and wait until the API server is ready."""
+        told = self.run("up", *self._options)
         config = yaml.safe_load(Path(told["kubeconfig"]).read_text())
         authority = Path(told["kubeconfig"]).with_name("ca.crt")
         data = config["clusters"][0]["cluster"]["certificate-authority-data"]
@@ -69,7 +76,12 @@ class ControlPlane:
         return self
 
     def __exit__(self, *_: object) -> None:
-        self._run("down")
+        self.run("down")
+
+    def environment(self, home: Path) -> dict[str, str]:
+        """The variables for a client that knows no other cluster."""
+        kubeconfig = str(self.folder / "kubeconfig")
+        return {"PATH": SEARCH_PATH, "HOME": str(home), "KUBECONFIG": kubeconfig}
 
     def ready(self) -> bool:
         return self.client.text("/readyz")[0] == 200
@@ -80,12 +92,12 @@ class ControlPlane:
             assert monotonic() < deadline, f"did not come about: {what}"
             sleep(LOOK_S)
 
-    def _run(self, *arguments: str) -> dict[str, Any]:
+    def run(self, *arguments: str) -> dict[str, Any]:
+        """Run `conclave kube`, and return its document."""
         home = self._cluster.home
-        path = os.pathsep.join([*map(str, NAMED), home.environment["PATH"]])
         ran = subprocess.run(
             home.command("--json", "-c", self._cluster.name, "kube", *arguments),
-            env=home.environment | {"PATH": path},
+            env=home.environment | {"PATH": SEARCH_PATH},
             capture_output=True,
             text=True,
             timeout=DEADLINE_S,

@@ -35,7 +35,8 @@ def pod_command(session: Session, /, name: str, namespace: str, **chosen: Any) -
     """Change what a pod on a fake node does. Kubernetes reacts as to a real pod.
 
     Annotations say the same in the template of a deployment or job: conclave/start-after,
-    conclave/exit-after, conclave/exit-code, conclave/ready, conclave/evict-after and conclave/logs.
+    conclave/init-exit-after, conclave/init-exit-code, conclave/exit-after, conclave/exit-code,
+    conclave/ready, conclave/stop-after, conclave/evict-after and conclave/logs.
     """
     import asyncio
 
@@ -56,7 +57,7 @@ async def change(client: KubeClient, path: str, chosen: dict[str, Any]) -> None:
     """
     from conclave.tools.kube.client import MERGE
     from conclave.tools.kube.fake_behaviour import PREFIX
-    from conclave.tools.kube.fake_nodes.pod import evicted_status, exited_status
+    from conclave.tools.kube.fake_nodes.pod_status import evicted_status, exited_status
 
     lasting: dict[str, str | None] = {}
     if chosen["heal"]:

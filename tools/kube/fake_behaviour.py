@@ -1,25 +1,29 @@
 """What the containers of a fake pod do, as the annotations of the pod say. Pure.
 
-conclave/start-after: 5s      the containers start after this time
-conclave/exit-after: 10s      they end after this time, again after each restart
-conclave/exit-code: "1"       with this code
-conclave/ready: "false"       their readiness probe fails
-conclave/evict-after: 30s     their node evicts the pod
-conclave/logs: some text      `kubectl logs` prints this
+conclave/start-after: 5s        the first container starts after this time
+conclave/init-exit-after: 5s    each init container ends after this time
+conclave/init-exit-code: "1"    with this code
+conclave/exit-after: 10s        the app containers end after this time, again after each restart
+conclave/exit-code: "1"         with this code
+conclave/ready: "false"         their readiness probe fails
+conclave/stop-after: 5s         they need this time after SIGTERM
+conclave/evict-after: 30s       their node evicts the pod
+conclave/logs: some text        `kubectl logs` prints this
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from dataclasses import dataclass, fields
-from typing import Final
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import dataclass
+from difflib import get_close_matches
+from typing import Any, Final
 
 from conclave.tools.kube.client import Document
 from conclave.tools.quantity import parse_duration
 
 PREFIX: Final = "conclave/"
 WORK_S: Final = 2.0
-"""Pods that may end run for this time."""
+"""App containers that may end run for this time."""
 EXIT_CODE_MAX: Final = 255
 
 
@@ -29,56 +33,98 @@ class BadAnnotation(ValueError):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Behaviour:
-    """The annotations of one pod. Each field is an annotation, with `-` for `_`."""
+    """The annotations of one pod."""
 
-    start_after: str = "0"
-    exit_after: str = ""
-    exit_code: str = "0"
-    ready: str = "true"
-    evict_after: str = ""
+    start_s: float = 0.0
+    init_exit_s: float = 1.0
+    init_exit_code: int = 0
+    exit_s: float | None = None
+    """None = `WORK_S` for containers that may end; the others never do."""
+    exit_code: int = 0
+    ready: bool | None = None
+    """None = after the initial delay of the probe."""
+    stop_s: float = 0.0
+    evict_s: float | None = None
+    """None = never."""
     logs: str = ""
-
-    @property
-    def start_s(self) -> float:
-        """Time until the containers start."""
-        return _seconds(self.start_after)
-
-    @property
-    def exit_s(self) -> float | None:
-        """Time until they end; None = never."""
-        return _seconds(self.exit_after) if self.exit_after else None
-
-    @property
-    def evict_s(self) -> float | None:
-        """Time until the pod is evicted; None = never."""
-        return _seconds(self.evict_after) if self.evict_after else None
-
-
-def behaviour_of(pod: Document) -> Behaviour:
-    """Read the annotations of a pod.
-
-    Raises:
-        BadAnnotation: one of them cannot be read; with its name and a correct form.
-    """
-    annotations: Mapping[str, str] = pod["metadata"].get("annotations") or {}
-    names = {each.name: PREFIX + each.name.replace("_", "-") for each in fields(Behaviour)}
-    given = {name: annotations[key] for name, key in names.items() if key in annotations}
-    found = Behaviour(**given)
-    if found.ready not in {"true", "false"}:
-        raise BadAnnotation(f"{names['ready']} is {found.ready!r}: write true or false")
-    if not (found.exit_code.isdecimal() and int(found.exit_code) <= EXIT_CODE_MAX):
-        raise BadAnnotation(
-            f"{names['exit_code']} is {found.exit_code!r}: write a number up to {EXIT_CODE_MAX}"
-        )
-    for name in ("start_after", "exit_after", "evict_after"):
-        try:
-            _seconds(getattr(found, name) or "0")
-        except ValueError as error:
-            raise BadAnnotation(f"{names[name]}: {error}") from error
-    if not found.exit_after and pod["spec"].get("restartPolicy", "Always") != "Always":
-        return Behaviour(**given | {"exit_after": f"{WORK_S}s"})
-    return found
 
 
 def _seconds(text: str) -> float:
     return parse_duration(text) / 1e3
+
+
+def _exit_code(text: str) -> int:
+    if not (text.isdecimal() and int(text) <= EXIT_CODE_MAX):
+        raise ValueError(f"write a number up to {EXIT_CODE_MAX}, not {text!r}")
+    return int(text)
+
+
+def _truth(text: str) -> bool:
+    if text not in {"true", "false"}:
+        raise ValueError(f"write true or false, not {text!r}")
+    return text == "true"
+
+
+ANNOTATIONS: Final[Mapping[str, tuple[str, Callable[[str], Any]]]] = {
+    "start-after": ("start_s", _seconds),
+    "init-exit-after": ("init_exit_s", _seconds),
+    "init-exit-code": ("init_exit_code", _exit_code),
+    "exit-after": ("exit_s", _seconds),
+    "exit-code": ("exit_code", _exit_code),
+    "ready": ("ready", _truth),
+    "stop-after": ("stop_s", _seconds),
+    "evict-after": ("evict_s", _seconds),
+    "logs": ("logs", str),
+}
+"""By name: the field of `Behaviour`, and the function that reads the value."""
+
+
+def annotations_of(thing: Document) -> Mapping[str, str]:
+    """Return all annotations of an object, also those of other programs."""
+    return thing["metadata"].get("annotations") or {}
+
+
+def behaviour_of(pod: Document) -> Behaviour:
+    """Read the annotations of a pod. An empty one counts as absent.
+
+    Raises:
+        BadAnnotation: one of them cannot be read; with its name and a correct form.
+    """
+    given = {}
+    for name, (field, read) in ANNOTATIONS.items():
+        if text := annotations_of(pod).get(PREFIX + name):
+            try:
+                given[field] = read(text)
+            except ValueError as error:
+                raise BadAnnotation(f"{PREFIX}{name}: {error}") from error
+    return Behaviour(**given)
+
+
+def without_effect(pod: Document) -> Iterator[str]:
+    """Yield a message for each annotation or label that is meant for fake nodes, and does
+    nothing."""
+    known, given = [PREFIX + name for name in ANNOTATIONS], annotations_of(pod)
+    for key in given:
+        if key not in known and _is_meant_for_us(key):
+            close = get_close_matches(key.rpartition("/")[2].lower(), ANNOTATIONS, n=1)
+            advice = f"did you mean {PREFIX}{close[0]}?" if close else f"use {', '.join(known)}"
+            yield f"{key} is no annotation of fake nodes: {advice}"
+    for key in pod["metadata"].get("labels") or ():
+        if key in known:
+            yield f"{key} is a label here: make it an annotation"
+    spec = pod["spec"]
+    usual = spec.get("restartPolicy", "Always")
+    endless = all(each.get("restartPolicy", usual) == "Always" for each in spec["containers"])
+    if endless and f"{PREFIX}exit-code" in given and not given.get(f"{PREFIX}exit-after"):
+        yield f"{PREFIX}exit-code does nothing while no container ends: add {PREFIX}exit-after"
+    if all(each.get("restartPolicy") == "Always" for each in spec.get("initContainers") or ()):
+        for key in known:
+            if key in given and key.startswith(f"{PREFIX}init-"):
+                yield f"{key} does nothing: the pod has no init container that ends"
+
+
+def _is_meant_for_us(key: str) -> bool:
+    """Whether a key has our prefix, or one of our names after a similar prefix."""
+    prefix, _, name = key.lower().rpartition("/")
+    similar = get_close_matches(f"{prefix}/", [PREFIX], cutoff=0.75)
+    return f"{prefix}/" == PREFIX or (name in ANNOTATIONS and bool(similar))

@@ -15,6 +15,7 @@ from tests.support.small_api_server import SmallApiServer
 
 PODS = "/api/v1/namespaces/default/pods"
 POD = f"{PODS}/web"
+RUNS = {"nodeName": "fake-1", "containers": [{"name": "web", "image": "none"}]}
 
 
 async def live(refusals):
@@ -49,6 +50,34 @@ async def live(refusals):
 )
 def test_pod_is_bound_runs_and_is_removed(refusals):
     asyncio.run(live(refusals))
+
+
+async def disturb(refusals, spec):
+    """Return the warning about a pod. The pods after it run."""
+    server = SmallApiServer()
+    server.refusals = dict(refusals)
+    async with server.running() as client:
+        nodes = asyncio.create_task(run(client, 1, bind=False))
+        await client.create(PODS, {"metadata": {"name": "web"}, "spec": RUNS | spec})
+        await server.until(lambda: any("/events/" in path for path in server.objects))
+        await client.create(PODS, {"metadata": {"name": "next"}, "spec": RUNS})
+        await server.until(lambda: "status" in server.objects[f"{PODS}/next"])
+        nodes.cancel()
+        with suppress(asyncio.CancelledError):
+            await nodes
+    (event,) = (each for path, each in server.objects.items() if "/events/" in path)
+    return event
+
+
+@pytest.mark.parametrize(
+    ("refusals", "spec", "reason"),
+    [({}, {"containers": [{}]}, "Unreadable"), ({f"{POD}/status": 422}, {}, "Rejected")],
+)
+def test_trouble_with_a_pod_becomes_its_event(refusals, spec, reason):
+    event = asyncio.run(disturb(refusals, spec))
+
+    assert (event["type"], event["reason"]) == ("Warning", reason)
+    assert event["involvedObject"]["name"] == "web"
 
 
 async def lose():

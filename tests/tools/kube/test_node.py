@@ -17,11 +17,18 @@ def test_status_is_sent_when_it_is_old_or_kubernetes_has_it_wrong():
     ready["status"] = "Unknown"
     assert must_report(node, NOW)
 
-    node["status"] |= node_status(node, NOW + timedelta(seconds=5))
+    node["status"] |= node_status("fake-1", node, NOW + timedelta(seconds=5))
     assert not must_report(node, NOW)
     changed = {each["type"]: each["lastTransitionTime"] for each in node["status"]["conditions"]}
     assert changed["Ready"] == "2026-01-01T00:00:05Z"
     assert changed["DiskPressure"] == "2026-01-01T00:00:00Z"
+
+
+def test_status_without_a_heartbeat_is_sent_again():
+    node = node_object("fake-1", "v1.36.2", NOW)
+    node["status"]["conditions"][-1]["lastHeartbeatTime"] = None
+
+    assert must_report(node, NOW)
 
 
 def test_addresses_of_pods_differ():
@@ -41,5 +48,5 @@ def test_condition_that_was_set_by_hand_stays():
     node["status"]["conditions"][0] |= {"status": "True", "reason": "Test"}
 
     assert not must_report(node, NOW)
-    kept = node_status(node, NOW)["conditions"][0]
+    kept = node_status("fake-1", node, NOW)["conditions"][0]
     assert (kept["status"], kept["reason"]) == ("True", "Test")

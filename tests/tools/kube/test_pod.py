@@ -3,205 +3,472 @@
 from datetime import UTC, datetime, timedelta
 
 import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
 
-from conclave.tools.kube.fake_behaviour import WORK_S
-from conclave.tools.kube.fake_nodes.pod import Look, Remove, Report, evicted_status, next_action
+from conclave.tools.kube.fake_nodes.node import conditions_of, node_address, timestamp
+from conclave.tools.kube.fake_nodes.pod import (
+    Evict,
+    Look,
+    Remove,
+    Report,
+    lost_action,
+    needs,
+    next_action,
+    warnings,
+)
+from conclave.tools.kube.fake_nodes.pod_status import exited_status
 
-NOW = datetime(2026, 1, 1, tzinfo=UTC)
-LATER = NOW + timedelta(seconds=WORK_S)
+START = datetime(2026, 1, 1, tzinfo=UTC)
 ADDRESS = "198.18.0.7"
+WEB = {"name": "web", "image": "nginx"}
+SETUP = {"name": "setup", "image": "busybox"}
+SIDECAR = {"name": "side", "image": "envoy", "restartPolicy": "Always"}
 
 
-def pod(*, status=None, metadata=None, **spec):
-    containers = [{"name": "web", "image": "nginx"}]
-    return {
-        "metadata": {"name": "web-1", **(metadata or {})},
-        "spec": {"nodeName": "fake-1", "containers": containers, **spec},
-        "status": status or {"phase": "Pending"},
-    }
+class Pod:
+    """A pod on a fake node, with a clock of its own."""
 
+    def __init__(self, annotations=None, **spec):
+        self.object = {
+            "metadata": {"name": "web-1"},
+            "spec": {"nodeName": "fake-1", "containers": [WEB], **spec},
+            "status": {"phase": "Pending"},
+        }
+        self.now, self.found = START, {}
+        self.history = []
+        """Seconds since the start, and `summary`, for each report."""
+        self.annotate(annotations or {})
 
-def advance(before, now=NOW):
-    """The pod with the status that its node reports next."""
-    action = next_action(before, ADDRESS, now)
-    assert isinstance(action, Report)
-    return before | {"status": before["status"] | action.status}
+    @property
+    def status(self):
+        return self.object["status"]
 
+    @property
+    def container(self):
+        return self.status["containerStatuses"][0]
 
-def condition(found, kind):
-    (status,) = (c["status"] for c in found["status"]["conditions"] if c["type"] == kind)
-    return status
+    @property
+    def warnings(self):
+        return [": ".join(each) for each in warnings(self.object, self.found)]
+
+    def holds(self, kind):
+        return conditions_of(self.object)[kind]["status"] == "True"
+
+    def annotate(self, texts):
+        self.object["metadata"]["annotations"] = {f"conclave/{k}": v for k, v in texts.items()}
+
+    def delete(self, grace_s=30):
+        end = timestamp(self.now + timedelta(seconds=grace_s))
+        self.object["metadata"] |= {"deletionTimestamp": end, "deletionGracePeriodSeconds": grace_s}
+        return self
+
+    def action(self, **options):
+        found = {
+            each.path: self.found[each.path]
+            for each in needs(self.object)
+            if each.path in self.found
+        }
+        return next_action(self.object, ADDRESS, self.now, found, **options)
+
+    def patch(self, status, manager="", fields=None):
+        """As the API server: conditions are merged by their type."""
+        known = conditions_of(self.object)
+        for each in status.get("conditions", ()):
+            known[each["type"]] = known.get(each["type"], {}) | each
+        self.object["status"] |= status | {"conditions": [*known.values()]}
+        owner = {"manager": manager, "fieldsV1": {"f:status": fields}}
+        self.object["metadata"]["managedFields"] = [owner] if manager else []
+
+    def run(self, seconds=0):
+        """Let the node work for some time."""
+        end = self.now + timedelta(seconds=seconds)
+        for _ in range(200):
+            match self.action():
+                case Report(status):
+                    self.patch(status)
+                    self.history.append(((self.now - START).total_seconds(), self.summary()))
+                case Look(at) if at <= end:
+                    self.now = at
+                case _:
+                    self.now = end
+                    return self
+        raise AssertionError(f"the node does not come to rest: {self.history[-5:]}")
+
+    def summary(self):
+        """The phase, and for each container `running`, its exit code, or why it waits."""
+        fields = ("initContainerStatuses", "containerStatuses")
+        states = [each["state"] for field in fields for each in self.status.get(field, ())]
+        words = [
+            (each.get("waiting") or {}).get("reason")
+            or (each.get("terminated") or {}).get("exitCode", "running")
+            for each in states
+        ]
+        return " ".join(map(str, [self.status["phase"], *words]))
 
 
 def test_bound_pod_runs_and_is_ready():
-    running = advance(pod(initContainers=[{"name": "setup", "image": "busybox"}]))
+    pod = Pod().run(3_600)
 
-    assert running["status"]["phase"] == "Running"
-    assert running["status"]["podIP"] == ADDRESS
-    assert condition(running, "Ready") == "True"
-    (setup,) = running["status"]["initContainerStatuses"]
-    assert setup["state"]["terminated"]["exitCode"] == 0
-    assert next_action(running, ADDRESS, LATER) is None
+    assert pod.history == [(0, "Running running")]
+    assert (pod.status["podIP"], pod.status["hostIP"]) == (ADDRESS, node_address("fake-1"))
+    assert pod.holds("Ready")
+    assert pod.warnings == []
 
 
-def test_pod_that_may_end_succeeds_after_a_moment():
-    running = advance(pod(restartPolicy="Never"))
-
-    assert next_action(running, ADDRESS, NOW) == Look(LATER)
-    ended = advance(advance(running, LATER), LATER)
-
-    assert ended["status"]["phase"] == "Succeeded"
-    assert condition(ended, "Ready") == "False"
-    assert next_action(ended, ADDRESS, LATER) is None
+def test_pod_on_the_network_of_its_node_has_that_address():
+    assert Pod(hostNetwork=True).run().status["podIP"] == node_address("fake-1")
 
 
-def test_deleted_pod_ends_and_then_disappears():
-    deletion = {"deletionTimestamp": "2026-01-01T00:00:00Z", "deletionGracePeriodSeconds": 30}
-    running = advance(pod())
-    running["metadata"] |= deletion
+def test_pod_starts_after_its_time():
+    pod = Pod({"start-after": "5s"}).run(4)
+    assert "podIP" not in pod.status
 
-    ended = advance(running)
-
-    assert ended["status"]["containerStatuses"][0]["state"]["terminated"]["exitCode"] == 0
-    assert next_action(ended, ADDRESS, NOW) == Remove()
-    assert next_action(pod(metadata=deletion), ADDRESS, NOW) == Remove()  # it has never run
+    assert pod.run(1).history == [(0, "Pending ContainerCreating"), (5, "Running running")]
 
 
-def test_removed_pod_is_left_to_its_finalizers():
-    metadata = {"deletionTimestamp": "2026-01-01T00:00:00Z", "deletionGracePeriodSeconds": 0}
+def test_containers_start_in_their_order_and_sidecars_end_with_the_pod():
+    pod = Pod(restartPolicy="Never", initContainers=[SETUP, SIDECAR, SETUP | {"name": "more"}])
+    assert not pod.run().holds("Initialized")
 
-    assert next_action(pod(metadata=metadata), ADDRESS, NOW) is None
+    assert pod.run(60).history == [
+        (0, "Pending running PodInitializing PodInitializing PodInitializing"),
+        (1, "Pending 0 running running PodInitializing"),
+        (2, "Running 0 running 0 running"),
+        (4, "Succeeded 0 0 0 0"),
+    ]
+    assert pod.holds("Initialized")
+    assert not pod.holds("Ready")
+    assert not pod.status["initContainerStatuses"][1]["started"]
+
+
+@pytest.mark.parametrize(
+    ("policy", "summary"),
+    [("Never", "Failed 3 PodInitializing"), ("Always", "Pending CrashLoopBackOff PodInitializing")],
+)
+def test_init_container_that_fails_keeps_the_app_from_starting(policy, summary):
+    pod = Pod({"init-exit-code": "3"}, restartPolicy=policy, initContainers=[SETUP]).run(5)
+
+    assert pod.summary() == summary
+    assert not pod.holds("Initialized")
+
+
+def test_probes_pass_after_their_initial_delays():
+    sidecar = SIDECAR | {"startupProbe": {"initialDelaySeconds": 3}}
+    spec = {
+        "initContainers": [sidecar],
+        "containers": [WEB | {"readinessProbe": {"initialDelaySeconds": 5}}],
+    }
+    pod = Pod(**spec)
+
+    assert pod.run(2).summary() == "Pending running PodInitializing"
+    assert not pod.run(5).holds("Ready")
+    assert pod.run(1).holds("Ready")
+    assert Pod({"ready": "true"}, **spec).run().holds("Ready")
+
+
+def test_crash_loop_backs_off_as_a_kubelet_does():
+    pod = Pod({"exit-after": "1s", "exit-code": "3"}).run(80)
+
+    starts = [at for at, summary in pod.history if summary == "Running running"]
+    assert starts == [0, 1, 12, 33, 74]  # 1 s of work, and pauses of 0, 10, 20 and 40 s
+    assert pod.summary() == "Running CrashLoopBackOff"
+    assert pod.container["restartCount"] == 4
+    assert pod.container["lastState"]["terminated"]["exitCode"] == 3
+    assert not pod.holds("Ready")
+    assert pod.warnings == ["BackOff: Back-off restarting failed container web"]
+
+
+@pytest.mark.parametrize(
+    ("policy", "own", "code", "phase"),
+    [
+        ("Never", {}, "7", "Failed"),
+        ("Never", {}, "0", "Succeeded"),
+        ("OnFailure", {}, "7", "Running"),
+        ("OnFailure", {"restartPolicy": "Never"}, "7", "Failed"),
+        (
+            "Never",
+            {"restartPolicyRules": [{"exitCodes": {"operator": "In", "values": [7]}}]},
+            "7",
+            "Running",
+        ),
+    ],
+)
+def test_exit_code_and_restart_policy_decide_how_a_job_ends(policy, own, code, phase):
+    pod = Pod({"exit-code": code}, restartPolicy=policy, containers=[WEB | own]).run(5)
+
+    assert pod.status["phase"] == phase
+    assert not [each for each in pod.warnings if "exit-code" in each]
+
+
+def test_failure_by_command_restarts_only_the_app():
+    pod = Pod(initContainers=[SIDECAR]).run(5)
+
+    pod.patch(exited_status(pod.object, pod.now, 137))
+
+    assert pod.run().container["restartCount"] == 1
+    assert pod.status["initContainerStatuses"][0]["restartCount"] == 0
+
+
+def test_new_image_restarts_its_container():
+    pod = Pod().run(5)
+
+    pod.object["spec"]["containers"] = [WEB | {"image": "newer"}]
+
+    assert (pod.run().container["image"], pod.container["restartCount"]) == ("newer", 1)
+
+
+def test_ephemeral_container_runs_and_does_not_count():
+    pod = Pod().run()
+
+    pod.object["spec"]["ephemeralContainers"] = [SETUP]
+
+    assert "running" in pod.run(60).status["ephemeralContainerStatuses"][0]["state"]
+    assert pod.holds("Ready")
+
+
+@pytest.mark.parametrize(
+    ("annotations", "spec", "ended"),
+    [
+        ({}, {}, (0, "Succeeded 0")),
+        ({}, {"restartPolicy": "Never", "initContainers": [SIDECAR]}, (0, "Failed 0 143")),
+        ({}, {"restartPolicy": "OnFailure"}, (0, "Failed 143")),
+        ({}, {"initContainers": [SETUP]}, (0, "Failed 143 PodInitializing")),
+        ({"start-after": "1m"}, {}, (0, "Failed 137")),
+        ({"ready": "maybe"}, {}, (0, "Failed 137")),
+        ({"exit-after": "0", "exit-code": "3"}, {}, (0, "Failed 3")),
+        ({"stop-after": "5s"}, {}, (5, "Succeeded 0")),
+        ({"stop-after": "1m"}, {}, (30, "Failed 137")),
+        (
+            {},
+            {"containers": [WEB | {"lifecycle": {"preStop": {"sleep": {"seconds": 9}}}}]},
+            (9, "Succeeded 0"),
+        ),
+    ],
+)
+def test_deleted_pod_ends_and_then_disappears(annotations, spec, ended):
+    pod = Pod(annotations, **spec).run().delete().run(60)
+
+    assert pod.history[-1] == ended
+    assert pod.action() == Remove()
+
+
+def test_removed_pod_ends_and_is_left_to_its_finalizers():
+    pod = Pod(restartPolicy="Never").run().delete(grace_s=0).run()
+
+    assert pod.status["phase"] == "Failed"
+    assert pod.action() is None
+
+
+@pytest.mark.parametrize("annotations", [{}, {"start-after": "1m"}, {"ready": "maybe"}])
+def test_pod_fails_at_its_deadline(annotations):
+    pod = Pod(annotations, activeDeadlineSeconds=9).run(60)
+
+    assert pod.history[-1][0] == 9
+    assert (pod.status["phase"], pod.status["reason"]) == ("Failed", "DeadlineExceeded")
+    assert conditions_of(pod.object)["Ready"]["reason"] == "PodFailed"
+
+
+def test_pod_is_evicted_after_its_time():
+    pod = Pod({"evict-after": "30s"}).run(60)
+
+    assert pod.history[-1] == (30, "Failed")
+    assert pod.status["reason"] == "Evicted"
+    assert pod.holds("DisruptionTarget")
+
+
+def mounting(**volume):
+    container = WEB | {"volumeMounts": [{"name": "it"}]}
+    return {"containers": [container], "volumes": [{"name": "it", **volume}]}
+
+
+def reading(**source):
+    return {"containers": [WEB | {"env": [{"name": "A", "valueFrom": source}]}]}
+
+
+@pytest.mark.parametrize(
+    ("spec", "path", "reason"),
+    [
+        (
+            {"containers": [WEB | {"envFrom": [{"secretRef": {"name": "a"}}]}]},
+            "secrets/a",
+            "CreateContainerConfigError",
+        ),
+        (
+            reading(configMapKeyRef={"name": "a", "key": "k"}),
+            "configmaps/a",
+            "CreateContainerConfigError",
+        ),
+        (mounting(secret={"secretName": "a"}), "secrets/a", "ContainerCreating"),
+        (
+            mounting(projected={"sources": [{"configMap": {"name": "a"}}]}),
+            "configmaps/a",
+            "ContainerCreating",
+        ),
+        (
+            mounting(persistentVolumeClaim={"claimName": "a"}),
+            "persistentvolumeclaims/a",
+            "ContainerCreating",
+        ),
+    ],
+)
+def test_pod_waits_for_what_it_needs(spec, path, reason):
+    pod = Pod(**spec).run(5)
+    assert pod.summary() == f"Pending {reason}"
+    assert '"a" not found' in pod.warnings[0]
+
+    pod.found[path] = {"data": {"k": ""}, "status": {"phase": "Bound"}}
+
+    assert pod.run(1).holds("Ready")
+
+
+@pytest.mark.parametrize(
+    "spec",
+    [
+        reading(secretKeyRef={"name": "a", "key": "k"}),
+        mounting(secret={"secretName": "a", "items": [{"key": "k", "path": "k"}]}),
+    ],
+)
+def test_missing_key_is_named(spec):
+    pod = Pod(**spec)
+    pod.found["secrets/a"] = {"data": {"other": ""}}
+
+    assert "couldn't find key k" in pod.run().warnings[0]
+
+
+@pytest.mark.parametrize(
+    "spec",
+    [
+        reading(secretKeyRef={"name": "a", "key": "k", "optional": True}),
+        mounting(configMap={"name": "a", "optional": True}),
+        {"volumes": [{"name": "unused", "secret": {"secretName": "a"}}]},
+    ],
+)
+def test_pod_starts_without_what_it_does_not_need(spec):
+    assert Pod(**spec).run().holds("Ready")
 
 
 @pytest.mark.parametrize("opened", [False, True])
 def test_readiness_gate_decides_when_the_pod_is_ready(opened):
-    running = advance(pod(readinessGates=[{"conditionType": "example.com/open"}]))
-    assert condition(running, "Ready") == "False"
-    assert next_action(running, ADDRESS, NOW) is None
+    pod = Pod(readinessGates=[{"conditionType": "example.com/open"}]).run()
+    assert not pod.holds("Ready")
 
-    running["status"]["conditions"].append({"type": "example.com/open", "status": str(opened)})
+    pod.patch({"conditions": [{"type": "example.com/open", "status": str(opened)}]})
 
-    assert isinstance(next_action(running, ADDRESS, NOW), Report) is opened
-
-
-def annotated(running=False, /, **texts):
-    """A pod with annotations of conclave, which runs already if asked."""
-    names = {f"conclave/{name.replace('_', '-')}": text for name, text in texts.items()}
-    found = pod(metadata={"annotations": names})
-    return advance(found) if running else found
-
-
-def after(seconds):
-    return NOW + timedelta(seconds=seconds)
-
-
-def container(found):
-    return found["status"]["containerStatuses"][0]
-
-
-def test_pod_starts_after_its_time():
-    waiting = advance(annotated(start_after="5s"))
-
-    assert waiting["status"]["phase"] == "Pending"
-    assert container(waiting)["state"] == {"waiting": {"reason": "ContainerCreating"}}
-    assert next_action(waiting, ADDRESS, after(1)) == Look(after(5))
-    assert advance(waiting, after(5))["status"]["phase"] == "Running"
-
-
-def test_crash_loop_backs_off_as_a_kubelet_does():
-    found = annotated(True, exit_after="1s", exit_code="3")
-    starts, now = [], NOW
-    while container(found)["restartCount"] < 4:
-        match next_action(found, ADDRESS, now):
-            case Look(at):
-                now = at
-            case Report(status):
-                found["status"] |= status
-                if "running" in container(found)["state"]:
-                    starts.append((now - NOW).total_seconds())
-
-    assert starts == [1, 12, 33, 74]  # 1 s of work, and pauses of 0, 10, 20 and 40 s
-    assert container(found)["lastState"]["terminated"]["exitCode"] == 3
-    assert found["status"]["phase"] == "Running"
-
-
-def test_crashed_container_shows_that_it_waits():
-    crashed = annotated(True, exit_after="1s", exit_code="3")
-    container(crashed)["restartCount"] = 1
-    waiting = advance(advance(crashed, after(1)), after(1))
-
-    assert container(waiting)["state"]["waiting"]["reason"] == "CrashLoopBackOff"
-    assert condition(waiting, "Ready") == "False"
-
-
-@pytest.mark.parametrize(
-    ("policy", "code", "phase"),
-    [("Never", "7", "Failed"), ("Never", "0", "Succeeded"), ("OnFailure", "7", "Running")],
-)
-def test_exit_code_decides_how_a_job_ends(policy, code, phase):
-    found = annotated(exit_after="1s", exit_code=code)
-    found["spec"]["restartPolicy"] = policy
-    ended = advance(advance(advance(found), after(1)), after(1))
-
-    assert ended["status"]["phase"] == phase
+    assert pod.run().holds("Ready") is opened
 
 
 def test_readiness_follows_its_annotation():
-    failing = annotated(True, ready="false")
-    assert (container(failing)["ready"], condition(failing, "Ready")) == (False, "False")
-    assert next_action(failing, ADDRESS, LATER) is None
+    pod = Pod({"ready": "false"}).run()
+    assert (pod.container["ready"], pod.holds("Ready")) == (False, False)
 
-    failing["metadata"]["annotations"] = {}
-    assert condition(advance(failing), "Ready") == "True"
+    pod.annotate({})
 
-
-def test_pod_is_evicted_after_its_time():
-    found = annotated(True, evict_after="30s")
-
-    assert next_action(found, ADDRESS, NOW) == Look(after(30))
-    evicted = advance(found, after(30))
-
-    assert (evicted["status"]["phase"], evicted["status"]["reason"]) == ("Failed", "Evicted")
-    assert next_action(evicted, ADDRESS, after(40)) is None
+    assert pod.run().holds("Ready")
 
 
-def test_status_that_was_set_by_hand_stays():
-    unready, pulling = advance(pod()), advance(pod())
-    for each in unready["status"]["conditions"]:
-        each["status"] = "False"
-    container(pulling)["state"] = {"waiting": {"reason": "ImagePullBackOff"}}
+@pytest.mark.parametrize(
+    ("manager", "node_is_ready", "corrected"),
+    [
+        ("kube-controller-manager", True, True),
+        ("kube-controller-manager", False, False),
+        ("kubectl-patch", True, False),
+    ],
+)
+def test_pod_is_ready_again_once_its_node_is_back_unless_a_user_said_no(
+    manager, node_is_ready, corrected
+):
+    pod, fields = Pod().run(), {"f:conditions": {'k:{"type":"Ready"}': {"f:status": {}}}}
 
-    assert next_action(unready, ADDRESS, LATER) is None
-    assert next_action(pulling, ADDRESS, LATER) is None
+    pod.patch({"conditions": [{"type": "Ready", "status": "False"}]}, manager, fields)
+
+    assert isinstance(pod.action(node_is_ready=node_is_ready), Report) is corrected
 
 
-def test_pod_is_ready_again_once_its_node_is_back():
-    lost = advance(pod())
-    (ready,) = (each for each in lost["status"]["conditions"] if each["type"] == "Ready")
-    ready |= {"status": "False", "lastTransitionTime": "2026-01-01T00:00:50Z"}
+@pytest.mark.parametrize("reason", ["ImagePullBackOff", "CrashLoopBackOff"])
+def test_container_that_was_set_to_wait_by_hand_goes_on_waiting(reason):
+    pod = Pod().run()
 
-    assert next_action(lost, ADDRESS, after(60), node_back_at=NOW) is None
-    action = next_action(lost, ADDRESS, after(60), node_back_at=after(55))
-    assert isinstance(action, Report)
+    pod.container["state"] = {"waiting": {"reason": reason}}
+
+    assert pod.run(3_600).container["state"] == {"waiting": {"reason": reason}}
+
+
+TIMES = st.sampled_from([None, "0001-01-01T00:00:00Z", timestamp(START), "9999-12-31T23:59:59Z"])
+STATES = st.fixed_dictionaries(
+    {},
+    optional={
+        "waiting": st.sampled_from(
+            [{}, {"reason": "CrashLoopBackOff"}, {"reason": "ContainerCreating"}]
+        ),
+        "running": st.fixed_dictionaries({"startedAt": TIMES}),
+        "terminated": st.fixed_dictionaries(
+            {"exitCode": st.integers(-1, 1), "startedAt": TIMES, "finishedAt": TIMES}
+        ),
+    },
+)
+
+
+@settings(derandomize=True)
+@given(STATES, STATES, TIMES, st.integers(-1, 2**31), st.sampled_from(["Always", "Never"]))
+def test_pod_with_any_status_can_be_read_and_deleted(state, last, since, restarts, policy):
+    pod = Pod(restartPolicy=policy)
+    container = {"name": "web", "state": state, "lastState": last, "restartCount": restarts}
+    ready = {"type": "Ready", "status": "False", "lastTransitionTime": since}
+    pod.patch({"containerStatuses": [container], "conditions": [ready], "startTime": since})
+
+    assert all(pod.run(5).warnings)
+    assert pod.delete().run(60).action() == Remove()
 
 
 @pytest.mark.parametrize(
     ("name", "text", "reason"),
     [
-        ("exit_after", "soon", "conclave/exit-after: 'soon' is not a duration"),
-        ("exit_code", "-1", "conclave/exit-code is '-1': write a number up to 255"),
-        ("ready", "no", "conclave/ready is 'no': write true or false"),
+        ("exit-after", "soon", "conclave/exit-after: 'soon' is not a duration"),
+        ("exit-code", "-1", "conclave/exit-code: write a number up to 255, not '-1'"),
+        ("ready", "no", "conclave/ready: write true or false, not 'no'"),
     ],
 )
-def test_annotation_that_cannot_be_read_is_explained_in_the_status(name, text, reason):
-    explained = advance(annotated(**{name: text}))
+def test_annotation_that_cannot_be_read_is_explained(name, text, reason):
+    pod = Pod({name: text}).run(60)
 
-    assert container(explained)["state"]["waiting"]["reason"] == "BadAnnotation"
-    assert reason in container(explained)["state"]["waiting"]["message"]
-    assert next_action(explained, ADDRESS, LATER) is None
-    explained["metadata"]["annotations"] = {}
-    assert advance(explained)["status"]["phase"] == "Running"
+    assert pod.summary() == "Pending BadAnnotation"
+    assert reason in pod.container["state"]["waiting"]["message"]
+    assert reason in pod.warnings[0]
+    pod.annotate({})
+    assert pod.run().holds("Ready")
 
 
-def test_evicted_pod_names_the_disruption():
-    assert condition({"status": evicted_status(advance(pod()), NOW)}, "DisruptionTarget") == "True"
+@pytest.mark.parametrize(
+    ("place", "key", "advice"),
+    [
+        ("annotations", "conclave/exit_after", "did you mean conclave/exit-after?"),
+        ("annotations", "conclave.io/ready", "did you mean conclave/ready?"),
+        ("annotations", "conclave/zzz", "use conclave/start-after, "),
+        ("annotations", "conclave/exit-code", "add conclave/exit-after"),
+        ("annotations", "conclave/init-exit-code", "no init container"),
+        ("labels", "conclave/ready", "make it an annotation"),
+    ],
+)
+def test_annotation_without_effect_is_a_warning(place, key, advice):
+    pod = Pod()
+    pod.object["metadata"][place] = {key: "1", "example.com/ready": "of another program"}
+
+    (warning,) = pod.run().warnings
+
+    assert advice in warning
+    assert pod.holds("Ready")
+
+
+@pytest.mark.parametrize(
+    ("seconds", "evicts", "action"),
+    [(300, True, Evict()), (300, False, None), (20, True, None), (None, True, None)],
+)
+def test_pod_of_a_lost_node_is_evicted_unless_it_has_its_own_toleration(seconds, evicts, action):
+    pod = Pod(tolerations=[{"operator": "Exists", "tolerationSeconds": seconds}]).run()
+
+    pod.patch(lost_action(pod.object, pod.now, evicts=evicts).status)
+
+    assert not pod.holds("Ready")
+    assert ("DisruptionTarget" in conditions_of(pod.object)) is (action is not None)
+    assert lost_action(pod.object, pod.now, evicts=evicts) == action

@@ -1,15 +1,16 @@
-"""A Kubernetes control plane on the cluster: kube up, down, env, exec."""
+"""A Kubernetes control plane on the cluster: kube up, down, env, kubectl, exec."""
 
 from __future__ import annotations
 
 import os
+import shutil
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 import click
 
 from conclave.cluster.client.client import ClusterClient
-from conclave.tools.cli.framework.command import Command, CommandGroup
+from conclave.tools.cli.framework.command import CONTEXT_SETTINGS, Command, CommandGroup
 from conclave.tools.cli.framework.session import Session, pass_session
 from conclave.tools.cli.framework.target import connect, target_name
 from conclave.tools.cli.kube_pod import pod_command
@@ -37,7 +38,7 @@ bin_option = click.option(
     "--bin",
     "bin_folder",
     type=PathType(exists=True, file_okay=False, resolve_path=True, path_type=Path),
-    help="Folder of kube-apiserver.  [default: PATH, KUBEBUILDER_ASSETS, setup-envtest]",
+    help="Folder of kube-apiserver.  [default: PATH, ~/.local/share/conclave-kubernetes, envtest]",
 )
 
 
@@ -157,6 +158,25 @@ def env(session: Session, shell: str, unset: bool) -> None:
     session.source(document, [export_line(VARIABLE, str(path), shell)])
 
 
+@kube_command.command(
+    "kubectl",
+    cls=Command,
+    short_help="Run kubectl on the control plane.",
+    context_settings=CONTEXT_SETTINGS | {"allow_interspersed_args": False},
+)
+@click.argument("arguments", metavar="[ARGUMENT...]", nargs=-1, type=click.UNPROCESSED)
+@pass_session
+def kubectl(session: Session, arguments: tuple[str, ...]) -> None:
+    """Run kubectl on this control plane, whatever KUBECONFIG says.
+
+    kubectl is searched beside the API server, then as by `kube up`. Write `--` before the
+    ARGUMENTs if the first is an option.
+    """
+    from conclave.tools.kube.control_plane.run import become_kubectl
+
+    become_kubectl(connect(session), arguments)
+
+
 @kube_command.command("exec", cls=Command, short_help="Be a part of the control plane.")
 @bin_option
 @click.option(
@@ -241,6 +261,6 @@ def announce(
     lines = [
         f"{head}: Kubernetes {version or 'API'} at {server}",
         f"  {export_line(VARIABLE, kubeconfig, 'sh')}",
-        "  kubectl get pods -A",
+        f"  {'' if shutil.which('kubectl') else 'conclave kube '}kubectl get pods -A",
     ]
     session.done(document, lines)

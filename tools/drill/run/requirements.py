@@ -3,14 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Final
 
 from conclave.tools.drill.plan.service import ServicePlan
 from conclave.tools.kube.control_plane.part import APISERVER, PARTS
-from conclave.tools.kube.control_plane.programs import ENVTEST, RELEASE, NoProgram, folders, require
-
-HOW_TO_GET: Final = f"{ENVTEST}, or put {RELEASE} on PATH"
-"""Unlike `conclave kube up`, a drill has no option `--bin`."""
+from conclave.tools.kube.control_plane.programs import folders, require
 
 
 def require_kubernetes(plans: Mapping[str, ServicePlan]) -> None:
@@ -22,10 +18,7 @@ def require_kubernetes(plans: Mapping[str, ServicePlan]) -> None:
     for plan in plans.values():
         part = part_of(plan)
         if part in PARTS and "--bin" not in plan.run.split():
-            try:
-                require(PARTS[part], folders())
-            except NoProgram as error:
-                raise NoProgram(error.message, hint=HOW_TO_GET) from error
+            require(PARTS[part].program, folders())
 
 
 def part_of(plan: ServicePlan) -> str:

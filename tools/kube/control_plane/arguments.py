@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from conclave.cluster.document import TlsDocument
-from conclave.tools.kube.control_plane.files import SERVICE_RANGE, PlaneFiles
+from conclave.tools.kube.control_plane.files import FRONT_PROXY, SERVICE_RANGE, PlaneFiles
 from conclave.tools.kube.control_plane.kubeconfig_file import HOST
 from conclave.tools.kube.control_plane.part import APISERVER, CONTROLLER_MANAGER, Part
 
@@ -62,6 +62,13 @@ def _apiserver(files: PlaneFiles) -> list[str]:
         "--service-account-issuer=https://kubernetes.default.svc",
         f"--service-account-key-file={files.path('accounts.crt')}",
         f"--service-account-signing-key-file={files.path('accounts.key')}",
+        f"--proxy-client-cert-file={files.path('front-proxy.crt')}",
+        f"--proxy-client-key-file={files.path('front-proxy.key')}",
+        f"--requestheader-client-ca-file={files.path('front-proxy-ca.crt')}",
+        f"--requestheader-allowed-names={FRONT_PROXY}",
+        "--requestheader-username-headers=X-Remote-User",
+        "--requestheader-group-headers=X-Remote-Group",
+        "--requestheader-extra-headers-prefix=X-Remote-Extra-",
     ]
 
 
@@ -71,4 +78,6 @@ def _controller_manager(files: PlaneFiles) -> list[str]:
         f"--service-account-private-key-file={files.path('accounts.key')}",
         f"--cluster-signing-cert-file={files.path('ca.crt')}",
         f"--cluster-signing-key-file={files.path('ca.key')}",
+        # `restore` reads in the metrics whether the controllers have work.
+        "--authorization-always-allow-paths=/healthz,/readyz,/livez,/metrics",
     ]

@@ -35,8 +35,9 @@ from conclave.tools.kube.client import KubeClient
 from conclave.tools.kube.control_plane.address import own_server
 from conclave.tools.kube.control_plane.files import SERVICE_RANGE, PlaneFiles
 from conclave.tools.kube.errors import KubeError
-from conclave.tools.kube.fake_addresses import ADDRESS, KUBELET_PORT, POOL
-from conclave.tools.kube.fake_behaviour import PREFIX, BadAnnotation, behaviour_of
+from conclave.tools.kube.fake_addresses import KUBELET_PORT, POOL
+from conclave.tools.kube.fake_behaviour import PREFIX, annotations_of
+from conclave.tools.kube.fake_nodes.container import containers_of
 
 SOCKET: Final = "egress.sock"
 CONFIG: Final = "egress.yaml"
@@ -53,7 +54,6 @@ NO_SERVICE: Final = (
 )
 NO_CONTAINERS: Final = "fake nodes run no containers, so there is nothing to connect to"
 """kubectl reads an answer with a colon as YAML, and would print nothing."""
-NO_LOG: Final = f"fake nodes run no containers; the log of a pod is its annotation {PREFIX}logs"
 LOGS: Final = "/containerLogs/"
 
 
@@ -84,7 +84,7 @@ class EgressHandler(BaseHTTPRequestHandler):
         host, _, port = self.path.rpartition(":")
         host = host.strip("[]")
         if is_fake(host, int(port)):
-            self._is_kubelet = host == ADDRESS
+            self._is_kubelet = int(port) == KUBELET_PORT
             self._accept()
             self._speak_tls()  # the next requests are answered below
             return
@@ -118,29 +118,29 @@ class EgressHandler(BaseHTTPRequestHandler):
             self._answer(HTTPStatus.NOT_IMPLEMENTED, "application/json", body)
             return
         url = urlsplit(self.path)
-        asks_log = url.path.startswith(LOGS)
-        lines = self._logs(url.path) if asks_log else None
-        if lines is None:
-            reason = NO_LOG if asks_log else NO_CONTAINERS
-            self._answer(HTTPStatus.BAD_REQUEST, "text/plain", reason.encode())
+        try:
+            if not url.path.startswith(LOGS):
+                raise KubeError(NO_CONTAINERS)
+            lines = self._log(*url.path.removeprefix(LOGS).split("/")[:3])
+        except KubeError as error:
+            self._answer(HTTPStatus.BAD_REQUEST, "text/plain", error.message.encode())
             return
         count = int(parse_qs(url.query).get("tailLines", [len(lines)])[0])
         shown = lines[len(lines) - min(count, len(lines)) :]
         self._answer(HTTPStatus.OK, "text/plain", "".join(f"{line}\n" for line in shown).encode())
 
-    def _logs(self, path: str) -> list[str] | None:
-        """The lines in the annotation of a pod; None = it has none.
+    def _log(self, namespace: str, name: str, container: str) -> list[str]:
+        """The lines in the annotation of a pod, which each of its containers has printed.
 
-        Args:
-            path: /containerLogs/NAMESPACE/POD/CONTAINER.
+        Raises:
+            KubeError: the pod cannot be read, or the container has not started.
         """
-        namespace, name = path.removeprefix(LOGS).split("/")[:2]
         client = KubeClient(own_server(self.server.files, ""))
-        try:
-            pod = asyncio.run(client.get(f"/api/v1/namespaces/{namespace}/pods/{name}"))
-            return behaviour_of(pod).logs.splitlines() or None
-        except (KubeError, BadAnnotation):
-            return None
+        pod = asyncio.run(client.get(f"/api/v1/namespaces/{namespace}/pods/{name}"))
+        for each in containers_of(pod):
+            if each.name == container and not each.has_run:
+                raise KubeError(f'container "{container}" in pod "{name}" is waiting to start')
+        return annotations_of(pod).get(f"{PREFIX}logs", "").splitlines()
 
     def _answer(self, status: HTTPStatus, kind: str, body: bytes) -> None:
         self.send_response(status)
@@ -170,7 +170,8 @@ class EgressHandler(BaseHTTPRequestHandler):
 def is_fake(host: str, port: int) -> bool:
     """Whether an address is that of a fake pod, or of the kubelet of a fake node."""
     with suppress(ValueError):
-        return (host, port) == (ADDRESS, KUBELET_PORT) or ip_address(host) in POOL
+        # The nodes of earlier releases have a loopback address until they report again.
+        return ip_address(host) in POOL or (host, port) == ("127.0.0.1", KUBELET_PORT)
     return False
 
 

@@ -3,6 +3,8 @@
     ca.crt ca.key                  the authority; it also signs certificate requests in Kubernetes
     server.crt server.key          of all parts, for loopback and the names of the API's service
     accounts.crt accounts.key      sign the tokens of service accounts
+    front-proxy-ca.crt             the authority of front-proxy.crt and .key, with which the API
+                                   server passes requests on to aggregated APIs
     tokens.csv                     the API server's list of users
     port                           of the API server, written when it starts
     kubeconfig                     for kubectl; it belongs to the user, who may change it
@@ -26,6 +28,7 @@ from typing import Final
 from conclave.cluster.certificate import (
     LOCAL_NAMES,
     Authority,
+    certificate_pem,
     key_pem,
     pair_files,
     write_folder,
@@ -38,8 +41,10 @@ from conclave.tools.kube.control_plane.part import CLIENTS
 ADMIN: Final = "admin"
 MASTERS: Final = "system:masters"
 """The group that may do everything."""
-SERVICE_RANGE: Final = "10.0.0.0/24"
+SERVICE_RANGE: Final = "10.0.0.0/16"
 """Addresses of services in Kubernetes. No packet ever goes to them."""
+FRONT_PROXY: Final = "front-proxy-client"
+"""The name in the API server's certificate for aggregated APIs."""
 API_NAMES: Final = (
     "kubernetes",
     "kubernetes.default",
@@ -75,8 +80,16 @@ class PlaneFiles:
         Raises:
             OSError: they cannot be written.
         """
-        if self.folder.exists():
-            return
+        if not self.folder.exists():
+            self._make_folder(cluster)
+        if not (self.folder / "front-proxy-ca.crt").exists():  # also in folders of earlier releases
+            # The authority is another one, because the bearer may speak for any user.
+            authority = Authority(f"conclave {cluster} front proxy")
+            for name, content in pair_files("front-proxy", *authority.client(FRONT_PROXY)).items():
+                self.write(name, content)
+            self.write("front-proxy-ca.crt", certificate_pem(authority.certificate))
+
+    def _make_folder(self, cluster: str) -> None:
         authority = Authority(f"conclave {cluster} kubernetes")
         write_folder(
             self.folder,

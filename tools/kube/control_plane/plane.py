@@ -9,7 +9,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from http import HTTPStatus
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 from msgspec.structs import replace as struct_replace
 
@@ -35,10 +35,13 @@ from conclave.tools.kube.control_plane.part import (
 from conclave.tools.kube.control_plane.programs import Program
 
 NAMES: Final = (*PARTS, FAKE_NODES)
+CLI_MODULE: Final = "conclave.tools.cli"
 FAKE_NODES_MODULE: Final = "conclave.tools.kube.fake_nodes"
 CHOSEN: Final = "chosen.json"
+REMEMBERED: Final = ("fake_nodes", "node_timeout_ms")
+"""The fields of `Wanted` in that file."""
 RENEWALS: Final = 4
-"""Heartbeats of a fake node in the time after which it counts as lost."""
+"""Looks of the controller manager at a node in the time after which it counts as lost."""
 ROLES: Final = "/apis/rbac.authorization.k8s.io/v1"
 EXISTING: Final = "cluster-admin"
 """The probe asks for this role to be created, and gets 409: an API server that is ready has it.
@@ -51,7 +54,7 @@ EVICTED_AT_ONCE: Final = (
     "--default-not-ready-toleration-seconds=0",
     "--default-unreachable-toleration-seconds=0",
 )
-"""Otherwise, pods stay on a lost node for five more minutes."""
+"""Otherwise, pods stay on a lost node for five more minutes. Fake nodes do not need this."""
 NO_ACCOUNTS: Final = "--disable-admission-plugins=ServiceAccount"
 """Without a controller manager, namespaces get no default account, and no pod would be admitted."""
 
@@ -101,11 +104,10 @@ def start(client: ClusterClient, status: StatusDocument, wanted: Wanted) -> Iter
             f"the cluster has a service {foreign[0]} that is no part of Kubernetes",
             hint=f"conclave service rm {foreign[0]}, and add it under another name",
         )
-    if (wanted.arguments or wanted.node_timeout_ms is not None) and APISERVER.name in known:
-        raise Conflict(
-            "the API server has its arguments already", hint="conclave kube down, then the same"
-        )
+    if APISERVER.name in known:
+        _check_flags(commands[APISERVER.name], wanted, remembered(files, wanted))
     wanted = remembered(files, wanted)
+    write_json(files.folder / CHOSEN, {name: getattr(wanted, name) for name in REMEMBERED})
     if FAKE_NODES in known and not wanted.fake_nodes:
         client.remove_service(FAKE_NODES)
     added = list[str]()
@@ -113,8 +115,8 @@ def start(client: ClusterClient, status: StatusDocument, wanted: Wanted) -> Iter
         for settings in _services(files, status, wanted):
             began = time.monotonic()
             row = known.get(settings.name)
-            if settings.name == FAKE_NODES and row and commands[FAKE_NODES] != settings.run:
-                client.remove_service(FAKE_NODES)  # another number of nodes
+            if row and _must_replace(commands[settings.name], settings):
+                client.remove_service(settings.name)
                 row = None
             if row is None:
                 added.append(settings.name)
@@ -133,14 +135,43 @@ def start(client: ClusterClient, status: StatusDocument, wanted: Wanted) -> Iter
 
 
 def remembered(files: PlaneFiles, wanted: Wanted) -> Wanted:
-    """Fill in what the last `kube up` has chosen, and store it for the next."""
+    """Fill in what the last `kube up` has chosen."""
     path = files.folder / CHOSEN
-    chosen = read_json(path) if path.exists() else {"fake_nodes": 0, "node_timeout_ms": 0}
-    for name in chosen:
-        if (given := getattr(wanted, name)) is not None:
-            chosen[name] = given
-    write_json(path, chosen)
-    return replace(wanted, **chosen)
+    chosen: dict[str, Any] = read_json(path) if path.exists() else dict.fromkeys(REMEMBERED, 0)
+    return replace(wanted, **{key: chosen[key] for key in chosen if getattr(wanted, key) is None})
+
+
+def _check_flags(command: Sequence[str], given: Wanted, whole: Wanted) -> None:
+    """Check that the API server that runs already has the flags that the user asks for.
+
+    Args:
+        whole: `given`, with what is remembered.
+
+    Raises:
+        Conflict: it has others.
+    """
+    has, own = _flags_of(command), {*EVICTED_AT_ONCE, NO_ACCOUNTS}
+    differs = given.arguments and {*has} - own != {*given.arguments} - own
+    lacks = given.node_timeout_ms and not whole.fake_nodes and not {*EVICTED_AT_ONCE} <= {*has}
+    if differs or lacks:
+        raise Conflict(
+            f"the API server runs with other flags: {' '.join(has) or 'none'}",
+            hint="conclave kube down, then the same",
+        )
+
+
+def _must_replace(command: Sequence[str], wanted: ServiceSettings) -> bool:
+    """Whether a service has other options than those that are due. The API server stays, and so
+    does a part that the user has added."""
+    if wanted.name == FAKE_NODES:
+        return tuple(command) != wanted.run
+    is_ours = wanted.name != APISERVER.name and CLI_MODULE in command
+    return is_ours and _flags_of(command) != _flags_of(wanted.run)
+
+
+def _flags_of(command: Sequence[str]) -> list[str]:
+    """The flags that `kube exec` passes on to its program."""
+    return [*command[command.index("--") + 1 :]] if "--" in command else []
 
 
 def end(client: ClusterClient, status: StatusDocument) -> list[str]:
@@ -181,7 +212,7 @@ def _services(
     flags: dict[Part, list[str]] = {APISERVER: [], CONTROLLER_MANAGER: []}
     if CONTROLLER_MANAGER not in wanted.programs:
         flags[APISERVER].append(NO_ACCOUNTS)
-    if timeout_s:
+    if timeout_s and not wanted.fake_nodes:  # nodes of another program, such as KWOK
         flags[APISERVER] += EVICTED_AT_ONCE
         flags[CONTROLLER_MANAGER] += [
             f"--node-monitor-grace-period={timeout_s:g}s",
@@ -193,9 +224,7 @@ def _services(
         server = part is APISERVER
         settings = build_settings(
             part.name,
-            python_command(
-                "conclave.tools.cli", "kube", "exec", *command, "--", *flags.get(part, ())
-            ),
+            python_command(CLI_MODULE, "kube", "exec", *command, "--", *flags.get(part, ())),
             port=(wanted.port or last_port(files, status)) if server else 0,
             directory=files.folder,
             ready=f"https://{HOST}:{{port}}{part.health}",
@@ -206,7 +235,7 @@ def _services(
         yield struct_replace(settings, caches=True, probe=probe)
     if wanted.fake_nodes:
         options = ["--directory", str(files.folder.parent), "--nodes", str(wanted.fake_nodes)]
-        options += ["--renew", f"{timeout_s / RENEWALS:g}"] if timeout_s else []
+        options += ["--timeout", f"{timeout_s:g}"] if timeout_s else []
         options += [] if SCHEDULER in wanted.programs else ["--bind"]
         settings = build_settings(
             FAKE_NODES,

@@ -1,9 +1,10 @@
 """Finds the programs of Kubernetes on this machine, and checks their versions.
 
-The folders are, in this order: that of the API server that runs already, PATH, KUBEBUILDER_ASSETS,
-and the newest version that `setup-envtest` has stored. `--bin DIR` takes the place of all of them.
-The other programs are first searched beside kube-apiserver, because their versions must fit
-together.
+The folders are, in this order: that of the API server that runs already, PATH, the conda
+environment of `INSTALL`, KUBEBUILDER_ASSETS, and the newest version that `setup-envtest` has
+stored. A folder with an API server and a controller manager goes before those without.
+`--bin DIR` takes the place of all of them. The other programs are first searched beside
+kube-apiserver, because their versions must fit together.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ from pathlib import Path
 from typing import Final
 
 from conclave.cluster.errors import ClusterError, Conflict, StartFailed
-from conclave.tools.kube.control_plane.part import APISERVER, CLIENTS, Part
+from conclave.tools.kube.control_plane.part import APISERVER, CLIENTS, CONTROLLER_MANAGER, Part
 
 MINOR_MIN: Final = 28
 """Kubernetes 1.28 is the oldest version whose arguments are known to fit."""
@@ -29,11 +30,13 @@ VERSION_S: Final = 60.0
 """Limit for an answer to `--version`. A large program on a cold disk needs seconds."""
 ARCHITECTURES: Final = {"x86_64": "amd64", "aarch64": "arm64"}
 """Go's names of processors."""
-ENVTEST: Final = (
-    "setup-envtest use (go install sigs.k8s.io/controller-runtime/tools/setup-envtest@latest)"
+CONDA_FOLDER: Final = ".local/share/conclave-kubernetes"
+"""Below the home directory. Programs are found there without an activated environment."""
+INSTALL: Final = (
+    f"micromamba create -y -p ~/{CONDA_FOLDER} -c conda-forge kubernetes-server kubernetes-client"
 )
 RELEASE: Final = "the server binaries of https://kubernetes.io/releases/download"
-HOW_TO_GET: Final = f"{ENVTEST}, or --bin DIR with {RELEASE}"
+HOW_TO_GET: Final = f"{INSTALL} (or conda in its place), or put {RELEASE} on PATH"
 MISSED: Final = {
     "controller-manager": "deployments make no pods, and nothing is collected",
     "scheduler": "without fake nodes, pods stay Pending",
@@ -61,9 +64,14 @@ class Program:
 def folders(environment: Mapping[str, str] = os.environ) -> list[Path]:
     """The folders in which programs are searched, in this order."""
     found = [Path(part) for part in environment.get("PATH", "").split(os.pathsep) if part]
+    found.append(Path(environment.get("HOME", "/"), CONDA_FOLDER, "bin"))
     if assets := environment.get("KUBEBUILDER_ASSETS"):
         found.append(Path(assets))
-    return found + stored_folders(environment)
+    return sorted([*found, *stored_folders(environment)], key=_lacks_a_part)
+
+
+def _lacks_a_part(folder: Path) -> bool:
+    return not all(find(part.program, [folder]) for part in (APISERVER, CONTROLLER_MANAGER))
 
 
 def stored_folders(environment: Mapping[str, str]) -> list[Path]:
@@ -87,15 +95,15 @@ def find(program: str, places: Sequence[Path]) -> Path | None:
     return Path(found).absolute() if found else None
 
 
-def require(part: Part, places: Sequence[Path]) -> Path:
-    """The program of a part.
+def require(program: str, places: Sequence[Path]) -> Path:
+    """The first executable file of this name.
 
     Raises:
         NoProgram: there is none; the text says how to get it.
     """
-    found = find(part.program, places)
+    found = find(program, places)
     if found is None:
-        raise NoProgram(f"{part.program} is not on this machine", hint=HOW_TO_GET)
+        raise NoProgram(f"{program} is not on this machine", hint=HOW_TO_GET)
     return found
 
 
@@ -143,7 +151,7 @@ def find_all(
         NoProgram, StartFailed, Conflict: there is no usable kube-apiserver.
     """
     places = [bin_folder] if bin_folder is not None else [*running, *folders()]
-    server = examine(require(APISERVER, places))
+    server = examine(require(APISERVER.program, places))
     found, notes = {APISERVER: server}, []
     for part in CLIENTS:
         path = find(part.program, [server.path.parent, *places])
@@ -157,4 +165,6 @@ def find_all(
         else:
             versions = f"{program.version} does not fit {server.version} of {APISERVER.program}"
             notes.append(f"{path} is left out: {versions}")
+    if CONTROLLER_MANAGER not in found:
+        notes.append(f"to get all programs: {INSTALL}")
     return found, notes

@@ -1,4 +1,4 @@
-"""Replaces this process by a part of the control plane. Each service of the plane begins so."""
+"""Replaces this process by a program of Kubernetes. Each service of the plane begins so."""
 
 from __future__ import annotations
 
@@ -7,16 +7,18 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import NoReturn
 
+from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.document import StatusDocument
 from conclave.cluster.errors import StartFailed
 from conclave.start import python_command
 from conclave.tools.kube.control_plane import egress
-from conclave.tools.kube.control_plane.address import publish, write_program_config
+from conclave.tools.kube.control_plane.address import kubeconfig_here, publish, write_program_config
 from conclave.tools.kube.control_plane.arguments import arguments_of
 from conclave.tools.kube.control_plane.egress import direct_environment
 from conclave.tools.kube.control_plane.files import PlaneFiles
 from conclave.tools.kube.control_plane.part import APISERVER, Part
-from conclave.tools.kube.control_plane.programs import folders, require
+from conclave.tools.kube.control_plane.plane import running_folders
+from conclave.tools.kube.control_plane.programs import HOW_TO_GET, folders, require
 from conclave.tools.kube.errors import NoControlPlane
 
 
@@ -32,7 +34,7 @@ def become(
     Raises:
         ClusterError: it cannot be started.
     """
-    program = require(part, folders() if bin_folder is None else [bin_folder])
+    program = require(part.program, folders() if bin_folder is None else [bin_folder])
     files, cluster = PlaneFiles(Path(status["directory"])), status["cluster"]
     environment, own = dict(os.environ), list[str]()
     if part is APISERVER:
@@ -45,10 +47,26 @@ def become(
     else:
         raise NoControlPlane(cluster)
     arguments = [*arguments_of(part, files, port, status["endpoints"], status["tls"]), *own, *more]
+    _execute(program, arguments, environment)
+
+
+def become_kubectl(client: ClusterClient, arguments: Sequence[str]) -> NoReturn:
+    """Replace this process by kubectl, with the kubeconfig of the cluster's control plane.
+
+    Raises:
+        ClusterError: there is no control plane, or no kubectl.
+    """
+    status = client.status()
+    kubeconfig = kubeconfig_here(PlaneFiles(Path(status["directory"])), status["cluster"])
+    program = require("kubectl", [*running_folders(client), *folders()])
+    _execute(program, arguments, {**os.environ, "KUBECONFIG": str(kubeconfig)})
+
+
+def _execute(program: Path, arguments: Sequence[str], environment: dict[str, str]) -> NoReturn:
     try:
         os.execve(program, [str(program), *arguments], environment)  # noqa: S606  without a shell
     except OSError as error:
-        raise StartFailed(f"cannot run {program}: {error.strerror}", hint="--bin DIR") from error
+        raise StartFailed(f"cannot run {program}: {error.strerror}", hint=HOW_TO_GET) from error
 
 
 def become_fake_nodes(status: StatusDocument, arguments: Sequence[str]) -> NoReturn:

@@ -18,10 +18,12 @@ from conclave.tools.kube.client import KubeClient
 from conclave.tools.kube.control_plane.address import own_server
 from conclave.tools.kube.control_plane.files import PlaneFiles
 from conclave.tools.kube.errors import KubeError
+from conclave.tools.kube.fake_nodes.events import Events
 from conclave.tools.kube.fake_nodes.heartbeat import Heartbeats
 from conclave.tools.kube.fake_nodes.kubelet import Kubelet
 from conclave.tools.kube.fake_nodes.machines import Machines
 from conclave.tools.kube.fake_nodes.node import NODES, RENEW_S, node_names
+from conclave.tools.kube.fake_nodes.volumes import Volumes
 from conclave.tools.kube.informer import Backoff, Cache
 
 NODES_MAX: Final = 1_000
@@ -41,24 +43,39 @@ class Log:
 
 
 async def run(
-    client: KubeClient, count: int, *, bind: bool, renew_s: float = RENEW_S, port: int = 0
+    client: KubeClient,
+    count: int,
+    *,
+    bind: bool,
+    renew_s: float = RENEW_S,
+    timeout_s: float = 0.0,
+    port: int = 0,
 ) -> None:
     """Run fake nodes, forever.
 
     Args:
+        timeout_s: a broken node is lost after this time; 0 = when Kubernetes finds that out.
         port: for commands of the supervisor; 0 = a free one.
     """
     log, names = Log(), node_names(count)
-    machines = Machines(names)
+    machines, events = Machines(names, timeout_s), Events(client, log.failure)
     async with asyncio.TaskGroup() as group:
         group.create_task(machines.serve(port))  # also before the API server answers
         version = await _version(client, log)
-        nodes = Cache(NODES)
+        volumes = Volumes(client, events)
+        await volumes.add_class()  # before the nodes, for which users wait
         print(f"{names[0]} to {names[-1]} serve Kubernetes {version}", flush=True)
-        group.create_task(nodes.run(client, log.failure))
-        heartbeats = Heartbeats(client, nodes, machines, version, log.failure, renew_s)
-        group.create_task(heartbeats.run())
-        group.create_task(Kubelet(client, nodes, machines, log.failure, bind=bind).run())
+        nodes = Cache(NODES, lambda name: kubelet.look_at_pods_of(name))
+        kubelet: Kubelet = Kubelet(client, nodes, machines, events, bind=bind)
+        heartbeats = Heartbeats(client, nodes, machines, events, version, renew_s)
+        machines.listeners += [heartbeats.wake, kubelet.look_at_pods_of]
+        for work in (
+            nodes.run(client, log.failure),
+            heartbeats.run(),
+            kubelet.run(),
+            volumes.run(),
+        ):
+            group.create_task(work)
 
 
 async def _version(client: KubeClient, log: Log) -> str:
@@ -92,6 +109,13 @@ def main() -> int:
         "--renew", type=float, default=RENEW_S, metavar="SECONDS", help="time between heartbeats"
     )
     parser.add_argument(
+        "--timeout",
+        type=float,
+        default=0.0,
+        metavar="SECONDS",
+        help="replace the pods of a broken node after this time",
+    )
+    parser.add_argument(
         "--port", type=int, default=os.environ.get("PORT", 0), help="for commands of conclave"
     )
     chosen = parser.parse_args()
@@ -104,7 +128,14 @@ def main() -> int:
         parser.error(str(error))
     with suppress(KeyboardInterrupt):
         asyncio.run(
-            run(client, chosen.nodes, bind=chosen.bind, renew_s=chosen.renew, port=int(chosen.port))
+            run(
+                client,
+                chosen.nodes,
+                bind=chosen.bind,
+                renew_s=chosen.renew,
+                timeout_s=chosen.timeout,
+                port=int(chosen.port),
+            )
         )
     return 0
 

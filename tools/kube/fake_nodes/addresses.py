@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from itertools import cycle
+from itertools import cycle, takewhile
 
-from conclave.tools.kube.fake_addresses import POOL
+from conclave.tools.kube.fake_addresses import NODE_POOL, POOL
 
 
 class Addresses:
@@ -14,7 +14,8 @@ class Addresses:
     def __init__(self) -> None:
         self._of: dict[str, str] = {}
         self._used: set[str] = set()
-        self._next: Iterator[str] = map(str, cycle(POOL.hosts()))
+        free = takewhile(lambda each: each not in NODE_POOL, POOL.hosts())
+        self._next: Iterator[str] = map(str, cycle(free))
 
     def keep(self, pod: str, address: str) -> None:
         """Remember the address that a pod has."""

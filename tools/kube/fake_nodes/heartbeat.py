@@ -1,25 +1,29 @@
 """Registers the fake nodes, and sends their heartbeats as kubelets do.
 
 Each node renews its lease every 10 s, a small write. Its larger status follows every 5 minutes, or
-at once if Kubernetes considers the node lost. A broken node sends nothing.
+at once if Kubernetes considers the node lost. A broken node sends nothing,
+and is marked as lost when `Machines` says so.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from contextlib import suppress
 from datetime import UTC, datetime
 from http import HTTPStatus
 from typing import Final
 
-from conclave.tools.kube.client import MERGE, KubeClient
+from conclave.tools.kube.client import MERGE, Document, KubeClient
 from conclave.tools.kube.errors import KubeError, Refused
+from conclave.tools.kube.fake_nodes.events import Events
 from conclave.tools.kube.fake_nodes.machines import Machines
 from conclave.tools.kube.fake_nodes.node import (
     LEASES,
     NODES,
+    conditions_of,
     is_ours,
     lease_object,
+    lost_status,
     must_report,
     node_object,
     node_status,
@@ -45,17 +49,24 @@ class Heartbeats:
         client: KubeClient,
         nodes: Cache,
         machines: Machines,
+        events: Events,
         version: str,
-        on_failure: Callable[[KubeError], None],
         renew_s: float,
     ) -> None:
         self._client = client
         self._nodes = nodes
         self._machines = machines
+        self._events = events
         self._version = version
-        self._on_failure = on_failure
         self._renew_s = renew_s
         self._free = asyncio.Semaphore(AT_ONCE)
+        self._woken = {name: asyncio.Event() for name in machines}
+        self._reported: set[str] = set()
+        """Nodes that have sent their status since they began to work."""
+
+    def wake(self, name: str) -> None:
+        """Take the news that a node is lost, or works again."""
+        self._woken[name].set()
 
     async def run(self) -> None:
         """Send heartbeats, forever."""
@@ -74,43 +85,57 @@ class Heartbeats:
         Args:
             delay_s: between the first two, so that those of all nodes are spread over time.
         """
-        backoff, pause_s = Backoff(), delay_s
+        backoff, pause_s, woken = Backoff(), delay_s, self._woken[name]
         while True:
-            await self._machines.working(name)
+            woken.clear()
             try:
                 async with self._free:
-                    await self._beat(name)
+                    await self._send(name)
             except KubeError as error:
-                self._on_failure(error)
+                self._events.on_failure(error)
                 await backoff.wait()
-            else:
-                backoff.succeeded()
-                await asyncio.sleep(pause_s or self._renew_s)
-                pause_s = self._renew_s
+                continue
+            except Exception as error:
+                node = self._nodes.objects.get(name, {"metadata": {"name": name}})
+                await self._events.unreadable("Node", node, error)
+            backoff.succeeded()
+            with suppress(TimeoutError):
+                await asyncio.wait_for(woken.wait(), pause_s or self._renew_s)
+            pause_s = self._renew_s
 
     async def _delete(self, name: str) -> None:
         try:
             await self._client.delete(f"{NODES}/{name}")
         except KubeError as error:
-            self._on_failure(error)
+            self._events.on_failure(error)
 
-    async def _beat(self, name: str) -> None:
-        now = datetime.now(UTC)
-        node = self._nodes.objects.get(name)
+    async def _send(self, name: str) -> None:
+        now, node = datetime.now(UTC), self._nodes.objects.get(name)
+        if self._machines.works(name):
+            await self._beat(name, node, now)
+        elif self._machines.is_lost(name) and node is not None:
+            self._reported.discard(name)
+            if conditions_of(node).get("Ready", {}).get("status") != "Unknown":
+                await self._client.patch(f"{NODES}/{name}/status", {"status": lost_status(now)})
+
+    async def _beat(self, name: str, node: Document | None, now: datetime) -> None:
         if node is None:
             node = await self._register(name, now)
-        elif must_report(node, now):
-            status = {"status": node_status(node, now)}
-            node = await self._client.patch(f"{NODES}/{name}/status", status)
-        self._nodes.objects[name] = node
+            self._reported.add(name)
+        # The lease comes first: a status that the API server rejects must not cost the node.
         try:
             await self._client.patch(f"{LEASES}/{name}", {"spec": renewal(now)}, MERGE)
         except Refused as error:
             if error.status != HTTPStatus.NOT_FOUND:
                 raise
             await self._client.create(LEASES, lease_object(node, now))
+        if name not in self._reported or must_report(node, now):
+            node = await self._client.get(f"{NODES}/{name}")  # the watch may be behind
+            status = {"status": node_status(name, node, now)}
+            await self._client.patch(f"{NODES}/{name}/status", status)
+            self._reported.add(name)
 
-    async def _register(self, name: str, now: datetime) -> dict[str, object]:
+    async def _register(self, name: str, now: datetime) -> Document:
         try:
             return await self._client.create(NODES, node_object(name, self._version, now))
         except Refused as error:

@@ -1,35 +1,36 @@
-"""Handles the pods of all fake nodes as kubelets do. On request, it also binds pods to nodes.
-
-    watch ──key──► queue ──► worker: next_action(pod) ──► request ──► watch …
-
-Each pod belongs to one worker, so its requests have an order. A failed request is repeated.
-"""
+"""Sends the requests for the pods of all fake nodes. On request, it also binds pods to nodes."""
 
 from __future__ import annotations
 
-import asyncio
 from collections import Counter
-from collections.abc import Callable
 from datetime import UTC, datetime
 from http import HTTPStatus
 from typing import Final
-from zlib import crc32
+from urllib.parse import quote
 
 from conclave.tools.kube.client import Document, KubeClient
-from conclave.tools.kube.errors import KubeError, Refused
+from conclave.tools.kube.errors import Refused
 from conclave.tools.kube.fake_nodes.addresses import Addresses
+from conclave.tools.kube.fake_nodes.events import Events
 from conclave.tools.kube.fake_nodes.machines import Machines
-from conclave.tools.kube.fake_nodes.node import conditions_of
+from conclave.tools.kube.fake_nodes.node import is_ready, is_unreachable
 from conclave.tools.kube.fake_nodes.placement import choose_node, waits_for_node
-from conclave.tools.kube.fake_nodes.pod import Look, Remove, Report, next_action
-from conclave.tools.kube.informer import Backoff, Cache
+from conclave.tools.kube.fake_nodes.pod import (
+    Action,
+    Evict,
+    Look,
+    Remove,
+    Report,
+    lost_action,
+    needs,
+    next_action,
+    warnings,
+)
+from conclave.tools.kube.fake_nodes.reconciler import Reconciler
+from conclave.tools.kube.fake_nodes.references import Found
+from conclave.tools.kube.informer import Cache, key_of
 
-PODS: Final = "/api/v1/pods"
-WORKERS: Final = 8
-CHANGED_MEANWHILE: Final = frozenset({HTTPStatus.NOT_FOUND, HTTPStatus.CONFLICT})
-"""The pod was deleted or replaced, which is no failure. The API server also answers 409 if etcd did
-not answer it, so the request is repeated in any case."""
-LOOK_AGAIN_S: Final = 5.0
+UNPLACED_LOOK_S: Final = 1.0
 """For a pod that no node is allowed to run, until nodes change."""
 
 
@@ -38,132 +39,108 @@ class Kubelet:
 
     Args:
         nodes: the nodes of the API server.
-        machines: the fake nodes. The pods of a broken one are left alone.
+        machines: the fake nodes. The pods of a broken one are left alone until it is lost.
         bind: bind pods that wait for a node.
     """
 
     def __init__(
-        self,
-        client: KubeClient,
-        nodes: Cache,
-        machines: Machines,
-        on_failure: Callable[[KubeError], None],
-        *,
-        bind: bool,
+        self, client: KubeClient, nodes: Cache, machines: Machines, events: Events, *, bind: bool
     ) -> None:
         self._client = client
         self._nodes = nodes
         self._machines = machines
-        machines.on_return = self._look_at_pods_of
-        self._on_failure = on_failure
+        self._events = events
         self._bind = bind
-        self._pods = Cache(PODS, self._notice)
+        self._pods = Reconciler("Pod", self._handle, events, self._note_address)
         self._addresses = Addresses()
-        self._queues = [asyncio.Queue[str]() for _ in range(WORKERS)]
-        self._waiting: set[str] = set()
-        """Keys in the queues. Each is there once, which bounds them by the number of pods."""
-        self._handled: dict[str, str] = {}
-        """Resource versions for which the request was sent, by key."""
 
     async def run(self) -> None:
         """Handle pods, forever."""
         await self._nodes.listed.wait()
-        async with asyncio.TaskGroup() as group:
-            group.create_task(self._pods.run(self._client, self._on_failure))
-            for queue in self._queues:
-                group.create_task(self._work(queue))
+        await self._pods.run(self._client)
 
-    def _notice(self, key: str) -> None:
-        """Take a change of a pod. Addresses in use must be known before new ones are given."""
-        pod = self._pods.objects.get(key, {})
-        if address := pod.get("status", {}).get("podIP"):
-            self._addresses.keep(key, address)
-        self._enqueue(key)
-
-    def _enqueue(self, key: str) -> None:
-        if key not in self._waiting:
-            self._waiting.add(key)
-            self._queues[crc32(key.encode()) % WORKERS].put_nowait(key)
-
-    async def _work(self, queue: asyncio.Queue[str]) -> None:
-        backoff = Backoff()
-        while True:
-            key = await queue.get()
-            self._waiting.discard(key)
-            try:
-                await self._handle(key)
-            except KubeError as error:
-                if not (isinstance(error, Refused) and error.status in CHANGED_MEANWHILE):
-                    self._on_failure(error)
-                await backoff.wait()
-                self._enqueue(key)
-            else:
-                backoff.succeeded()
-
-    async def _handle(self, key: str) -> None:
-        pod = self._pods.objects.get(key)
-        if pod is None:
-            self._handled.pop(key, None)
-            self._addresses.release(key)
-            return
-        version = pod["metadata"]["resourceVersion"]
-        if self._handled.get(key) == version:
-            return
-        if self._machines.works(pod["spec"].get("nodeName", "")):
-            await self._act(key, pod)
-        elif self._bind and waits_for_node(pod):
-            await self._place(key, pod)
-
-    async def _act(self, key: str, pod: Document) -> None:
-        """Send the next request for a pod of a fake node."""
-        metadata, now = pod["metadata"], datetime.now(UTC)
-        path = f"/api/v1/namespaces/{metadata['namespace']}/pods/{metadata['name']}"
-        match next_action(pod, self._addresses.take(key), now, self._back_at(pod)):
-            case Report(status):
-                content = {"metadata": {"uid": metadata["uid"]}, "status": status}
-                await self._client.patch(f"{path}/status", content)
-            case Remove():
-                options = {"gracePeriodSeconds": 0, "preconditions": {"uid": metadata["uid"]}}
-                await self._client.delete(path, **options)
-            case Look(at):
-                self._look_later(key, (at - now).total_seconds())
-                return
-        self._handled[key] = metadata["resourceVersion"]
-
-    def _back_at(self, pod: Document) -> datetime | None:
-        """When the node of a pod became ready the last time; None = it is not."""
-        node = self._nodes.objects.get(pod["spec"]["nodeName"], {})
-        ready = conditions_of(node).get("Ready", {})
-        since = ready.get("lastTransitionTime") if ready.get("status") == "True" else None
-        return datetime.fromisoformat(since) if since else None
-
-    def _look_at_pods_of(self, node: str) -> None:
-        for key, pod in self._pods.objects.items():
+    def look_at_pods_of(self, node: str) -> None:
+        """Take a change of a node."""
+        for key, pod in self._pods.cache.objects.items():
             if pod["spec"].get("nodeName") == node:
-                self._enqueue(key)
+                self._pods.look(key)
 
-    async def _place(self, key: str, pod: Document) -> None:
+    def _note_address(self, key: str) -> None:
+        """Take a change of a pod. Addresses in use must be known before new ones are given."""
+        pod = self._pods.cache.objects.get(key)
+        if pod is None:
+            self._addresses.release(key)
+        elif address := pod.get("status", {}).get("podIP"):
+            self._addresses.keep(key, address)
+
+    async def _handle(self, pod: Document) -> float | None:
+        name = pod["spec"].get("nodeName", "")
+        node = self._nodes.objects.get(name, {})
+        if self._machines.works(name):
+            address = self._addresses.take(key_of(pod))
+            found = await self._find(pod)
+            for reason, message in warnings(pod, found):
+                await self._events.warn("Pod", pod, reason, message)
+            now = datetime.now(UTC)
+            action = next_action(pod, address, now, found, node_is_ready=is_ready(node))
+            return await self._send(pod, action)
+        if self._machines.is_lost(name) and is_unreachable(node):
+            # Kubernetes evicts no pod while all nodes are lost.
+            evicts = any(map(self._machines.works, self._machines))
+            return await self._send(pod, lost_action(pod, datetime.now(UTC), evicts=evicts))
+        if self._bind and waits_for_node(pod):
+            return await self._place(pod)
+        return None
+
+    async def _find(self, pod: Document) -> Found:
+        """Read the objects that a pod needs for its next step."""
+        found, namespace = {}, pod["metadata"]["namespace"]
+        for path in {each.path for each in needs(pod)}:
+            try:
+                found[path] = await self._client.get(
+                    f"/api/v1/namespaces/{namespace}/{quote(path)}"
+                )
+            except Refused as error:
+                if error.status != HTTPStatus.NOT_FOUND:
+                    raise
+        return found
+
+    async def _send(self, pod: Document, action: Action) -> float | None:
+        """Send a request. It takes effect only on the version of the pod that it was made for."""
+        same = {key: pod["metadata"][key] for key in ("uid", "resourceVersion")}
+        match action:
+            case Report(status):
+                await self._client.patch(
+                    f"{_path(pod)}/status", {"metadata": same, "status": status}
+                )
+            case Remove():
+                await self._client.delete(_path(pod), gracePeriodSeconds=0, preconditions=same)
+            case Evict():
+                await self._client.delete(_path(pod), preconditions=same)
+            case Look(at):
+                return (at - datetime.now(UTC)).total_seconds()
+        return None
+
+    async def _place(self, pod: Document) -> float | None:
         """Bind a pod to a node."""
-        load = Counter(each["spec"].get("nodeName") for each in self._pods.objects.values())
+        load = Counter(each["spec"].get("nodeName") for each in self._pods.cache.objects.values())
         node = choose_node(pod, self._nodes.objects.values(), load)
         if not node:
-            self._look_later(key, LOOK_AGAIN_S)
-            return
+            return UNPLACED_LOOK_S
         pod["spec"]["nodeName"] = node  # counts for the next pods, before the watch tells
-        metadata = pod["metadata"]
         binding = {
             "apiVersion": "v1",
             "kind": "Binding",
-            "metadata": {"name": metadata["name"], "uid": metadata["uid"]},
+            "metadata": {key: pod["metadata"][key] for key in ("name", "uid")},
             "target": {"apiVersion": "v1", "kind": "Node", "name": node},
         }
-        path = f"/api/v1/namespaces/{metadata['namespace']}/pods/{metadata['name']}/binding"
         try:
-            await self._client.create(path, binding)
-        except KubeError:
+            await self._client.create(f"{_path(pod)}/binding", binding)
+        except Exception:
             del pod["spec"]["nodeName"]
             raise
-        self._handled[key] = metadata["resourceVersion"]
+        return None
 
-    def _look_later(self, key: str, delay_s: float) -> None:
-        asyncio.get_running_loop().call_later(delay_s, self._enqueue, key)
+
+def _path(pod: Document) -> str:
+    return f"/api/v1/namespaces/{pod['metadata']['namespace']}/pods/{pod['metadata']['name']}"

@@ -4,6 +4,10 @@
 
 A broken node sends no heartbeats and handles no pods, so Kubernetes finds it lost, as with a real
 machine. The supervisor's side is `cluster.management.parts`.
+
+Kubernetes needs minutes for that. Shorter waits would also make it evict pods after an outage of
+etcd, because it cannot tell why heartbeats are missing. This process can, so `--node-timeout` is
+its job: it marks a broken node as lost, and evicts its pods.
 """
 
 from __future__ import annotations
@@ -27,26 +31,30 @@ OPPOSITE: Final = {"kill": "start", "pause": "resume", "partition": "heal"}
 
 
 class Machines:
-    """The state of all fake nodes."""
+    """The state of all fake nodes.
 
-    def __init__(self, names: Iterable[str]) -> None:
+    Args:
+        timeout_s: a node that was broken for this time is lost; 0 = Kubernetes alone decides that.
+    """
+
+    def __init__(self, names: Iterable[str], timeout_s: float = 0.0) -> None:
+        self.listeners: list[Callable[[str], None]] = []
+        """Called with the name of a node that is lost, or works again."""
         self._broken: dict[str, set[str]] = {name: set() for name in names}
-        self._works = {name: asyncio.Event() for name in self._broken}
-        for event in self._works.values():
-            event.set()
-        self.on_return: Callable[[str], None] = lambda _: None
-        """Called with the name of a node that works again."""
+        self._timeout_s = timeout_s
+        self._timers: dict[str, asyncio.TimerHandle] = {}
+        self._lost: set[str] = set()
 
     def __iter__(self) -> Iterator[str]:
         return iter(self._broken)
 
     def works(self, name: str) -> bool:
         """Whether a name is that of a fake node that works."""
-        return name in self._works and self._works[name].is_set()
+        return name in self._broken and not self._broken[name]
 
-    async def working(self, name: str) -> None:
-        """Wait until a node works."""
-        await self._works[name].wait()
+    def is_lost(self, name: str) -> bool:
+        """Whether a name is that of a fake node that was broken for longer than the timeout."""
+        return name in self._lost
 
     def act(self, verb: str, name: str) -> bool:
         """Run a command on one node; returns whether it has changed something."""
@@ -56,12 +64,24 @@ class Machines:
             broken.add(BREAKS[verb])
         else:
             broken -= MENDS[verb]
-        if broken:
-            self._works[name].clear()
-        elif before:
-            self._works[name].set()
-            self.on_return(name)
+        if broken and not before and self._timeout_s:
+            loop = asyncio.get_running_loop()
+            self._timers[name] = loop.call_later(self._timeout_s, self._lose, name)
+        elif before and not broken:
+            if timer := self._timers.pop(name, None):
+                timer.cancel()
+            self._lost.discard(name)
+            self._tell(name, *self._lost)  # their pods have a node to go to now
         return broken != before or verb == "restart"
+
+    def _lose(self, name: str) -> None:
+        self._lost.add(name)
+        self._tell(name)
+
+    def _tell(self, *names: str) -> None:
+        for listener in self.listeners:
+            for name in names:
+                listener(name)
 
     async def serve(self, port: int) -> None:
         """Take commands from the supervisor, forever.

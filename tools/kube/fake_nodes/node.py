@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 from typing import Any, Final
 
 from conclave.tools.kube.client import Document
-from conclave.tools.kube.fake_addresses import ADDRESS, KUBELET_PORT
+from conclave.tools.kube.fake_addresses import KUBELET_PORT, NODE_POOL
 
 NODES: Final = "/api/v1/nodes"
 LEASES: Final = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases"
@@ -32,6 +32,7 @@ HEALTHY: Final = (
     ("PIDPressure", "False", "KubeletHasSufficientPID"),
     ("Ready", "True", "KubeletReady"),
 )
+UNREACHABLE: Final = "node.kubernetes.io/unreachable"
 DECIDED: Final = frozenset({"True", "False"})
 """Statuses of a condition that a node or a user has set. Kubernetes itself sets `Unknown`."""
 
@@ -39,6 +40,17 @@ DECIDED: Final = frozenset({"True", "False"})
 def node_names(count: int) -> list[str]:
     """Return the names of all fake nodes."""
     return [f"{PREFIX}{number}" for number in range(1, count + 1)]
+
+
+def node_address(name: str) -> str:
+    """Return the address of a fake node; "" = the name is that of another node."""
+    number = name.removeprefix(PREFIX)
+    return str(NODE_POOL[int(number)]) if name.startswith(PREFIX) and number.isdecimal() else ""
+
+
+def time_of(document: Document, field: str) -> datetime | None:
+    """Return the time in a field; None = it has none."""
+    return datetime.fromisoformat(document[field]) if document.get(field) else None
 
 
 def timestamp(now: datetime) -> str:
@@ -69,21 +81,32 @@ def node_object(name: str, version: str, now: datetime) -> Document:
         "status": {
             "capacity": RESOURCES,
             "allocatable": RESOURCES,
-            "addresses": [{"type": "InternalIP", "address": ADDRESS}],
             "daemonEndpoints": {"kubeletEndpoint": {"Port": KUBELET_PORT}},
             "nodeInfo": _node_info(name, version),
-            **node_status(None, now),
+            **node_status(name, None, now),
         },
     }
 
 
-def node_status(node: Document | None, now: datetime) -> dict[str, Any]:
+def node_status(name: str, node: Document | None, now: datetime) -> dict[str, Any]:
     """Return the status that a working node reports. A condition that was set by hand stays.
 
     Args:
         node: with its present status; None = it is new.
     """
-    return {"conditions": list(_conditions(node, now))}
+    addresses = [{"type": "InternalIP", "address": node_address(name)}]
+    return {"conditions": list(_conditions(node, now)), "addresses": addresses}
+
+
+def lost_status(now: datetime) -> Document:
+    """Return the status that Kubernetes gives a node without heartbeats."""
+    unknown = {
+        "status": "Unknown",
+        "reason": "NodeStatusUnknown",
+        "message": "Kubelet stopped posting node status.",
+        "lastTransitionTime": timestamp(now),
+    }
+    return {"conditions": [{"type": kind, **unknown} for kind, _, _ in HEALTHY]}
 
 
 def _conditions(node: Document | None, now: datetime) -> Iterator[Document]:
@@ -111,14 +134,24 @@ def conditions_of(thing: Document) -> dict[str, Document]:
     return {each["type"]: each for each in thing.get("status", {}).get("conditions") or ()}
 
 
+def is_ready(node: Document) -> bool:
+    """Return whether Kubernetes considers a node ready."""
+    return conditions_of(node).get("Ready", {}).get("status") == "True"
+
+
+def is_unreachable(node: Document) -> bool:
+    """Return whether the controller manager keeps new pods off a node, because it is lost."""
+    return any(each["key"] == UNREACHABLE for each in node.get("spec", {}).get("taints") or ())
+
+
 def must_report(node: Document, now: datetime) -> bool:
     """Return whether the status of a node has to be sent: Kubernetes does not know it, or it is
     old."""
     found = conditions_of(node)
     if any(found.get(kind, {}).get("status") not in DECIDED for kind, _, _ in HEALTHY):
         return True
-    sent = datetime.fromisoformat(found["Ready"]["lastHeartbeatTime"])
-    return (now - sent).total_seconds() >= REPORT_S
+    sent = time_of(found["Ready"], "lastHeartbeatTime")
+    return sent is None or (now - sent).total_seconds() >= REPORT_S
 
 
 def lease_object(node: Document, now: datetime) -> Document:

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Final
 
 from conclave.tools.kube.client import Document
-from conclave.tools.kube.fake_nodes.node import conditions_of
+from conclave.tools.kube.fake_nodes.node import is_ready
 
 SCHEDULER: Final = "default-scheduler"
 CORDONED: Final = "node.kubernetes.io/unschedulable"
@@ -55,7 +55,7 @@ def _allows(spec: Document, node: Document) -> bool:
     selector = spec.get("nodeSelector") or {}
     if any(labels.get(key) != value for key, value in selector.items()):
         return False
-    ready = conditions_of(node).get("Ready", {}).get("status") == "True"
+    ready = is_ready(node)
     taints = [
         taint
         for taint in node["spec"].get("taints") or ()
@@ -64,14 +64,14 @@ def _allows(spec: Document, node: Document) -> bool:
     if node["spec"].get("unschedulable"):
         taints.append({"key": CORDONED, "effect": "NoSchedule"})
     tolerations = spec.get("tolerations") or ()
-    if not all(any(_tolerates(each, taint) for each in tolerations) for taint in taints):
+    if not all(any(tolerates(each, taint) for each in tolerations) for taint in taints):
         return False
     affinity = (spec.get("affinity") or {}).get("nodeAffinity") or {}
     required = affinity.get("requiredDuringSchedulingIgnoredDuringExecution")
     return required is None or any(_fits(term, node) for term in required["nodeSelectorTerms"])
 
 
-def _tolerates(toleration: Document, taint: Document) -> bool:
+def tolerates(toleration: Document, taint: Document) -> bool:
     """Return whether a toleration matches a taint. One without a key matches all keys."""
     if toleration.get("effect") not in {None, "", taint["effect"]}:
         return False

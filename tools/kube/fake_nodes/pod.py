@@ -1,50 +1,83 @@
-"""Decides what a fake node does with a pod. Pure.
+"""Decides what a fake node does next with a pod. Pure.
 
-bound ──► Pending ──► Running ──exit──► terminated ──► Succeeded, Failed
-                        ▲                  │ restartPolicy
-                        └── back-off ◄─────┘
-deleted ──► containers ended ──► gone
+bound ──► volumes ──► init containers, sidecars ──► app containers ──► Succeeded, Failed
+deleted, evicted, past its deadline ──► containers ended ──► Succeeded, Failed ──deleted──► gone
 
-`fake_nodes.behaviour` says when containers start, end and are ready. The state is that of the
-object in Kubernetes, so a status that a user sets by hand stays.
+`fake_behaviour` says when containers end and are ready. The state is that of the object in
+Kubernetes, so a status that a user sets by hand stays until a container changes.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
-from typing import Any, Final
+from typing import Final
 
 from conclave.tools.kube.client import Document
-from conclave.tools.kube.fake_addresses import ADDRESS
-from conclave.tools.kube.fake_behaviour import BadAnnotation, Behaviour, behaviour_of
-from conclave.tools.kube.fake_nodes.node import conditions_of, timestamp
+from conclave.tools.kube.fake_behaviour import (
+    WORK_S,
+    BadAnnotation,
+    Behaviour,
+    behaviour_of,
+    without_effect,
+)
+from conclave.tools.kube.fake_nodes import references
+from conclave.tools.kube.fake_nodes.container import (
+    CRASHING,
+    CREATING,
+    INITIALIZING,
+    MISCONFIGURED,
+    MISREAD,
+    STATUS_FIELDS,
+    Container,
+    Role,
+    containers_of,
+)
+from conclave.tools.kube.fake_nodes.node import UNREACHABLE, conditions_of, time_of
+from conclave.tools.kube.fake_nodes.placement import tolerates
+from conclave.tools.kube.fake_nodes.pod_status import (
+    TERMINAL,
+    condition,
+    evicted_status,
+    failed_status,
+    status_of,
+    stopped_status,
+)
+from conclave.tools.kube.fake_nodes.references import Found, Reference, first_missing
 
-TERMINAL: Final = frozenset({"Succeeded", "Failed"})
-CREATING: Final = "ContainerCreating"
-MISREAD: Final = "BadAnnotation"
-CRASHING: Final = "CrashLoopBackOff"
+STARTABLE: Final = frozenset({CREATING, INITIALIZING, MISCONFIGURED, MISREAD})
+"""A container that waits for another reason, such as ImagePullBackOff, was set by hand."""
 BACK_OFF_S: Final = (10.0, 300.0)
 """As a kubelet: the second restart waits for the first time, and each further one twice as long, up
 to the second."""
 STEADY_S: Final = 600.0
 """As a kubelet: containers that ran for this time are restarted at once."""
-ENDED: Final = "PodCompleted"
-GATED: Final = "ReadinessGatesNotReady"
-KILLED: Final = 137
+MISSING_LOOK_S: Final = 1.0
+"""Between two looks for a missing secret, config map or claim."""
+LOOK_S_MAX: Final = 86_400.0
+"""Times in a pod may lie beyond the last date."""
+DEFAULT_TOLERATION_S: Final = 300
+"""The API server lets a pod stay on a lost node for this time, unless the pod says otherwise."""
+OWN_MANAGERS: Final = frozenset({"conclave", "kube-controller-manager"})
+"""A field that has another manager was set by hand."""
 
 
 @dataclass(frozen=True, slots=True)
 class Report:
     """Send a new status."""
 
-    status: dict[str, Any]
+    status: Document
 
 
 @dataclass(frozen=True, slots=True)
 class Remove:
     """Delete the object: its containers have ended."""
+
+
+@dataclass(frozen=True, slots=True)
+class Evict:
+    """Begin to delete the pod. It stays until its node has ended it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,307 +87,266 @@ class Look:
     at: datetime
 
 
-Action = Report | Remove | Look | None
+Action = Report | Remove | Evict | Look | None
+
+
+class Clock:
+    """Tells what is due now, and remembers the earliest thing that is not."""
+
+    def __init__(self, now: datetime) -> None:
+        self.now = now
+        self.look: Look | None = None
+
+    def has_passed(self, since: datetime, seconds: float | None) -> bool:
+        """Whether a time has passed since a moment; None = it never does."""
+        if seconds is None:
+            return False
+        left_s = seconds - (self.now - since).total_seconds()
+        if left_s > 0 and seconds > 0:
+            self.look_in(left_s)
+            return False
+        return True
+
+    def look_in(self, seconds: float) -> None:
+        """Ask for another look at the pod."""
+        at = self.now + timedelta(seconds=min(seconds, LOOK_S_MAX))
+        if self.look is None or at < self.look.at:
+            self.look = Look(at)
+
+
+def needs(pod: Document) -> set[Reference]:
+    """Return the objects that `next_action` and `warnings` have to know."""
+    if _phase(pod) in TERMINAL or pod["metadata"].get("deletionTimestamp"):
+        return set()
+    containers = containers_of(pod)
+    found = set() if any(each.has_run for each in containers) else {*references.of_volumes(pod)}
+    for each in containers:
+        if each.running is None and not each.is_finished:
+            found.update(references.of_environment(each.spec))
+    return found
 
 
 def next_action(
-    pod: Document, address: str, now: datetime, node_back_at: datetime | None = None
+    pod: Document, address: str, now: datetime, found: Found, *, node_is_ready: bool = True
 ) -> Action:
-    """Return what the node of a pod does next.
+    """Return what a working node does next with a pod.
 
     Args:
         address: for the pod, if it has none.
-        node_back_at: when Kubernetes last found the node ready again. It marks the pods of a lost
-            node as not ready.
+        found: those of `needs` that exist.
+        node_is_ready: in Kubernetes, which marks the pods of other nodes as not ready.
     """
-    status, metadata = pod.get("status", {}), pod["metadata"]
-    phase = status.get("phase", "Pending")
-    if metadata.get("deletionTimestamp"):
-        if phase not in TERMINAL and status.get("startTime"):
-            return Report(ended_status(pod, now, 0))
+    clock, deleted = Clock(now), pod["metadata"].get("deletionTimestamp")
+    if _phase(pod) in TERMINAL:
         # Without a grace period, the object only waits for its finalizers.
-        return Remove() if metadata.get("deletionGracePeriodSeconds") else None
-    if phase in TERMINAL:
-        return None
+        return Remove() if deleted and pod["metadata"].get("deletionGracePeriodSeconds") else None
     try:
-        behaviour = behaviour_of(pod)
+        behaviour, mistake = behaviour_of(pod), ""
     except BadAnnotation as error:
-        waiting = {"reason": MISREAD, "message": str(error)}
-        if _state(pod).get("waiting") == waiting:
-            return None
-        return Report(_waiting_status(pod, waiting, now))
-    return _earliest(
-        _evict(pod, behaviour, now),
-        _start(pod, behaviour, address, now)
-        if phase == "Pending"
-        else _run(pod, behaviour, address, now, node_back_at),
-    )
+        behaviour, mistake = Behaviour(), str(error)
+    if deleted:
+        return _terminate(pod, behaviour, clock)
+    since = time_of(pod.get("status", {}), "startTime") or now
+    if clock.has_passed(since, pod["spec"].get("activeDeadlineSeconds")):
+        message = "Pod was active on the node longer than the specified deadline"
+        return Report(failed_status(pod, now, "DeadlineExceeded", message))
+    if clock.has_passed(since, behaviour.evict_s):
+        return Report(evicted_status(pod, now))
+    before = containers_of(pod)
+    if mistake:
+        after = [e.wait(MISREAD, mistake) if e.reason in STARTABLE else e for e in before]
+        return Report(status_of(pod, after, now)) if after != before else clock.look
+    steps = Steps(pod, behaviour, found, clock, since)
+    is_set_up = steps.is_set_up(before)
+    after = list(steps.advance(before, may_start=is_set_up))
+    status = status_of(pod, after, now, address if is_set_up else "")
+    if after != before or _is_outdated(pod, status, node_is_ready):
+        return Report(status)
+    return clock.look
 
 
-def _earliest(first: Action, second: Action) -> Action:
-    """The action that is due, else the earlier look."""
-    if isinstance(first, Look) and isinstance(second, Look):
-        return min(first, second, key=lambda look: look.at)
-    if first is None or (isinstance(first, Look) and second is not None):
-        return second
-    return first
-
-
-def _evict(pod: Document, behaviour: Behaviour, now: datetime) -> Action:
-    since = pod.get("status", {}).get("startTime")
-    if behaviour.evict_s is None or since is None:
-        return None
-    at = datetime.fromisoformat(since) + timedelta(seconds=behaviour.evict_s)
-    return Report(evicted_status(pod, now)) if now >= at else Look(at)
-
-
-def _start(pod: Document, behaviour: Behaviour, address: str, now: datetime) -> Action:
-    """The next step of a pod whose containers have not started."""
-    reason = _state(pod).get("waiting", {}).get("reason", CREATING)
-    if reason not in {CREATING, MISREAD}:
-        return None  # set by hand, such as ImagePullBackOff
-    since = pod.get("status", {}).get("startTime")
-    if behaviour.start_s and not since:
-        return Report(_waiting_status(pod, {"reason": CREATING}, now))
-    if behaviour.start_s:
-        at = datetime.fromisoformat(since) + timedelta(seconds=behaviour.start_s)
-        if now < at:
-            return Look(at)
-    return Report(running_status(pod, behaviour, address, now))
-
-
-def _run(
-    pod: Document,
-    behaviour: Behaviour,
-    address: str,
-    now: datetime,
-    node_back_at: datetime | None,
-) -> Action:
-    """The next step of a pod whose containers have started."""
-    state = _state(pod)
-    if ended := state.get("terminated"):
-        return _after_exit(pod, behaviour, address, ended, now)
-    if state.get("waiting", {}).get("reason") == CRASHING:
-        ended = _first_container(pod)["lastState"]["terminated"]
-        at = datetime.fromisoformat(ended["finishedAt"]) + _back_off(pod, ended)
-        return Report(_restarted(pod, behaviour, address, ended, now)) if now >= at else Look(at)
-    if state.get("waiting", {}).get("reason") == MISREAD:
-        return Report(running_status(pod, behaviour, address, now))
-    if "running" not in state:
-        return None  # set by hand
-    if behaviour.exit_s is not None:
-        at = datetime.fromisoformat(state["running"]["startedAt"])
-        at += timedelta(seconds=behaviour.exit_s)
-        if now >= at:
-            return Report(exited_status(pod, now, int(behaviour.exit_code)))
-    if _must_correct_readiness(pod, behaviour, node_back_at):
-        return Report(running_status(pod, behaviour, address, now))
-    return None if behaviour.exit_s is None else Look(at)
-
-
-def _after_exit(
-    pod: Document, behaviour: Behaviour, address: str, ended: Document, now: datetime
-) -> Action:
-    """Restart the containers, at once or after a pause, or end the pod."""
-    policy, code = pod["spec"].get("restartPolicy", "Always"), ended["exitCode"]
-    if policy == "Never" or (policy == "OnFailure" and code == 0):
-        return Report(ended_status(pod, now, code))
-    if not _back_off(pod, ended):
-        return Report(_restarted(pod, behaviour, address, ended, now))
-    delay_s = round(_back_off(pod, ended).total_seconds())
-    message = f"back-off {delay_s}s restarting failed container"
-    status = _waiting_status(pod, {"reason": CRASHING, "message": message}, now)
-    for container in status["containerStatuses"]:
-        container["lastState"] = {"terminated": ended}
-    return Report(status | {"phase": "Running"})
-
-
-def _back_off(pod: Document, ended: Document) -> timedelta:
-    restarts = _first_container(pod)["restartCount"]
-    began, finished = (datetime.fromisoformat(ended[key]) for key in ("startedAt", "finishedAt"))
-    if restarts == 0 or (finished - began).total_seconds() >= STEADY_S:
-        return timedelta()
-    first_s, most_s = BACK_OFF_S
-    return timedelta(seconds=min(first_s * 2 ** min(restarts - 1, 10), most_s))
-
-
-def _restarted(
-    pod: Document, behaviour: Behaviour, address: str, ended: Document, now: datetime
-) -> dict[str, Any]:
-    status = running_status(pod, behaviour, address, now)
-    for container in status["containerStatuses"]:
-        container["restartCount"] = _first_container(pod)["restartCount"] + 1
-        container["lastState"] = {"terminated": ended}
-        container["state"] = {"running": {"startedAt": timestamp(now)}}
-    return status
-
-
-def running_status(
-    pod: Document, behaviour: Behaviour, address: str, now: datetime
-) -> dict[str, Any]:
-    """Return the status of a pod whose containers run."""
-    spec, before = pod["spec"], pod.get("status", {})
-    address = before.get("podIP") or address
-    since = before.get("startTime") or timestamp(now)
-    running = _state(pod).get("running", {"startedAt": timestamp(now)})
-    done, ready = _terminated(since, since, 0), behaviour.ready == "true"
-    return {
-        "phase": "Running",
-        "startTime": since,
-        "hostIP": ADDRESS,
-        "hostIPs": [{"ip": ADDRESS}],
-        "podIP": address,
-        "podIPs": [{"ip": address}],
-        "initContainerStatuses": [
-            _container(
-                each,
-                {"running": running} if each.get("restartPolicy") == "Always" else done,
-                ready=True,
-            )
-            for each in spec.get("initContainers") or ()
-        ],
-        "containerStatuses": _containers(pod, {"running": running}, ready=ready),
-        "conditions": list(_conditions(pod, now, ready=ready)),
-    }
-
-
-def exited_status(pod: Document, now: datetime, code: int) -> dict[str, Any]:
-    """Return the status of a pod whose containers have just ended, and may be restarted."""
-    began = _state(pod).get("running", {}).get("startedAt", timestamp(now))
-    return {
-        "containerStatuses": _containers(
-            pod, _terminated(began, timestamp(now), code), ready=False
-        ),
-        "conditions": list(_conditions(pod, now, ready=False)),
-    }
-
-
-def ended_status(pod: Document, now: datetime, code: int) -> dict[str, Any]:
-    """Return the status of a pod whose containers have ended for good."""
-    state, since = _state(pod), pod["status"]["startTime"]
-    began = state.get("running", {}).get("startedAt", since)
-    if "terminated" not in state:
-        state = _terminated(began, timestamp(now), code)
-    return {
-        "phase": "Failed" if code else "Succeeded",
-        "containerStatuses": _containers(pod, state, ready=False),
-        "conditions": list(_conditions(pod, now, ready=False, why="PodFailed" if code else ENDED)),
-    }
-
-
-def evicted_status(pod: Document, now: datetime) -> dict[str, Any]:
-    """Return the status of a pod that its node has evicted, as for lack of memory."""
-    disruption = {
-        "type": "DisruptionTarget",
-        "status": "True",
-        "reason": "TerminationByKubelet",
-        "message": "The node was low on resource: memory.",
-        "lastTransitionTime": timestamp(now),
-    }
-    status = ended_status(pod, now, KILLED)
-    status["conditions"].append(disruption)
-    # With containers, `kubectl get pods` would show their state instead of the reason.
-    ended = {"containerStatuses": [], "reason": "Evicted", "message": disruption["message"]}
-    return status | ended
-
-
-def _waiting_status(pod: Document, waiting: dict[str, str], now: datetime) -> dict[str, Any]:
-    return {
-        "startTime": pod.get("status", {}).get("startTime") or timestamp(now),
-        "hostIP": ADDRESS,
-        "containerStatuses": _containers(pod, {"waiting": waiting}, ready=False),
-        "conditions": list(_conditions(pod, now, ready=False)),
-    }
-
-
-def _first_container(pod: Document) -> Document:
-    """The status of the first container; all containers of a fake pod do the same."""
-    found: Iterable[Document] = pod.get("status", {}).get("containerStatuses") or ()
-    return next(iter(found), {"state": {}, "restartCount": 0, "ready": False})
-
-
-def _state(pod: Document) -> Document:
-    state: Document = _first_container(pod).get("state") or {}
-    return state
-
-
-def _containers(pod: Document, state: dict[str, Any], *, ready: bool) -> list[Document]:
-    before = _first_container(pod)
-    kept = {"restartCount": before.get("restartCount", 0)}
-    if before.get("lastState"):
-        kept["lastState"] = before["lastState"]
-    return [_container(each, state, ready=ready) | kept for each in pod["spec"]["containers"]]
-
-
-def _container(container: Document, state: dict[str, Any], *, ready: bool) -> Document:
-    return {
-        "name": container["name"],
-        "image": container["image"],
-        "imageID": "",
-        "containerID": "" if "waiting" in state else f"fake://{container['name']}",
-        "restartCount": 0,
-        "ready": ready,
-        "started": "running" in state,
-        "state": state,
-    }
-
-
-def _terminated(began: str, ended: str, code: int) -> dict[str, Any]:
-    return {
-        "terminated": {
-            "exitCode": code,
-            "reason": "Error" if code else "Completed",
-            "startedAt": began,
-            "finishedAt": ended,
-        }
-    }
-
-
-def _conditions(
-    pod: Document, now: datetime, *, ready: bool, why: str = "ContainersNotReady"
-) -> Iterator[Document]:
-    """Yield the conditions that a kubelet sets. Kubernetes keeps those of other types.
+def lost_action(pod: Document, now: datetime, *, evicts: bool) -> Action:
+    """Return what Kubernetes would do with the pod of a lost node, after longer waits.
 
     Args:
-        why: the containers are not ready.
+        evicts: whether a pod without a toleration of its own is deleted.
     """
-    found = conditions_of(pod)
-    why = "" if ready else why
-    gated = ready and not _gates_are_open(pod, found)
-    wanted = {
-        "PodReadyToStartContainers": (why not in {ENDED, "PodFailed"}, ""),
-        "Initialized": (True, ""),
-        "ContainersReady": (ready, why),
-        "Ready": (ready and not gated, GATED if gated else why),
-    }
-    for kind, (holds, reason) in wanted.items():
-        before, status = found.get(kind, {}), str(holds)
-        same = before.get("status") == status
-        yield {
-            "type": kind,
-            "status": status,
-            "reason": reason,
-            "lastTransitionTime": before["lastTransitionTime"] if same else timestamp(now),
-        }
+    if _phase(pod) in TERMINAL:
+        return None
+    known, changes = conditions_of(pod), []
+    if known.get("Ready", {}).get("status") == "True":
+        changes.append(condition(pod, now, "Ready", False))
+    taint = {"key": UNREACHABLE, "effect": "NoExecute"}
+    fitting = [each for each in pod["spec"].get("tolerations") or () if tolerates(each, taint)]
+    evicts &= bool(fitting) and fitting[0].get("tolerationSeconds") == DEFAULT_TOLERATION_S
+    evicts &= not pod["metadata"].get("deletionTimestamp")
+    if evicts and known.get("DisruptionTarget", {}).get("status") != "True":
+        changes.append(condition(pod, now, "DisruptionTarget", True, "DeletionByTaintManager"))
+    if changes:
+        return Report({"conditions": changes})
+    return Evict() if evicts else None
 
 
-def _must_correct_readiness(
-    pod: Document, behaviour: Behaviour, node_back_at: datetime | None
-) -> bool:
-    """Whether the readiness that Kubernetes has is outdated, and was not set by hand."""
-    if _first_container(pod)["ready"] != (behaviour.ready == "true"):
-        return True  # the annotation has changed
-    found = conditions_of(pod)
-    ready = found.get("Ready", {})
-    if ready.get("status") == "True":
-        return not _gates_are_open(pod, found)
-    if ready.get("reason") == GATED:
-        return _gates_are_open(pod, found)
-    since = ready.get("lastTransitionTime")
-    lost = node_back_at is not None and since and datetime.fromisoformat(since) <= node_back_at
-    return bool(lost) and behaviour.ready == "true"
+def warnings(pod: Document, found: Found) -> Iterator[tuple[str, str]]:
+    """Yield reason and message of each warning event for a pod."""
+    if _phase(pod) in TERMINAL or pod["metadata"].get("deletionTimestamp"):
+        return
+    try:
+        behaviour_of(pod)
+    except BadAnnotation as error:
+        yield MISREAD, str(error)
+    for message in without_effect(pod):
+        yield MISREAD, message
+    containers = containers_of(pod)
+    began = any(each.has_run for each in containers)
+    if not began and (missing := first_missing(references.of_volumes(pod), found)):
+        yield "FailedMount", missing
+    for each in containers:
+        if each.reason == MISCONFIGURED:
+            yield "Failed", f"Error: {(each.waiting or {}).get('message', MISCONFIGURED)}"
+        elif each.reason == CRASHING and time_of(each.last_exit or {}, "finishedAt"):
+            yield "BackOff", f"Back-off restarting failed container {each.name}"
+        elif each.reason == CRASHING:
+            why = "it has no lastState.terminated.finishedAt"
+            yield "Unreadable", f"container {each.name} stays in {CRASHING}: {why}"
 
 
-def _gates_are_open(pod: Document, found: dict[str, Document]) -> bool:
-    gates: Iterable[Document] = pod["spec"].get("readinessGates") or ()
-    return all(found.get(each["conditionType"], {}).get("status") == "True" for each in gates)
+@dataclass(frozen=True, slots=True)
+class Steps:
+    """Takes the containers of a pod to their next states."""
+
+    pod: Document
+    behaviour: Behaviour
+    found: Found
+    clock: Clock
+    since: datetime
+    """When the node accepted the pod."""
+
+    def is_set_up(self, containers: Sequence[Container]) -> bool:
+        """Whether the pod has its volumes and its network."""
+        if any(each.has_run for each in containers):
+            return True
+        if first_missing(references.of_volumes(self.pod), self.found):
+            self.clock.look_in(MISSING_LOOK_S)
+            return False
+        return self.clock.has_passed(self.since, self.behaviour.start_s)
+
+    def advance(self, containers: Sequence[Container], *, may_start: bool) -> Iterator[Container]:
+        """Yield each container after at most one step, so that a watch sees every state."""
+        blocked = INITIALIZING if self.pod["spec"].get("initContainers") else CREATING
+        for each in containers:
+            if each.running is not None:
+                after = self._run(each)
+            elif each.terminated is not None or each.reason == CRASHING:
+                after = self._restart(each)
+            elif each.reason not in STARTABLE:
+                after = each
+            else:
+                after = self._start(each) if may_start or each.has_run else each.wait(blocked)
+            may_start &= not after.holds_up_start
+            yield after
+
+    def _start(self, container: Container) -> Container:
+        if missing := first_missing(references.of_environment(container.spec), self.found):
+            self.clock.look_in(MISSING_LOOK_S)
+            return container.wait(MISCONFIGURED, missing)
+        return self._probe(container.start(self.clock.now))
+
+    def _run(self, container: Container) -> Container:
+        seconds, code = self._work(container)
+        if self.clock.has_passed(self._started_at(container), seconds):
+            return container.exit(self.clock.now, code)
+        if _is_set_by_hand(self.pod, STATUS_FIELDS[container.role]):
+            return container if self.behaviour.ready is None else self._probe(container)
+        if container.status.get("image") != container.spec["image"]:
+            return container.exit(self.clock.now, 0).wait(CREATING)
+        return self._probe(container)
+
+    def _work(self, container: Container) -> tuple[float | None, int]:
+        """The time for which a container runs (None = forever), and its exit code."""
+        chosen = self.behaviour
+        if container.role is Role.INIT:
+            return chosen.init_exit_s, chosen.init_exit_code
+        if container.role is not Role.APP:
+            return None, 0
+        if chosen.exit_s is None and container.policy != "Always":
+            return WORK_S, chosen.exit_code
+        return chosen.exit_s, chosen.exit_code
+
+    def _probe(self, container: Container) -> Container:
+        if container.role in {Role.INIT, Role.EPHEMERAL}:
+            return container.probed(started=True, ready=False)
+        since, chosen = self._started_at(container), self.behaviour.ready
+        started, ready = (
+            chosen is True or self.clock.has_passed(since, container.initial_delay_s(probe))
+            for probe in ("startupProbe", "readinessProbe")
+        )
+        fails = chosen is False and container.role is Role.APP
+        return container.probed(started=started, ready=started and ready and not fails)
+
+    def _restart(self, container: Container) -> Container:
+        """Start a container again, at once or after a pause, if its restart policy says so."""
+        if container.is_finished:
+            return container
+        ended = container.terminated or container.last_exit or {}
+        finished = time_of(ended, "finishedAt")
+        if finished is None:
+            return container if container.reason == CRASHING else self._start(container)
+        restarts = container.status.get("restartCount", 0)
+        ran_s = (finished - (time_of(ended, "startedAt") or finished)).total_seconds()
+        first_s, most_s = BACK_OFF_S
+        pause_s = min(first_s * 2 ** min(restarts - 1, 10), most_s)
+        if restarts < 1 or ran_s >= STEADY_S or self.clock.has_passed(finished, pause_s):
+            return self._start(container)
+        if container.reason == CRASHING:
+            return container
+        return container.wait(CRASHING, f"back-off {pause_s:g}s restarting failed container")
+
+    def _started_at(self, container: Container) -> datetime:
+        return time_of(container.running or {}, "startedAt") or self.since
+
+
+def _terminate(pod: Document, behaviour: Behaviour, clock: Clock) -> Action:
+    """End the containers of a deleted pod: preStop, SIGTERM, and SIGKILL after the grace period."""
+    grace_s = pod["metadata"].get("deletionGracePeriodSeconds", 0)
+    hooks = [
+        (each.spec.get("lifecycle") or {}).get("preStop") or {}
+        for each in containers_of(pod)
+        if each.running is not None
+    ]
+    stop_s = max(
+        ((each.get("sleep") or {}).get("seconds", 0) + behaviour.stop_s for each in hooks),
+        default=0,
+    )
+    # `deletionTimestamp` is the end of the grace period.
+    began = datetime.fromisoformat(pod["metadata"]["deletionTimestamp"]) - timedelta(0, grace_s)
+    if not clock.has_passed(began, min(stop_s, grace_s)):
+        return clock.look
+    return Report(stopped_status(pod, clock.now, killed=stop_s > grace_s))
+
+
+def _is_outdated(pod: Document, status: Document, node_is_ready: bool) -> bool:
+    """Whether a pod needs a new status although no container has changed."""
+    seen = pod.get("status", {}).get("observedGeneration")  # absent before Kubernetes 1.34
+    if status["phase"] in TERMINAL or seen not in {None, status.get("observedGeneration")}:
+        return True
+    has, due = (
+        conditions_of(each).get("Ready", {}).get("status") for each in (pod, {"status": status})
+    )
+    by_hand = _is_set_by_hand(pod, "conditions", 'k:{"type":"Ready"}', "status")
+    return has != due and node_is_ready and not by_hand
+
+
+def _is_set_by_hand(pod: Document, *path: str) -> bool:
+    """Whether a user was the last to change a field of the status, as `managedFields` records."""
+    for entry in pod["metadata"].get("managedFields") or ():
+        fields = entry.get("fieldsV1") or {}
+        for name in ("status", *path):
+            fields = (fields or {}).get(name if name.startswith("k:") else f"f:{name}")
+        if fields is not None and entry.get("manager") not in OWN_MANAGERS:
+            return True
+    return False
+
+
+def _phase(pod: Document) -> str:
+    return str(pod.get("status", {}).get("phase", "Pending"))

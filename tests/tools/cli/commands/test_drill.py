@@ -256,6 +256,7 @@ def test_drill_on_kubernetes_names_the_missing_program_at_once(
     run: RunConclave, home: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("PATH", str(home))
+    monkeypatch.setenv("HOME", str(home))
     monkeypatch.delenv("KUBEBUILDER_ASSETS", raising=False)
 
     refused = run("drill", "run", "--own", "kube-leader-kill")

@@ -16,8 +16,10 @@ from conclave.tools.kube.control_plane.egress import (
     is_here,
 )
 from conclave.tools.kube.control_plane.files import PlaneFiles
-from conclave.tools.kube.fake_addresses import ADDRESS, KUBELET_PORT
+from conclave.tools.kube.fake_addresses import KUBELET_PORT
+from conclave.tools.kube.fake_nodes.node import node_address
 
+ADDRESS = node_address("fake-1")
 REQUEST = b"GET / HTTP/1.1\r\nHost: it\r\n\r\n"
 
 
@@ -116,16 +118,25 @@ def test_fake_pods_and_kubelets_explain_themselves(connect, target, secured):
 
 @pytest.mark.parametrize(
     ("query", "shown"),
-    [("", b"one\ntwo\n"), ("?tailLines=1", b"two\n"), ("?tailLines=9", b"one\ntwo\n")],
+    [
+        ("web", b"one\ntwo\n"),
+        ("web?tailLines=1", b"two\n"),
+        ("web?tailLines=9", b"one\ntwo\n"),
+        ("late", b'container "late" in pod "web" is waiting to start'),
+    ],
 )
 def test_log_of_a_pod_is_its_annotation(connect, monkeypatch, query, shown):
     async def get(_, path):
         assert path == "/api/v1/namespaces/shop/pods/web"
-        return {"metadata": {"annotations": {"conclave/logs": "one\ntwo"}}, "spec": {}}
+        return {
+            "metadata": {"annotations": {"conclave/logs": "one\ntwo"}},
+            "spec": {"containers": [{"name": "web"}, {"name": "late"}]},
+            "status": {"containerStatuses": [{"name": "web", "state": {"running": {}}}]},
+        }
 
     monkeypatch.setattr(KubeClient, "get", get)
     connection, _ = connect(f"{ADDRESS}:{KUBELET_PORT}")
-    connection.sendall(f"GET /containerLogs/shop/web/web{query} HTTP/1.1\r\n\r\n".encode())
+    connection.sendall(f"GET /containerLogs/shop/web/{query} HTTP/1.1\r\n\r\n".encode())
 
     assert all_of(connection).partition(b"\r\n\r\n")[2] == shown
 

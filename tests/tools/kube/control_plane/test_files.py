@@ -32,6 +32,17 @@ def test_files_are_private_and_made_once(files):
     assert {stat.S_IMODE(path.stat().st_mode) for path in files.folder.iterdir()} == {0o600}
 
 
+def test_folder_of_an_earlier_release_gets_a_front_proxy_and_keeps_the_rest(files):
+    for path in files.folder.glob("front-proxy*"):
+        path.unlink()
+    before = {path: path.read_bytes() for path in files.folder.iterdir()}
+
+    files.prepare("default")
+
+    assert before == {path: path.read_bytes() for path in before}
+    assert len([*files.folder.glob("front-proxy*")]) == 3
+
+
 @pytest.mark.parametrize("host", ["127.0.0.1", "localhost", "kubernetes.default.svc", "10.0.0.1"])
 def test_clients_accept_the_certificate(files, host):
     server = ServerFiles(cert_file=files.path("server.crt"), key_file=files.path("server.key"))

@@ -26,7 +26,7 @@ def home(tmp_path_factory):
     program = assets / "kube-apiserver"
     program.write_text(f'#!/bin/sh\nexec {sys.executable} {API_SERVER} "$@"\n')
     program.chmod(0o755)
-    home.environment |= {"KUBEBUILDER_ASSETS": str(assets), "PATH": os.defpath}
+    home.environment |= {"KUBEBUILDER_ASSETS": str(assets), "PATH": os.defpath, "HOME": str(assets)}
     yield home
     home.close()
 
@@ -55,6 +55,17 @@ def test_control_plane_starts_once_and_keeps_its_port(cluster):
     assert later["server"] == first["server"]
     kubeconfig = yaml.safe_load(Path(first["kubeconfig"]).read_text())
     assert kubeconfig["clusters"][0]["cluster"]["server"] == first["server"]
+
+
+def test_same_options_again_are_no_error_but_other_flags_are(cluster):
+    options = ("kube", "up", "--node-timeout", "5s", "--fake-nodes", "0", "--")
+    cluster.done(*options, "--v=1")
+
+    again, other = cluster(*options, "--v=1"), cluster(*options, "--v=2")
+
+    assert again.stdout.startswith("Already up")
+    assert other.returncode == Exit.CONFLICT
+    assert "--v=1" in other.stderr
 
 
 def test_last_port_is_given_up_if_a_service_of_another_cluster_has_claimed_it(cluster):

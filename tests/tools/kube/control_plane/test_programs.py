@@ -8,6 +8,8 @@ from conclave.cluster.errors import Conflict, StartFailed
 from conclave.tools.kube.control_plane.part import APISERVER, CONTROLLER_MANAGER, SCHEDULER
 from conclave.tools.kube.control_plane.programs import (
     ARCHITECTURES,
+    CONDA_FOLDER,
+    INSTALL,
     NoProgram,
     examine,
     find,
@@ -38,6 +40,7 @@ def test_folders_are_searched_in_their_order(tmp_path):
         (store / name).mkdir(parents=True)
     environment = {
         "PATH": "/usr/bin:/bin",
+        "HOME": "/me",
         "KUBEBUILDER_ASSETS": "/assets",
         "XDG_DATA_HOME": str(tmp_path / "data"),
     }
@@ -45,7 +48,22 @@ def test_folders_are_searched_in_their_order(tmp_path):
     found = [str(folder) for folder in folders(environment)]
 
     newest_first = [str(store / name) for name in (names[1], names[0])]
-    assert found == ["/usr/bin", "/bin", "/assets", *newest_first]
+    assert found == [
+        "/usr/bin",
+        "/bin",
+        "/me/.local/share/conclave-kubernetes/bin",
+        "/assets",
+        *newest_first,
+    ]
+
+
+def test_advised_programs_go_before_an_api_server_that_is_alone(tmp_path):
+    advised = tmp_path / CONDA_FOLDER / "bin"
+    kubernetes(tmp_path / "envtest" / APISERVER.program, "1.36.0")
+    for part in (APISERVER, CONTROLLER_MANAGER):
+        kubernetes(advised / part.program, "1.34.3")
+
+    assert folders({"PATH": str(tmp_path / "envtest"), "HOME": str(tmp_path)})[0] == advised
 
 
 def test_first_program_that_can_run_is_taken(tmp_path):
@@ -58,10 +76,16 @@ def test_first_program_that_can_run_is_taken(tmp_path):
 
 def test_missing_program_is_named_with_the_way_to_get_it(tmp_path):
     with pytest.raises(NoProgram, match="kube-apiserver is not on this machine") as caught:
-        require(APISERVER, [tmp_path])
+        require(APISERVER.program, [tmp_path])
 
-    assert "setup-envtest use" in caught.value.hint
-    assert "--bin" in caught.value.hint
+    assert caught.value.hint.startswith(INSTALL)
+    assert "setup-envtest" not in caught.value.hint
+
+
+def test_missing_controller_manager_is_noted_with_the_way_to_get_it(tmp_path):
+    kubernetes(tmp_path / "kube-apiserver", "1.31.4")
+
+    assert INSTALL in find_all(tmp_path)[1][-1]
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,104 @@
+"""Calls a function for each object of a collection that has changed, as controllers do.
+
+    watch ──key──► queue ──► worker: handle(object) ──► request ──► watch …
+
+Each object belongs to one worker, so its requests have an order. No object ends a worker or holds
+it up: a failed request is repeated later, and any other exception becomes an event.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from http import HTTPStatus
+from typing import Final
+from zlib import crc32
+
+from conclave.tools.kube.client import Document, KubeClient
+from conclave.tools.kube.errors import KubeError, Refused
+from conclave.tools.kube.fake_nodes.events import Events
+from conclave.tools.kube.informer import PAUSE_S, Cache
+
+WORKERS: Final = 8
+CHANGED_MEANWHILE: Final = frozenset({HTTPStatus.NOT_FOUND, HTTPStatus.CONFLICT})
+"""The object was changed or deleted, which is no failure. The API server also answers 409 if etcd
+did not answer it, so the request is repeated in any case."""
+REJECTED: Final = frozenset(
+    {HTTPStatus.BAD_REQUEST, HTTPStatus.FORBIDDEN, HTTPStatus.UNPROCESSABLE_ENTITY}
+)
+"""By validation or by a webhook."""
+
+Handler = Callable[[Document], Awaitable[float | None]]
+"""Returns the seconds until it wants the object again; None = when it changes."""
+
+
+class Reconciler:
+    """Handles all objects of one kind of the core API, such as `Pod`.
+
+    Args:
+        on_change: called with the key of a changed or deleted object, before it is handled.
+    """
+
+    def __init__(
+        self,
+        kind: str,
+        handle: Handler,
+        events: Events,
+        on_change: Callable[[str], None] = lambda _: None,
+    ) -> None:
+        self.cache = Cache(f"/api/v1/{kind.lower()}s", self._notice)
+        self._kind = kind
+        self._handle = handle
+        self._events = events
+        self._on_change = on_change
+        self._queues = [asyncio.Queue[str]() for _ in range(WORKERS)]
+        self._waiting: set[str] = set()
+        """Keys in the queues. Each is there once, which bounds them by the number of objects."""
+        self._timers: dict[str, asyncio.TimerHandle] = {}
+        self._pauses_s: dict[str, float] = {}
+        """For objects whose last request has failed."""
+
+    async def run(self, client: KubeClient) -> None:
+        """Handle objects, forever."""
+        async with asyncio.TaskGroup() as group:
+            group.create_task(self.cache.run(client, self._events.on_failure))
+            for queue in self._queues:
+                group.create_task(self._work(queue))
+
+    def look(self, key: str) -> None:
+        """Handle an object soon."""
+        if key not in self._waiting:
+            self._waiting.add(key)
+            self._queues[crc32(key.encode()) % WORKERS].put_nowait(key)
+
+    def _notice(self, key: str) -> None:
+        self._on_change(key)
+        self.look(key)
+
+    async def _work(self, queue: asyncio.Queue[str]) -> None:
+        while True:
+            key = await queue.get()
+            self._waiting.discard(key)
+            if timer := self._timers.pop(key, None):
+                timer.cancel()
+            delay_s = await self._attempt(key)
+            if delay_s is not None:
+                self._timers[key] = asyncio.get_running_loop().call_later(delay_s, self.look, key)
+
+    async def _attempt(self, key: str) -> float | None:
+        thing, paused_s = self.cache.objects.get(key), self._pauses_s.pop(key, 0.0)
+        if thing is None:
+            return None
+        try:
+            return await self._handle(thing)
+        except KubeError as error:
+            status = error.status if isinstance(error, Refused) else 0
+            if status in REJECTED:
+                await self._events.warn(self._kind, thing, "Rejected", str(error))
+            elif status not in CHANGED_MEANWHILE:
+                self._events.on_failure(error)
+            self._pauses_s[key] = min(max(2 * paused_s, PAUSE_S[0]), PAUSE_S[1])
+            return self._pauses_s[key]
+        except Exception as error:
+            await self._events.unreadable(self._kind, thing, error)
+            return None
