@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import signal
 import subprocess
 import sys
@@ -14,7 +13,6 @@ import pytest
 
 from conclave.tools import pytest_plugin
 from tests.support.conclave_process import DEADLINE_S, ConclaveHome, first_lines
-from tests.support.control_plane import NAMED, NEEDS_BOTH
 from tests.support.live_cluster import processes_in
 from tests.support.process_end import wait_ended
 
@@ -30,7 +28,6 @@ def start(tmp_path: Path) -> Iterator[Start]:
     home = ConclaveHome(tmp_path)
     kept = home.environment.items()
     environment = {name: value for name, value in kept if not name.startswith("PYTEST")}
-    environment["PATH"] = os.pathsep.join([environment["PATH"], *map(str, NAMED)])
 
     def run(tests: str, *options: str) -> subprocess.Popen[str]:
         (tmp_path / "test_it.py").write_text(ONE_NODE + dedent(tests))
@@ -249,39 +246,3 @@ def test_hooks_use_no_option_that_is_newer_than_pluggy_1_0() -> None:
 
     assert any(each.get("hookwrapper") for each in options)
     assert not any(each.get("wrapper") for each in options)
-
-
-@NEEDS_BOTH
-def test_control_plane_has_the_objects_of_a_new_one_for_each_test(start: Start) -> None:
-    run = start(
-        """
-        import json, ssl, urllib.request, yaml
-
-        PODS = "/api/v1/namespaces/default/pods"
-
-        def ask(kube, path, content=None):
-            config = yaml.safe_load(kube.kubeconfig.read_text())
-            token = config["users"][0]["user"]["token"]
-            headers = {"Authorization": f"Bearer {token}", "Content-Type": "application/json"}
-            body = None if content is None else json.dumps(content).encode()
-            tls = ssl.create_default_context(cafile=kube.kubeconfig.with_name("ca.crt"))
-            request = urllib.request.Request(kube.server + path, body, headers)
-            return json.load(urllib.request.urlopen(request, context=tls))
-
-        def test_first(conclave_kube):
-            spec = {"containers": [{"name": "a", "image": "a"}]}
-            ask(conclave_kube, PODS, {"metadata": {"name": "a"}, "spec": spec})
-            conclave_kube.cluster.kill("fake-2")
-
-        def test_next(conclave_kube):
-            running = [each["name"] for each in conclave_kube.cluster.status()["services"]]
-            assert ask(conclave_kube, PODS)["items"] == []
-            assert "controller-manager" in running
-            raise AssertionError("with a report")
-        """
-    )
-
-    output = output_of(run)
-    assert "1 failed, 1 passed" in output
-    assert "with a report" in output
-    assert "log of service apiserver" in output

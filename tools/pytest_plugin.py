@@ -17,7 +17,7 @@ marker sets fields of `ClusterConfig`. Fixtures with a wider scope use `conclave
         return conclave_cluster_factory(nodes=5)
 
 `conclave_kube` is a Kubernetes control plane on a cluster that tests share. At the start of each
-test, its objects are those of a new one.
+test, its objects are those of a new one, and KUBECONFIG names it.
 
 The first cluster of a run starts the fork server, from which all further ones are forked.
 
@@ -42,6 +42,7 @@ if TYPE_CHECKING:
     from conclave.cluster.client.async_api import AsyncCluster
     from conclave.cluster.client.kube import KubeControlPlane
     from conclave.tools.drill.load import DrillCluster
+    from conclave.tools.kube.shared_plane import SharedPlane
     from conclave.tools.pytest_clusters import Pool
 
 FIXTURES = (
@@ -104,20 +105,21 @@ def conclave_cluster_factory() -> Iterator[Callable[..., DrillCluster]]:
 
 
 @pytest.fixture
-def conclave_kube(_conclave_kube: KubeControlPlane) -> KubeControlPlane:
+def conclave_kube(_conclave_kube: SharedPlane) -> Iterator[KubeControlPlane]:
     """A Kubernetes control plane with three fake nodes. At the start of each test, all nodes run,
-    and it has the objects of a new one."""
-    _conclave_kube.cluster.heal().start().start(",".join(_conclave_kube.nodes)).wait_leader()
-    return _conclave_kube.restore()
+    and it has the objects of a new one. During the test, KUBECONFIG names it."""
+    with _conclave_kube.lend() as kube:
+        yield kube
 
 
 @pytest.fixture(scope="session")
-def _conclave_kube() -> Iterator[KubeControlPlane]:
+def _conclave_kube() -> Iterator[SharedPlane]:
     """The control plane of this process."""
+    from conclave.tools.kube.shared_plane import SharedPlane
     from conclave.tools.pytest_clusters import new_cluster
 
     with new_cluster({}) as cluster, cluster.kube(node_timeout="5s") as kube:
-        yield kube.save()
+        yield SharedPlane(kube)
 
 
 @pytest.fixture(scope="session")

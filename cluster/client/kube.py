@@ -8,8 +8,8 @@
         kube.restore("clean")
 
 `restore` writes the old objects as new revisions. So the API server, all controllers and watches
-notice the changes, and nothing has to start again. (`Cluster.restore` takes the whole store back,
-with its revisions, and then starts the control plane again.)
+notice the changes (`kube_restore`). `Cluster.restore` takes the whole store back, with its
+revisions, and then starts the control plane again.
 """
 
 from __future__ import annotations
@@ -18,11 +18,13 @@ import json
 import os
 import subprocess
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, Self
 
 from conclave.cluster.client.handle import Duration, seconds
+from conclave.cluster.client.kube_objects import OBJECTS, Objects
+from conclave.cluster.client.kube_restore import CONTROLLER_MANAGER, Restorer
 from conclave.cluster.errors import (
     BadRequest,
     ClusterError,
@@ -36,32 +38,12 @@ from conclave.start import python_command
 if TYPE_CHECKING:
     from conclave.cluster.client.api import Cluster
 
-OBJECTS: Final = "/registry/"
-ALIVE: Final = tuple(
-    f"{OBJECTS}{name}/".encode()
-    for name in (
-        "masterleases",
-        "peerserverleases",
-        "leases/kube-system",
-        "leases/kube-node-lease",
-        "events",
-    )
-)
-"""What running programs renew, and what expires by itself. It is not restored."""
-LAYERS: Final = (
-    ("deployments", "statefulsets", "daemonsets", "cronjobs"),
-    ("replicasets", "jobs", "controllers"),
-    ("pods", "controllerrevisions", "endpointslices", "persistentvolumeclaims"),
-)
-"""Owners before what they own: otherwise, controllers would replace a pod that is deleted, or
-collect one that is restored. All other kinds come first."""
 NOT_READY: Final = b"node.kubernetes.io/not-ready"
 """A taint that new nodes have until the controller manager has seen them."""
 SETTLED_S: Final = 120.0
 LOOK_S: Final = 0.1
-KEYS_MAX: Final = 100
-BYTES_MAX: Final = 1 << 20
-"""Limits of one transaction."""
+OTHER_CLUSTER_VARIABLES: Final = ("KUBERNETES_SERVICE_", "KUBERNETES_MASTER", "HELM_KUBE")
+"""Beginnings of variables with which clients of Kubernetes would ignore KUBECONFIG."""
 
 
 class KubeControlPlane:
@@ -77,9 +59,11 @@ class KubeControlPlane:
         """For kubectl and client libraries."""
         self.nodes = [f"fake-{number}" for number in range(1, fake_nodes + 1)]
         """The names of the fake nodes, for `cluster.kill` and others."""
-        self._saved: dict[str, Mapping[bytes, bytes]] = {}
-        if "controller-manager" in told["services"]:
+        self.saved: dict[str, Objects] = {}
+        """The states of `save`, by name."""
+        if CONTROLLER_MANAGER in told["services"]:
             self._await_settled()
+        self._restorer = Restorer(cluster, self.kubeconfig.parent)
 
     def __enter__(self) -> Self:
         return self
@@ -96,7 +80,8 @@ class KubeControlPlane:
 
     def env(self) -> dict[str, str]:
         """The environment for kubectl, and for a controller under test."""
-        return {**os.environ, **self.cluster.env()}
+        kept = (name for name in os.environ if not name.startswith(OTHER_CLUSTER_VARIABLES))
+        return {name: os.environ[name] for name in kept} | self.cluster.env()
 
     def configuration(self) -> Any:
         """The configuration for clients of the package `kubernetes`.
@@ -111,25 +96,22 @@ class KubeControlPlane:
         return found
 
     def save(self, name: str = "clean") -> Self:
-        """Remember all objects under a name, for `restore` of this object."""
-        self._saved[name] = self._objects()
+        """Remember all objects under a name, for `restore` of this object. Waits up to 20 s for the
+        controllers of Kubernetes to finish their work."""
+        self.saved[name] = self._restorer.save()
         return self
 
     def restore(self, name: str = "clean") -> Self:
-        """Bring back the objects of `save`, and delete newer ones. Controllers notice it as any
-        other change. Events, and leases of Kubernetes itself, stay.
+        """Bring back the objects of `save`, and delete newer ones; returns when no earlier work of
+        Kubernetes can change them. Controllers notice it as any other change.
 
         Raises:
             BadRequest: nothing was saved under this name.
+            WaitTimeout: another program creates objects again and again.
         """
-        if name not in self._saved:
+        if name not in self.saved:
             raise BadRequest(f"no objects were saved as {name!r}", hint="kube.save() first")
-        saved, found = self._saved[name], self._objects()
-        changed: dict[bytes, bytes | None] = dict.fromkeys(found.keys() - saved.keys())
-        changed |= {key: value for key, value in saved.items() if found.get(key) != value}
-        for batch in batches(changed):
-            put = {key: value for key, value in batch.items() if value is not None}
-            self.cluster.kv.txn(put=put, delete=batch.keys() - put.keys())
+        self._restorer.restore(self.saved[name])
         return self
 
     def _await_settled(self) -> None:
@@ -155,10 +137,6 @@ class KubeControlPlane:
             if NOT_READY in (self.cluster.kv.get(key) or NOT_READY):
                 return f"node {name} ready"
         return ""
-
-    def _objects(self) -> dict[bytes, bytes]:
-        found = self.cluster.kv.get_prefix(OBJECTS)
-        return {key: value for key, value in found.items() if not key.startswith(ALIVE)}
 
     def _run(self, *words: str) -> dict[str, Any]:
         """Run `conclave kube`, which is a layer above this one.
@@ -196,24 +174,3 @@ def error_of(text: str) -> ClusterError:
         return kind(told["message"] + cause, hint=told["hint"] or "")
     except (ValueError, KeyError, IndexError, TypeError):
         return StartFailed(f"conclave kube failed: {text[-1000:]}")
-
-
-def batches(changed: Mapping[bytes, bytes | None]) -> Iterator[dict[bytes, bytes | None]]:
-    """Divide changes into transactions, owners first."""
-    batch: dict[bytes, bytes | None] = {}
-    size = 0
-    for key in sorted(changed, key=lambda key: (layer(key), key)):
-        value = changed[key]
-        size += len(value or b"")
-        if batch and (len(batch) == KEYS_MAX or size > BYTES_MAX):
-            yield batch
-            batch, size = {}, len(value or b"")
-        batch[key] = value
-    if batch:
-        yield batch
-
-
-def layer(key: bytes) -> int:
-    """The place of an object among owners and owned ones; 0 = before all layers."""
-    kind = key.decode(errors="replace").removeprefix(OBJECTS).partition("/")[0]
-    return next((number for number, kinds in enumerate(LAYERS, 1) if kind in kinds), 0)

@@ -1,51 +1,34 @@
 """A control plane in tests: the objects of Kubernetes come back by ordinary writes."""
 
-import pytest
-
-from conclave.cluster.client.kube import KEYS_MAX, KubeControlPlane, batches, error_of
-from conclave.cluster.errors import BadRequest, NotRunning, StartFailed
-
-
-class Store:
-    """The keys of a cluster, and the transactions that have changed them."""
-
-    def __init__(self, pairs):
-        self.pairs, self.transactions = dict(pairs), []
-
-    def get_prefix(self, prefix):
-        return {key: value for key, value in self.pairs.items() if key.startswith(prefix.encode())}
-
-    def txn(self, put, delete):
-        self.transactions.append((put, set(delete)))
-        self.pairs = {key: value for key, value in self.pairs.items() if key not in delete} | put
-
-
-class Plane(KubeControlPlane):
-    """Without its programs."""
-
-    def __init__(self, store):
-        self._saved = {}
-        self.cluster = self
-        self.kv = store
+from conclave.cluster.client.kube import error_of
+from conclave.cluster.client.kube_objects import KEYS_MAX, batches, changes_to, newer_events
+from conclave.cluster.client.kube_restore import has_work
+from conclave.cluster.errors import NotRunning, StartFailed
 
 
 def test_restore_writes_what_differs_and_leaves_what_lives():
     mine, renewed = b"/registry/configmaps/default/", b"/registry/leases/kube-node-lease/fake-1"
-    store = Store({mine + b"kept": b"1", mine + b"changed": b"1", mine + b"gone": b"1"})
-    store.pairs |= {renewed: b"old", b"other": b"1"}
-    plane = Plane(store)
-    plane.save()
-    store.pairs |= {mine + b"changed": b"2", mine + b"new": b"2", renewed: b"new", b"other": b"2"}
-    del store.pairs[mine + b"gone"]
+    saved = {mine + b"kept": b"1", mine + b"changed": b"1", mine + b"gone": b"1", renewed: b"1"}
+    found = {mine + b"kept": b"1", mine + b"changed": b"2", mine + b"new": b"2", renewed: b"2"}
 
-    plane.restore()
+    changes = changes_to(saved, found)
 
-    assert store.transactions == [
-        ({mine + b"changed": b"1", mine + b"gone": b"1"}, {mine + b"new"}),
-    ]
-    assert (store.pairs[renewed], store.pairs[b"other"]) == (b"new", b"2")
-    with pytest.raises(BadRequest, match="no objects were saved as 'mine'"):
-        plane.restore("mine")
+    assert changes == {mine + b"changed": b"1", mine + b"gone": b"1", mine + b"new": None}
+
+
+def test_newer_events_are_deleted_and_expired_ones_stay_away():
+    saved, found = {b"/registry/events/expired": b"1"}, {b"/registry/events/newer": b"1"}
+
+    assert changes_to(saved, found) == {}
+    assert newer_events(saved, found) == {b"/registry/events/newer": None}
+
+
+def test_controllers_have_work_until_each_item_is_finished():
+    added = 'workqueue_adds_total{name="job"} 1e+06\nworkqueue_depth{name="job"} 0\n'
+    finished = 'workqueue_work_duration_seconds_count{name="job"} '
+
+    assert has_work(f"{added}{finished}999999\n")
+    assert not has_work(f"{added}{finished}1e+06\n")
 
 
 def test_owners_change_before_what_they_own():

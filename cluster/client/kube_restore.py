@@ -1,0 +1,188 @@
+"""Saves the objects of Kubernetes, and brings them back while its controllers run.
+
+Writing the old objects is not enough. A controller that has begun to create 500 pods goes on after
+their replica set is gone. So a restore looks again until the controllers are at rest:
+
+    write ──► at rest, and no difference, twice in a row ──► done
+      │ still at work after a few seconds, or its caches cannot be trusted
+      ▼
+    stop the controller manager ──► write until no difference is left ──► start it
+
+A new controller manager knows nothing of earlier work, but costs two seconds of processor time.
+"""
+
+from __future__ import annotations
+
+import re
+import ssl
+import time
+from collections import Counter
+from http import HTTPStatus
+from http.client import HTTPException, HTTPSConnection
+from math import inf
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+from conclave.cluster.client.kube_objects import (
+    OBJECTS,
+    Changes,
+    Objects,
+    batches,
+    changes_to,
+    newer_events,
+)
+from conclave.cluster.errors import WaitTimeout
+
+if TYPE_CHECKING:
+    from conclave.cluster.client.api import Cluster
+
+API_SERVER: Final = "apiserver"
+CONTROLLER_MANAGER: Final = "controller-manager"
+HAS_PROCESS: Final = ("starting", "running", "paused")
+BUSY_LOOKS: Final = 15
+"""A controller manager that still works after this many looks is started again. That is two or
+three seconds, and longer on a busy machine, where a start takes longer too."""
+REST_S: Final = 60.0
+"""Limit of a wait for rest. The API server needs many seconds after an outage of the store."""
+SAVE_S: Final = 20.0
+LOOK_S: Final = 0.05
+ANSWER_S: Final = 5.0
+WRITES_MAX: Final = 3
+"""Of one saved object while no controller runs. If it changes after each, it was saved on its way
+to another state, like the running pod of a job."""
+CONSISTENT_READ: Final = "/apis/apps/v1/replicasets?limit=1"
+"""The API server answers when its cache has all writes so far, which its watches then have too."""
+QUEUE_COUNTER: Final = re.compile(
+    r"^workqueue_(adds_total|work_duration_seconds_count)\{.*\} (\S+)$", re.MULTILINE
+)
+
+
+class Restorer:
+    """Saves and restores the objects of one control plane.
+
+    Args:
+        folder: with its certificates and tokens.
+    """
+
+    def __init__(self, cluster: Cluster, folder: Path) -> None:
+        self._cluster = cluster
+        self._tls = ssl.create_default_context(cafile=folder / "ca.crt")
+        self._token = (folder / "admin.token").read_text()
+        self._trusted = self._history()
+        """The history up to which the caches of the controller manager are known to be right."""
+        self._last_written: list[bytes] = []
+
+    def save(self) -> Objects:
+        """Return all objects, once the controllers are at rest or after `SAVE_S`."""
+        deadline, found = time.monotonic() + SAVE_S, self._read()
+        while True:
+            before, at_rest = found, self._is_at_rest()
+            found = self._read()
+            if (at_rest and not changes_to(before, found)) or time.monotonic() > deadline:
+                return found
+
+    def restore(self, saved: Objects) -> None:
+        """Make the saved objects the only ones.
+
+        Raises:
+            WaitTimeout: another program creates objects again and again.
+        """
+        history, found = self._history(), self._read()
+        # Watches are broken for a while after a fault. The garbage collector remembers deleted
+        # owners, and would delete what they own after their return.
+        trusted = history == self._trusted and all(key in found for key in changes_to(saved, found))
+        paused = CONTROLLER_MANAGER in self._ports("paused")
+        if paused or not trusted or not self._converge(saved, looks_max=BUSY_LOOKS):
+            self._restore_without_controllers(saved)
+        self._trusted = history
+        self._write(newer_events(saved, self._read()))
+
+    def _restore_without_controllers(self, saved: Objects) -> None:
+        runs = CONTROLLER_MANAGER in self._ports(*HAS_PROCESS)
+        if runs:
+            self._cluster.stop(CONTROLLER_MANAGER, timeout=LOOK_S)
+        try:
+            stays = self._converge(saved, writes_max=WRITES_MAX)
+        finally:
+            if runs:  # it does not become ready without an API server
+                self._cluster.start(CONTROLLER_MANAGER, wait=API_SERVER in self._ports("running"))
+        if not stays:
+            names = ", ".join(key.decode(errors="replace") for key in self._last_written[:5])
+            raise WaitTimeout(
+                f"the objects are not at rest after {REST_S:g} s: a program creates them again, or "
+                f"the API server does not answer; last restored: {names or 'nothing'}",
+                hint="stop your controller before restore; conclave logs apiserver",
+            )
+
+    def _converge(self, saved: Objects, *, looks_max: float = inf, writes_max: float = inf) -> bool:
+        """Write the saved objects until they stay; False = they did not within the limits."""
+        deadline, writes = time.monotonic() + REST_S, Counter[bytes]()
+        looks, clean, at_rest, self._last_written = 0, 0, False, []
+        while True:
+            changes = {
+                key: value
+                for key, value in changes_to(saved, self._read()).items()
+                if value is None or writes[key] < writes_max
+            }
+            self._write(changes)
+            writes.update(changes.keys())
+            self._last_written = [*changes] or self._last_written
+            clean = clean + 1 if at_rest and not changes else 0
+            if clean == 2:
+                return True
+            if not clean and (looks >= looks_max or time.monotonic() > deadline):
+                return False
+            looks, at_rest = looks + 1, self._is_at_rest()
+
+    def _is_at_rest(self) -> bool:
+        """Whether the API server has passed on all writes, and no controller has work. Parts that
+        do not run have none."""
+        time.sleep(LOOK_S)
+        ports = self._ports(*HAS_PROCESS)
+        server, manager = ports.get(API_SERVER), ports.get(CONTROLLER_MANAGER)
+        try:
+            if server:
+                self._get(server, CONSISTENT_READ, {"Authorization": f"Bearer {self._token}"})
+            return not manager or not has_work(self._get(manager, "/metrics", {}))
+        except (OSError, HTTPException):
+            return False
+
+    def _history(self) -> tuple[object, ...]:
+        """A value that changes when the store has a fault, or the API server starts again."""
+        status = self._cluster.status()
+        servers = [each for each in status["services"] if each["name"] == API_SERVER]
+        pids = [each["pid"] for each in status["nodes"]] + [each["pid"] for each in servers]
+        return status["term"], status["leaderless_ms"], status["fault_hits"], pids
+
+    def _ports(self, *states: str) -> dict[str, int]:
+        """The ports of the services that are in one of these states, by name."""
+        services = self._cluster.status()["services"]
+        return {each["name"]: each["port"] for each in services if each["state"] in states}
+
+    def _get(self, port: int, path: str, headers: dict[str, str]) -> str:
+        connection = HTTPSConnection("127.0.0.1", port, timeout=ANSWER_S, context=self._tls)
+        try:
+            connection.request("GET", path, headers=headers)
+            answer = connection.getresponse()
+            if answer.status != HTTPStatus.OK:
+                raise HTTPException(f"{path}: status {answer.status}")
+            return answer.read().decode()
+        finally:
+            connection.close()
+
+    def _read(self) -> Objects:
+        return self._cluster.kv.get_prefix(OBJECTS)
+
+    def _write(self, changes: Changes) -> None:
+        for batch in batches(changes):
+            put = {key: value for key, value in batch.items() if value is not None}
+            self._cluster.kv.txn(put=put, delete=batch.keys() - put.keys())
+
+
+def has_work(metrics: str) -> bool:
+    """Return whether the controllers have taken more items into their queues than they have
+    finished, by the metrics of the controller manager."""
+    totals = Counter[str]()
+    for name, value in QUEUE_COUNTER.findall(metrics):
+        totals[name] += round(float(value))
+    return totals["adds_total"] != totals["work_duration_seconds_count"]

@@ -1,0 +1,64 @@
+"""Lends one control plane to one test after the other, for the fixture `conclave_kube`."""
+
+from __future__ import annotations
+
+import os
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Final
+
+import pytest
+
+from conclave.cluster.client.kube import KubeControlPlane
+from conclave.tools.kube.control_plane.part import FAKE_NODES
+from conclave.tools.kube.control_plane.plane import NAMES
+
+PACKAGES: Final = ("kubernetes.", "kubernetes_asyncio.")
+READ_AT_IMPORT: Final = "KUBE_CONFIG_DEFAULT_LOCATION"
+"""Modules of these packages copy KUBECONFIG into this constant when they are imported."""
+
+
+class SharedPlane:
+    """A new control plane, and the way back to its present state."""
+
+    def __init__(self, kube: KubeControlPlane) -> None:
+        self._kube = kube.save()
+        self._saved = dict(kube.saved)
+        self._kubeconfig = kube.kubeconfig.read_bytes()
+
+    @contextmanager
+    def lend(self) -> Iterator[KubeControlPlane]:
+        """Undo the last test, and lead all clients in this process to the control plane."""
+        kube, cluster = self._kube, self._kube.cluster
+        down = [
+            each["name"]
+            for each in cluster.status()["services"]
+            if each["name"] in NAMES and each["state"] != "running"
+        ]
+        if FAKE_NODES in down:  # `heal` talks to it
+            cluster.resume(FAKE_NODES).start(FAKE_NODES)
+        cluster.heal().start().wait_leader()
+        for name in (*down, ",".join(kube.nodes)):
+            cluster.start(name)
+        kube.saved.update(self._saved)  # the last test may have called `save`
+        kube.restore()
+        kube.kubeconfig.write_bytes(self._kubeconfig)  # `kubectl config` changes it
+        with _as_only_cluster(kube):
+            yield kube
+
+
+@contextmanager
+def _as_only_cluster(kube: KubeControlPlane) -> Iterator[None]:
+    with pytest.MonkeyPatch.context() as patch:
+        for name in os.environ.keys() - kube.env().keys():
+            patch.delenv(name)
+        patch.setenv("KUBECONFIG", str(kube.kubeconfig))
+        for name, module in [*sys.modules.items()]:
+            if name.startswith(PACKAGES) and READ_AT_IMPORT in vars(module):
+                patch.setattr(module, READ_AT_IMPORT, str(kube.kubeconfig))
+            # An operator may have called `load_kube_config` when it was imported.
+            if name.startswith(PACKAGES) and name.endswith(".client.configuration"):
+                ours = kube.configuration() if name == "kubernetes.client.configuration" else None
+                patch.setattr(module.Configuration, "_default", ours, raising=False)
+        yield
