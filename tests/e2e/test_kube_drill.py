@@ -1,43 +1,48 @@
-"""One round of the drill `kube-leader-kill`, with the programs of a real Kubernetes."""
-
-import os
-import shutil
+"""Drills with the programs of a real Kubernetes. They have no budgets, so a busy machine changes no
+verdict."""
 
 import pytest
-from msgspec.structs import replace
+import yaml
 
 from conclave.tools.cli.framework.exit import Exit
 from conclave.tools.drill.library import built_in
-from conclave.tools.drill.plan.drill import Steady
 from conclave.tools.drill.plan.file import write_drill
 from conclave.tools.drill.report.archive import load_report
 from tests.support.conclave_process import ConclaveHome
-from tests.support.control_plane import NAMED, NEEDS_BOTH
+from tests.support.control_plane import NEEDS_ALL, SEARCH_PATH
 
-pytestmark = [pytest.mark.e2e, NEEDS_BOTH]
+pytestmark = [pytest.mark.e2e, NEEDS_ALL]
 DEADLINE_S = 600.0
-PATIENT = Steady(operations_min=1, patience_ms=120_000)
 
 
 @pytest.fixture
 def home(tmp_path):
     home = ConclaveHome(tmp_path)
-    home.environment["PATH"] = os.pathsep.join([*map(str, NAMED), home.environment["PATH"]])
+    home.environment |= {"PATH": SEARCH_PATH, "HOME": str(tmp_path)}
     yield home
-    shutil.rmtree(home.runtime)
+    home.close()
 
 
 def test_rollout_ends_and_no_watch_misses_an_event(home):
-    drill = replace(built_in("kube-leader-kill"), repeat=1, steady=PATIENT)
-    (home.directory / "short.yaml").write_text(write_drill(drill))
+    drill = yaml.safe_load(write_drill(built_in("kube-leader-kill")))
+    for each in (drill, *drill["services"].values()):
+        each.pop("budget", None)
+    drill |= {"repeat": 1, "steady": {"operations_min": "1/s", "patience": "2m"}}
+    # The probe `reconcile` becomes ready only if `setup` has made its object.
+    drill["setup"] = "kubectl create deployment mine --image=none"
+    mine = "--object /apis/apps/v1/namespaces/default/deployments/mine"
+    drill["services"]["reconcile"] = {
+        "run": f"conclave kube probe reconcile {mine}",
+        "ready": {"http": "http://127.0.0.1:{port}/", "timeout": "2m"},
+    }
+    (home.directory / "short.yaml").write_text(yaml.safe_dump(drill, sort_keys=False))
 
     running = home.start("drill", "run", "--own", "short.yaml")
     output, errors = running.communicate(timeout=DEADLINE_S)
 
-    # On a busy machine, the run may be over its budget or void. A wrong watch has another code.
-    assert running.returncode in (Exit.DONE, Exit.BUDGET, Exit.VOID), output + errors
+    assert running.returncode == Exit.DONE, output + errors
     (folder,) = (home.directory / "data" / "conclave" / "drills").glob("*-kube-leader-kill")
     report = load_report(folder)
     last = [each.text for each in report.injections if each.verb == "exec"][-1]
-    assert "longest wait: create" in last
-    assert {each.name for each in report.services} == set(drill.services)
+    assert "the rollout is complete, the watch has told of each write once" in last
+    assert {each.name for each in report.services} == set(drill["services"])
