@@ -23,6 +23,8 @@ install-check: .venv/installed ; $(BIN)/python -m tests.install
 check: .venv/installed ; $(BIN)/ruff format --check . && $(BIN)/ruff check . && $(BIN)/mypy && $(BIN)/lint-imports
 format: .venv/installed ; $(BIN)/ruff format . && $(BIN)/ruff check --fix .
 base-image: ; tests/support/base_image.sh
+.PHONY: kube
+kube: up ; $(BIN)/conclave kube up --fake-nodes 3
 screenshots: .venv/installed ; $(BIN)/python -m tests.support.screenshots
 proto: .venv/installed ; $(BIN)/python -m conclave.tools.proto
 reference: .venv/installed ; $(BIN)/python -m conclave.tools.reference
