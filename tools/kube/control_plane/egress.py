@@ -37,7 +37,6 @@ from conclave.tools.kube.control_plane.files import SERVICE_RANGE, PlaneFiles
 from conclave.tools.kube.errors import KubeError
 from conclave.tools.kube.fake_addresses import KUBELET_PORT, POOL
 from conclave.tools.kube.fake_behaviour import PREFIX, annotations_of
-from conclave.tools.kube.fake_nodes.container import containers_of
 
 SOCKET: Final = "egress.sock"
 CONFIG: Final = "egress.yaml"
@@ -137,9 +136,13 @@ class EgressHandler(BaseHTTPRequestHandler):
         """
         client = KubeClient(own_server(self.server.files, ""))
         pod = asyncio.run(client.get(f"/api/v1/namespaces/{namespace}/pods/{name}"))
-        for each in containers_of(pod):
-            if each.name == container and not each.has_run:
-                raise KubeError(f'container "{container}" in pod "{name}" is waiting to start')
+        fields = ("initContainerStatuses", "containerStatuses", "ephemeralContainerStatuses")
+        if not any(
+            each["name"] == container and (each.get("lastState") or "waiting" not in each["state"])
+            for field in fields
+            for each in pod["status"].get(field) or ()
+        ):
+            raise KubeError(f'container "{container}" in pod "{name}" is waiting to start')
         return annotations_of(pod).get(f"{PREFIX}logs", "").splitlines()
 
     def _answer(self, status: HTTPStatus, kind: str, body: bytes) -> None:
