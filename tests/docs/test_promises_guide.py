@@ -15,6 +15,7 @@ pytestmark = pytest.mark.e2e
 
 EXAMPLES = Path(__file__).parents[2] / "docs" / "guide" / "examples"
 PATIENT = "steady: {patience: 2m, operations_min: 1/s}\nworkload: {rate: 20/s, linearizable: 5/s}\n"
+EXACT_MS = 1_000.0
 
 
 def needs(*programs):
@@ -38,6 +39,22 @@ def run(tmp_path, file, services, url_of):
         folders = list((c.data / "drills").glob(f"*-{drill.stem}"))
         assert folders, output
         return ran.returncode, load_report(folders[0]), loop
+
+
+@needs("patroni", "psql")
+def test_patroni_loses_writes_when_its_primary_is_cut_off(tmp_path):
+    def url_of(row):
+        return f"http://127.0.0.1:{row['ports']['api']['listen']}/primary"
+
+    code, report, loop = run(tmp_path, "patroni/failover.yaml", 2, url_of)
+
+    (db,) = report.services
+    assert (code, report.warnings) == (Exit.VIOLATED, ()), report.reasons
+    assert db.writes.lost
+    assert not db.writes.doubled
+    assert db.two_leaders_max_ms == loop.together_ms(report) == 0
+    assert db.no_leader_max_ms == pytest.approx(loop.outage_ms(report), abs=EXACT_MS + loop.late_ms)
+    assert any("demoting self because" in line for span in db.spans for line in span.log)
 
 
 @needs("traefik")
