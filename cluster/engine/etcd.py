@@ -44,7 +44,10 @@ from conclave.transport.impaired_stream import tcp_part
 from conclave.transport.shared_memory.document import DocumentWriter, create_document
 from conclave.transport.tls import ClientFiles, ServerFiles
 
-HINT: Final = "use --engine conclave; a real etcd supports kill, pause, slow --cpu, partition, link"
+HINT: Final = (
+    "use the engine conclave; a real etcd supports kill, pause, partition, link, "
+    "conclave slow --cpu"
+)
 CLIENT_LINKS_HINT: Final = "conclave down, then conclave up --engine etcd --client-links"
 ANY_PORT: Final = 0
 """The kernel chooses one."""
@@ -153,7 +156,7 @@ class EtcdEngine(Engine):
                 if tcp_part(wrong) != wrong:
                     raise BadRequest(
                         "on links of a real etcd, TCP repairs duplicated and corrupted data",
-                        hint="--block, --delay, --jitter, --loss or --rate",
+                        hint="conclave link with block, delay, jitter, loss or rate",
                     )
             case CpuFault() | PauseFault():
                 return

@@ -157,7 +157,7 @@ def free_port(host: str, wanted: int, ports: PortClaims) -> int:
         else:
             return port
     which = f"port {wanted} belongs to another service" if wanted else "no port is free"
-    raise Conflict(f"{which} on {host}", hint="--port PORT")
+    raise Conflict(f"{which} on {host}", hint="give the service another port")
 
 
 def reserve(host: str, ports: list[int], addresses: Addresses = ()) -> Reservation:

@@ -440,8 +440,9 @@ class Services(Processes[Service]):
             timeout_s = process.settings.ready_timeout_ms / 1e3
             raise WaitTimeout(
                 f"service {name} was not ready within {timeout_s:g} s: {process.unready}",
-                hint="check its address, or give it more time: --ready-timeout, in a drill file "
-                "`timeout` below `ready`",
+                hint="check its address, or give it more time: conclave service add "
+                "--ready-timeout, in conclave.toml `ready-timeout`, in a drill file `timeout` "
+                "below `ready`",
                 data={"log": self._log_end(process)},
             ) from None
         except ClusterError as error:

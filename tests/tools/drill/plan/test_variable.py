@@ -7,6 +7,7 @@ import pytest
 
 from conclave.tools.drill.errors import BadDrill
 from conclave.tools.drill.plan.file import read_drill, write_drill
+from conclave.tools.drill.plan.service import settings_of
 from conclave.tools.drill.plan.variable import for_shell, variables_in
 
 
@@ -43,3 +44,11 @@ def test_variable_that_nothing_sets_is_refused_and_the_escape_is_named(command):
         drill_with(command)
 
     assert "$${TOKEN}" in raised.value.hint
+
+
+def test_escape_works_in_commands_and_values_of_a_service():
+    text = "steps: [heal]\nservices: {web: {run: 'serve $${A}', env: {B: '$${A} ${C}'}}}"
+
+    settings = settings_of("web", read_drill(text, "a.yaml", {"C": "$${D}"}).services["web"])
+
+    assert (settings.run[-1], settings.environment["B"]) == ("serve ${A}", "${A} $${D}")
