@@ -16,11 +16,13 @@ remembers it for a port that was free, and lets every later socket with this opt
 from __future__ import annotations
 
 import errno
+import os
 import socket
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 from typing import TypeAlias
+from zlib import crc32
 
 from conclave.cluster.config import ANY_PORTS
 from conclave.cluster.errors import Conflict, PortHeld
@@ -103,8 +105,12 @@ class PortClaims:
     socket), which disappears with the supervisor.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, cluster: str = "default") -> None:
         self._held: dict[int, socket.socket] = {}
+        first = 0 if cluster == "default" else crc32(os.fsencode(cluster)) % len(SERVICE_PORTS)
+        self.candidates = [*SERVICE_PORTS[first:], *SERVICE_PORTS[:first]]
+        """Each cluster begins elsewhere. A stopped cluster claims nothing, and its services need
+        their ports again."""
 
     def take(self, port: int) -> bool:
         """Claim a port; False = it belongs to a program of this or another supervisor."""
@@ -139,13 +145,13 @@ def reserve_port(host: str, port: int) -> None:
 
 
 def free_port(host: str, wanted: int, ports: PortClaims) -> int:
-    """Claim the wanted port; 0 = the first free one of `SERVICE_PORTS`.
+    """Claim the wanted port; 0 = the first free candidate.
 
     Raises:
         PortHeld: another process has the wanted port.
         Conflict: another service has claimed it, or none is free.
     """
-    for port in (wanted,) if wanted else SERVICE_PORTS:
+    for port in (wanted,) if wanted else ports.candidates:
         if not ports.take(port):
             continue
         try:

@@ -121,7 +121,7 @@ class Services(Processes[Service]):
         self._around = Surroundings(
             self._rows, events, self.environment, lambda name: size_of(self.log(name)), connect
         )
-        self._ports = PortClaims()
+        self._ports = PortClaims(folder.name)
         faults.process_of = self._process_of
         events.follow(faults.on_event)
         events.follow(Throttle(self._rows.get, faults.cpu_share).on_event)

@@ -16,6 +16,7 @@ from conclave.cluster.resources.ports import (
     choose,
     choose_peer_ports,
     ephemeral_floor,
+    free_port,
     recall,
     remember,
     reserve,
@@ -281,3 +282,19 @@ def test_claimed_port_is_left_alone_until_it_is_released():
     one.release(port)
     assert other.take(port)
     other.release(port)
+
+
+def test_cluster_leaves_the_service_port_of_a_stopped_cluster_alone():
+    shop, gate = PortClaims("shop"), PortClaims("gate")
+    kept = free_port("127.0.0.1", 0, shop)
+    shop.release(kept)
+
+    chosen = free_port("127.0.0.1", 0, gate)
+    gate.release(chosen)
+
+    assert chosen != kept
+
+
+def test_services_of_the_default_cluster_begin_at_8100_and_all_may_use_every_port():
+    assert PortClaims("default").candidates[0] == 8100
+    assert sorted(PortClaims("shop").candidates) == list(range(8100, 9000))
