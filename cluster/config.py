@@ -486,12 +486,12 @@ def check_beginning(wanted: ClusterConfig, stored: ClusterConfig) -> None:
     if wanted.engine != stored.engine:
         raise Conflict(
             f"cluster {stored.name!r} runs the engine {stored.engine}, not {wanted.engine}",
-            hint="use another name (-c), or delete it: conclave rm",
+            hint=f"use another name (-c), or delete it: conclave rm {stored.name}",
         )
     if wanted.seed_path != stored.seed_path:
         raise Conflict(
             f"cluster {stored.name!r} exists, and --from-snapshot is only for new clusters",
-            hint="use another name (-c), or delete it: conclave rm",
+            hint=f"use another name (-c), or delete it: conclave rm {stored.name}",
         )
 
 

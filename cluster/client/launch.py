@@ -188,7 +188,7 @@ def _check_directory(config: ClusterConfig, paths: ClusterPaths) -> None:
     if paths.data != usual and os.path.exists(usual / "cluster.json"):
         raise Conflict(
             f"cluster {config.name!r} has its data in {usual}",
-            hint="choose another name (-c), or conclave rm first",
+            hint=f"choose another name (-c), or first: conclave rm {config.name}",
         )
     if found := own_paths(paths.data):
         raise Conflict(

@@ -16,7 +16,7 @@ from tests.support.terminal import Terminal
 
 COMMAND_S = 300.0
 """Only ends a hang, also on a busy machine."""
-DRILL = "steady: {for: 0s, operations_min: 1/s, patience: 1m}\nsteps: [heal]\n"
+DRILL = "steady: {for: 0s, operations_min: 1/s, patience: 1m}\nsteps: [{sleep: 500ms}]\n"
 
 
 class Tour:
@@ -83,7 +83,10 @@ class Tour:
         served = f"{python} -m http.server {{port}}"
         self._conclave(environment, "service", "add", "web", "--run", served)
         (self.home / "short.yaml").write_text(DRILL)
-        self._conclave(environment, "drill", "run", "short.yaml", accepted=(Exit.DONE, Exit.VOID))
+        drill = ("drill", "run", "short.yaml")
+        text = self._conclave(environment, *drill, accepted=(Exit.DONE, Exit.VOID))
+        if "PASSED" not in text and "the machine was too busy" not in text:
+            raise Failed(f"the drill did not pass:\n{text}")
         self._conclave(environment, "service", "rm", "web")
 
     def _look_at_top(self, environment: Environment) -> None:
