@@ -206,7 +206,11 @@ class Observer:
         )
         page = msgspec.structs.replace(page, sync_p99_ns=self._sync_p99_ns)
         if page.role != Role.LEADER:
-            self._next_led_term = page.term + 1
+            # A member of conclave reports the term in which it campaigns, and may win that term.
+            if page.leader or before is None:
+                self._next_led_term = page.term + 1
+            elif before.role == Role.LEADER:
+                self._next_led_term = before.term + 1
         elif page.term < self._next_led_term:
             # It already leads, but reports the new term only after it has applied a write of that
             # term.
