@@ -92,7 +92,7 @@ def test_exactly_the_expected_alerts_fire(tmp_path: Path) -> None:
         }
         for case, (changed, names) in CASES.items()
     ]
-    rules = {"rule_files": [str(FOLDER / "alerts.yml")], "evaluation_interval": "10s"}
+    rules = {"rule_files": [str(FOLDER / "alerts.yml")], "evaluation_interval": "1m"}
     (tmp_path / "tests.yml").write_text(json.dumps({**rules, "tests": tests}))
 
     promtool("test", "rules", tmp_path / "tests.yml")

@@ -73,9 +73,10 @@ steps:
             POWER_LOSS,
             "lost",
             id="answers before its sync",
-            marks=pytest.mark.smoke,
         ),
-        pytest.param(READS_WITHOUT_ASKING, PAUSE, "stale", id="reads without asking"),
+        pytest.param(
+            READS_WITHOUT_ASKING, PAUSE, "stale", id="reads without asking", marks=pytest.mark.smoke
+        ),
     ],
 )
 def test_planted_bug_is_convicted(tmp_path: Path, bug: str, drill: str, count: str) -> None:
