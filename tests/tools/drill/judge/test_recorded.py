@@ -14,7 +14,6 @@ from conclave.tools.drill.judge.weakness import verdict
 from conclave.tools.drill.report.document import Outcome, Report
 from tests.support.weakness import CASES, RECORDED, Recorded
 
-NAMES = sorted(path.stem for path in RECORDED.glob("*.json"))
 EXACT_MS = 800.0
 """Both ends of a time are known to one interval of the probe, and to one of the loop."""
 
@@ -26,7 +25,16 @@ def measured(name: str) -> tuple[Recorded, Report]:
     return recorded, msgspec.structs.replace(report, exit_code=int(Outcome.PASSED))
 
 
-@pytest.mark.parametrize("name", NAMES)
+def ms_without_newer_value(recorded: Recorded) -> float:
+    """The loop sees how long a value stays. It is stale only from the next commit on, which a dead
+    leader delays."""
+    promises = recorded.run.services[0].promises
+    _, _, number = promises.fresh[-1]
+    shown_ms = max(dict(promises.commits)[number], recorded.run.injections[0].at_ms)
+    return next(at_ms for each, at_ms in promises.commits if each > number) - shown_ms
+
+
+@pytest.mark.parametrize("name", CASES)
 def test_weakness_is_found_unless_it_is_mended(name: str) -> None:
     recorded, report = measured(name)
 
@@ -36,11 +44,28 @@ def test_weakness_is_found_unless_it_is_mended(name: str) -> None:
     assert bool(found.needs) == (found.found is None)
 
 
-@pytest.mark.parametrize("name", [name for name in NAMES if CASES[name].found])
+@pytest.mark.parametrize("name", [name for name, case in CASES.items() if case.found])
 def test_report_tells_what_a_loop_outside_of_conclave_saw(name: str) -> None:
     recorded, report = measured(name)
 
     ((figure, seen_ms),) = recorded.outside.items()
 
+    if figure == "stale_max_ms":
+        seen_ms -= ms_without_newer_value(recorded)
+
     reported_ms = getattr(report.services[0], figure)
     assert reported_ms == pytest.approx(seen_ms, abs=EXACT_MS + recorded.late_ms)
+
+
+def test_holder_that_has_handed_over_to_another_program_is_not_found() -> None:
+    recorded, report = measured("lease")
+
+    found = verdict("lease", recorded.target, report, lock_is_free=False)
+
+    assert (found.found, found.needs) == (None, "leads")
+
+
+def test_restart_is_counted_and_is_no_death() -> None:
+    (service,) = measured("is-restarted")[1].services
+
+    assert (service.outcome, service.restarts) == ("passed", 1)
