@@ -61,6 +61,8 @@ def parse(text: str) -> Condition:
     text = text.strip()
     if text == "converged":
         return StatusCondition(Converged().holds)
+    if text == "healthy":
+        return StatusCondition(Healthy().holds)
     if text in WORDS:
         return StatusCondition(WORDS[text])
     if figure := FIGURE.fullmatch(text):
@@ -129,8 +131,23 @@ class Converged:
         return all((node["applied"] or 0) >= self._target for node in live)
 
 
+class Healthy:
+    """The cluster is healthy, and every follower has been in touch with the leader since `wait` was
+    called. A member that was cut off or frozen a moment ago still looks healthy."""
+
+    def __init__(self) -> None:
+        self._asked_ms: float | None = None
+
+    def holds(self, status: StatusDocument) -> bool:
+        """Check a status. The first one marks the time of the call."""
+        if self._asked_ms is None:
+            self._asked_ms = status["uptime_ms"]
+        health, waited_ms = status["health"], status["uptime_ms"] - self._asked_ms
+        ages_ms = [member["contact_age_ms"] or 0.0 for member in health["members"]]
+        return health["state"] == "healthy" and all(age_ms <= waited_ms for age_ms in ages_ms)
+
+
 WORDS: dict[str, Callable[[StatusDocument], bool]] = {
-    "healthy": lambda status: status["health"]["state"] == "healthy",
     "ready": lambda status: status["state"] == "READY",
     "leader": lambda status: status["leader"] is not None,
     "no-leader": lambda status: status["leader"] is None,

@@ -16,7 +16,7 @@ from conclave.cluster.client.api import Cluster
 from conclave.cluster.client.async_api import AsyncCluster
 from conclave.cluster.client.unix_http import request
 from conclave.cluster.document import HealthDocument
-from conclave.cluster.errors import Unsafe
+from conclave.cluster.errors import Unsafe, WaitTimeout
 from conclave.node.client.etcd_client import ClientError, EtcdClient
 from conclave.node.proto import rpc
 from tests.e2e.conftest import on_every_engine
@@ -132,6 +132,15 @@ def test_rolling_restart_refuses_right_after_a_cut(healthy: LiveCluster) -> None
         healthy.client.restart([other, healthy.leader], rolling=True)
 
     assert pids(healthy) == before
+
+
+@on_own_engine
+def test_wait_does_not_succeed_right_after_a_cut(healthy: LiveCluster) -> None:
+    ill = healthy.followers[0]
+    healthy.client.partition([[ill]])
+
+    with pytest.raises(WaitTimeout, match=f"{ill} has not"):
+        healthy.client.wait("healthy", timeout_ms=2_000)
 
 
 @on_every_engine
