@@ -23,7 +23,7 @@ from conclave.cluster.config import ClusterConfig, ClusterPaths, Identity, node_
 from conclave.cluster.engine.binary import find_etcd, flags_of
 from conclave.cluster.engine.child_main import MemberOrder, RelayOrder
 from conclave.cluster.engine.command import MemberAddress, chosen_flags, command
-from conclave.cluster.engine.observer import Observed, Observer
+from conclave.cluster.engine.observer import Observed, Observer, Tls
 from conclave.cluster.engine.own import Engine, Fork
 from conclave.cluster.engine.relay import Route, encode_routes
 from conclave.cluster.engine_defaults import chosen_limits
@@ -37,7 +37,6 @@ from conclave.cluster.resources.ports import Reservation, choose_peer_ports, rem
 from conclave.cluster.resources.shared_memory import SharedMemory
 from conclave.cluster.state import State
 from conclave.cluster.supervisor.table import Node
-from conclave.node.client.connection import tls_context
 from conclave.node.faults.schema import CLIENTS, ClockFault, DiskFault, LinkFault, PointFault
 from conclave.node.options.founding_id import cluster_id, member_id
 from conclave.transport.impaired_stream import tcp_part
@@ -90,10 +89,11 @@ class EtcdEngine(Engine):
         """Set once clients can connect to running members."""
         if not config.client_links:
             self._clients_served.set()
-        self._tls = None if tls is None else tls_context(tls)
+        self._tls = None if tls is None else Tls(tls)
         self._pages = SharedMemory()
         self._routes_path = self._pages.create(RELAY, "routes", create_document)
         self._routes = DocumentWriter(self._routes_path)
+        self._started: set[int] = set()
         self._observers: dict[int, Observer] = {}
         """Observers of running members, by ID."""
         self._observing: set[asyncio.Task[None]] = set()
@@ -195,6 +195,7 @@ class EtcdEngine(Engine):
         os.close(child.report)
         if self._client_links:
             node.hidden_endpoint = self._second_endpoint(node)
+        self._started.add(node.member_id)
         observed = Observed(
             pid=child.forked.pid or 0,
             incarnation=node.starts,
@@ -202,6 +203,7 @@ class EtcdEngine(Engine):
             page_path=page_path,
             leaving=lambda: node.state is State.STOPPING,
             clients_served=self._clients_served,
+            nodes=self._started,
         )
         observer = Observer(observed, partial(_write_report, writer), self._tls)
         self._observers[node.member_id] = observer

@@ -15,6 +15,9 @@ ROUND_TRIPS: Final = re.compile(
     rb'^etcd_network_peer_round_trip_\w+_bucket\{To="(\w+)",le="([^"]+)"\} (\S+)$', re.M
 )
 """Groups: peer (none for syncs), upper bound in seconds, cumulative count."""
+RECEIVED: Final = re.compile(
+    rb'^etcd_network_peer_received_bytes_total\{From="([0-9a-f]+)"\} (\d[\d.e+]*)$', re.M
+)
 STARTED: Final = re.compile(rb"^process_start_time_seconds (\S+)$", re.M)
 QUOTA: Final = re.compile(rb"^etcd_server_quota_backend_bytes (\S+)$", re.M)
 
@@ -29,6 +32,11 @@ def gauge(text: bytes, pattern: re.Pattern[bytes]) -> float | None:
         return float(found[1]) if found else None
     except ValueError:
         return None
+
+
+def received_bytes(text: bytes) -> dict[int, float]:
+    """The size of all Raft messages from each peer, by its ID."""
+    return {int(peer, 16): float(size) for peer, size in RECEIVED.findall(text)}
 
 
 def buckets(text: bytes, pattern: re.Pattern[bytes]) -> dict[str, dict[float, int]]:

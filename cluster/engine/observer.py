@@ -1,7 +1,9 @@
 """Writes status page and reports for an etcd, which has neither.
 
     etcd ──Maintenance.Status, 20 times a second──► page, "serving", "leader.elected", …
+         ──Cluster.MemberList at the leader, after new entries──► "members"
          ──linearizable read at a follower, 10 times a second──► contact with the leader
+         ──/metrics at the leader, often while there are external members──► contact with them
          ──/metrics, every few seconds──► disk syncs and round trips on the page
 
 It runs on the supervisor's event loop and never blocks it. There is no timeout for a paused member
@@ -11,8 +13,8 @@ of this machine, because the end of its process ends the connection.
 from __future__ import annotations
 
 import asyncio
-import ssl
 import time
+from collections import deque
 from collections.abc import Awaitable, Callable, Container
 from contextlib import suppress
 from dataclasses import dataclass
@@ -21,7 +23,7 @@ from typing import Final, Protocol
 import msgspec
 
 from conclave.cluster.engine import figures
-from conclave.node.client.connection import Address
+from conclave.node.client.connection import Address, tls_context
 from conclave.node.metrics.status_page import NodeStatus as Page
 from conclave.node.metrics.status_page import StatusPage
 from conclave.node.proto import rpc
@@ -35,15 +37,18 @@ from conclave.transport.grpc import (
     Status,
     UnaryReply,
 )
+from conclave.transport.tls import ClientFiles
 
 LOOK_S: Final = 0.05
 """Time between two requests, and so the delay until a new leader is noticed."""
 CONTACT_S: Final = 0.1
 READ_S_MAX: Final = 2.0
 METRICS_S: Final = 5.0
+EXTERNAL_S: Final = 0.25
 STOPPING_S: Final = 0.25
 RECEIVE_BYTES: Final = 64 << 10
 STATUS: Final = "/etcdserverpb.Maintenance/Status"
+MEMBER_LIST: Final = "/etcdserverpb.Cluster/MemberList"
 RANGE: Final = "/etcdserverpb.KV/Range"
 READ: Final = rpc.RangeRequest(key=b"health", count_only=True).SerializeToString()
 NOT_PERMITTED: Final = (Status.INVALID_ARGUMENT, Status.PERMISSION_DENIED)
@@ -77,6 +82,15 @@ class Refused(ConnectionLost):
     """The member has answered with an error."""
 
 
+class Tls:
+    """A context for gRPC, and one for HTTP/1: etcd expects the protocol of the handshake."""
+
+    def __init__(self, files: ClientFiles) -> None:
+        self.grpc = tls_context(files)
+        self.http = tls_context(files)
+        self.http.set_alpn_protocols(["http/1.1"])
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Observed:
     """One process of etcd."""
@@ -93,12 +107,14 @@ class Observed:
     """Reconnect to a member on another machine after this time without an answer: the end of a
     machine or of its network does not end the connection. None = never."""
     outsider: Outsider | None = None
+    nodes: Container[int] = ()
+    """The IDs of the members that the supervisor has started. All others are external."""
 
 
 class Observer:
     """Observes one process from its start to its end; then `run` is cancelled."""
 
-    def __init__(self, observed: Observed, tell: Tell, tls: ssl.SSLContext | None) -> None:
+    def __init__(self, observed: Observed, tell: Tell, tls: Tls | None) -> None:
         """`tell` takes the reports that etcd does not write."""
         self.pid = observed.pid
         self._observed = observed
@@ -121,6 +137,11 @@ class Observer:
         """When the process has started, by its own metrics."""
         self._connected = False
         self._replaced = False
+        self._refusal = ""
+        self._listed: dict[int, bool] = {}
+        """While it leads: ID of each member → whether it is a learner."""
+        self._listed_at = 0
+        """The applied index when they were last listed."""
 
     async def run(self) -> None:
         """Send requests until cancelled, or until another process answers."""
@@ -132,6 +153,8 @@ class Observer:
                 group.create_task(self._repeat(self._ask_for_metrics, METRICS_S))
                 if self._observed.outsider is not None:
                     group.create_task(self._follow_stop())
+                else:
+                    group.create_task(self._repeat(self._check_external_members, EXTERNAL_S))
         finally:
             self._page.close()
 
@@ -152,14 +175,17 @@ class Observer:
                 with suppress(OSError):
                     await self._ask_for_metrics()
 
-    async def _connect(self) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+    async def _connect(
+        self, *, http: bool = False
+    ) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
         host, port = self._address.host, self._address.port
+        context = self._tls and (self._tls.http if http else self._tls.grpc)
         async with asyncio.timeout(self._observed.silence_s):
-            return await asyncio.open_connection(host, port, ssl=self._tls)
+            return await asyncio.open_connection(host, port, ssl=context)
 
     async def _get(self, path: str) -> bytes:
         """The whole HTTP response, with its head."""
-        reader, writer = await self._connect()
+        reader, writer = await self._connect(http=True)
         try:
             # HTTP/1.0, because 1.1 would send the text in chunks.
             writer.write(f"GET {path} HTTP/1.0\r\n\r\n".encode())
@@ -185,15 +211,36 @@ class Observer:
                     status = rpc.StatusResponse.FromString(await _answer(client, reader, writer))
                 self._connected = True
                 self._take(status)
+                self._take_refusal("")
                 if outsider is not None:
                     outsider.answered(status)
+                elif status.leader != status.header.member_id:
+                    self._listed, self._listed_at = {}, 0
+                elif status.raftAppliedIndex != self._listed_at and not self._observed.leaving():
+                    client.unary(MEMBER_LIST, b"")
+                    self._take_members(await _answer(client, reader, writer, also=NOT_PERMITTED))
+                    self._listed_at = status.raftAppliedIndex
                 await asyncio.sleep(LOOK_S)
-        except Refused:
+        except Refused as refusal:
+            self._take_refusal(str(refusal))
             if outsider is not None:
                 await outsider.refused(token)
         finally:
             self._connected = False
             writer.close()
+
+    def _take_refusal(self, refusal: str) -> None:
+        if refusal != self._refusal:
+            self._refusal = refusal
+            self._tell("status.refusal", reason=refusal)
+
+    def _take_members(self, answer: bytes) -> None:
+        """Report the members if they have changed, because etcdctl can add some."""
+        members = rpc.MemberListResponse.FromString(answer).members
+        listed = {member.ID: member.isLearner for member in members}
+        if listed and listed != self._listed:
+            self._listed = listed
+            self._tell("members", learners=list(listed.items()))
 
     def _take(self, answer: rpc.StatusResponse) -> None:
         observed, before = self._observed, self._last
@@ -277,6 +324,17 @@ class Observer:
         finally:
             writer.close()
 
+    async def _check_external_members(self) -> None:
+        """Record contact with each external member from which the leader receives steadily. One
+        that does not hear the leader sends only a request for votes now and then."""
+        looks: deque[dict[int, float]] = deque(maxlen=3)
+        while external := [each for each in self._listed if each not in self._observed.nodes]:
+            looks.append(figures.received_bytes(await self._get("/metrics")))
+            for member in external:
+                if len({look.get(member) for look in looks}) == looks.maxlen:
+                    self._page.link(member).record_heard(time.monotonic_ns())
+            await asyncio.sleep(EXTERNAL_S)
+
     # The metrics.
 
     async def _ask_for_metrics(self) -> None:
@@ -346,7 +404,7 @@ async def _answer(
                     return answer
                 case CallEnded(_, status) if status in also:
                     return b""
-                case CallEnded():
-                    raise Refused
+                case CallEnded(_, _, text):
+                    raise Refused(text)
                 case ConnectionClosed():
                     raise ConnectionLost

@@ -25,7 +25,7 @@ from conclave.cluster.config import ClusterConfig, ClusterPaths, Identity
 from conclave.cluster.engine.figures import alarms_of
 from conclave.cluster.engine.guard import check_hit
 from conclave.cluster.engine.member_network import MemberNetworks, isolated
-from conclave.cluster.engine.observer import Observed, Observer
+from conclave.cluster.engine.observer import Observed, Observer, Tls
 from conclave.cluster.engine.own import Engine, Fork
 from conclave.cluster.engine.target_access import DrillLock, TargetAccess
 from conclave.cluster.errors import BadRequest, Conflict, StartFailed, Unsafe
@@ -39,7 +39,6 @@ from conclave.cluster.resources.ports import Reservation
 from conclave.cluster.state import State
 from conclave.cluster.supervisor.table import Node, Table
 from conclave.cluster.tls import Credentials
-from conclave.node.client.connection import tls_context
 from conclave.node.client.etcd_client import ClientError
 from conclave.node.faults.schema import CLIENTS, LinkFault
 from conclave.node.proto import rpc
@@ -139,7 +138,7 @@ class TargetEngine(Engine):
         """
         self._cluster = msgspec.json.decode(config.target, type=TargetCluster)
         self._members = {member.name: member for member in self._cluster.members}
-        self._tls = None if tls is None else tls_context(tls)
+        self._tls = None if tls is None else Tls(tls)
         self._paths = paths
         self._networks = MemberNetworks(self._network)
         self._served = asyncio.Event()

@@ -88,7 +88,7 @@ class MemberCommands:
             members = await self._members(_deadline(COMPARE_MS))
             nodes = self._supervisor.nodes
             ours = {node.member_id: node for node in nodes}
-            nodes.external_members = {each: members[each] for each in members.keys() - ours.keys()}
+            nodes.take_members(members)
             for member_id in ours.keys() - members.keys():
                 await self._retire(ours[member_id])
 
@@ -102,8 +102,7 @@ class MemberCommands:
             found = await asyncio.to_thread(members.learners, endpoints, CALL_S, local=True)
         except ClusterError:
             return []
-        ours = {node.member_id for node in nodes}
-        nodes.external_members = {each: found[each] for each in found.keys() - ours}
+        nodes.take_members(found)
         return sorted(nodes.external_members.keys() - nodes.external_members_up())
 
     # Commands.

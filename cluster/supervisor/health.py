@@ -67,6 +67,8 @@ class MemberFacts:
     process: State | None = None
     """None for an external member. It reports nothing, so only the leader sees it."""
     report_age_ms: float | None = None
+    refusal: str = ""
+    """The error that it sends instead of a report."""
     follows: str | None = None
     contact_age_ms: float | None = None
     """Time since messages last passed between it and the leader, in the worse direction."""
@@ -145,6 +147,9 @@ def _own_reason(member: MemberFacts, limits: Limits) -> HealthReason | None:
         case State.STARTING:
             return _about(member, "starting", "is starting")
         case State.RUNNING if age_ms is None or age_ms > limits.report_ms:
+            if member.refusal:
+                text = f"refuses to report to the supervisor: {member.refusal}"
+                return _about(member, "silent", text)
             return _about(member, "silent", f"has not reported {_since(age_ms)}")
         case State.RUNNING if member.corrupt:
             return _about(member, "corrupt", "has corrupt data and refuses clients")

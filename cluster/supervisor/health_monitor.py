@@ -149,6 +149,7 @@ class HealthMonitor:
             voter=not node.learner,
             process=process,
             report_age_ms=(now_ns - page.updated_at_ns) / 1e6,
+            refusal=node.refusal,
             follows=self._nodes.name_of(page.leader) or f"{page.leader:x}" if page.leader else None,
             contact_age_ms=None if node is leader else _contact_age_ms(ends),
             round_trip_ms=ends[-1].recent_ms if ends[-1] else None,

@@ -102,7 +102,12 @@ class Supervisor(Processes[Node]):
         self.readiness.update_quorum()
 
     def _members_changed(self, kind: str, report: dict[str, Any]) -> None:
-        """Handle a membership change. Every member reports it; the first report counts."""
+        """Handle a membership change. Every member reports it; the first report counts. For a
+        real etcd, the observer of the leader reports all "members" instead."""
+        if kind == "members":
+            self.nodes.take_members(dict(report["learners"]))
+            self.readiness.update_quorum()
+            return
         index = int(report.get("index", 0))
         if index <= self.changed_at:
             return
@@ -144,7 +149,7 @@ class Supervisor(Processes[Node]):
         node, cause = process, ""
         match change:
             case "starting":
-                node.kill_sent, node.exit_cause = False, NOTHING
+                node.kill_sent, node.exit_cause, node.refusal = False, NOTHING, ""
             case "stopping":
                 self.faults.resumed(node.name)
             case "signalled" if facts["signal"] == signal.SIGKILL.name:
@@ -179,6 +184,8 @@ class Supervisor(Processes[Node]):
                 self.readiness.lost(node, f"{node.name} stepped down")
             case "published":
                 node.published = True
+            case "status.refusal":
+                node.refusal = str(report["reason"])
             case "stopping":
                 return  # already recorded by `stop`
             case "spawned" if node.outside:
@@ -187,16 +194,20 @@ class Supervisor(Processes[Node]):
             case "ended" if node.outside:
                 node.exit_status, node.exit_message = report["status"], str(report["reason"])
             case "refused" | "quarantined" | "storage_failed" | "invariant" | "removed":
-                node.exit_message = with_limit(str(report.get("reason", "")))
-                self.events.append(f"node.{kind}", node.name, **report)
-                if kind == "removed":
-                    self.on_removed(node)
+                self._gave_up(node, kind, report)
             case "fault.hit":
                 self.faults.on_hit(int(report.get("fault", 0)))
-            case "member.added" | "member.promoted" | "member.removed":
+            case "member.added" | "member.promoted" | "member.removed" | "members":
                 self._members_changed(kind, report)
             case _:
                 self.events.append(kind, node.name, **report)
+
+    def _gave_up(self, node: Node, kind: str, report: dict[str, Any]) -> None:
+        """A node reports why it ends."""
+        node.exit_message = with_limit(str(report.get("reason", "")))
+        self.events.append(f"node.{kind}", node.name, **report)
+        if kind == "removed":
+            self.on_removed(node)
 
     def _exit(self, process: Node, status: int) -> Exit:
         if not process.expected_exit:

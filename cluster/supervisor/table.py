@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 
 from conclave.cluster.config import node_number
@@ -41,6 +41,8 @@ class Node(Process):
     """SIGKILL was sent. Later reports of the process are ignored: it no longer leads."""
     heard_ns: int = 0
     """When it last reported whether it leads, or was resumed; monotonic clock, as in pages."""
+    refusal: str = ""
+    """The error with which a real etcd answers requests for its status; "" = none."""
     exit_cause: ExitCause = NOTHING
     """Likely cause and next command of the last unexpected exit."""
 
@@ -105,6 +107,11 @@ class Table:
         self._nodes = {row.name: row for row in sorted(rows, key=lambda row: node_number(row.name))}
         self._names[node.member_id] = node.name
         self.external_members.pop(node.member_id, None)
+
+    def take_members(self, members: Mapping[int, bool]) -> None:
+        """Count all members without a node as external. The values say whether it is a learner."""
+        others = members.keys() - self._names.keys()
+        self.external_members = {each: members[each] for each in others}
 
     def dismiss(self, node: Node) -> None:
         """Remove a node."""

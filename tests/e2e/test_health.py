@@ -19,7 +19,8 @@ from conclave.cluster.document import HealthDocument
 from conclave.cluster.errors import Unsafe, WaitTimeout
 from conclave.node.client.etcd_client import ClientError, EtcdClient
 from conclave.node.proto import rpc
-from tests.e2e.conftest import on_every_engine
+from tests.e2e.conftest import ENGINES, on_every_engine
+from tests.support.etcdctl import Etcdctl
 from tests.support.live_cluster import DEADLINE_S, LiveCluster
 
 pytestmark = pytest.mark.e2e
@@ -237,3 +238,31 @@ def test_learner_that_is_cut_off_degrades_the_cluster(healthy: LiveCluster) -> N
     finally:
         healthy.client.heal()
         healthy.client.remove([learner])
+
+
+def test_member_that_etcdctl_adds_to_a_real_etcd_counts(fresh: Callable[..., LiveCluster]) -> None:
+    """It never starts, so the three nodes are just a quorum."""
+    cluster = fresh(3, *ENGINES["etcd"])
+    etcdctl, before = Etcdctl([cluster.endpoint(cluster.leader)]), pids(cluster)
+    add = ["member", "add", "outside", f"--peer-urls=unix://{cluster.name}:0"]
+    # etcd refuses until its members have been connected for five seconds.
+    cluster.await_true(lambda: etcdctl.run(add).code == 0, "member add")
+
+    cluster.await_true(lambda: bool(cluster.status()["external_members"]), "the member is listed")
+
+    [member] = [each["id"] for each in cluster.status()["external_members"]]
+    assert await_reasons(cluster, (member, "out-of-touch"))["may_fail"] == 0
+    with pytest.raises(Unsafe, match=f"quorum would be lost: .*{member}"):
+        cluster.client.restart(cluster.followers[:1], rolling=True)
+    assert pids(cluster) == before
+    etcdctl.done("member", "remove", member)
+    await_reasons(cluster)
+
+
+def test_learner_of_a_real_etcd_with_tls_is_healthy(fresh: Callable[..., LiveCluster]) -> None:
+    """Its contact is checked over HTTP/1, as the metrics are read."""
+    cluster = fresh(1, *ENGINES["etcd"], "--tls")
+
+    cluster.client.add(learner=True)
+
+    assert [each["state"] for each in await_reasons(cluster)["members"]] == ["healthy"] * 2

@@ -34,6 +34,14 @@ def test_histograms_are_read_by_peer() -> None:
     }
 
 
+def test_received_bytes_are_read_by_peer() -> None:
+    line = b'etcd_network_peer_received_bytes_total{From="%s"} %s\n'
+
+    found = figures.received_bytes(line % (b"a1", b"120") + line % (b"b2", b"1.5e+06"))
+
+    assert found == {0xA1: 120, 0xB2: 1_500_000}
+
+
 def test_percentiles_are_of_what_was_counted_since() -> None:
     now = figures.buckets(METRICS, figures.SYNCS)[""]
 

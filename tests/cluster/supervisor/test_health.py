@@ -46,6 +46,12 @@ def test_single_member_needs_no_contact() -> None:
         ({"process": State.STOPPING}, "down", "unavailable", "n3 is down (stopping)"),
         ({"process": State.STARTING}, "starting", "unavailable", "n3 is starting"),
         ({"process": State.PAUSED}, "paused", "unavailable", "n3 is paused"),
+        (
+            {"report_age_ms": 800.0, "refusal": "user name is empty"},
+            "silent",
+            "unavailable",
+            "n3 refuses to report to the supervisor: user name is empty",
+        ),
         ({"report_age_ms": None}, "silent", "unavailable", "n3 has not reported yet"),
         ({"report_age_ms": 800.0}, "silent", "unavailable", "n3 has not reported for 0.8 s"),
         ({"corrupt": True}, "corrupt", "unavailable", "n3 has corrupt data"),
