@@ -1,5 +1,5 @@
 # Scrapes one cluster of three. Ports: `conclave dashboard --port 2378` and `conclave status`.
-global: { scrape_interval: 5s }
+global: { scrape_interval: 5s, evaluation_interval: 5s }
 rule_files: [alerts.yml]
 scrape_configs:
   - job_name: conclave # processes, leadership, faults: what only the supervisor knows

@@ -100,3 +100,10 @@ def test_exactly_the_expected_alerts_fire(tmp_path: Path) -> None:
 
 def test_configuration_of_prometheus_is_valid() -> None:
     promtool("check", "config", FOLDER / "prometheus.yml")
+
+
+def test_rules_are_evaluated_at_each_scrape() -> None:
+    """Prometheus' default of a minute would let an outage pass that is longer than `for`."""
+    settings = yaml.safe_load((FOLDER / "prometheus.yml").read_text())["global"]
+
+    assert settings["evaluation_interval"] == settings["scrape_interval"]
