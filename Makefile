@@ -3,7 +3,7 @@ PYTHON ?= python3
 BIN := .venv/bin
 # In the order of their names: tests of whole clusters come first, and short ones fill up the end.
 PYTEST = $(BIN)/pytest --dist loadfile --no-loadscope-reorder $(SKIPS:%=--allowed-skips=%)
-JOBS ?= 4
+JOBS ?= 3
 # Otherwise each process of a test run would compile the tests again.
 unexport PYTHONDONTWRITEBYTECODE
 

@@ -14,6 +14,8 @@ pytestmark = pytest.mark.e2e
 
 EXAMPLES = Path(__file__).parents[2] / "docs" / "guide" / "examples"
 PATIENT = ("operations_min: 10/s", "patience: 2m, operations_min: 1/s")
+FEWER_REQUESTS = ("every: 100ms", "every: 400ms")
+"""A service with too small a share of the processor never catches up with its requests."""
 AWAIT_LOCK = """
 import os, time, urllib.request
 while True:
@@ -37,7 +39,7 @@ def run(home, verdict, *changes):
     """Run the drill, with parts of its file replaced, and return its report."""
     drill = home.directory / "frozen-leader.yaml"
     text = drill.read_text()
-    for old, new in (PATIENT, *changes):
+    for old, new in (PATIENT, FEWER_REQUESTS, *changes):
         assert old in text
         text = text.replace(old, new)
     drill.write_text(text)

@@ -13,13 +13,14 @@ from etcd3gw.exceptions import Etcd3Exception
 PORT = int(sys.argv[1])
 TIMEOUT = float(sys.argv[2]) if len(sys.argv) > 2 else None
 ENDPOINTS = [address.rsplit(":", 1) for address in os.environ["ETCDCTL_ENDPOINTS"].split(",")]
+MEMBERS = [Etcd3Client(host=host, port=int(port), timeout=TIMEOUT) for host, port in ENDPOINTS]
 
 
 def take_lock() -> bool:
     """Write to the first member that answers."""
-    for host, port in ENDPOINTS:
+    for member in MEMBERS:
         try:
-            return Etcd3Client(host=host, port=int(port), timeout=TIMEOUT).put("lock", "taken")
+            return member.put("lock", "taken")
         except Etcd3Exception:
             continue
     return False
