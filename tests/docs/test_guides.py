@@ -25,14 +25,15 @@ PAGES = [
     for page in (ROOT / "README.md", *sorted(ROOT.glob("docs/guide/*.md")))
     if page.stem not in OWN_TESTS and any(typed_commands(page.read_text()))
 ]
+ALONE = {"drills", "services"}
+"""Their drills run with full load, or show the outages of a service."""
 PAGE_NEEDS = {"kubernetes": "kube-apiserver", "kubernetes-drills": "kube-controller-manager"}
 
 
 @pytest.mark.e2e
 @pytest.mark.parametrize(
     "page",
-    # The drills of services.md show outages of a service.
-    [pytest.param(p, marks=[pytest.mark.quiet] if p.stem == "services" else []) for p in PAGES],
+    [pytest.param(p, marks=[pytest.mark.quiet] if p.stem in ALONE else []) for p in PAGES],
     ids=lambda page: page.stem,
 )
 def test_commands_of_a_page_do_what_it_shows(tmp_path: Path, page: Path) -> None:
