@@ -43,7 +43,10 @@ def test_files_of_a_cluster_are_private_under_any_umask(home: ConclaveHome) -> N
 
     assert home.shell(script).returncode == 0
 
-    assert open_to_others(home.directory / "data", home.runtime) == []
+    # Containers read these two certificates through mounts. Their folder is private.
+    found = map(Path, open_to_others(home.directory / "data", home.runtime))
+    modes = {path.name: path.stat().st_mode & 0o777 for path in found}
+    assert modes == {"ca.crt": 0o644, "client.crt": 0o644}
 
 
 def test_files_of_a_single_member_are_private_under_any_umask(tmp_path: Path) -> None:
