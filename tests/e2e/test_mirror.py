@@ -129,7 +129,8 @@ class Writer:
     def _write(self) -> None:
         chance = self._chance
         with self._seat.client() as client:
-            while not self._over.is_set():
+            # Without the pause, a busy machine gives the mirror more than it copies in a minute.
+            while not self._over.wait(0.01):
                 key = f"key/{chance.randrange(40)}"
                 match chance.randrange(4):
                     case 0:
