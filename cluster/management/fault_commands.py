@@ -129,7 +129,7 @@ class FaultCommands:
         links = [
             link for link in between(sides, ()) if not params.one_way or link.sender in sides[0]
         ]
-        links, ways = cut_services(links, self._services)
+        links, ways = cut_services(links, self._services, {node.name for node in nodes})
         named = [name for side in sides[: len(params.groups)] for name in side]
         self._commands.check_hit("partition", (n for n in named if n in self._supervisor.nodes))
         answer = self._cut(params, "/".join(map(" ".join, params.groups)), links, named)

@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Container, Iterable, Sequence
 from secrets import token_hex
 
 import psutil
 from msgspec.structs import replace
 
-from conclave.cluster.config import NODE_NAME
 from conclave.cluster.document import NOT_CUT, WrongAnswer
 from conclave.cluster.errors import BadRequest
 from conclave.cluster.faults.fault import NewFault
@@ -47,7 +46,7 @@ def check_links(service: Service) -> None:
 
 
 def cut_services(
-    links: Iterable[LinkDirection], services: Services
+    links: Iterable[LinkDirection], services: Services, nodes: Container[str]
 ) -> tuple[list[LinkDirection], str]:
     """Return the links of a partition that can be cut, and which ways between services stay open;
     "" = none.
@@ -57,9 +56,7 @@ def cut_services(
     cut, ways = list[LinkDirection](), list[str]()
     for link in links:
         if link.sender not in services or link.to not in services:
-            cut += (
-                [link] if NODE_NAME.fullmatch(link.sender) or NODE_NAME.fullmatch(link.to) else []
-            )
+            cut += [link] if link.sender in nodes or link.to in nodes else []
             continue
         sender, to = services[link.sender], services[link.to]
         relayed = (sender.ports or to.ports) and not (sender.outside or to.outside)
