@@ -13,7 +13,7 @@ from tests.support.control_plane import DEADLINE_S, NEEDS_ALL, SEARCH_PATH
 from tests.support.live_cluster import processes_in
 from tests.support.process_end import wait_ended
 
-pytestmark = [pytest.mark.e2e, NEEDS_ALL]
+pytestmark = [pytest.mark.e2e, pytest.mark.quiet, NEEDS_ALL]
 
 SUITE = Path(__file__).with_name("kube_fixture_suite.py")
 OTHER_CLUSTER = {"KUBECONFIG": str(NOWHERE), "KUBERNETES_SERVICE_HOST": ""}
