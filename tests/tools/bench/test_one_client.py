@@ -17,11 +17,11 @@ from conclave.tools.bench.side import EtcdSide
 FAST = ["--unsafe-no-fsync"]
 
 
-@pytest.mark.parametrize("work", ["put", "transaction"])
+@pytest.mark.parametrize(("work", "seconds"), [("put", 0.0), ("transaction", 0.3)])
 @pytest.mark.e2e
-def test_every_member_gets_writes_and_every_watcher_sees_them(work: Work) -> None:
+def test_every_member_gets_writes_and_every_watcher_sees_them(work: Work, seconds: float) -> None:
     with EtcdSide(FAST) as side:
-        waits = run_one_client(side.endpoints, work, 0.3, b"one/", watched=True)
+        waits = run_one_client(side.endpoints, work, seconds, b"one/", watched=True)
 
         with EtcdClient(side.endpoints) as client:
             found = client.range(rpc.RangeRequest(key=b"one/", range_end=b"one0"))
