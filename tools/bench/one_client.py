@@ -175,7 +175,7 @@ async def _write(
         for member in members:
             member.write = write
         sent = time.perf_counter()
-        if sent > until:
+        if sent > until and number >= len(members):
             break
         next(turns).request(path, request)
         await write.wait()
