@@ -16,7 +16,11 @@ from tests.support.terminal import Terminal
 
 COMMAND_S = 300.0
 """Only ends a hang, also on a busy machine."""
-DRILL = "steady: {for: 0s, operations_min: 1/s, patience: 1m}\nsteps: [{sleep: 500ms}]\n"
+DRILL = """
+workload: {rate: 50/s}
+steady: {for: 0s, operations_min: 1/s, patience: 1m}
+steps: [{sleep: 500ms}]
+"""
 
 
 class Tour:
@@ -79,6 +83,7 @@ class Tour:
         self._conclave(environment, "restart", "n2")
 
     def _run_service_and_drill(self, environment: Environment) -> None:
+        self._conclave(environment, "start", "down")  # no drill begins beside a dead node
         python = environment.program("python")
         served = f"{python} -m http.server {{port}}"
         self._conclave(environment, "service", "add", "web", "--run", served)
