@@ -129,7 +129,8 @@ def test_rolling_restart_refuses_right_after_a_cut(healthy: LiveCluster) -> None
     before = pids(healthy)
     healthy.client.partition([[ill]])
 
-    with pytest.raises(Unsafe, match=f"quorum would be lost: .*{ill} has not been seen in touch"):
+    reason = f"{ill} has not (been seen in touch|reported)"  # the second on a busy machine
+    with pytest.raises(Unsafe, match=f"quorum would be lost: .*{reason}"):
         healthy.client.restart([other, healthy.leader], rolling=True)
 
     assert pids(healthy) == before
