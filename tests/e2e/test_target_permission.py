@@ -118,8 +118,11 @@ def test_plan_shows_all_that_may_happen(operator: Operator) -> None:
     assert "del --prefix" not in asked.stderr
 
 
-def test_quorum_stays_without_a_flag(operator: Operator) -> None:
-    ended = operator.run(operator.drill({"pause": "any-follower"}, {"kill": "any-follower"}))
+def test_quorum_stays_without_a_flag(operator: Operator, staging: Staging) -> None:
+    leader = staging.leader()
+    one, other = (name for name in staging.names if name != leader)
+
+    ended = operator.run(operator.drill({"pause": one}, {"kill": other}))
     refused = operator.run(operator.drill({"kill": "majority"}))
 
     assert (ended.code, "1 of 3 members would be left" in ended.reasons) == (Exit.ABORTED, True)
