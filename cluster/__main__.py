@@ -187,9 +187,9 @@ def run(content: int, progress: int, launched_at: float) -> int:
     zygote.start(by_fork=True)
     name_process("conclave")
     gc.disable()  # until all modules are loaded
-    from conclave.cluster.config import ClusterConfig
     from conclave.cluster.daemon import daemon
     from conclave.cluster.management.program import NODE, etcd_program, target_program
+    from conclave.cluster.settings.config import ClusterConfig
     from conclave.node.unsynced import skip_syncs
 
     gc.freeze()

@@ -13,24 +13,24 @@ TYPE_CHECKING = False  # typing has it too, and costs each start of Python its i
 if TYPE_CHECKING:
     from conclave.cluster.client.api import Cluster as Cluster
     from conclave.cluster.client.async_api import AsyncCluster as AsyncCluster
-    from conclave.cluster.config import ClusterConfig as ClusterConfig
-    from conclave.cluster.errors import BadRequest as BadRequest
-    from conclave.cluster.errors import ClusterError as ClusterError
-    from conclave.cluster.errors import Conflict as Conflict
-    from conclave.cluster.errors import Degraded as Degraded
-    from conclave.cluster.errors import Forbidden as Forbidden
-    from conclave.cluster.errors import Held as Held
-    from conclave.cluster.errors import Inconsistent as Inconsistent
-    from conclave.cluster.errors import NoSuchNode as NoSuchNode
-    from conclave.cluster.errors import NotReady as NotReady
-    from conclave.cluster.errors import NotRunning as NotRunning
-    from conclave.cluster.errors import OutcomeUnknown as OutcomeUnknown
-    from conclave.cluster.errors import PartlyDone as PartlyDone
-    from conclave.cluster.errors import PortHeld as PortHeld
-    from conclave.cluster.errors import StartFailed as StartFailed
-    from conclave.cluster.errors import Stopping as Stopping
-    from conclave.cluster.errors import WaitTimeout as WaitTimeout
-    from conclave.cluster.tls import ClusterTls as ClusterTls
+    from conclave.cluster.model.errors import BadRequest as BadRequest
+    from conclave.cluster.model.errors import ClusterError as ClusterError
+    from conclave.cluster.model.errors import Conflict as Conflict
+    from conclave.cluster.model.errors import Degraded as Degraded
+    from conclave.cluster.model.errors import Forbidden as Forbidden
+    from conclave.cluster.model.errors import Held as Held
+    from conclave.cluster.model.errors import Inconsistent as Inconsistent
+    from conclave.cluster.model.errors import NoSuchNode as NoSuchNode
+    from conclave.cluster.model.errors import NotReady as NotReady
+    from conclave.cluster.model.errors import NotRunning as NotRunning
+    from conclave.cluster.model.errors import OutcomeUnknown as OutcomeUnknown
+    from conclave.cluster.model.errors import PartlyDone as PartlyDone
+    from conclave.cluster.model.errors import PortHeld as PortHeld
+    from conclave.cluster.model.errors import StartFailed as StartFailed
+    from conclave.cluster.model.errors import Stopping as Stopping
+    from conclave.cluster.model.errors import WaitTimeout as WaitTimeout
+    from conclave.cluster.settings.config import ClusterConfig as ClusterConfig
+    from conclave.cluster.settings.tls import ClusterTls as ClusterTls
     from conclave.tools.drill.errors import BadDrill as BadDrill
     from conclave.tools.drill.errors import NoLoad as NoLoad
     from conclave.tools.drill.errors import NotSteady as NotSteady
@@ -41,12 +41,12 @@ if TYPE_CHECKING:
 _MODULES = {
     "conclave.cluster.client.api": "Cluster",
     "conclave.cluster.client.async_api": "AsyncCluster",
-    "conclave.cluster.config": "ClusterConfig",
-    "conclave.cluster.errors": (
+    "conclave.cluster.settings.config": "ClusterConfig",
+    "conclave.cluster.model.errors": (
         "BadRequest ClusterError Conflict Degraded Forbidden Held Inconsistent NoSuchNode NotReady "
         "NotRunning OutcomeUnknown PartlyDone PortHeld StartFailed Stopping WaitTimeout"
     ),
-    "conclave.cluster.tls": "ClusterTls",
+    "conclave.cluster.settings.tls": "ClusterTls",
     "conclave.tools.drill.errors": "BadDrill NoLoad NotSteady StepFailed",
     "conclave.tools.drill.load": "DrillCluster",
     "conclave.tools.drill.run.script": "drill",

@@ -8,7 +8,15 @@ Each key has the old and the present package. A module without `=` has kept its 
 from __future__ import annotations
 
 _PACKAGES = {
-    ("cluster", "cluster"): "beginning=engine_defaults way=link_selector",
+    ("cluster", "cluster"): "environment=host",
+    ("cluster", "cluster.host"): "event log_file places reports",
+    ("cluster", "cluster.model"): (
+        "document errors link_selector selector service_settings state way=link_selector"
+    ),
+    ("cluster", "cluster.settings"): (
+        "beginning=engine_defaults certificate config engine_defaults limits reach tls variables"
+    ),
+    ("cluster.environment", "cluster.host"): "exit_message installation ownership refusal",
     ("cluster", "cluster.client"): (
         "api async_api client exchange=unix_http handle keyspace=contents launch "
         "witness=diagnostics"
@@ -36,7 +44,7 @@ _PACKAGES = {
     ("cluster.services", "cluster.management"): "commands=process_commands",
     ("cluster.management", "cluster.management"): "node_commands=commands",
     ("cluster.supervisor", "cluster.process"): "throttle usage",
-    ("cluster.engine", "cluster"): "beginning=engine_defaults",
+    ("cluster.engine", "cluster.settings"): "beginning=engine_defaults",
     ("cluster.engine", "cluster.engine"): "conduit=relay_connection entry=child_main",
     ("node", "node.auth"): "jwt_tokens passwords tokens",
     ("node", "node.client"): "client=etcd_client client_link=connection",

@@ -10,12 +10,12 @@ from pathlib import Path
 from typing import Any, Self
 
 from conclave.cluster.client.api import Cluster
-from conclave.cluster.config import ClusterConfig
 from conclave.cluster.directories.known_clusters import describe
-from conclave.cluster.document import Event
-from conclave.cluster.errors import ClusterError
-from conclave.cluster.event import read_events
-from conclave.cluster.log_file import last_lines
+from conclave.cluster.host.event import read_events
+from conclave.cluster.host.log_file import last_lines
+from conclave.cluster.model.document import Event
+from conclave.cluster.model.errors import ClusterError
+from conclave.cluster.settings.config import ClusterConfig
 from conclave.tools.drill.load import DrillCluster
 from conclave.tools.view.event_view import event_line
 from conclave.tools.view.log_view import log_text, merged

@@ -40,7 +40,8 @@ from conclave.cluster.client.handle import (
     seconds,
 )
 from conclave.cluster.client.service_handle import ServiceHandle
-from conclave.cluster.document import (
+from conclave.cluster.host.log_file import last_lines
+from conclave.cluster.model.document import (
     Event,
     FaultDocument,
     HealthDocument,
@@ -51,11 +52,10 @@ from conclave.cluster.document import (
     TlsDocument,
     WrongAnswer,
 )
-from conclave.cluster.engine_defaults import default_config
-from conclave.cluster.errors import NoSuchNode, NotRunning, WaitTimeout
-from conclave.cluster.link_selector import is_link
-from conclave.cluster.log_file import last_lines
-from conclave.cluster.variables import program_variables
+from conclave.cluster.model.errors import NoSuchNode, NotRunning, WaitTimeout
+from conclave.cluster.model.link_selector import is_link
+from conclave.cluster.settings.engine_defaults import default_config
+from conclave.cluster.settings.variables import program_variables
 
 if TYPE_CHECKING:
     from conclave.cluster.client.kube import KubeControlPlane
@@ -201,7 +201,7 @@ class Cluster(Nodes):
             BadRequest, StartFailed, WaitTimeout: with the reason and the end of the log.
         """
         # Imported here: most programs start no services.
-        from conclave.cluster.service_settings.declaration import declare
+        from conclave.cluster.model.service_settings.declaration import declare
 
         keys |= {"run": run, "container": container, "port": port, "env": dict(env or {})}
         keys |= {"directory": os.fspath(directory), "depends_on": depends_on}

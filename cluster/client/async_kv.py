@@ -16,8 +16,8 @@ from concurrent.futures import Future
 from functools import partial, wraps
 from typing import Any, Concatenate, ParamSpec, Self, TypeVar
 
-from conclave.cluster.client.async_api import AsyncResource, in_thread, start_thread
 from conclave.cluster.client.kv import KeyValues
+from conclave.cluster.client.threads import AsyncResource, in_thread, start_thread
 from conclave.cluster.client.watcher import Change, Watcher
 
 P = ParamSpec("P")

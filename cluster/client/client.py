@@ -33,10 +33,10 @@ from conclave.cluster.directories.known_clusters import (
     usual_socket,
 )
 from conclave.cluster.directories.removal import remove
-from conclave.cluster.errors import BadRequest, Held, Unreachable, WaitTimeout
+from conclave.cluster.model.errors import BadRequest, Held, Unreachable, WaitTimeout
 
 if TYPE_CHECKING:
-    from conclave.cluster.document import (
+    from conclave.cluster.model.document import (
         Affected,
         AnswersDocument,
         ConditionMet,
@@ -55,7 +55,7 @@ if TYPE_CHECKING:
         Sample,
         StatusDocument,
     )
-    from conclave.cluster.service_settings import ServiceSettings
+    from conclave.cluster.model.service_settings import ServiceSettings
 
 __all__ = ["ClusterClient", "KnownCluster", "known_clusters", "launch", "remove"]
 
@@ -374,7 +374,7 @@ class ClusterClient:
         # Imported here: a command without services does not need them.
         import msgspec
 
-        from conclave.cluster.variables import caller_variables
+        from conclave.cluster.settings.variables import caller_variables
 
         deadline_ms = int(settings.ready_timeout_ms) + SERVICE_MS
         # Without defaults, which a supervisor of an earlier version may not know.

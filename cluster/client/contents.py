@@ -10,8 +10,8 @@ from contextlib import suppress
 
 from conclave.cluster.client.etcd_access import open_client, serving_endpoints
 from conclave.cluster.client.permission import check_owned
-from conclave.cluster.document import NodeDocument, StatusDocument
-from conclave.cluster.errors import ClusterError, Inconsistent, WaitTimeout
+from conclave.cluster.model.document import NodeDocument, StatusDocument
+from conclave.cluster.model.errors import ClusterError, Inconsistent, WaitTimeout
 from conclave.node.client.etcd_client import CallFailed, ClientError, EtcdClient
 from conclave.node.proto import rpc
 from conclave.transport.grpc import Status

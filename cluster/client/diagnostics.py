@@ -11,9 +11,9 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from conclave.cluster.client.client import ClusterClient
-from conclave.cluster.document import NodeDocument, StatusDocument
-from conclave.cluster.errors import ClusterError, WaitTimeout
-from conclave.cluster.log_file import last_lines
+from conclave.cluster.host.log_file import last_lines
+from conclave.cluster.model.document import NodeDocument, StatusDocument
+from conclave.cluster.model.errors import ClusterError, WaitTimeout
 
 LINES = 5
 

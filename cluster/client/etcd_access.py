@@ -10,17 +10,16 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 
-from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.client.permission import client_for
-from conclave.cluster.document import StatusDocument
-from conclave.cluster.errors import (
+from conclave.cluster.model.document import StatusDocument
+from conclave.cluster.model.errors import (
     USER_NAME_EMPTY,
     BadRequest,
     ClusterError,
     Degraded,
     OutcomeUnknown,
 )
-from conclave.cluster.tls import files_of
+from conclave.cluster.settings.tls import files_of
 from conclave.node.client.etcd_client import (
     AnswerLost,
     CallFailed,
@@ -45,15 +44,13 @@ def open_client(
     return client_for(status, endpoints, timeout_s=timeout_s, tls=files_of(status), token=token)
 
 
-def connect(cluster: ClusterClient, status: StatusDocument, timeout_s: float) -> EtcdClient:
+def connect(status: StatusDocument, token: str, timeout_s: float) -> EtcdClient:
     """A client of the members that serve by this status, the leader first.
 
     Raises:
         Degraded: no member serves.
     """
-    return open_client(
-        status, serving_endpoints(status), token=cluster.token(), timeout_s=timeout_s
-    )
+    return open_client(status, serving_endpoints(status), token=token, timeout_s=timeout_s)
 
 
 def serving_endpoints(status: StatusDocument) -> list[str]:

@@ -28,7 +28,7 @@ from threading import Lock
 from typing import Any
 
 from conclave import syscalls
-from conclave.cluster.errors import StartFailed
+from conclave.cluster.model.errors import StartFailed
 from conclave.start import python_command
 
 INHERITED = frozenset(

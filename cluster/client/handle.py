@@ -18,9 +18,14 @@ from typing import Concatenate, ParamSpec, Self, TypeAlias, TypeVar
 
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.client.diagnostics import with_diagnostics
-from conclave.cluster.document import DiskFailure, FailpointAction, FaultsChanged, NodeDocument
-from conclave.cluster.errors import NoSuchNode, NotRunning, WaitTimeout
-from conclave.cluster.log_file import size_of, text_after
+from conclave.cluster.host.log_file import size_of, text_after
+from conclave.cluster.model.document import (
+    DiskFailure,
+    FailpointAction,
+    FaultsChanged,
+    NodeDocument,
+)
+from conclave.cluster.model.errors import NoSuchNode, NotRunning, WaitTimeout
 from conclave.node.options.go_duration import go_duration
 
 P = ParamSpec("P")

@@ -25,14 +25,14 @@ from typing import TYPE_CHECKING, Any, Final, Self
 from conclave.cluster.client.handle import Duration, seconds
 from conclave.cluster.client.kube_objects import OBJECTS, Objects
 from conclave.cluster.client.kube_restore import CONTROLLER_MANAGER, Restorer
-from conclave.cluster.errors import (
+from conclave.cluster.model.errors import (
     BadRequest,
     ClusterError,
     NotRunning,
     StartFailed,
     WaitTimeout,
 )
-from conclave.cluster.variables import PROGRAMS_KUBECONFIG
+from conclave.cluster.settings.variables import PROGRAMS_KUBECONFIG
 from conclave.start import python_command
 
 if TYPE_CHECKING:

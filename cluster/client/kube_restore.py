@@ -31,7 +31,7 @@ from conclave.cluster.client.kube_objects import (
     changes_to,
     newer_events,
 )
-from conclave.cluster.errors import WaitTimeout
+from conclave.cluster.model.errors import WaitTimeout
 
 if TYPE_CHECKING:
     from conclave.cluster.client.api import Cluster

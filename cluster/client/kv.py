@@ -21,7 +21,7 @@ from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.client.etcd_access import CALL_S, cluster_errors, connect
 from conclave.cluster.client.handle import TIMEOUT_S, Duration, seconds
 from conclave.cluster.client.watcher import Watcher
-from conclave.cluster.errors import BadRequest
+from conclave.cluster.model.errors import BadRequest
 from conclave.node.client.etcd_client import EtcdClient
 from conclave.node.machine.interval import prefix_range
 from conclave.node.proto import rpc
@@ -76,7 +76,7 @@ class KeyValues:
         """Write many keys fast, in several transactions. `timeout` is for each."""
         status = self._cluster.status()
         keys_max = int(status["settings"].get("max-txn-ops", TXN_OPS_MAX))
-        client = connect(self._cluster, status, seconds(timeout))
+        client = connect(status, self._cluster.token(), seconds(timeout))
         with cluster_errors("update", writes=True), client:
             for batch in _batches(_puts(pairs, lease), keys_max):
                 client.txn(rpc.TxnRequest(success=batch))
@@ -178,7 +178,7 @@ class KeyValues:
             yield client
 
     def _connect(self, timeout: Duration) -> EtcdClient:
-        return connect(self._cluster, self._cluster.status(), seconds(timeout))
+        return connect(self._cluster.status(), self._cluster.token(), seconds(timeout))
 
 
 def _look_s(timeout: Duration) -> float:

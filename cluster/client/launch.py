@@ -23,15 +23,12 @@ from conclave.cluster.client.unix_http import request_json
 from conclave.cluster.directories.foreign import refuse_etcd
 from conclave.cluster.directories.known_clusters import belongs_to, custom_directory, holder
 from conclave.cluster.directories.removal import holds_cluster, own_paths, remove_data
-from conclave.cluster.environment.ownership import (
-    is_trusted,
-    make_folder,
-    open_log,
-    private_folder,
-    user_name,
-)
-from conclave.cluster.environment.refusal import explained, usable
-from conclave.cluster.errors import (
+from conclave.cluster.host.accounts import is_trusted, user_name
+from conclave.cluster.host.log_file import last_lines
+from conclave.cluster.host.ownership import make_folder, open_log, private_folder
+from conclave.cluster.host.places import HOMELESS, data_root, read_json
+from conclave.cluster.host.refusal import explained, usable
+from conclave.cluster.model.errors import (
     ClusterError,
     Conflict,
     Held,
@@ -41,13 +38,11 @@ from conclave.cluster.errors import (
     WaitTimeout,
     error_from,
 )
-from conclave.cluster.log_file import last_lines
-from conclave.cluster.places import HOMELESS, data_root, read_json
 from conclave.node.kernel import LOOPBACK_FIX, loopback_refusal, readable, refusal
 
 if TYPE_CHECKING:
-    from conclave.cluster.config import ClusterConfig, ClusterPaths
-    from conclave.cluster.document import Progress
+    from conclave.cluster.model.document import Progress
+    from conclave.cluster.settings.config import ClusterConfig, ClusterPaths
 
 # Imports of `cluster.config` stand inside functions: most commands use a running cluster, and need
 # no settings.
@@ -81,7 +76,7 @@ def launch(
         WaitTimeout: the cluster was not ready in time.
     """
     from conclave.cluster.client import fork_server
-    from conclave.cluster.config import paths_of
+    from conclave.cluster.settings.config import paths_of
 
     config = located(config)
     paths = paths_of(config)
@@ -200,7 +195,7 @@ def _check_directory(config: ClusterConfig, paths: ClusterPaths) -> None:
 def _already_up(config: ClusterConfig, paths: ClusterPaths, deadline: float) -> Progress | None:
     """The progress of a cluster that already runs; None = it does not. Starts nodes that are
     down."""
-    from conclave.cluster.config import check_beginning, load
+    from conclave.cluster.settings.config import check_beginning, load
 
     began = time.monotonic()
     try:

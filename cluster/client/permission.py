@@ -15,8 +15,8 @@ from typing import Any, Final
 
 import msgspec
 
-from conclave.cluster.document import StatusDocument, TargetDocument
-from conclave.cluster.errors import Unsafe
+from conclave.cluster.model.document import StatusDocument, TargetDocument
+from conclave.cluster.model.errors import Unsafe
 from conclave.node.client.etcd_client import EtcdClient
 from conclave.node.machine.interval import prefix_range
 from conclave.node.proto import rpc

@@ -13,8 +13,8 @@ from typing import Self
 
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.client.handle import ProcessHandle
-from conclave.cluster.document import OutageDocument, ServiceDocument, service_rows
-from conclave.cluster.errors import NoSuchNode
+from conclave.cluster.model.document import OutageDocument, ServiceDocument, service_rows
+from conclave.cluster.model.errors import NoSuchNode
 
 
 class ServiceHandle(ProcessHandle):

@@ -17,8 +17,8 @@ from typing import Self
 
 from conclave import syscalls
 from conclave.cluster.directories.known_clusters import KnownCluster, holder
-from conclave.cluster.environment.ownership import peer_credentials
-from conclave.cluster.errors import Held, NotRunning, WaitTimeout
+from conclave.cluster.host.ownership import peer_credentials
+from conclave.cluster.model.errors import Held, NotRunning, WaitTimeout
 from conclave.node.kernel import readable
 
 POLL_S = 0.02

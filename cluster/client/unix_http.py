@@ -16,11 +16,18 @@ from shlex import quote
 from typing import Any, BinaryIO
 
 from conclave.cluster.directories.known_clusters import holder
-from conclave.cluster.environment import exit_message
-from conclave.cluster.environment.ownership import is_trusted, peer_uid, user_name
-from conclave.cluster.environment.refusal import refusal
-from conclave.cluster.errors import ClusterError, Forbidden, NotRunning, WaitTimeout, error_from
-from conclave.cluster.places import SOCKET_PATH_MAX
+from conclave.cluster.host import exit_message
+from conclave.cluster.host.accounts import is_trusted, user_name
+from conclave.cluster.host.ownership import peer_uid
+from conclave.cluster.host.places import SOCKET_PATH_MAX
+from conclave.cluster.host.refusal import refusal
+from conclave.cluster.model.errors import (
+    ClusterError,
+    Forbidden,
+    NotRunning,
+    WaitTimeout,
+    error_from,
+)
 
 LINE_BYTES_MAX = 64 * 1024
 FORBIDDEN = 403

@@ -12,7 +12,7 @@ from typing import Final, Self
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.client.diagnostics import with_diagnostics
 from conclave.cluster.client.etcd_access import CALL_S, cluster_errors, connect
-from conclave.cluster.errors import ClusterError, Conflict, Degraded, WaitTimeout
+from conclave.cluster.model.errors import ClusterError, Conflict, Degraded, WaitTimeout
 from conclave.node.proto import rpc
 
 LOOK_S: Final = 0.1
@@ -128,7 +128,7 @@ class Watcher:
         request = rpc.WatchCreateRequest(
             key=key, range_end=range_end, start_revision=self._after + 1
         )
-        with cluster_errors("watch"), connect(self._cluster, status, CALL_S) as client:
+        with cluster_errors("watch"), connect(status, self._cluster.token(), CALL_S) as client:
             self._responses = client.watch(request, idle_s=LOOK_S)
             created = next(self._responses)
             # After the start: a restore after this read ends the connection of the watch.

@@ -27,24 +27,15 @@ from typing import TYPE_CHECKING, Any
 
 from msgspec.structs import asdict
 
-from conclave.cluster import config as configuration
-from conclave.cluster.config import ANY_PORTS, ClusterConfig, ClusterPaths, Identity, node_number
 from conclave.cluster.daemon.directory import ClaimedDirectories, remove_recreated_logs
 from conclave.cluster.daemon.startup import ProgressPipe, Startup
 from conclave.cluster.dashboard.command import DashboardCommand
-from conclave.cluster.document import (
-    HISTORY_SCHEMA,
-    HealthDocument,
-    HistoryDocument,
-    StatusDocument,
-)
 from conclave.cluster.engine.own import Engine
 from conclave.cluster.engine.service_relay import ServiceRelay
-from conclave.cluster.environment import exit_message
-from conclave.cluster.environment.refusal import limit_behind, unusable, with_limit
-from conclave.cluster.errors import BadRequest, ClusterError, StartFailed, WaitTimeout
-from conclave.cluster.event import EventLog, read_events
-from conclave.cluster.log_file import last_lines
+from conclave.cluster.host import exit_message
+from conclave.cluster.host.event import EventLog, read_events
+from conclave.cluster.host.log_file import last_lines
+from conclave.cluster.host.refusal import limit_behind, unusable, with_limit
 from conclave.cluster.management import parts
 from conclave.cluster.management.caches import restart_caches
 from conclave.cluster.management.cluster_commands import ClusterCommands
@@ -58,23 +49,39 @@ from conclave.cluster.management.program import NODE, Program
 from conclave.cluster.management.registry import NodeRegistry
 from conclave.cluster.management.saved_states import SavedStates
 from conclave.cluster.management.service_commands import ServiceCommands
+from conclave.cluster.model.document import (
+    HISTORY_SCHEMA,
+    HealthDocument,
+    HistoryDocument,
+    StatusDocument,
+)
+from conclave.cluster.model.errors import BadRequest, ClusterError, StartFailed, WaitTimeout
+from conclave.cluster.model.names import node_number
+from conclave.cluster.model.state import LIVE
 from conclave.cluster.process.forker import Forker
 from conclave.cluster.process.orphans import Orphans
 from conclave.cluster.process.usage import NOTHING, Meter, Usage
 from conclave.cluster.process.zygote import ForkedChild, Zygote, become_subreaper
-from conclave.cluster.reach import Reach, reach_of
 from conclave.cluster.resources.ports import Reservation, choose
 from conclave.cluster.resources.served_nodes import ServedNodes
 from conclave.cluster.services.services import Services
-from conclave.cluster.state import LIVE
+from conclave.cluster.settings import config as configuration
+from conclave.cluster.settings.config import (
+    ANY_PORTS,
+    ClusterConfig,
+    ClusterPaths,
+    Identity,
+    reach_of,
+)
+from conclave.cluster.settings.reach import Reach
+from conclave.cluster.settings.tls import Credentials, prepare
+from conclave.cluster.settings.variables import etcdctl_variables, kube_variables
 from conclave.cluster.supervisor.frame_totals import FrameTotals
 from conclave.cluster.supervisor.leadership import reigns
 from conclave.cluster.supervisor.status import status_document
 from conclave.cluster.supervisor.supervisor import Supervisor
 from conclave.cluster.supervisor.table import Node
 from conclave.cluster.supervisor.trend import EVERY_S, Trend
-from conclave.cluster.tls import Credentials, prepare
-from conclave.cluster.variables import etcdctl_variables, kube_variables
 from conclave.node.errors import ConfigError
 from conclave.node.log_file import recreate_log_file
 from conclave.transport.shared_memory.document import DocumentWriter

@@ -18,14 +18,19 @@ from dataclasses import replace
 from pathlib import Path
 
 from conclave.cluster.client.launch import make_data_folder
-from conclave.cluster.config import ClusterConfig, ClusterPaths
 from conclave.cluster.directories.known_clusters import holder
 from conclave.cluster.directories.removal import remove_data, remove_location_file
-from conclave.cluster.environment import exit_message
-from conclave.cluster.environment.ownership import make_folder, private_folder
-from conclave.cluster.environment.refusal import usable
-from conclave.cluster.errors import ClusterError, Held
-from conclave.cluster.places import ephemeral_location_file, location_file, read_json, write_json
+from conclave.cluster.host import exit_message
+from conclave.cluster.host.ownership import make_folder, private_folder
+from conclave.cluster.host.places import (
+    ephemeral_location_file,
+    location_file,
+    read_json,
+    write_json,
+)
+from conclave.cluster.host.refusal import usable
+from conclave.cluster.model.errors import ClusterError, Held
+from conclave.cluster.settings.config import ClusterConfig, ClusterPaths
 from conclave.transport.claim import Claim, Claimed
 
 CLAIM_LOOKS = 5

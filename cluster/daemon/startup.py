@@ -16,10 +16,10 @@ from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import Any
 
-from conclave.cluster.document import StatusDocument
-from conclave.cluster.errors import ClusterError, StartFailed, Stopping
-from conclave.cluster.log_file import last_lines
-from conclave.cluster.state import DOWN, State
+from conclave.cluster.host.log_file import last_lines
+from conclave.cluster.model.document import StatusDocument
+from conclave.cluster.model.errors import ClusterError, StartFailed, Stopping
+from conclave.cluster.model.state import DOWN, State
 from conclave.cluster.supervisor.supervisor import Supervisor
 from conclave.cluster.supervisor.table import Node
 

@@ -12,13 +12,13 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 from msgspec.structs import replace
 
-from conclave.cluster.config import ClusterPaths
-from conclave.cluster.environment.ownership import read_own
-from conclave.cluster.errors import BadRequest, ClusterError
+from conclave.cluster.host.ownership import read_own
+from conclave.cluster.host.places import write_json
 from conclave.cluster.management.commands import Commands
 from conclave.cluster.management.http import Envelope, decode
 from conclave.cluster.management.params import OpenDashboard
-from conclave.cluster.places import write_json
+from conclave.cluster.model.errors import BadRequest, ClusterError
+from conclave.cluster.settings.config import ClusterPaths
 from conclave.cluster.supervisor.supervisor import Supervisor
 from conclave.transport.http1 import Handle, Request, Responder
 from conclave.transport.tls import ClientFiles

@@ -20,7 +20,7 @@ from itertools import islice
 from pathlib import Path
 from typing import Any, Final
 
-from conclave.cluster.environment.ownership import open_trusted
+from conclave.cluster.host.ownership import open_trusted
 
 FILES_MAX: Final = 1_000
 """Files of the folder whose changes are noticed."""

@@ -22,8 +22,8 @@ import msgspec
 
 from conclave.cluster.dashboard.drill_list import DrillList
 from conclave.cluster.dashboard.reports import Reports
-from conclave.cluster.errors import BadRequest, ClusterError, Conflict
 from conclave.cluster.management.http import decode, send_error, send_json
+from conclave.cluster.model.errors import BadRequest, ClusterError, Conflict
 from conclave.start import python_command
 from conclave.transport.http1 import Request, Responder
 

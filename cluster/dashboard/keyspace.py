@@ -14,8 +14,8 @@ from typing import Final
 
 import h11
 
-from conclave.cluster.errors import BadRequest, ClusterError, Degraded, Unsafe
 from conclave.cluster.management.http import JSON_TYPE, send_error
+from conclave.cluster.model.errors import BadRequest, ClusterError, Degraded, Unsafe
 from conclave.transport.http1 import Request, Responder
 from conclave.transport.http1_client import Http1Client
 

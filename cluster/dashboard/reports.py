@@ -7,10 +7,10 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
 
-from conclave.cluster.environment.ownership import read_found
-from conclave.cluster.errors import BadRequest, NotRunning
-from conclave.cluster.places import parse_json
-from conclave.cluster.reports import REPORT, REPORT_BYTES_MAX
+from conclave.cluster.host.ownership import read_found
+from conclave.cluster.host.places import parse_json
+from conclave.cluster.host.reports import REPORT, REPORT_BYTES_MAX
+from conclave.cluster.model.errors import BadRequest, NotRunning
 
 SHOWN_MAX: Final = 50
 FILES: Final = {

@@ -28,8 +28,8 @@ from typing import Annotated, NamedTuple, TypeVar
 import msgspec
 
 from conclave.cluster.dashboard.browser_auth import NONCE_CHARS_MAX, BrowserAuth
-from conclave.cluster.errors import BadRequest, ClusterError, Conflict, Forbidden
 from conclave.cluster.management.http import decode, send_error, send_json
+from conclave.cluster.model.errors import BadRequest, ClusterError, Conflict, Forbidden
 from conclave.transport.http1 import Handle, Headers, Http1Protocol, Limits, Request, Responder
 from conclave.transport.request_memory import RequestMemory
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from conclave.cluster.errors import Conflict
+from conclave.cluster.model.errors import Conflict
 
 BACKEND = Path("snap", "db")
 """Source: etcd, server/storage/datadir: the backend is `DATA-DIR/member/snap/db`."""

@@ -14,9 +14,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Literal
 
-from conclave.cluster.environment.ownership import SAFE, is_foreign, not_ours, read_own
-from conclave.cluster.errors import Held
-from conclave.cluster.places import (
+from conclave.cluster.host.ownership import SAFE, is_foreign, not_ours, read_own
+from conclave.cluster.host.places import (
     data_root,
     ephemeral_location_file,
     inner_socket,
@@ -26,6 +25,7 @@ from conclave.cluster.places import (
     read_json,
     runtime_root,
 )
+from conclave.cluster.model.errors import Held
 
 POLL_S = 0.02
 EXIT_TIMEOUT_S = 2.0

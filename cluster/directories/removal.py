@@ -9,15 +9,15 @@ from contextlib import suppress
 from pathlib import Path
 
 from conclave.cluster.directories.known_clusters import belongs_to, expect_down, holder
-from conclave.cluster.environment.ownership import is_foreign
-from conclave.cluster.errors import ClusterError, Held
-from conclave.cluster.places import (
+from conclave.cluster.host.ownership import is_foreign
+from conclave.cluster.host.places import (
     data_root,
     ephemeral_location_file,
     location_file,
     runtime_root,
 )
-from conclave.cluster.reports import keep_reports
+from conclave.cluster.host.reports import keep_reports
+from conclave.cluster.model.errors import ClusterError, Held
 
 CLUSTER_FOLDERS = re.compile(r"n\d+|removed|saved|(tls|kube)(\.new)?|sockets|services|\.load-\w+")
 IDENTIFYING_FILES = ("cluster.json", "supervisor.lock", "supervisor.log")

@@ -9,7 +9,7 @@ import subprocess
 from importlib.util import find_spec
 from pathlib import Path
 
-from conclave.cluster.errors import StartFailed
+from conclave.cluster.model.errors import StartFailed
 
 MAGIC = b"\x7fELF"
 FLAG = re.compile(r"^\s+--([a-z0-9-]+)", re.MULTILINE)

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 
-from conclave.cluster.config import ClusterConfig
-from conclave.cluster.engine_defaults import chosen_limits
-from conclave.cluster.errors import BadRequest
+from conclave.cluster.model.errors import BadRequest
+from conclave.cluster.settings.config import ClusterConfig
+from conclave.cluster.settings.engine_defaults import chosen_limits
 from conclave.node.options.settings import flag_of
 from conclave.transport.tls import ServerFiles
 

@@ -19,23 +19,24 @@ from typing import Final
 
 import msgspec
 
-from conclave.cluster.config import ClusterConfig, ClusterPaths, Identity, node_number
 from conclave.cluster.engine.binary import find_etcd, flags_of
 from conclave.cluster.engine.child_main import MemberOrder, RelayOrder
 from conclave.cluster.engine.command import MemberAddress, chosen_flags, command
 from conclave.cluster.engine.observer import Observed, Observer, Tls
 from conclave.cluster.engine.own import Engine, Fork
 from conclave.cluster.engine.relay import Route, encode_routes
-from conclave.cluster.engine_defaults import chosen_limits
-from conclave.cluster.errors import BadRequest, StartFailed
 from conclave.cluster.faults.fault import CpuFault, InjectedFault, PauseFault
+from conclave.cluster.model.errors import BadRequest, StartFailed
+from conclave.cluster.model.names import node_number
+from conclave.cluster.model.state import State
 from conclave.cluster.process.child import REPORT_BYTES_MAX, readable, wait_exit
 from conclave.cluster.process.zygote import ForkedChild
-from conclave.cluster.reach import host_and_port, present_addresses
 from conclave.cluster.resources.node_config import NodeResources, advertised_urls
 from conclave.cluster.resources.ports import Reservation, choose_peer_ports, remember, reserve
 from conclave.cluster.resources.shared_memory import SharedMemory
-from conclave.cluster.state import State
+from conclave.cluster.settings.config import ClusterConfig, ClusterPaths, Identity
+from conclave.cluster.settings.engine_defaults import chosen_limits
+from conclave.cluster.settings.reach import host_and_port, present_addresses
 from conclave.cluster.supervisor.table import Node
 from conclave.node.faults.schema import CLIENTS, ClockFault, DiskFault, LinkFault, PointFault
 from conclave.node.options.founding_id import cluster_id, member_id

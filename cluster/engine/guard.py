@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from conclave.cluster.errors import Unsafe
-from conclave.cluster.state import State
+from conclave.cluster.model.errors import Unsafe
+from conclave.cluster.model.state import State
 from conclave.cluster.supervisor.table import Node, Table
 from conclave.node.metrics.status_page import AlarmFlag
 

@@ -14,7 +14,7 @@ from collections.abc import Callable, Collection, Mapping
 import msgspec
 
 from conclave.cluster.engine.own import Fork
-from conclave.cluster.errors import BadRequest
+from conclave.cluster.model.errors import BadRequest
 from conclave.cluster.process.attendant import OutsideOrder
 from conclave.cluster.process.outside_child import OutsideChild
 

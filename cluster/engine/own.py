@@ -14,10 +14,10 @@ from typing import TYPE_CHECKING, Protocol, TypeAlias
 
 import msgspec
 
-from conclave.cluster.config import ClusterConfig, ClusterPaths, Identity
 from conclave.cluster.faults.fault import InjectedFault
 from conclave.cluster.process.zygote import ForkedChild
 from conclave.cluster.resources.node_config import NodeResources, node_config
+from conclave.cluster.settings.config import ClusterConfig, ClusterPaths, Identity
 from conclave.cluster.supervisor.table import Node, Table
 from conclave.transport.tls import ServerFiles
 

@@ -13,9 +13,9 @@ from contextlib import suppress
 from functools import partial
 from socket import SOMAXCONN
 
-from conclave.cluster.document import Event
 from conclave.cluster.engine.relay_connection import End, RelayedConnection
 from conclave.cluster.faults.active import ActiveFaults
+from conclave.cluster.model.document import Event
 from conclave.cluster.probes.tasks import Tasks
 from conclave.cluster.services.services import Services
 from conclave.node.faults.client_links import combined

@@ -21,24 +21,24 @@ from typing import Final
 import msgspec
 
 from conclave.cluster.client.permission import Permission
-from conclave.cluster.config import ClusterConfig, ClusterPaths, Identity
 from conclave.cluster.engine.figures import alarms_of
 from conclave.cluster.engine.guard import check_hit
 from conclave.cluster.engine.member_network import MemberNetworks, isolated
 from conclave.cluster.engine.observer import Observed, Observer, Tls
 from conclave.cluster.engine.own import Engine, Fork
 from conclave.cluster.engine.target_access import DrillLock, TargetAccess
-from conclave.cluster.errors import BadRequest, Conflict, StartFailed, Unsafe
 from conclave.cluster.faults.fault import InjectedFault, PauseFault
+from conclave.cluster.model.errors import BadRequest, Conflict, StartFailed, Unsafe
+from conclave.cluster.model.state import State
 from conclave.cluster.process.attendant import Outside, OutsideOrder
 from conclave.cluster.process.outside_child import OutsideChild
 from conclave.cluster.process.shell import LOCAL
 from conclave.cluster.process.zygote import ForkedChild
 from conclave.cluster.resources.node_config import NodeResources
 from conclave.cluster.resources.ports import Reservation
-from conclave.cluster.state import State
+from conclave.cluster.settings.config import ClusterConfig, ClusterPaths, Identity
+from conclave.cluster.settings.tls import Credentials
 from conclave.cluster.supervisor.table import Node, Table
-from conclave.cluster.tls import Credentials
 from conclave.node.client.etcd_client import ClientError
 from conclave.node.faults.schema import CLIENTS, LinkFault
 from conclave.node.proto import rpc

@@ -12,7 +12,7 @@ from contextlib import suppress
 from typing import Final, TypeVar
 
 from conclave.cluster.client.permission import LOCK_KEY, OWN_KEYS, Permission
-from conclave.cluster.errors import StartFailed, Unsafe
+from conclave.cluster.model.errors import StartFailed, Unsafe
 from conclave.node.client.etcd_client import CallFailed, ClientError, EtcdClient
 from conclave.node.machine.interval import prefix_range
 from conclave.node.proto import rpc

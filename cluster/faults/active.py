@@ -19,10 +19,6 @@ from dataclasses import dataclass
 
 import msgspec
 
-from conclave.cluster.config import NODE_NAME
-from conclave.cluster.document import Event, FaultDocument
-from conclave.cluster.errors import BadRequest, Conflict
-from conclave.cluster.event import EventLog
 from conclave.cluster.faults.fault import (
     UNNUMBERED,
     CpuFault,
@@ -33,6 +29,10 @@ from conclave.cluster.faults.fault import (
     kind_of,
     members_of,
 )
+from conclave.cluster.host.event import EventLog
+from conclave.cluster.model.document import Event, FaultDocument
+from conclave.cluster.model.errors import BadRequest, Conflict
+from conclave.cluster.model.names import NODE_NAME
 from conclave.node.faults.schema import (
     CLIENTS,
     DOWN,

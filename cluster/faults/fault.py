@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final, TypeAlias
 
-from conclave.cluster.document import FaultKind
+from conclave.cluster.model.document import FaultKind
 from conclave.node.faults.schema import (
     CLIENTS,
     AnyFault,

@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Protocol
 
-from conclave.cluster.document import StatusDocument
-from conclave.cluster.errors import BadRequest, Degraded, WaitTimeout
 from conclave.cluster.management.commands import Commands, Result
 from conclave.cluster.management.condition import EventCondition, StatusCondition, parse
 from conclave.cluster.management.params import Down, Params, Resolve, Transfer, Wait
-from conclave.cluster.selector import Candidate, resolve
-from conclave.cluster.state import State
+from conclave.cluster.model.document import StatusDocument
+from conclave.cluster.model.errors import BadRequest, Degraded, WaitTimeout
+from conclave.cluster.model.selector import Candidate, resolve
+from conclave.cluster.model.state import State
 from conclave.cluster.supervisor.table import Node
 
 

@@ -12,9 +12,11 @@ from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, 
 from random import Random
 from typing import Any
 
-from conclave.cluster.document import Affected
 from conclave.cluster.engine.own import Engine, OwnEngine
-from conclave.cluster.errors import (
+from conclave.cluster.management.methods import METHODS
+from conclave.cluster.management.params import OnNodes, parse_params
+from conclave.cluster.model.document import Affected
+from conclave.cluster.model.errors import (
     BadRequest,
     ClusterError,
     Conflict,
@@ -22,13 +24,11 @@ from conclave.cluster.errors import (
     PartlyDone,
     Stopping,
 )
-from conclave.cluster.management.methods import METHODS
-from conclave.cluster.management.params import OnNodes, parse_params
+from conclave.cluster.model.selector import Candidate, resolve_all
+from conclave.cluster.model.state import DOWN, State
 from conclave.cluster.process.process import P, Process, Processes, Waves, in_waves
-from conclave.cluster.selector import Candidate, resolve_all
 from conclave.cluster.services.service import Service
 from conclave.cluster.services.services import Services
-from conclave.cluster.state import DOWN, State
 from conclave.cluster.supervisor.status import next_command
 from conclave.cluster.supervisor.supervisor import Supervisor
 from conclave.cluster.supervisor.table import Node
@@ -117,7 +117,7 @@ class Commands:
             words: whether `down` and `paused` match services too.
 
         Raises:
-            NoSuchNode, BadRequest: as `cluster.selector.resolve_all`.
+            NoSuchNode, BadRequest: as `cluster.model.selector.resolve_all`.
         """
         typed = [part.strip() for selector in selectors for part in selector.split(",")]
         parts = [name for part in typed for name in self.services.select(part)]
@@ -137,7 +137,7 @@ class Commands:
         """The nodes that selectors name.
 
         Raises:
-            NoSuchNode, BadRequest: as `cluster.selector.resolve_all`.
+            NoSuchNode, BadRequest: as `cluster.model.selector.resolve_all`.
         """
         names = resolve_all(selectors, self.candidates(), self.random)
         return [self.supervisor.nodes[name] for name in names]

@@ -12,9 +12,9 @@ import re
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from conclave.cluster.document import Event, StatusDocument, service_rows
-from conclave.cluster.errors import BadRequest
-from conclave.cluster.state import DOWN, LIVE, State
+from conclave.cluster.model.document import Event, StatusDocument, service_rows
+from conclave.cluster.model.errors import BadRequest
+from conclave.cluster.model.state import DOWN, LIVE, State
 
 COMPARE = {
     ">": operator.gt,

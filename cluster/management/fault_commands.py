@@ -13,8 +13,6 @@ from typing import Any, TypeVar
 
 import msgspec
 
-from conclave.cluster.document import CLIENT, FaultDocument, FaultsChanged, faults_document
-from conclave.cluster.errors import BadRequest, ClusterError, NoSuchNode
 from conclave.cluster.faults.fault import (
     BLOCKED,
     UNNUMBERED,
@@ -22,16 +20,6 @@ from conclave.cluster.faults.fault import (
     InjectedFault,
     NewFault,
     members_of,
-)
-from conclave.cluster.link_selector import (
-    LinkDirection,
-    between,
-    bridge,
-    is_link,
-    part,
-    quorum_left,
-    resolve_links,
-    ring,
 )
 from conclave.cluster.management.commands import Commands
 from conclave.cluster.management.params import (
@@ -48,6 +36,18 @@ from conclave.cluster.management.service_links import (
     check_links,
     cut_services,
     wrong_answers,
+)
+from conclave.cluster.model.document import CLIENT, FaultDocument, FaultsChanged, faults_document
+from conclave.cluster.model.errors import BadRequest, ClusterError, NoSuchNode
+from conclave.cluster.model.link_selector import (
+    LinkDirection,
+    between,
+    bridge,
+    is_link,
+    part,
+    quorum_left,
+    resolve_links,
+    ring,
 )
 from conclave.cluster.process.process import P, Process
 from conclave.cluster.supervisor.table import Node

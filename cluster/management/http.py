@@ -24,7 +24,11 @@ from typing import Any, Protocol, TypeVar
 
 import msgspec
 
-from conclave.cluster.document import (
+from conclave.cluster.host.event import EventLog
+from conclave.cluster.host.ownership import peer_uid
+from conclave.cluster.host.refusal import with_limit
+from conclave.cluster.management.params import Milliseconds
+from conclave.cluster.model.document import (
     EVENT_SNAPSHOT,
     Event,
     HealthDocument,
@@ -32,11 +36,7 @@ from conclave.cluster.document import (
     StatusDocument,
     faults_document,
 )
-from conclave.cluster.environment.ownership import peer_uid
-from conclave.cluster.environment.refusal import with_limit
-from conclave.cluster.errors import BadRequest, ClusterError, NoSuchNode, WaitTimeout
-from conclave.cluster.event import EventLog
-from conclave.cluster.management.params import Milliseconds
+from conclave.cluster.model.errors import BadRequest, ClusterError, NoSuchNode, WaitTimeout
 from conclave.transport.http1 import Http1Protocol, Request, Responder
 
 T = TypeVar("T")

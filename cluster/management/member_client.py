@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from conclave.cluster.errors import USER_NAME_EMPTY, ClusterError, Degraded, NotReady
+from conclave.cluster.model.errors import USER_NAME_EMPTY, ClusterError, Degraded, NotReady
 from conclave.node.client.etcd_client import CallFailed, ClientError, EtcdClient, Unreachable
 from conclave.transport.grpc import Status
 from conclave.transport.tls import ClientFiles

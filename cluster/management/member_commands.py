@@ -18,7 +18,10 @@ import time
 from collections.abc import Awaitable, Callable, Mapping
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from conclave.cluster.errors import (
+from conclave.cluster.management.commands import Commands
+from conclave.cluster.management.params import Add, Change, Defrag
+from conclave.cluster.management.registry import NodeRegistry
+from conclave.cluster.model.errors import (
     BadRequest,
     ClusterError,
     Conflict,
@@ -26,10 +29,7 @@ from conclave.cluster.errors import (
     NotReady,
     WaitTimeout,
 )
-from conclave.cluster.management.commands import Commands
-from conclave.cluster.management.params import Add, Change, Defrag
-from conclave.cluster.management.registry import NodeRegistry
-from conclave.cluster.state import DOWN, State
+from conclave.cluster.model.state import DOWN, State
 from conclave.cluster.supervisor.exit_cause import SALVAGE
 from conclave.cluster.supervisor.status import majority_is_quarantined
 from conclave.cluster.supervisor.table import Node

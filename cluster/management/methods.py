@@ -10,9 +10,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import NamedTuple
 
-from conclave.cluster import document
 from conclave.cluster.management import params
 from conclave.cluster.management.params import Params
+from conclave.cluster.model import document
 
 
 class Method(NamedTuple):
@@ -20,7 +20,7 @@ class Method(NamedTuple):
 
     params: type[Params]
     answer: type | str
-    """A TypedDict of `cluster.document`, or keys."""
+    """A TypedDict of `cluster.model.document`, or keys."""
     purpose: str = ""
     """"" = the docstring of its parameters."""
 

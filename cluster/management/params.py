@@ -14,17 +14,17 @@ from typing import Annotated, Any, TypeVar
 
 import msgspec
 
-from conclave.cluster.config import NODES_MAX
-from conclave.cluster.document import (
+from conclave.cluster.model.document import (
     DiskFailure,
     FailpointAction,
     PartitionShape,
     ProfileName,
     WrongAnswer,
 )
-from conclave.cluster.errors import BadRequest
-from conclave.cluster.selector import SELECTORS_MAX
-from conclave.cluster.service_settings import ServiceSettings
+from conclave.cluster.model.errors import BadRequest
+from conclave.cluster.model.selector import SELECTORS_MAX
+from conclave.cluster.model.service_settings import ServiceSettings
+from conclave.cluster.settings.config import NODES_MAX
 
 MILLISECONDS_MAX = 2**31 - 1
 """24 days: the longest timeout of poll(2), and so of every socket."""

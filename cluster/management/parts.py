@@ -15,9 +15,9 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from fnmatch import fnmatchcase
 from typing import Any, Final, Protocol, cast
 
-from conclave.cluster.document import Affected, FaultsChanged
-from conclave.cluster.errors import BadRequest, NoSuchNode, PartlyDone
-from conclave.cluster.service_settings import ServiceSettings
+from conclave.cluster.model.document import Affected, FaultsChanged
+from conclave.cluster.model.errors import BadRequest, NoSuchNode, PartlyDone
+from conclave.cluster.model.service_settings import ServiceSettings
 
 Call = Callable[[str, Mapping[str, Any]], Awaitable[Mapping[str, Any]]]
 VERBS: Final = frozenset(

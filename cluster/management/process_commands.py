@@ -12,7 +12,6 @@ import time
 from collections.abc import Sequence
 from typing import Protocol
 
-from conclave.cluster.errors import BadRequest, ClusterError
 from conclave.cluster.management.commands import Commands, Result, one_by_one
 from conclave.cluster.management.params import (
     Kill,
@@ -23,6 +22,7 @@ from conclave.cluster.management.params import (
     Stop,
 )
 from conclave.cluster.management.rolling import Rolling
+from conclave.cluster.model.errors import BadRequest, ClusterError
 from conclave.cluster.process.process import KILL_TIMEOUT_MS, START_TIMEOUT_MS, Process, Waves
 from conclave.cluster.services.service import Service
 from conclave.cluster.supervisor.table import Node

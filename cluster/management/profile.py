@@ -8,9 +8,9 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from conclave.cluster.config import node_number
-from conclave.cluster.document import ProfileName
-from conclave.cluster.link_selector import LinkDirection
+from conclave.cluster.model.document import ProfileName
+from conclave.cluster.model.link_selector import LinkDirection
+from conclave.cluster.model.names import node_number
 from conclave.transport.mesh.fault import Impairment
 
 LAN = Impairment(delay_ms=0.2, jitter_ms=0.1)

@@ -10,11 +10,11 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from conclave.cluster.config import ClusterConfig, ClusterPaths
 from conclave.cluster.engine.own import Engine, OwnEngine
 from conclave.cluster.process.child_main import enter
 from conclave.cluster.process.zygote import Target
 from conclave.cluster.resources.ports import Reservation
+from conclave.cluster.settings.config import ClusterConfig, ClusterPaths
 from conclave.transport.tls import ClientFiles
 
 if TYPE_CHECKING:

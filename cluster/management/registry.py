@@ -16,17 +16,24 @@ from pathlib import Path
 
 import msgspec
 
-from conclave.cluster import config as configuration
-from conclave.cluster.config import NODES_MAX, ClusterConfig, ClusterPaths, Identity, node_number
-from conclave.cluster.document import ReachDocument
 from conclave.cluster.engine.own import Engine, OwnEngine
-from conclave.cluster.environment.ownership import inner_folder
-from conclave.cluster.errors import Conflict
-from conclave.cluster.reach import LOCAL, Reach, open_to
+from conclave.cluster.host.ownership import inner_folder
+from conclave.cluster.model.document import ReachDocument
+from conclave.cluster.model.errors import Conflict
+from conclave.cluster.model.names import node_number
 from conclave.cluster.resources.node_config import NodeResources
 from conclave.cluster.resources.ports import Reservation, remember
 from conclave.cluster.resources.served_nodes import ServedNodes
 from conclave.cluster.resources.shared_memory import SharedMemory
+from conclave.cluster.settings import config as configuration
+from conclave.cluster.settings.config import (
+    NODES_MAX,
+    ClusterConfig,
+    ClusterPaths,
+    Identity,
+    open_to,
+)
+from conclave.cluster.settings.reach import LOCAL, Reach
 from conclave.cluster.supervisor.table import Node
 from conclave.node.metrics.status_page import StatusPageReader, create_page
 from conclave.transport.shared_memory.document import create_document

@@ -10,11 +10,11 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 
-from conclave.cluster.document import HealthDocument
-from conclave.cluster.errors import ClusterError, NoSuchNode, Unsafe, WaitTimeout
 from conclave.cluster.management.commands import Commands
+from conclave.cluster.model.document import HealthDocument
+from conclave.cluster.model.errors import ClusterError, NoSuchNode, Unsafe, WaitTimeout
+from conclave.cluster.model.state import State
 from conclave.cluster.process.process import START_TIMEOUT_MS
-from conclave.cluster.state import State
 from conclave.cluster.supervisor.table import Node
 
 

@@ -26,15 +26,16 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
-from conclave.cluster.config import ClusterPaths
-from conclave.cluster.environment.ownership import inner_folder
-from conclave.cluster.environment.refusal import refusal, usable
-from conclave.cluster.errors import BadRequest, Conflict, Degraded
+from conclave.cluster.host.ownership import inner_folder
+from conclave.cluster.host.places import read_json, write_json
+from conclave.cluster.host.refusal import refusal, usable
 from conclave.cluster.management.commands import Commands
 from conclave.cluster.management.params import SavedState
 from conclave.cluster.management.registry import NodeRegistry
-from conclave.cluster.places import NAME, read_json, write_json
-from conclave.cluster.state import State
+from conclave.cluster.model.errors import BadRequest, Conflict, Degraded
+from conclave.cluster.model.names import NAME
+from conclave.cluster.model.state import State
+from conclave.cluster.settings.config import ClusterPaths
 from conclave.cluster.supervisor.supervisor import Supervisor
 from conclave.store.directory import sync_path
 

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from typing import Any
 
-from conclave.cluster.document import AnswersDocument, PromisesDocument
-from conclave.cluster.errors import BadRequest, NoSuchNode
 from conclave.cluster.management.commands import Commands, Result
 from conclave.cluster.management.params import (
     AddService,
@@ -14,6 +12,8 @@ from conclave.cluster.management.params import (
     ServiceAnswers,
     ServicePromises,
 )
+from conclave.cluster.model.document import AnswersDocument, PromisesDocument
+from conclave.cluster.model.errors import BadRequest, NoSuchNode
 from conclave.cluster.services.group import Group
 from conclave.cluster.services.service import Service
 

@@ -8,14 +8,14 @@ from secrets import token_hex
 import psutil
 from msgspec.structs import replace
 
-from conclave.cluster.document import NOT_CUT, WrongAnswer
-from conclave.cluster.errors import BadRequest
 from conclave.cluster.faults.fault import NewFault
-from conclave.cluster.link_selector import LinkDirection
 from conclave.cluster.management.params import Link
+from conclave.cluster.model.document import NOT_CUT, WrongAnswer
+from conclave.cluster.model.errors import BadRequest
+from conclave.cluster.model.link_selector import LinkDirection
+from conclave.cluster.model.state import State
 from conclave.cluster.services.service import Service
 from conclave.cluster.services.services import Services
-from conclave.cluster.state import State
 from conclave.node.faults.schema import CLIENTS, LinkFault
 from conclave.node.faults.tickets import TICKETS_MAX
 

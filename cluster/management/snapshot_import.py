@@ -14,12 +14,12 @@ from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 
-from conclave.cluster import config as configuration
-from conclave.cluster.config import ClusterPaths
-from conclave.cluster.document import StatusDocument
-from conclave.cluster.environment.refusal import refusal
-from conclave.cluster.errors import BadRequest, Conflict
+from conclave.cluster.host.refusal import refusal
 from conclave.cluster.management.saved_states import IMPORTED, check_engine, describe
+from conclave.cluster.model.document import StatusDocument
+from conclave.cluster.model.errors import BadRequest, Conflict
+from conclave.cluster.settings import config as configuration
+from conclave.cluster.settings.config import ClusterPaths
 from conclave.node.errors import ConfigError
 from conclave.node.raft.message import ConfState
 from conclave.node.raft.storage import FOUNDING_INDEX, FOUNDING_TERM

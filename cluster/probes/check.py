@@ -10,9 +10,9 @@ from contextlib import suppress
 from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
+from conclave.cluster.model.service_settings import Check, command_text, filled
+from conclave.cluster.model.service_settings.settings import NO_PLACES
 from conclave.cluster.probes.own_pause import OwnPauses
-from conclave.cluster.service_settings import Check, command_text, filled
-from conclave.cluster.service_settings.settings import NO_PLACES
 
 if TYPE_CHECKING:
     import ssl

@@ -18,13 +18,13 @@ from itertools import count
 from secrets import randbelow
 from typing import Final, TypeVar
 
-from conclave.cluster.document import FreshAnswer
-from conclave.cluster.errors import ClusterError
+from conclave.cluster.model.document import FreshAnswer
+from conclave.cluster.model.errors import ClusterError
+from conclave.cluster.model.service_settings.settings import VALUE, Check, Fresh
 from conclave.cluster.probes.own_pause import OwnPauses
 from conclave.cluster.probes.prober import ANSWERS_KEPT
 from conclave.cluster.probes.replicas import Replicas, ask_all
 from conclave.cluster.probes.tasks import Tasks
-from conclave.cluster.service_settings.settings import VALUE, Check, Fresh
 from conclave.node.client.etcd_client import CallFailed, ClientError, EtcdClient
 from conclave.node.proto import rpc
 from conclave.transport.grpc import Status

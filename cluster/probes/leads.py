@@ -6,13 +6,13 @@ import asyncio
 from collections import deque
 from collections.abc import Callable
 
-from conclave.cluster.document import LeadsAnswer
+from conclave.cluster.model.document import LeadsAnswer
+from conclave.cluster.model.service_settings import Check
 from conclave.cluster.probes.check import CheckFailed
 from conclave.cluster.probes.own_pause import OwnPauses
 from conclave.cluster.probes.prober import ANSWERS_KEPT
 from conclave.cluster.probes.replicas import Replicas
 from conclave.cluster.probes.tasks import Tasks
-from conclave.cluster.service_settings import Check
 
 
 class LeadsProbe:

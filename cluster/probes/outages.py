@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
-from conclave.cluster.document import OutageDocument
+from conclave.cluster.model.document import OutageDocument
 
 OUTAGES_KEPT = 1_000
 

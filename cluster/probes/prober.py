@@ -18,13 +18,13 @@ from functools import partial
 from operator import itemgetter
 from typing import Any, Final
 
-from conclave.cluster.document import ProbeAnswer
-from conclave.cluster.event import EventLog
+from conclave.cluster.host.event import EventLog
+from conclave.cluster.model.document import ProbeAnswer
+from conclave.cluster.model.service_settings import Check
 from conclave.cluster.probes.check import CheckFailed
 from conclave.cluster.probes.outages import Outages
 from conclave.cluster.probes.own_pause import OwnPauses
 from conclave.cluster.probes.tasks import Tasks
-from conclave.cluster.service_settings import Check
 
 OUTAGES_SHOWN: Final = 10
 ANSWERS_KEPT: Final = 100_000

@@ -11,11 +11,11 @@ from collections import Counter
 from itertools import count
 from typing import Final
 
-from conclave.cluster.document import WriteResult
+from conclave.cluster.model.document import WriteResult
+from conclave.cluster.model.service_settings.settings import ID, Check, Writes
 from conclave.cluster.probes.check import CheckFailed
 from conclave.cluster.probes.own_pause import OwnPauses
 from conclave.cluster.probes.replicas import Replicas
-from conclave.cluster.service_settings.settings import ID, Check, Writes
 
 IDS: Final = 2_000_000_000
 """Ids fit into a column of 32-bit integers."""

@@ -13,7 +13,7 @@ from contextlib import suppress
 from typing import Any
 
 from conclave import syscalls
-from conclave.cluster.places import parse_json
+from conclave.cluster.host.places import parse_json
 from conclave.cluster.process.restart_policy import UNKNOWN_STATUS
 from conclave.cluster.process.zygote import ForkedChild
 from conclave.node.faults.service_sockets import state_of

@@ -14,9 +14,9 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 
-from conclave.cluster.environment.installation import HINT, OWN
-from conclave.cluster.environment.refusal import with_limit
-from conclave.cluster.errors import StartFailed
+from conclave.cluster.host.installation import HINT, OWN
+from conclave.cluster.host.refusal import with_limit
+from conclave.cluster.model.errors import StartFailed
 from conclave.cluster.process.child import wait_exit
 from conclave.cluster.process.zygote import ForkedChild, Target, Zygote
 

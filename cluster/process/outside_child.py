@@ -12,7 +12,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Any
 
-from conclave.cluster.errors import ClusterError
+from conclave.cluster.model.errors import ClusterError
 from conclave.cluster.process.attendant import ARM, REPLACED, START
 from conclave.cluster.process.child import ChildProcess
 from conclave.cluster.process.zygote import ForkedChild

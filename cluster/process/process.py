@@ -17,15 +17,16 @@ from collections.abc import Awaitable, Callable, Coroutine
 from dataclasses import dataclass, field
 from typing import Any, ClassVar, Generic, TypeVar
 
-from conclave.cluster.document import Exit
-from conclave.cluster.errors import (
+from conclave.cluster.host.event import EventLog
+from conclave.cluster.model.document import Exit
+from conclave.cluster.model.errors import (
     BadRequest,
     ClusterError,
     NoSuchNode,
     Stopping,
     WaitTimeout,
 )
-from conclave.cluster.event import EventLog
+from conclave.cluster.model.state import DOWN, LIVE, State, Trigger, after, allowed
 from conclave.cluster.process.child import ChildProcess, suspended
 from conclave.cluster.process.outside_child import OutsideChild
 from conclave.cluster.process.restart_policy import (
@@ -37,7 +38,6 @@ from conclave.cluster.process.restart_policy import (
     classify,
 )
 from conclave.cluster.process.zygote import ForkedChild
-from conclave.cluster.state import DOWN, LIVE, State, Trigger, after, allowed
 
 START_TIMEOUT_MS = 30_000
 KILL_TIMEOUT_MS = 5_000

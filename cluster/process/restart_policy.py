@@ -12,7 +12,7 @@ import signal
 from dataclasses import dataclass
 from enum import Enum
 
-from conclave.cluster.config import RestartPolicy
+from conclave.cluster.model.state import RestartPolicy
 
 BACKOFF_FIRST_MS = 100
 BACKOFF_MAX_MS = 10_000

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import IO, Any
 
 from conclave import syscalls
-from conclave.cluster.log_file import last_lines, plain_lines, size_of
+from conclave.cluster.host.log_file import last_lines, plain_lines, size_of
 from conclave.cluster.process.child import readable, wait_exit
 
 LOCAL = ("/bin/sh", "-c")

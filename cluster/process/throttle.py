@@ -15,8 +15,8 @@ import signal
 from collections.abc import Callable
 from typing import Protocol
 
-from conclave.cluster.document import Event
-from conclave.cluster.state import State
+from conclave.cluster.model.document import Event
+from conclave.cluster.model.state import State
 
 PERIOD_S = 0.1
 """Short compared with an election timeout, long compared with the cost of a signal."""

@@ -5,9 +5,10 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Literal
 
-from conclave.cluster.config import ClusterConfig, ClusterPaths, Identity, node_number
-from conclave.cluster.limits import ANY_ORIGIN
-from conclave.cluster.reach import LOCAL, Reach
+from conclave.cluster.model.names import node_number
+from conclave.cluster.settings.config import ClusterConfig, ClusterPaths, Identity
+from conclave.cluster.settings.limits import ANY_ORIGIN
+from conclave.cluster.settings.reach import LOCAL, Reach
 from conclave.node.config import Limits, MemberSpec, NodeConfig, Ticks
 from conclave.node.options.settings import SETTINGS
 from conclave.node.peers.addresses import socket_url

@@ -24,9 +24,9 @@ from pathlib import Path
 from typing import TypeAlias
 from zlib import crc32
 
-from conclave.cluster.config import ANY_PORTS
-from conclave.cluster.errors import Conflict, PortHeld
-from conclave.cluster.places import read_json, write_json
+from conclave.cluster.host.places import read_json, write_json
+from conclave.cluster.model.errors import Conflict, PortHeld
+from conclave.cluster.settings.config import ANY_PORTS
 from conclave.transport.tcp_socket import ANY_ADDRESS, tcp_socket
 
 BASES = (2379, 22379, 32379, 12379)

@@ -9,10 +9,10 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from conclave.cluster.document import Event
-from conclave.cluster.errors import Conflict
-from conclave.cluster.event import EventLog
-from conclave.cluster.places import read_json, write_json
+from conclave.cluster.host.event import EventLog
+from conclave.cluster.host.places import read_json, write_json
+from conclave.cluster.model.document import Event
+from conclave.cluster.model.errors import Conflict
 
 
 class ServedNodes:

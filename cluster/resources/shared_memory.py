@@ -11,7 +11,7 @@ import os
 from collections.abc import Callable
 
 from conclave import syscalls
-from conclave.cluster.errors import StartFailed
+from conclave.cluster.model.errors import StartFailed
 
 Create = Callable[[int], None]
 """Format a new memfd, given its descriptor."""

@@ -15,11 +15,11 @@ from itertools import chain, count
 from pathlib import Path
 from typing import Any
 
-from conclave.cluster.errors import BadRequest
-from conclave.cluster.places import parse_json
+from conclave.cluster.host.places import parse_json
+from conclave.cluster.model.errors import BadRequest
+from conclave.cluster.model.selector import WORDS
+from conclave.cluster.model.service_settings import TAKEN_NAME
 from conclave.cluster.process.shell import CommandFailed, Shell
-from conclave.cluster.selector import WORDS
-from conclave.cluster.service_settings import TAKEN_NAME
 from conclave.cluster.services.container import ask, installed_engines
 from conclave.cluster.services.published_port import SERVICE, files_of
 

@@ -19,12 +19,12 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from conclave.cluster.errors import BadRequest
-from conclave.cluster.places import parse_json
+from conclave.cluster.host.places import parse_json
+from conclave.cluster.model.errors import BadRequest
 from conclave.cluster.process.attendant import SINCE, Outside
 from conclave.cluster.process.shell import CommandFailed, Shell
-from conclave.cluster.reach import ENGINE_NAMES
 from conclave.cluster.services.published_port import first_port
+from conclave.cluster.settings.reach import ENGINE_NAMES
 
 ENGINES = ("docker", "podman")
 REFERENCE = re.compile(rf"(?:({'|'.join(ENGINES)}):)?([a-zA-Z0-9][a-zA-Z0-9_.-]*)")

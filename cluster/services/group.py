@@ -15,9 +15,16 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, cast
 
-from conclave.cluster.document import ProbeAnswer, PromisesDocument, ServiceDocument
-from conclave.cluster.errors import ClusterError, NoSuchNode
-from conclave.cluster.event import EventLog
+from conclave.cluster.host.event import EventLog
+from conclave.cluster.model.document import ProbeAnswer, PromisesDocument, ServiceDocument
+from conclave.cluster.model.errors import ClusterError, NoSuchNode
+from conclave.cluster.model.service_settings.settings import (
+    NO_PLACES,
+    REPLICA,
+    Check,
+    ServiceSettings,
+)
+from conclave.cluster.model.state import State
 from conclave.cluster.probes.check import CheckFailed, ask
 from conclave.cluster.probes.leads import LeadsProbe
 from conclave.cluster.probes.own_pause import OwnPauses
@@ -25,9 +32,7 @@ from conclave.cluster.probes.prober import Ask, Prober
 from conclave.cluster.probes.replicas import ask_all
 from conclave.cluster.probes.tasks import Tasks
 from conclave.cluster.probes.writes import WritesProbe
-from conclave.cluster.service_settings.settings import NO_PLACES, REPLICA, Check, ServiceSettings
 from conclave.cluster.services.service import Service
-from conclave.cluster.state import State
 
 if TYPE_CHECKING:
     from conclave.cluster.probes.fresh import Connect, FreshProbe

@@ -14,7 +14,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-from conclave.cluster.environment.ownership import read_found
+from conclave.cluster.host.ownership import read_found
 
 PROJECT = "com.docker.compose.project"
 FILES = f"{PROJECT}.config_files"

@@ -8,11 +8,11 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any, cast
 
-from conclave.cluster.document import NamedPort, ServiceDocument
+from conclave.cluster.model.document import NamedPort, ServiceDocument
+from conclave.cluster.model.service_settings import ServiceSettings
+from conclave.cluster.model.service_settings.settings import REPLICA
 from conclave.cluster.process.process import Process
 from conclave.cluster.process.usage import Usage
-from conclave.cluster.service_settings import ServiceSettings
-from conclave.cluster.service_settings.settings import REPLICA
 from conclave.cluster.services.container import Container
 from conclave.node.faults.service_sockets import processes_below
 

@@ -17,10 +17,13 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
-from conclave.cluster.document import Exit, ServiceDocument, exit_reason
-from conclave.cluster.environment.installation import OWN
-from conclave.cluster.environment.ownership import inner_folder
-from conclave.cluster.errors import (
+from conclave.cluster.faults.active import ActiveFaults
+from conclave.cluster.host.event import EventLog
+from conclave.cluster.host.installation import OWN
+from conclave.cluster.host.log_file import last_lines, size_of
+from conclave.cluster.host.ownership import inner_folder
+from conclave.cluster.model.document import Exit, ServiceDocument, exit_reason
+from conclave.cluster.model.errors import (
     BadRequest,
     ClusterError,
     Conflict,
@@ -28,10 +31,17 @@ from conclave.cluster.errors import (
     StartFailed,
     WaitTimeout,
 )
-from conclave.cluster.event import EventLog
-from conclave.cluster.faults.active import ActiveFaults
-from conclave.cluster.log_file import last_lines, size_of
-from conclave.cluster.places import NAME
+from conclave.cluster.model.names import NAME
+from conclave.cluster.model.service_settings import (
+    SERVICES_MAX,
+    Check,
+    ServiceSettings,
+    filled,
+    start_order,
+    validate,
+)
+from conclave.cluster.model.service_settings.settings import ROLES
+from conclave.cluster.model.state import State, Trigger
 from conclave.cluster.probes.check import CheckFailed, ask
 from conclave.cluster.process.attendant import OutsideOrder
 from conclave.cluster.process.attendant import enter as attend
@@ -42,22 +52,12 @@ from conclave.cluster.process.throttle import Throttle
 from conclave.cluster.process.usage import Usage
 from conclave.cluster.process.zygote import ForkedChild, Target
 from conclave.cluster.resources.ports import PortClaims, reserve_port
-from conclave.cluster.service_settings import (
-    SERVICES_MAX,
-    Check,
-    ServiceSettings,
-    filled,
-    start_order,
-    validate,
-)
-from conclave.cluster.service_settings.settings import ROLES
 from conclave.cluster.services.container import commands_of, find_container, present_port
 from conclave.cluster.services.group import Group, Surroundings
 from conclave.cluster.services.replicas import make_replicas, ports_of, release_ports
 from conclave.cluster.services.service import Service
 from conclave.cluster.services.stored import STORED, StoredService, read_services, write_services
-from conclave.cluster.state import State, Trigger
-from conclave.cluster.variables import port_variables
+from conclave.cluster.settings.variables import port_variables
 from conclave.node.faults.schema import CLIENTS
 from conclave.node.faults.schema import DOWN as NO_PROCESS
 from conclave.node.kernel import given_open_files

@@ -7,9 +7,9 @@ from pathlib import Path
 
 import msgspec
 
-from conclave.cluster.environment.ownership import read_own
-from conclave.cluster.places import parse_json, write_json
-from conclave.cluster.service_settings import ServiceSettings
+from conclave.cluster.host.ownership import read_own
+from conclave.cluster.host.places import parse_json, write_json
+from conclave.cluster.model.service_settings import ServiceSettings
 
 
 class StoredService(msgspec.Struct, frozen=True):

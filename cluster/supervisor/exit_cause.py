@@ -10,7 +10,7 @@ import signal
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 
-from conclave.cluster.environment.installation import HINT
+from conclave.cluster.host.installation import HINT
 from conclave.cluster.process.restart_policy import ExitClass, classify
 
 START: Final = "conclave start {node}"

@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
-from conclave.cluster.document import (
+from conclave.cluster.model.document import (
     HEALTH_SCHEMA,
     HealthDocument,
     HealthReason,
@@ -21,7 +21,7 @@ from conclave.cluster.document import (
     MemberHealth,
     ReasonCode,
 )
-from conclave.cluster.state import State
+from conclave.cluster.model.state import State
 
 STILL_SERVING: frozenset[ReasonCode] = frozenset({"late", "behind", "alarm", "unseen"})
 """Reasons that degrade. All others make a member or the cluster unavailable."""

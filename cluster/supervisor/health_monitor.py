@@ -13,10 +13,10 @@ from collections import deque
 from collections.abc import Mapping
 from contextlib import suppress
 
-from conclave.cluster.config import ClusterConfig
-from conclave.cluster.document import HealthDocument
-from conclave.cluster.event import EventLog
-from conclave.cluster.state import State
+from conclave.cluster.host.event import EventLog
+from conclave.cluster.model.document import HealthDocument
+from conclave.cluster.model.state import State
+from conclave.cluster.settings.config import ClusterConfig
 from conclave.cluster.supervisor.health import ClusterFacts, Limits, MemberFacts, judge
 from conclave.cluster.supervisor.readiness import Readiness
 from conclave.cluster.supervisor.table import Node, Table

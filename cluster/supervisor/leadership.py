@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Literal
 
-from conclave.cluster.document import Event, Reign
+from conclave.cluster.model.document import Event, Reign
 
 Change = Literal["elected", "regained"]
 

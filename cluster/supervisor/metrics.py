@@ -20,7 +20,7 @@ from prometheus_client.core import (
 from prometheus_client.metrics_core import Metric
 from prometheus_client.registry import Collector
 
-from conclave.cluster.document import (
+from conclave.cluster.model.document import (
     FaultKind,
     HealthDocument,
     HealthState,

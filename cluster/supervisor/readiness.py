@@ -10,9 +10,9 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine
 
-from conclave.cluster.event import EventLog
 from conclave.cluster.faults.active import ActiveFaults
-from conclave.cluster.state import State
+from conclave.cluster.host.event import EventLog
+from conclave.cluster.model.state import State
 from conclave.cluster.supervisor.leadership import Leadership
 from conclave.cluster.supervisor.table import Node, Table
 from conclave.node.raft.ready import Role

@@ -10,8 +10,8 @@ import os
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
-from conclave.cluster.config import ClusterConfig, ClusterPaths
-from conclave.cluster.document import (
+from conclave.cluster.host.installation import OWN
+from conclave.cluster.model.document import (
     STATUS_SCHEMA,
     HealthState,
     LinkDocument,
@@ -22,11 +22,11 @@ from conclave.cluster.document import (
     StatusDocument,
     TlsDocument,
 )
-from conclave.cluster.engine_defaults import chosen_limits
-from conclave.cluster.environment.installation import OWN
+from conclave.cluster.model.state import DOWN, State
 from conclave.cluster.process.restart_policy import ExitClass
 from conclave.cluster.process.usage import NOTHING, Usage
-from conclave.cluster.state import DOWN, State
+from conclave.cluster.settings.config import ClusterConfig, ClusterPaths
+from conclave.cluster.settings.engine_defaults import chosen_limits
 from conclave.cluster.supervisor.exit_cause import SALVAGE
 from conclave.cluster.supervisor.supervisor import Supervisor
 from conclave.cluster.supervisor.table import Node, Table

@@ -17,16 +17,16 @@ import time
 from collections.abc import Awaitable, Callable, Iterable
 from typing import Any
 
-from conclave.cluster.config import ClusterConfig
-from conclave.cluster.document import Exit
-from conclave.cluster.environment.installation import OWN
-from conclave.cluster.environment.refusal import limit_behind, with_limit
-from conclave.cluster.event import EventLog
 from conclave.cluster.faults.active import ActiveFaults
+from conclave.cluster.host.event import EventLog
+from conclave.cluster.host.installation import OWN
+from conclave.cluster.host.refusal import limit_behind, with_limit
+from conclave.cluster.model.document import Exit
 from conclave.cluster.process.process import Processes, exit_document
 from conclave.cluster.process.restart_policy import Decision, decide
 from conclave.cluster.process.throttle import Throttle
 from conclave.cluster.process.zygote import ForkedChild
+from conclave.cluster.settings.config import ClusterConfig
 from conclave.cluster.supervisor.exit_cause import NOTHING, cause_of
 from conclave.cluster.supervisor.health_monitor import HealthMonitor
 from conclave.cluster.supervisor.memory import MemoryKills

@@ -7,9 +7,9 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 
-from conclave.cluster.config import node_number
+from conclave.cluster.model.names import node_number
+from conclave.cluster.model.state import State
 from conclave.cluster.process.process import Process
-from conclave.cluster.state import State
 from conclave.cluster.supervisor.exit_cause import NOTHING, ExitCause
 from conclave.node.metrics.status_page import StatusPageReader
 

@@ -10,7 +10,7 @@ import json
 from collections import deque
 from collections.abc import Iterable
 
-from conclave.cluster.document import NodeDocument, Sample, SampledNode, StatusDocument
+from conclave.cluster.model.document import NodeDocument, Sample, SampledNode, StatusDocument
 from conclave.cluster.supervisor.table import Table
 from conclave.node.metrics.status_page import Window
 

@@ -12,9 +12,9 @@ from typing import Any, cast
 import pytest
 
 from conclave.cluster.client.client import ClusterClient
-from conclave.cluster.environment import exit_message
-from conclave.cluster.errors import ClusterError, NotRunning
+from conclave.cluster.host import exit_message
 from conclave.cluster.management.http import ManagementSocket
+from conclave.cluster.model.errors import ClusterError, NotRunning
 from tests.support.cluster_daemon import Daemon
 
 

@@ -7,9 +7,10 @@ from random import Random
 
 import pytest
 
-from conclave.cluster.document import Event
-from conclave.cluster.errors import BadRequest, InvariantViolated, NoSuchNode
-from conclave.cluster.link_selector import (
+from conclave.cluster.management.condition import EventCondition, StatusCondition, parse
+from conclave.cluster.model.document import Event
+from conclave.cluster.model.errors import BadRequest, InvariantViolated, NoSuchNode
+from conclave.cluster.model.link_selector import (
     LinkDirection,
     bridge,
     part,
@@ -17,10 +18,9 @@ from conclave.cluster.link_selector import (
     resolve_links,
     ring,
 )
-from conclave.cluster.management.condition import EventCondition, StatusCondition, parse
+from conclave.cluster.model.selector import Candidate, resolve
+from conclave.cluster.model.state import LIVE, State, Trigger, after
 from conclave.cluster.process.restart_policy import GiveUp, Restart, StayDown, classify, decide
-from conclave.cluster.selector import Candidate, resolve
-from conclave.cluster.state import LIVE, State, Trigger, after
 from conclave.cluster.supervisor.leadership import Leadership, reigns
 from tests.support import datadriven
 from tests.support.cluster_status import status_of

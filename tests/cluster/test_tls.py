@@ -10,10 +10,10 @@ from typing import Any
 import pytest
 from cryptography.x509 import load_pem_x509_certificate
 
-from conclave.cluster.certificate import make_certificates
-from conclave.cluster.config import ClusterConfig
-from conclave.cluster.errors import BadRequest, StartFailed
-from conclave.cluster.tls import PLAIN, ClusterTls, examine, prepare
+from conclave.cluster.model.errors import BadRequest, StartFailed
+from conclave.cluster.settings.certificate import make_certificates
+from conclave.cluster.settings.config import ClusterConfig
+from conclave.cluster.settings.tls import PLAIN, ClusterTls, examine, prepare
 from tests.support.certificates import ServerCertificates
 
 HOST = "127.0.0.1"

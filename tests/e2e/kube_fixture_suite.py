@@ -8,7 +8,7 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from conclave.cluster.errors import BadRequest
+from conclave.cluster.model.errors import BadRequest
 from tests.support.kube_client import KubeClient
 
 DEPLOYMENTS = "/apis/apps/v1/namespaces/default/deployments"

@@ -9,7 +9,7 @@ from contextlib import ExitStack
 
 import pytest
 
-from conclave.cluster.errors import ClusterError
+from conclave.cluster.model.errors import ClusterError
 from tests.support.live_cluster import LiveCluster
 
 pytestmark = pytest.mark.e2e

@@ -9,7 +9,7 @@ from time import sleep
 
 import pytest
 
-from conclave.cluster.errors import ClusterError
+from conclave.cluster.model.errors import ClusterError
 from conclave.node.client.etcd_client import EtcdClient
 from conclave.node.proto import rpc
 from conclave.tools.cli.framework.exit import Exit

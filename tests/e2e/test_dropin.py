@@ -18,7 +18,7 @@ import pytest
 
 from conclave.node.client.etcd_client import ClientError, EtcdClient
 from conclave.tools.bench.etcd import free_ports
-from conclave.tools.etcd.__main__ import run
+from conclave.tools.etcd.program import run
 from tests.support.certificates import ServerCertificates
 from tests.support.dropin import (
     CONCLAVE,

@@ -12,7 +12,7 @@ from pathlib import Path
 import psutil
 import pytest
 
-from conclave.cluster.errors import BadRequest
+from conclave.cluster.model.errors import BadRequest
 from conclave.tools.cli.framework.exit import Exit
 from tests.e2e.conftest import ENGINES
 from tests.support.api_client import ApiClient

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from conclave.cluster.errors import Degraded
+from conclave.cluster.model.errors import Degraded
 from tests.support.dropin import Fixture, Seat, Started, until
 from tests.support.etcdctl import Etcdctl
 from tests.support.live_cluster import LiveCluster

@@ -15,8 +15,8 @@ import pytest
 from conclave.cluster.client.api import Cluster
 from conclave.cluster.client.async_api import AsyncCluster
 from conclave.cluster.client.unix_http import request
-from conclave.cluster.document import HealthDocument
-from conclave.cluster.errors import Unsafe, WaitTimeout
+from conclave.cluster.model.document import HealthDocument
+from conclave.cluster.model.errors import Unsafe, WaitTimeout
 from conclave.node.client.etcd_client import ClientError, EtcdClient
 from conclave.node.proto import rpc
 from tests.e2e.conftest import ENGINES, on_every_engine

@@ -8,7 +8,7 @@ import signal
 import psutil
 import pytest
 
-from conclave.cluster.document import StatusDocument
+from conclave.cluster.model.document import StatusDocument
 from tests.support.live_cluster import LiveCluster
 
 pytestmark = pytest.mark.e2e

@@ -30,7 +30,7 @@ pytestmark = [
 
 DOORS = """
 import subprocess, sys
-from conclave.cluster.errors import ClusterError
+from conclave.cluster.model.errors import ClusterError
 
 kv, name, theirs = cluster.kv, cluster.client.name, "registry/pods/default/shop"
 doors = {

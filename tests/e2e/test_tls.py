@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from conclave.cluster.client.api import Cluster
-from conclave.cluster.tls import ClusterTls
+from conclave.cluster.settings.tls import ClusterTls
 from conclave.node.proto import rpc
 from conclave.tools.cli.framework.exit import Exit
 from tests.support.certificates import ServerCertificates

@@ -17,7 +17,7 @@ from zlib import crc32
 
 import msgspec
 
-from conclave.cluster.state import State
+from conclave.cluster.model.state import State
 from conclave.cluster.supervisor.status import role_word
 from conclave.cluster.supervisor.table import Node
 from conclave.node.errors import InvariantViolated

@@ -15,11 +15,7 @@ from functools import cache
 from random import Random
 from typing import Any
 
-from conclave.cluster.config import ClusterConfig, Identity, load, save
-from conclave.cluster.document import HealthDocument, HistoryDocument, StatusDocument
-from conclave.cluster.errors import BadRequest, Conflict, NoSuchNode, StartFailed
-from conclave.cluster.event import EventLog, read_events
-from conclave.cluster.link_selector import resolve_links
+from conclave.cluster.host.event import EventLog, read_events
 from conclave.cluster.management import condition
 from conclave.cluster.management.cluster_commands import ClusterCommands
 from conclave.cluster.management.commands import Commands
@@ -27,12 +23,16 @@ from conclave.cluster.management.fault_commands import FaultCommands
 from conclave.cluster.management.http import ManagementSocket
 from conclave.cluster.management.process_commands import ProcessCommands
 from conclave.cluster.management.service_commands import ServiceCommands
+from conclave.cluster.model.document import HealthDocument, HistoryDocument, StatusDocument
+from conclave.cluster.model.errors import BadRequest, Conflict, NoSuchNode, StartFailed
+from conclave.cluster.model.link_selector import resolve_links
+from conclave.cluster.model.selector import Candidate, resolve
+from conclave.cluster.model.state import State
 from conclave.cluster.process.zygote import ForkedChild
 from conclave.cluster.resources import ports
 from conclave.cluster.resources.served_nodes import ServedNodes
-from conclave.cluster.selector import Candidate, resolve
 from conclave.cluster.services.services import Services
-from conclave.cluster.state import State
+from conclave.cluster.settings.config import ClusterConfig, Identity, load, save
 from conclave.cluster.supervisor.leadership import reigns
 from conclave.cluster.supervisor.supervisor import Supervisor
 from conclave.cluster.supervisor.table import Node

@@ -8,7 +8,12 @@ from pathlib import Path
 
 from cryptography import x509
 
-from conclave.cluster.certificate import LOCAL_NAMES, Authority, certificate_pem, write_private
+from conclave.cluster.settings.certificate import (
+    LOCAL_NAMES,
+    Authority,
+    certificate_pem,
+    write_private,
+)
 from conclave.transport.tls import ClientFiles, ServerFiles
 
 

@@ -24,8 +24,8 @@ from typing import Any, Self
 import psutil
 
 from conclave.cluster.client.client import ClusterClient
-from conclave.cluster.config import NODES_MAX, ClusterConfig, paths_of
-from conclave.cluster.errors import ClusterError, WaitTimeout
+from conclave.cluster.model.errors import ClusterError, WaitTimeout
+from conclave.cluster.settings.config import NODES_MAX, ClusterConfig, paths_of
 from tests.support.ports import free_block
 from tests.support.process_end import wait_ended
 

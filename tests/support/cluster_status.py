@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from conclave.cluster.document import NodeDocument, StatusDocument
+from conclave.cluster.model.document import NodeDocument, StatusDocument
 from tests.support.status_document import node_document, status_document
 
 

@@ -7,7 +7,7 @@ from typing import Any
 
 from click.testing import CliRunner, Result
 
-from conclave.tools.cli.__main__ import conclave
+from conclave.tools.cli.program import conclave
 
 
 class RunConclave:

@@ -18,8 +18,8 @@ from time import monotonic
 import psutil
 
 from conclave.cluster.client.client import ClusterClient
-from conclave.cluster.document import Event, NodeDocument, StatusDocument
-from conclave.cluster.errors import ClusterError, WaitTimeout
+from conclave.cluster.model.document import Event, NodeDocument, StatusDocument
+from conclave.cluster.model.errors import ClusterError, WaitTimeout
 from conclave.node.proto import rpc
 from conclave.tools.cli.framework.exit import Exit
 from conclave.transport.tls import ClientFiles

@@ -16,10 +16,10 @@ from http.server import BaseHTTPRequestHandler
 from pathlib import Path
 from typing import Any
 
-from conclave.cluster.config import ClusterConfig, Identity, save
-from conclave.cluster.document import Event, StatusDocument
-from conclave.cluster.errors import ClusterError
-from conclave.cluster.places import runtime_root
+from conclave.cluster.host.places import runtime_root
+from conclave.cluster.model.document import Event, StatusDocument
+from conclave.cluster.model.errors import ClusterError
+from conclave.cluster.settings.config import ClusterConfig, Identity, save
 
 Call = tuple[str, dict[str, Any]]
 Verbs = Mapping[str, Callable[[dict[str, Any]], Any]]

@@ -29,8 +29,8 @@ from typing import Any
 
 import yaml
 
-from conclave.cluster.certificate import make_certificates
 from conclave.cluster.engine.binary import find_etcd
+from conclave.cluster.settings.certificate import make_certificates
 from conclave.node.client.etcd_client import ClientError, EtcdClient
 from conclave.node.proto import rpc
 from conclave.transport.tls import ClientFiles

@@ -4,8 +4,13 @@ from __future__ import annotations
 
 from typing import Any
 
-from conclave.cluster.document import STATUS_SCHEMA, HealthDocument, NodeDocument, StatusDocument
-from conclave.cluster.state import State
+from conclave.cluster.model.document import (
+    STATUS_SCHEMA,
+    HealthDocument,
+    NodeDocument,
+    StatusDocument,
+)
+from conclave.cluster.model.state import State
 from conclave.cluster.supervisor.health import ClusterFacts, Limits, MemberFacts, judge
 
 

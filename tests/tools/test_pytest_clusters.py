@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from conclave.cluster.event import EventLog
+from conclave.cluster.host.event import EventLog
 from conclave.tools.pytest_clusters import EVENTS, last_events
 
 

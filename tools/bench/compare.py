@@ -23,7 +23,7 @@ from typing import Final
 import msgspec
 
 from conclave.cluster.engine.binary import flags_of
-from conclave.cluster.errors import ClusterError
+from conclave.cluster.model.errors import ClusterError
 from conclave.tools.bench import scattered
 from conclave.tools.bench.errors import BenchFailed, EtcdUnavailable
 from conclave.tools.bench.etcd import newest_etcd

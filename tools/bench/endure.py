@@ -20,7 +20,7 @@ import msgspec
 import psutil
 
 from conclave.cluster.client.client import ClusterClient
-from conclave.cluster.errors import ClusterError
+from conclave.cluster.model.errors import ClusterError
 from conclave.tools.bench.errors import BenchFailed
 from conclave.tools.bench.load import measure
 from conclave.tools.bench.plan import Plan

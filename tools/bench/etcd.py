@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import Final, Self
 
 from conclave.cluster.engine.binary import find_etcd
-from conclave.cluster.errors import StartFailed
+from conclave.cluster.model.errors import StartFailed
 from conclave.node.client.etcd_client import ClientError, EtcdClient
 from conclave.node.proto import rpc
 from conclave.tools.bench.errors import EtcdUnavailable

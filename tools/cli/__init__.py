@@ -1,5 +1,6 @@
 """The program `conclave`.
 
+    program.py   the order of the commands
     commands/    a module for each command
     options/     groups of options that several commands have
     framework/   click commands with our common options, settings, errors and completion

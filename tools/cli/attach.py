@@ -14,9 +14,9 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 from conclave.cluster.client.client import ClusterClient
-from conclave.cluster.document import EVENT_SNAPSHOT
-from conclave.cluster.environment import exit_message
-from conclave.cluster.errors import NotRunning
+from conclave.cluster.host import exit_message
+from conclave.cluster.model.document import EVENT_SNAPSHOT
+from conclave.cluster.model.errors import NotRunning
 from conclave.tools.cli.framework.exit import Failure
 from conclave.tools.cli.framework.session import Session, encode
 from conclave.tools.signals import Terminated

@@ -9,7 +9,7 @@ import click
 from conclave.cluster.client.client import ClusterClient, remove
 from conclave.cluster.directories.known_clusters import describe, expect_down
 from conclave.cluster.directories.removal import own_paths
-from conclave.cluster.errors import NotRunning
+from conclave.cluster.model.errors import NotRunning
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session
 from conclave.tools.view.table import printable

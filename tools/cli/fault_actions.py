@@ -10,7 +10,7 @@ from typing import Any, cast
 
 import click
 
-from conclave.cluster.document import FaultsChanged
+from conclave.cluster.model.document import FaultsChanged
 from conclave.tools.cli.framework.session import Session
 from conclave.tools.cli.framework.target import connect
 from conclave.tools.click_types import whole_duration

@@ -16,8 +16,8 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, cast
 
 from conclave.cluster.client.client import launch
-from conclave.cluster.document import Progress, StatusDocument
-from conclave.cluster.variables import etcdctl_variables
+from conclave.cluster.model.document import Progress, StatusDocument
+from conclave.cluster.settings.variables import etcdctl_variables
 from conclave.tools.cli.framework.session import Session
 from conclave.tools.cli.framework.target import DEFAULT
 from conclave.tools.progress_bar import ProgressBar
@@ -28,7 +28,7 @@ from conclave.tools.view.table import printable
 if TYPE_CHECKING:
     from collections.abc import Generator
 
-    from conclave.cluster.config import ClusterConfig
+    from conclave.cluster.settings.config import ClusterConfig
 
 
 LABEL_WIDTH = 28

@@ -24,14 +24,14 @@ from typing import Literal
 
 from conclave import syscalls
 from conclave.cluster.client.client import KnownCluster
-from conclave.cluster.config import ClusterConfig, load
-from conclave.cluster.environment.refusal import LIMITS, Limit, unusable, with_limit
-from conclave.cluster.errors import BadRequest, Conflict, StartFailed
-from conclave.cluster.places import HOMELESS, SOCKET_PATH_MAX
-from conclave.cluster.reach import is_known, open_to, reach_of
+from conclave.cluster.host.places import HOMELESS, SOCKET_PATH_MAX
+from conclave.cluster.host.refusal import LIMITS, Limit, unusable, with_limit
+from conclave.cluster.model.errors import BadRequest, Conflict, StartFailed
 from conclave.cluster.resources.ports import recall
-from conclave.cluster.tls import ClusterTls
-from conclave.cluster.tls import examine as examine_tls
+from conclave.cluster.settings.config import ClusterConfig, load, open_to, reach_of
+from conclave.cluster.settings.reach import is_known
+from conclave.cluster.settings.tls import ClusterTls
+from conclave.cluster.settings.tls import examine as examine_tls
 from conclave.node.kernel import LOOPBACK_FIX, loopback_refusal, needed_calls
 from conclave.tools.cli.launch_progress import find_program
 from conclave.tools.quantity import format_bytes

@@ -11,8 +11,8 @@ from typing import Any, cast
 
 import click
 
-from conclave.cluster.document import Affected
-from conclave.cluster.errors import ClusterError, NoSuchNode
+from conclave.cluster.model.document import Affected
+from conclave.cluster.model.errors import ClusterError, NoSuchNode
 from conclave.tools.cli.framework.completion import complete_selector
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session

@@ -7,10 +7,10 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 from conclave.cluster.client.client import known_clusters
-from conclave.cluster.document import Event
-from conclave.cluster.environment import exit_message
-from conclave.cluster.event import read_events
-from conclave.cluster.places import runtime_root
+from conclave.cluster.host import exit_message
+from conclave.cluster.host.event import read_events
+from conclave.cluster.host.places import runtime_root
+from conclave.cluster.model.document import Event
 from conclave.tools.cli.framework.exit import Exit, Failure
 
 

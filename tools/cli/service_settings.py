@@ -11,20 +11,20 @@ import msgspec
 from msgspec.structs import replace
 
 from conclave.cluster.client.client import SERVICE_MS
-from conclave.cluster.config import ClusterConfig, paths_of
 from conclave.cluster.directories.known_clusters import describe
-from conclave.cluster.document import service_rows
-from conclave.cluster.errors import BadRequest, ClusterError, Conflict
-from conclave.cluster.service_settings import (
+from conclave.cluster.model.document import service_rows
+from conclave.cluster.model.errors import BadRequest, ClusterError, Conflict
+from conclave.cluster.model.service_settings import (
     SHELL_VARIABLES,
     ServiceSettings,
     command_text,
     start_order,
     validate,
 )
-from conclave.cluster.service_settings.declaration import declare
+from conclave.cluster.model.service_settings.declaration import declare
+from conclave.cluster.model.state import DOWN
 from conclave.cluster.services.stored import STORED, read_services, replace_services
-from conclave.cluster.state import DOWN
+from conclave.cluster.settings.config import ClusterConfig, paths_of
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session
 from conclave.tools.quantity import parse_duration
@@ -36,7 +36,7 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from conclave.cluster.client.client import ClusterClient
-    from conclave.cluster.document import StatusDocument
+    from conclave.cluster.model.document import StatusDocument
 
 
 def prepare(config: ClusterConfig, services: Sequence[ServiceSettings]) -> None:

@@ -14,7 +14,7 @@ import msgspec
 
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.client.permission import KEYS, Permission
-from conclave.cluster.errors import ClusterError
+from conclave.cluster.model.errors import ClusterError
 from conclave.tools.cli.deletion import confirm
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session

@@ -9,19 +9,19 @@ from typing import Any, get_args
 import click
 
 from conclave.cluster.client.launch import located
-from conclave.cluster.config import (
+from conclave.cluster.directories.known_clusters import describe
+from conclave.cluster.model.errors import BadRequest
+from conclave.cluster.model.state import RestartPolicy
+from conclave.cluster.settings.config import (
     ANY_PORTS,
     ClusterConfig,
     EngineName,
     LeaderLoss,
-    RestartPolicy,
     Transport,
     load,
     paths_of,
 )
-from conclave.cluster.directories.known_clusters import describe
-from conclave.cluster.engine_defaults import default_config, leader_loss_settings
-from conclave.cluster.errors import BadRequest
+from conclave.cluster.settings.engine_defaults import default_config, leader_loss_settings
 from conclave.tools.click_types import FILE, PathType, duration
 from conclave.tools.cluster_options.limits import chosen_settings, chosen_ticks, limit_options
 from conclave.tools.cluster_options.tls import chosen_tls, tls_options

@@ -13,7 +13,7 @@ from typing import Any
 
 import click
 
-from conclave.cluster.limits import ClusterLimits
+from conclave.cluster.settings.limits import ClusterLimits
 from conclave.node.errors import ConfigError
 from conclave.node.options.go_duration import write_duration
 from conclave.node.options.settings import SETTINGS, flag_of

@@ -8,7 +8,7 @@ from typing import Any
 
 import click
 
-from conclave.cluster.tls import PLAIN, ClusterTls, Kind
+from conclave.cluster.settings.tls import PLAIN, ClusterTls, Kind
 from conclave.tools.click_types import FILE
 
 FIELDS = frozenset(field.name for field in fields(ClusterTls))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import ClassVar
 
-from conclave.cluster.errors import ClusterError
+from conclave.cluster.model.errors import ClusterError
 
 
 class BadDrill(ClusterError):

@@ -58,7 +58,7 @@ def bootstrap(settings: Settings, journal: Journal) -> tuple[DataDirectory, Reco
     data_dir = DataDirectory(settings.directory)
     data_dir.lock()
     if settings.generated_certs is not None and not settings.generated_certs.exists():
-        from conclave.cluster.certificate import make_certificates
+        from conclave.cluster.settings.certificate import make_certificates
 
         settings.generated_certs.parent.mkdir(mode=0o700, exist_ok=True)
         host = next(url.bind_host for url in settings.client_urls if url.secure)

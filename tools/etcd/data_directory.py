@@ -17,7 +17,7 @@ from pathlib import Path
 from shlex import quote
 from typing import Any
 
-from conclave.cluster.places import parse_json, write_json
+from conclave.cluster.host.places import parse_json, write_json
 from conclave.node.peers.addresses import address_of
 from conclave.tools.etcd.errors import Refused
 from conclave.tools.etcd.identity import ClusterIdentity, InitialMember

@@ -57,7 +57,7 @@ def own_address() -> str:
     Without root, slirp4netns and pasta connect a container by a tap device. Its address leads
     nowhere from outside, and only published ports do.
     """
-    from conclave.cluster.reach import main_address, own_addresses
+    from conclave.cluster.settings.reach import main_address, own_addresses
 
     own, address = own_addresses(), main_address()
     if address.startswith("127."):  # an internal network has no main route

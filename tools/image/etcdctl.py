@@ -78,7 +78,7 @@ def _kv_flags(flags: Namespace, endpoints: Sequence[str]) -> list[str]:
 
 
 def _run_kv(arguments: list[str]) -> int:
-    from conclave.tools.cli.__main__ import conclave
+    from conclave.tools.cli.program import conclave
 
     return conclave.run(["kv", *arguments])
 

@@ -7,7 +7,7 @@ from contextlib import closing, suppress
 from http import HTTPStatus
 from http.client import HTTPConnection, HTTPException
 
-from conclave.cluster.errors import ClusterError
+from conclave.cluster.model.errors import ClusterError
 from conclave.node.client.connection import Address, ClientError, tls_context
 from conclave.tools.image import container
 from conclave.transport.tls.files import ClientFiles
@@ -72,7 +72,7 @@ def _endpoints() -> tuple[list[str], ClientFiles | None]:
         return [private], None
     from conclave.cluster.client.client import ClusterClient
     from conclave.cluster.directories.known_clusters import known_clusters
-    from conclave.cluster.tls import files_of
+    from conclave.cluster.settings.tls import files_of
 
     container.become()
     for known in known_clusters():

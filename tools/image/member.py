@@ -15,8 +15,8 @@ from functools import partial
 from pathlib import Path
 from typing import NoReturn
 
-from conclave.cluster.environment.ownership import private_folder
-from conclave.tools.etcd import __main__ as etcd
+from conclave.cluster.host.ownership import private_folder
+from conclave.tools.etcd import program as etcd
 from conclave.tools.etcd.data_directory import DataDirectory
 from conclave.tools.etcd.errors import Refused
 from conclave.tools.etcd.flag import ParsedFlags, Value

@@ -45,7 +45,7 @@ def main() -> NoReturn:
 
 
 def _enter(arguments: Sequence[str]) -> NoReturn:
-    from conclave.tools.cli.__main__ import conclave
+    from conclave.tools.cli.program import conclave
 
     command = command_of(arguments)
     flags = {word.lstrip("-").partition("=")[0] for word in arguments if word.startswith("-")}

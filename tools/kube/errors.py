@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from conclave.cluster.errors import ClusterError
+from conclave.cluster.model.errors import ClusterError
 
 
 class KubeError(ClusterError):

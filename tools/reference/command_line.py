@@ -9,15 +9,15 @@ from typing import Any, NamedTuple, NotRequired, get_origin, get_type_hints
 import click
 from msgspec.structs import fields
 
-from conclave.cluster import document
+from conclave.cluster.model import document
 from conclave.tools.bench.report import Report as BenchReport
-from conclave.tools.cli.__main__ import SECTIONS, conclave
 from conclave.tools.cli.framework.command import common_options, help_rows, option_group
 from conclave.tools.cli.framework.completion import CONDITIONS, LINKS, SELECTORS, SHAPES
 from conclave.tools.cli.framework.exit import MEANINGS, Exit
 from conclave.tools.cli.options.connection import endpoints_option
 from conclave.tools.cli.options.tls_options import client_tls_options
 from conclave.tools.cli.options.user_options import user_options
+from conclave.tools.cli.program import SECTIONS, conclave
 from conclave.tools.cluster_options.config import up_options
 from conclave.tools.drill.plan.drill import Drill
 from conclave.tools.drill.report.document import Report as DrillReport

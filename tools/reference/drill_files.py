@@ -7,7 +7,7 @@ from typing import Any, Literal, get_args, get_origin
 
 import msgspec
 
-from conclave.cluster.service_settings.declaration import FreshPlan, WritesPlan
+from conclave.cluster.model.service_settings.declaration import FreshPlan, WritesPlan
 from conclave.tools.drill.plan.drill import Abort, Budget, ClusterPlan, Drill, Steady, Workload
 from conclave.tools.drill.plan.file import STEP_LISTS
 from conclave.tools.drill.plan.notation import (

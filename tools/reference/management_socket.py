@@ -9,9 +9,9 @@ from typing import Any, NotRequired, get_args, get_origin, get_type_hints
 import msgspec
 from msgspec.structs import FieldInfo, fields
 
-from conclave.cluster import document, errors, service_settings
 from conclave.cluster.management.http import STATUS_BY_EXIT, Envelope
 from conclave.cluster.management.methods import METHODS, SECTIONS, Method
+from conclave.cluster.model import document, errors, service_settings
 from conclave.tools.reference.json_type import json_type
 from conclave.tools.reference.markdown import code, field_texts, summary, table
 

@@ -15,9 +15,9 @@ from conclave.cluster.client.async_api import AsyncCluster
 from conclave.cluster.client.handle import Fault, NodeHandle, ProcessHandle
 from conclave.cluster.client.kv import KeyValues
 from conclave.cluster.client.service_handle import ServiceHandle
-from conclave.cluster.config import ClusterConfig
-from conclave.cluster.errors import ClusterError
-from conclave.cluster.tls import ClusterTls
+from conclave.cluster.model.errors import ClusterError
+from conclave.cluster.settings.config import ClusterConfig
+from conclave.cluster.settings.tls import ClusterTls
 from conclave.tools import pytest_plugin
 from conclave.tools.cluster_options.config import up_options
 from conclave.tools.drill.load import DrillCluster, Load

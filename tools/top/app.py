@@ -27,8 +27,8 @@ from textual.notifications import SeverityLevel
 from textual.widgets import DataTable, Footer, RichLog, Sparkline, Static
 
 from conclave.cluster.client.client import ClusterClient
-from conclave.cluster.document import StatusDocument
-from conclave.cluster.errors import ClusterError
+from conclave.cluster.model.document import StatusDocument
+from conclave.cluster.model.errors import ClusterError
 from conclave.tools.top.cell import (
     NODE_COLUMNS,
     commit_rates,

@@ -10,7 +10,7 @@ from itertools import pairwise
 
 from rich.text import Text
 
-from conclave.cluster.document import Event, NodeDocument, Sample, StatusDocument
+from conclave.cluster.model.document import Event, NodeDocument, Sample, StatusDocument
 from conclave.tools.quantity import format_bytes, format_duration, format_measured
 from conclave.tools.view.event_view import colour_of, facts_of, parse_time
 from conclave.tools.view.health_view import HEALTH_COLOURS, quorum_text, reason_lines, verdict

@@ -12,7 +12,7 @@ from textual.binding import Binding, BindingType
 from textual.screen import ModalScreen
 from textual.widgets import Footer, RichLog, Static
 
-from conclave.cluster.log_file import last_lines
+from conclave.cluster.host.log_file import last_lines
 from conclave.tools.view.log_view import Tail, dated
 from conclave.tools.view.table import columns, printable
 

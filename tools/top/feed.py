@@ -7,8 +7,8 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 from conclave.cluster.client.client import ClusterClient
-from conclave.cluster.document import EVENT_SNAPSHOT, Event, Sample, StatusDocument
-from conclave.cluster.errors import ClusterError
+from conclave.cluster.model.document import EVENT_SNAPSHOT, Event, Sample, StatusDocument
+from conclave.cluster.model.errors import ClusterError
 
 RETRY_S = 0.5
 TREND_S = 1.0

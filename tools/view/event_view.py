@@ -9,7 +9,7 @@ from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
 from fnmatch import fnmatchcase
 
-from conclave.cluster.document import EVENT_SNAPSHOT, Event, Reign
+from conclave.cluster.model.document import EVENT_SNAPSHOT, Event, Reign
 from conclave.tools.quantity import format_duration
 from conclave.tools.view.colour import PLAIN, Paint
 from conclave.tools.view.status_view import NONE, number

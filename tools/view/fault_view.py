@@ -13,7 +13,7 @@ from conclave.tools.view.colour import PLAIN, Paint
 from conclave.tools.view.table import columns, printable
 
 if TYPE_CHECKING:
-    from conclave.cluster.document import FaultDocument, FaultsChanged, StatusDocument
+    from conclave.cluster.model.document import FaultDocument, FaultsChanged, StatusDocument
 
 WORDS_SHOWN = 8
 

@@ -9,7 +9,7 @@ from conclave.tools.view.colour import PLAIN, Paint
 from conclave.tools.view.table import printable
 
 if TYPE_CHECKING:
-    from conclave.cluster.document import HealthDocument, Quorum
+    from conclave.cluster.model.document import HealthDocument, Quorum
 
 HEALTH_COLOURS: Mapping[str, str] = {"healthy": "green", "degraded": "yellow", "unavailable": "red"}
 

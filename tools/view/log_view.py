@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from pathlib import Path
 
-from conclave.cluster.log_file import plain_line
+from conclave.cluster.host.log_file import plain_line
 from conclave.cluster.process.service_log import LineTimes, growth_of, parts_of
 from conclave.tools.view.event_view import parse_time
 from conclave.tools.view.table import printable

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from conclave.tools.view.table import printable
 
 if TYPE_CHECKING:
-    from conclave.cluster.document import OpenTo, StatusDocument
+    from conclave.cluster.model.document import OpenTo, StatusDocument
 
 CONTAINERS = "containers of this machine"
 OPEN_TO: Mapping[OpenTo, str] = {

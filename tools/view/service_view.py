@@ -11,7 +11,7 @@ from conclave.tools.view.colour import PLAIN, Paint
 from conclave.tools.view.table import columns, printable
 
 if TYPE_CHECKING:
-    from conclave.cluster.document import Exit, ServiceDocument
+    from conclave.cluster.model.document import Exit, ServiceDocument
 
 NONE = "-"
 NO_FAULTS: Mapping[str, Sequence[str]] = {}
@@ -60,7 +60,7 @@ def service_lines(
 
 
 def _reason(found: Exit) -> str:
-    from conclave.cluster.document import exit_reason  # most clusters have no such service
+    from conclave.cluster.model.document import exit_reason  # most clusters have no such service
 
     return exit_reason(found)
 

@@ -23,7 +23,7 @@ from conclave.tools.view.service_view import service_lines
 from conclave.tools.view.table import columns, printable
 
 if TYPE_CHECKING:
-    from conclave.cluster.document import LinkDocument, NodeDocument, StatusDocument
+    from conclave.cluster.model.document import LinkDocument, NodeDocument, StatusDocument
 
 NONE = "-"
 STALE_MS = 1_000

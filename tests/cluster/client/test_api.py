@@ -11,8 +11,14 @@ from conclave.cluster import Cluster
 from conclave.cluster.client.contents import compare
 from conclave.cluster.client.diagnostics import status_lines
 from conclave.cluster.client.handle import milliseconds
-from conclave.cluster.document import StatusDocument
-from conclave.cluster.errors import BadRequest, Inconsistent, NoSuchNode, NotRunning, WaitTimeout
+from conclave.cluster.model.document import StatusDocument
+from conclave.cluster.model.errors import (
+    BadRequest,
+    Inconsistent,
+    NoSuchNode,
+    NotRunning,
+    WaitTimeout,
+)
 from conclave.node.client.etcd_client import CallFailed, EtcdClient
 from conclave.node.proto import rpc
 from tests.support.api_client import ApiClient

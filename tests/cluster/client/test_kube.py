@@ -3,7 +3,7 @@
 from conclave.cluster.client.kube import error_of
 from conclave.cluster.client.kube_objects import KEYS_MAX, batches, changes_to, newer_events
 from conclave.cluster.client.kube_restore import has_work
-from conclave.cluster.errors import NotRunning, StartFailed
+from conclave.cluster.model.errors import NotRunning, StartFailed
 
 
 def test_restore_writes_what_differs_and_leaves_what_lives():

@@ -13,11 +13,18 @@ from typing import Any
 import pytest
 
 from conclave.cluster.client.client import ClusterClient, known_clusters, launch, remove
-from conclave.cluster.config import ClusterConfig, ClusterPaths, paths_of
 from conclave.cluster.daemon.directory import ClaimedDirectories
 from conclave.cluster.directories.known_clusters import holder
-from conclave.cluster.errors import Conflict, Held, NotRunning, PortHeld, StartFailed, WaitTimeout
-from conclave.cluster.places import location_file, runtime_root, write_json
+from conclave.cluster.host.places import location_file, runtime_root, write_json
+from conclave.cluster.model.errors import (
+    Conflict,
+    Held,
+    NotRunning,
+    PortHeld,
+    StartFailed,
+    WaitTimeout,
+)
+from conclave.cluster.settings.config import ClusterConfig, ClusterPaths, paths_of
 from conclave.transport.claim import Claim
 from tests.support.cluster_daemon import Daemon
 

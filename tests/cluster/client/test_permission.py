@@ -6,7 +6,7 @@ import pytest
 from google.protobuf.message import Message
 
 from conclave.cluster.client.permission import LOCK_KEY, OWN_KEYS, Permission
-from conclave.cluster.errors import Unsafe
+from conclave.cluster.model.errors import Unsafe
 from conclave.node.proto import rpc
 
 OWN, END = OWN_KEYS + b"k", OWN_KEYS[:-1] + b"0"

@@ -13,9 +13,9 @@ from typing import Any
 import psutil
 import pytest
 
-from conclave.cluster.config import load
 from conclave.cluster.directories.known_clusters import holder
-from conclave.cluster.errors import (
+from conclave.cluster.host.event import read_events
+from conclave.cluster.model.errors import (
     BadRequest,
     ClusterError,
     Degraded,
@@ -25,8 +25,8 @@ from conclave.cluster.errors import (
     Unsafe,
     WaitTimeout,
 )
-from conclave.cluster.event import read_events
-from conclave.cluster.service_settings import build_settings
+from conclave.cluster.model.service_settings import build_settings
+from conclave.cluster.settings.config import load
 from tests.support.cluster_daemon import Daemon
 from tests.support.process_end import wait_ended
 

@@ -8,11 +8,11 @@ from pathlib import Path
 
 import pytest
 
-from conclave.cluster.config import ClusterConfig
 from conclave.cluster.daemon.startup import ProgressPipe, Startup
-from conclave.cluster.errors import StartFailed
-from conclave.cluster.event import EventLog
+from conclave.cluster.host.event import EventLog
+from conclave.cluster.model.errors import StartFailed
 from conclave.cluster.process.zygote import ForkedChild
+from conclave.cluster.settings.config import ClusterConfig
 from conclave.cluster.supervisor.supervisor import Supervisor
 from conclave.cluster.supervisor.table import Node
 from conclave.node.metrics.status_page import StatusPageReader, create_page

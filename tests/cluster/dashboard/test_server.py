@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 import pytest
 
 from conclave.cluster.dashboard.server import CONNECTIONS_MAX
-from conclave.cluster.errors import Conflict
+from conclave.cluster.model.errors import Conflict
 from tests.support.cluster_daemon import Daemon
 
 PATIENCE_S = 20.0

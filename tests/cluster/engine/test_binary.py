@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from conclave.cluster.engine.binary import find_etcd, flags_of
-from conclave.cluster.errors import StartFailed
+from conclave.cluster.model.errors import StartFailed
 
 
 def test_package_is_found_where_path_has_only_a_script(

@@ -7,8 +7,8 @@ from dataclasses import replace
 import pytest
 
 from conclave.cluster.engine.command import MemberAddress, chosen_flags, command
-from conclave.cluster.engine_defaults import chosen_limits, default_config
-from conclave.cluster.errors import BadRequest
+from conclave.cluster.model.errors import BadRequest
+from conclave.cluster.settings.engine_defaults import chosen_limits, default_config
 from conclave.transport.tls import ServerFiles
 
 CONFIG = default_config("demo", "etcd")

@@ -9,8 +9,8 @@ import pytest
 
 from conclave.cluster.engine.guard import SILENT_NS, check_hit
 from conclave.cluster.engine.member_network import isolated
-from conclave.cluster.errors import Unsafe
-from conclave.cluster.state import State
+from conclave.cluster.model.errors import Unsafe
+from conclave.cluster.model.state import State
 from conclave.cluster.supervisor.table import Node, Table
 from conclave.node.metrics.status_page import AlarmFlag, StatusPageReader
 

@@ -10,10 +10,10 @@ from pathlib import Path
 
 import pytest
 
-from conclave.cluster.errors import BadRequest, Conflict
-from conclave.cluster.event import EventLog
 from conclave.cluster.faults.active import ActiveFaults
 from conclave.cluster.faults.fault import BLOCKED, UNNUMBERED, CpuFault, InjectedFault, describe
+from conclave.cluster.host.event import EventLog
+from conclave.cluster.model.errors import BadRequest, Conflict
 from conclave.node.faults.schema import (
     CLIENTS,
     FAULTS_MAX,

@@ -14,8 +14,14 @@ import psutil
 import pytest
 
 from conclave.cluster.client.client import ClusterClient
-from conclave.cluster.errors import BadRequest, ClusterError, Conflict, NoSuchNode, WaitTimeout
-from conclave.cluster.service_settings import build_settings
+from conclave.cluster.model.errors import (
+    BadRequest,
+    ClusterError,
+    Conflict,
+    NoSuchNode,
+    WaitTimeout,
+)
+from conclave.cluster.model.service_settings import build_settings
 from conclave.node.faults.schema import FaultSet, LinkFault, decode_faults
 from conclave.node.faults.service_sockets import processes_below
 from conclave.transport.shared_memory.document import DocumentReader

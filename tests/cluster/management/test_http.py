@@ -20,8 +20,8 @@ from typing import Any
 import pytest
 
 from conclave.cluster.client.unix_http import request, request_json
-from conclave.cluster.environment.ownership import peer_uid
-from conclave.cluster.errors import ClusterError, NotRunning
+from conclave.cluster.host.ownership import peer_uid
+from conclave.cluster.model.errors import ClusterError, NotRunning
 from tests.support.cluster_daemon import Daemon
 
 PATIENCE_S = 20.0
@@ -222,7 +222,7 @@ STRANGER = """
 import os, sys
 from pathlib import Path
 from conclave.cluster.client.client import ClusterClient
-from conclave.cluster.errors import Forbidden
+from conclave.cluster.model.errors import Forbidden
 os.setuid(int(sys.argv[2]))
 for _ in range(20):
     try:

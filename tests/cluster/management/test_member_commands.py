@@ -9,12 +9,12 @@ from pathlib import Path
 
 import pytest
 
-from conclave.cluster.config import ClusterConfig, ClusterPaths, Identity, load, save
-from conclave.cluster.errors import BadRequest, ClusterError, Degraded
-from conclave.cluster.event import EventLog
+from conclave.cluster.host.event import EventLog
 from conclave.cluster.management.registry import NodeRegistry
+from conclave.cluster.model.errors import BadRequest, ClusterError, Degraded
 from conclave.cluster.resources.ports import reserve
 from conclave.cluster.resources.served_nodes import ServedNodes
+from conclave.cluster.settings.config import ClusterConfig, ClusterPaths, Identity, load, save
 from conclave.tools.bench.etcd import free_ports
 from tests.cluster.resources.test_ports import HOST
 from tests.support.cluster_daemon import Daemon

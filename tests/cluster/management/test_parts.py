@@ -7,10 +7,10 @@ from types import SimpleNamespace
 
 import pytest
 
-from conclave.cluster.document import Affected
-from conclave.cluster.errors import BadRequest, NoSuchNode, PartlyDone
 from conclave.cluster.management import parts
-from conclave.cluster.service_settings import ServiceSettings
+from conclave.cluster.model.document import Affected
+from conclave.cluster.model.errors import BadRequest, NoSuchNode, PartlyDone
+from conclave.cluster.model.service_settings import ServiceSettings
 
 
 @pytest.fixture

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from conclave import BadRequest, Cluster, Conflict, Degraded
-from conclave.cluster.config import ANY_PORTS
+from conclave.cluster.settings.config import ANY_PORTS
 from conclave.node.client.etcd_client import EtcdClient
 from conclave.node.proto import rpc
 from conclave.store.copy import link_member, place_member

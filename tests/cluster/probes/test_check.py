@@ -10,8 +10,8 @@ from shlex import quote
 import psutil
 import pytest
 
+from conclave.cluster.model.service_settings import Check
 from conclave.cluster.probes.check import CheckFailed, ask
-from conclave.cluster.service_settings import Check
 from conclave.transport.tls.context import server_context
 from tests.support.certificates import ServerCertificates
 from tests.support.process_end import wait_ended

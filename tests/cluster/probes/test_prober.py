@@ -6,11 +6,11 @@ from itertools import pairwise
 
 import pytest
 
-from conclave.cluster.event import EventLog
+from conclave.cluster.host.event import EventLog
+from conclave.cluster.model.service_settings import Check
 from conclave.cluster.probes.check import CheckFailed
 from conclave.cluster.probes.own_pause import OwnPauses
 from conclave.cluster.probes.prober import Prober
-from conclave.cluster.service_settings import Check
 
 SOON = Check(url="tcp://127.0.0.1:1", every_ms=10.0)
 

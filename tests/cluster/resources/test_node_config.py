@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from conclave.cluster.config import ClusterConfig, ClusterPaths, Identity
-from conclave.cluster.engine_defaults import default_config
 from conclave.cluster.resources.node_config import NodeResources, node_config, node_ticks
+from conclave.cluster.settings.config import ClusterConfig, ClusterPaths, Identity
+from conclave.cluster.settings.engine_defaults import default_config
 
 CONFIG = ClusterConfig(nodes=3, tick_ms=5, heartbeat_ticks=4, election_ticks=40)
 IDENTITY = Identity(77, (("n1", 11), ("n2", 22), ("n3", 33)))

@@ -8,8 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from conclave.cluster.config import ANY_PORTS
-from conclave.cluster.errors import Conflict, PortHeld
+from conclave.cluster.model.errors import Conflict, PortHeld
 from conclave.cluster.resources.ports import (
     PortClaims,
     block,
@@ -22,6 +21,7 @@ from conclave.cluster.resources.ports import (
     reserve,
     reserve_block,
 )
+from conclave.cluster.settings.config import ANY_PORTS
 from conclave.tools.bench.etcd import free_ports
 from conclave.transport.tcp_socket import bind_shared
 

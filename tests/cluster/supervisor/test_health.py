@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from conclave.cluster.document import HealthDocument
-from conclave.cluster.state import State
+from conclave.cluster.model.document import HealthDocument
+from conclave.cluster.model.state import State
 from conclave.cluster.supervisor.health_monitor import MARKS_MAX, LogGrowth
 from tests.support.status_document import health_document
 

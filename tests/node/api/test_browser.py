@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from conclave.cluster.config import ClusterConfig, Identity, load, save
+from conclave.cluster.settings.config import ClusterConfig, Identity, load, save
 from conclave.node.config import Limits
 from tests.support.api_member import ApiMember, ServedMember
 from tests.support.etcd_process import running_etcd

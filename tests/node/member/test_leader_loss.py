@@ -3,8 +3,8 @@
 from random import Random
 from statistics import median
 
-from conclave.cluster.engine_defaults import default_config
 from conclave.cluster.resources.node_config import node_ticks
+from conclave.cluster.settings.engine_defaults import default_config
 from conclave.node.raft.ready import Role
 from tests.support.member_cluster import MemberCluster
 

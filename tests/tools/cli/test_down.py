@@ -9,7 +9,7 @@ import pytest
 
 from conclave.cluster.client import client, supervisor_process
 from conclave.cluster.client.client import ClusterClient
-from conclave.cluster.errors import WaitTimeout
+from conclave.cluster.model.errors import WaitTimeout
 from tests.support.management_server import ManagementServer
 
 

@@ -12,7 +12,7 @@ from typing import NamedTuple
 import click
 import pytest
 
-from conclave.tools.cli.__main__ import conclave
+from conclave.tools.cli.program import conclave
 
 ROOT = Path(__file__).parents[3]
 OTHER_PROGRAMS = ("tools/etcd", "tools/bench", "tools/reference", "node/proto")
@@ -26,8 +26,8 @@ SHOWN_BY = {
     "cluster/engine/binary.py": (*LAUNCH, *DRILLS),
     "cluster/engine/command.py": (*LAUNCH, *DRILLS),
     "cluster/engine/etcd.py": ("link", "slow", "failpoint", *DRILLS),
-    "cluster/engine_defaults.py": (*LAUNCH, *DRILLS),
-    "cluster/environment/": (*LAUNCH, "status"),
+    "cluster/settings/engine_defaults.py": (*LAUNCH, *DRILLS),
+    "cluster/host/": (*LAUNCH, "status"),
     "cluster/resources/ports.py": (*LAUNCH, "start", "service add"),
     "cluster/service_settings": (*LAUNCH, *DRILLS, "service add"),
     "cluster/services/": (*LAUNCH, *DRILLS, "start", "service add"),

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from conclave.cluster.document import Progress
+from conclave.cluster.model.document import Progress
 from conclave.tools.cli.launch_progress import Launch, ready_lines, runnable, tilde, up_document
 from tests.support.status_document import status_document
 

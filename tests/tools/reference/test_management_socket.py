@@ -13,8 +13,8 @@ import pytest
 import conclave
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.client.unix_http import request
-from conclave.cluster.errors import BadRequest
 from conclave.cluster.management.methods import METHODS, Method
+from conclave.cluster.model.errors import BadRequest
 from conclave.tools.reference.command_line import DOCUMENTS
 from conclave.tools.reference.management_socket import EVENTS, ROUTES, keys_of
 from tests.support.cluster_daemon import Daemon

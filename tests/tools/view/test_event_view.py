@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from conclave.cluster.document import Reign
+from conclave.cluster.model.document import Reign
 from conclave.tools.view.colour import Paint
 from conclave.tools.view.event_view import event_line, history_lines, parse_time, wanted
 

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from conclave.cluster.document import Exit, LinkDocument, NodeDocument, StatusDocument
+from conclave.cluster.model.document import Exit, LinkDocument, NodeDocument, StatusDocument
 from conclave.tools.view.status_view import status_lines
 from tests.support.status_document import health_document, node_document, status_document
 

@@ -9,7 +9,7 @@ from pathlib import Path
 import click
 from click.shell_completion import get_completion_class
 
-from conclave.cluster.places import home_directory
+from conclave.cluster.host.places import home_directory
 from conclave.tools.cli.framework.command import COMPLETE_VARIABLE, Command
 from conclave.tools.cli.framework.errors import PROGRAM
 from conclave.tools.cli.framework.exit import Exit, Failure
@@ -64,7 +64,7 @@ def own_shell(environment: Mapping[str, str]) -> str:
 
 def completion_script(shell: str) -> str:
     """Click's own script for `conclave`."""
-    from conclave.tools.cli.__main__ import conclave
+    from conclave.tools.cli.program import conclave
 
     kind = get_completion_class(shell)
     if kind is None:

@@ -9,7 +9,7 @@ from pathlib import Path
 import click
 
 from conclave.cluster.directories.known_clusters import describe
-from conclave.cluster.environment.ownership import Untrusted, open_new, open_trusted
+from conclave.cluster.host.ownership import Untrusted, open_new, open_trusted
 from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.session import Session, pass_session
 from conclave.tools.cli.framework.target import connect

@@ -18,7 +18,7 @@ from conclave.tools.view.colour import Paint
 from conclave.tools.view.table import columns, printable
 
 if TYPE_CHECKING:
-    from conclave.cluster.config import ClusterConfig
+    from conclave.cluster.settings.config import ClusterConfig
     from conclave.tools.cli.machine_check import Finding
 
 
@@ -36,7 +36,7 @@ def doctor_command(session: Session, data: str | None) -> None:
     """Check Python, packages, limits, ports, memory, directories and disk. Nothing is changed."""
     from conclave.cluster.client.client import known_clusters
     from conclave.cluster.directories.known_clusters import describe
-    from conclave.cluster.places import runtime_root
+    from conclave.cluster.host.places import runtime_root
     from conclave.tools.cli.machine_check import examine
 
     name = created_name(session)
@@ -61,8 +61,8 @@ def doctor_command(session: Session, data: str | None) -> None:
 
 def stored_config(data: Path) -> ClusterConfig | None:
     """The settings in a data directory; None = there are none, or they are unreadable."""
-    from conclave.cluster.config import load
-    from conclave.cluster.errors import ClusterError
+    from conclave.cluster.model.errors import ClusterError
+    from conclave.cluster.settings.config import load
 
     try:
         stored = load(data / "cluster.json")

@@ -6,8 +6,8 @@ import os
 
 import click
 
-from conclave.cluster.document import StatusDocument
-from conclave.cluster.variables import (
+from conclave.cluster.model.document import StatusDocument
+from conclave.cluster.settings.variables import (
     CLUSTER_VARIABLES,
     TLS_VARIABLES,
     cluster_variables,

@@ -7,7 +7,7 @@ from collections.abc import Iterable
 import click
 
 from conclave.cluster.client.client import ClusterClient
-from conclave.cluster.document import Event
+from conclave.cluster.model.document import Event
 from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.completion import complete_event_type
 from conclave.tools.cli.framework.session import Session, encode

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import click
 
-from conclave.cluster.link_selector import is_link
+from conclave.cluster.model.link_selector import is_link
 from conclave.tools.cli.fault_actions import change_faults
 from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.completion import complete_link

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import click
 
-from conclave.cluster.document import HISTORY_SCHEMA, HistoryDocument
-from conclave.cluster.errors import NotRunning
+from conclave.cluster.model.document import HISTORY_SCHEMA, HistoryDocument
+from conclave.cluster.model.errors import NotRunning
 from conclave.cluster.supervisor.leadership import reigns
 from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.session import Session, pass_session

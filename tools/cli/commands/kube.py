@@ -28,7 +28,7 @@ from conclave.tools.kube.control_plane.part import APISERVER, FAKE_NODES, PARTS
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from conclave.cluster.document import StatusDocument
+    from conclave.cluster.model.document import StatusDocument
     from conclave.tools.kube.control_plane.plane import Started, Wanted
 
 VARIABLE = "KUBECONFIG"
@@ -214,7 +214,7 @@ def start(session: Session, wanted: Wanted) -> None:
     Raises:
         ClusterError: with the reason.
     """
-    from conclave.cluster.config import paths_of
+    from conclave.cluster.settings.config import paths_of
     from conclave.tools.cli.launch_progress import launch_cluster, phase_line
     from conclave.tools.cluster_options.config import config_from
     from conclave.tools.kube.control_plane import plane

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import click
 
-from conclave.cluster.errors import NotRunning
+from conclave.cluster.model.errors import NotRunning
 from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.completion import complete_selector
 from conclave.tools.cli.framework.exit import Exit, Failure

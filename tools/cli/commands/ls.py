@@ -7,9 +7,9 @@ from typing import Any
 import click
 
 from conclave.cluster.client.client import ClusterClient, KnownCluster, known_clusters
-from conclave.cluster.config import load
-from conclave.cluster.document import StatusDocument
-from conclave.cluster.errors import ClusterError
+from conclave.cluster.model.document import StatusDocument
+from conclave.cluster.model.errors import ClusterError
+from conclave.cluster.settings.config import load
 from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.session import Session, pass_session
 from conclave.tools.cli.launch_progress import tilde

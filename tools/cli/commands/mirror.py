@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from conclave.cluster.errors import ClusterError
+from conclave.cluster.model.errors import ClusterError
 from conclave.tools.cli.framework.command import Command, Function, option_group
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session, encode, pass_session
@@ -28,7 +28,7 @@ from conclave.tools.click_types import FILE, duration
 from conclave.tools.progress_bar import ProgressBar
 
 if TYPE_CHECKING:
-    from conclave.cluster.document import StatusDocument
+    from conclave.cluster.model.document import StatusDocument
     from conclave.node.client.etcd_client import EtcdClient
     from conclave.tools.mirror.follower import Options, Progress
     from conclave.tools.mirror.plan import Names

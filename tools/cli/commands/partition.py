@@ -7,7 +7,7 @@ from typing import Any, get_args
 
 import click
 
-from conclave.cluster.document import PartitionShape
+from conclave.cluster.model.document import PartitionShape
 from conclave.tools.cli.fault_actions import change_faults, for_option
 from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.completion import complete_partition

@@ -19,10 +19,10 @@ import msgspec
 from click.core import ParameterSource
 
 from conclave.cluster.client.client import ClusterClient
-from conclave.cluster.errors import NotRunning
-from conclave.cluster.service_settings import PORT
-from conclave.cluster.service_settings.declaration import check_keys
-from conclave.cluster.variables import TLS_VARIABLES, program_variables
+from conclave.cluster.model.errors import NotRunning
+from conclave.cluster.model.service_settings import PORT
+from conclave.cluster.model.service_settings.declaration import check_keys
+from conclave.cluster.settings.variables import TLS_VARIABLES, program_variables
 from conclave.start import python_command
 from conclave.tools.cli.drill_run import complete_drill, find_drill
 from conclave.tools.cli.framework.command import CONTEXT_SETTINGS, Command
@@ -36,8 +36,8 @@ from conclave.tools.cluster_options.config import cluster_config, up_options
 from conclave.tools.view.table import printable
 
 if TYPE_CHECKING:
-    from conclave.cluster.config import ClusterConfig
-    from conclave.cluster.document import StatusDocument
+    from conclave.cluster.model.document import StatusDocument
+    from conclave.cluster.settings.config import ClusterConfig
 
 SERVICE = "cmd"
 """The name of CMD as a service."""

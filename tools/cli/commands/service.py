@@ -9,8 +9,8 @@ from typing import Any
 
 import click
 
-from conclave.cluster.errors import ClusterError
-from conclave.cluster.service_settings.declaration import check_keys, declare
+from conclave.cluster.model.errors import ClusterError
+from conclave.cluster.model.service_settings.declaration import check_keys, declare
 from conclave.tools.cli.framework.command import Command, CommandGroup
 from conclave.tools.cli.framework.completion import complete_service
 from conclave.tools.cli.framework.session import Session, pass_session

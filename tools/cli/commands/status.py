@@ -17,7 +17,7 @@ from conclave.tools.view.status_view import status_lines
 
 if TYPE_CHECKING:
     from conclave.cluster.client.client import ClusterClient
-    from conclave.cluster.document import StatusDocument
+    from conclave.cluster.model.document import StatusDocument
 
 
 @click.command("status", cls=Command, short_help="Show the state of the cluster and its nodes.")

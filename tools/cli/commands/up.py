@@ -9,14 +9,14 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from conclave.cluster.client.client import ClusterClient
-from conclave.cluster.config import (
+from conclave.cluster.host import exit_message
+from conclave.cluster.model.document import StatusDocument
+from conclave.cluster.settings.config import (
     ANY_PORTS,
     ClusterConfig,
     load,
     paths_of,
 )
-from conclave.cluster.document import StatusDocument
-from conclave.cluster.environment import exit_message
 from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session

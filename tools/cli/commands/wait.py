@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import click
 
-from conclave.cluster.errors import NotRunning
+from conclave.cluster.model.errors import NotRunning
 from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.completion import complete_condition
 from conclave.tools.cli.framework.session import Session, pass_session

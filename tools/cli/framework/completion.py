@@ -179,7 +179,7 @@ def node_names(ctx: click.Context) -> list[str]:
 
 def service_names(ctx: click.Context) -> list[str]:
     """The services of the chosen cluster."""
-    from conclave.cluster.places import read_json
+    from conclave.cluster.host.places import read_json
 
     names: set[str] = set()
     for cluster in chosen_clusters(ctx):

@@ -11,8 +11,8 @@ from pathlib import Path
 import click
 from click.core import ParameterSource
 
-from conclave.cluster.environment.refusal import KNOWN, limit_behind, refusal
-from conclave.cluster.errors import ClusterError
+from conclave.cluster.host.refusal import KNOWN, limit_behind, refusal
+from conclave.cluster.model.errors import ClusterError
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import DEBUG, Session, concerns_output, discard
 from conclave.tools.cli.framework.target import failure_from

@@ -24,7 +24,7 @@ from collections.abc import Callable, Collection, Mapping
 from pathlib import Path
 from shlex import quote
 
-from conclave.cluster.environment.ownership import Untrusted, read_found
+from conclave.cluster.host.ownership import Untrusted, read_found
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.transport.text_file import BYTES_MAX, DEEP_KEY, BadText, decode_text, lookalike
 

@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from conclave.cluster.client.client import ClusterClient, KnownCluster, known_clusters
-from conclave.cluster.errors import ClusterError, NotRunning, Unreachable
-from conclave.cluster.places import NAME
+from conclave.cluster.model.errors import ClusterError, NotRunning, Unreachable
+from conclave.cluster.model.names import NAME
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session
 

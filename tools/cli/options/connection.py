@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from conclave.cluster.errors import USER_NAME_EMPTY
+from conclave.cluster.model.errors import USER_NAME_EMPTY
 from conclave.tools.cli.framework.command import option_group
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session

@@ -9,7 +9,7 @@ from typing import Final
 
 import click
 
-from conclave.cluster.service_settings import PROBE_NAME, URL
+from conclave.cluster.model.service_settings import PROBE_NAME, URL
 from conclave.tools.cli.framework.command import Function
 
 NAMED: Final = re.compile(rf"({PROBE_NAME.pattern})=(.*)", re.DOTALL)

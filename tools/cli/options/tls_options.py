@@ -9,14 +9,14 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from conclave.cluster.document import endpoints_of
+from conclave.cluster.model.document import endpoints_of
 from conclave.tools.cli.framework.command import option_group
 from conclave.tools.cli.framework.session import Session
 from conclave.tools.cli.framework.target import connect
 from conclave.tools.click_types import FILE
 
 if TYPE_CHECKING:
-    from conclave.cluster.document import StatusDocument
+    from conclave.cluster.model.document import StatusDocument
     from conclave.transport.tls import ClientFiles
 
 

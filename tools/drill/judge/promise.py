@@ -21,7 +21,7 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from conclave.cluster.document import FreshAnswer, LeadsAnswer, WriteResult
+from conclave.cluster.model.document import FreshAnswer, LeadsAnswer, WriteResult
 from conclave.tools.drill.report.document import ServiceSpan, ServiceWrites, SpanKind
 
 SILENCE_MS: Final = 1_000.0

@@ -15,7 +15,7 @@ from typing import Any, Final, TypeVar, cast
 
 import msgspec
 
-from conclave.cluster.document import Exit, ending
+from conclave.cluster.model.document import Exit, ending
 from conclave.tools.drill.judge.excerpt import LogLine, excerpt
 from conclave.tools.drill.judge.promise import (
     PromiseRun,

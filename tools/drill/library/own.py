@@ -9,7 +9,7 @@ from typing import Final
 
 import msgspec
 
-from conclave.cluster.environment.ownership import read_found
+from conclave.cluster.host.ownership import read_found
 from conclave.tools.drill.errors import BadDrill
 from conclave.tools.drill.plan.drill import Drill
 from conclave.tools.drill.plan.file import load_drill

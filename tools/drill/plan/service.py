@@ -7,8 +7,8 @@
         probe: {http: "http://127.0.0.1:{port}/lock", every: 50ms}
         budget: {unavailable_max: 2s}
 
-The keys are those of `cluster.service_settings.declaration`. This module adds what only drill files
-have: variables, and services that the cluster runs already.
+The keys are those of `cluster.model.service_settings.declaration`. This module adds what only
+drill files have: variables, and services that the cluster runs already.
 """
 
 from __future__ import annotations
@@ -18,16 +18,16 @@ from typing import Any, Final
 
 import msgspec
 
-from conclave.cluster.errors import BadRequest
-from conclave.cluster.service_settings import (
+from conclave.cluster.model.errors import BadRequest
+from conclave.cluster.model.service_settings import (
     SERVICES_MAX,
     ServiceSettings,
     declaration,
     start_order,
     validate,
 )
-from conclave.cluster.service_settings.declaration import ProbePlan, ReadyPlan, ServicePlan
-from conclave.cluster.service_settings.settings import ROLES, ServiceBudget
+from conclave.cluster.model.service_settings.declaration import ProbePlan, ReadyPlan, ServicePlan
+from conclave.cluster.model.service_settings.settings import ROLES, ServiceBudget
 from conclave.tools.drill.plan.variable import for_shell, variables_in
 
 __all__ = ["ProbePlan", "ReadyPlan", "ServiceBudget", "ServicePlan"]

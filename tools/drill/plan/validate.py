@@ -15,20 +15,20 @@ from random import Random
 
 from msgspec.structs import fields
 
-from conclave.cluster.config import ClusterConfig
-from conclave.cluster.document import CLIENT
-from conclave.cluster.errors import BadRequest, ClusterError, NoSuchNode
-from conclave.cluster.link_selector import part, resolve_links, side_of
 from conclave.cluster.management.commands import check_node_options
 from conclave.cluster.management.condition import parse
 from conclave.cluster.management.fault_commands import check_point, check_slow, impairment_of
 from conclave.cluster.management.methods import METHODS
 from conclave.cluster.management.params import OnNodes, parse_params
 from conclave.cluster.management.process_commands import signal_of
-from conclave.cluster.places import NAME
-from conclave.cluster.selector import Candidate, resolve
-from conclave.cluster.service_settings import TAKEN_NAME, shell_command
-from conclave.cluster.state import State
+from conclave.cluster.model.document import CLIENT
+from conclave.cluster.model.errors import BadRequest, ClusterError, NoSuchNode
+from conclave.cluster.model.link_selector import part, resolve_links, side_of
+from conclave.cluster.model.names import NAME
+from conclave.cluster.model.selector import Candidate, resolve
+from conclave.cluster.model.service_settings import TAKEN_NAME, shell_command
+from conclave.cluster.model.state import State
+from conclave.cluster.settings.config import ClusterConfig
 from conclave.tools.drill.errors import BadDrill
 from conclave.tools.drill.plan.drill import Drill
 from conclave.tools.drill.plan.file import describe_step

@@ -19,10 +19,10 @@ from typing import Final
 import msgspec
 
 from conclave.cluster.directories.known_clusters import known_clusters
-from conclave.cluster.environment.ownership import Untrusted, make_folder, read_found
-from conclave.cluster.event import rfc3339
-from conclave.cluster.places import data_root
-from conclave.cluster.reports import DRILLS, REPORT, REPORT_BYTES_MAX, RUN
+from conclave.cluster.host.event import rfc3339
+from conclave.cluster.host.ownership import Untrusted, make_folder, read_found
+from conclave.cluster.host.places import data_root
+from conclave.cluster.host.reports import DRILLS, REPORT, REPORT_BYTES_MAX, RUN
 from conclave.tools.drill.errors import BadDrill
 from conclave.tools.drill.report.document import Report, decode_report
 from conclave.tools.view.event_view import parse_time

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Any, Final, Literal
 
-from conclave.cluster.document import StatusDocument
+from conclave.cluster.model.document import StatusDocument
 from conclave.tools.drill.report.document import Injection
 from conclave.tools.version import version_document
 from conclave.tools.view.log_view import LogLine, Tail

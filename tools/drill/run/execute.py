@@ -10,7 +10,7 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import Final
 
-from conclave.cluster.log_file import plain_lines
+from conclave.cluster.host.log_file import plain_lines
 from conclave.node.kernel import readable
 from conclave.tools.drill.errors import ExecFailed
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import psutil
 
-from conclave.cluster.document import StatusDocument
+from conclave.cluster.model.document import StatusDocument
 from conclave.tools.quantity import format_bytes
 
 Footprint = Mapping[str, float]

@@ -19,7 +19,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
-from conclave.cluster.errors import ClusterError
+from conclave.cluster.model.errors import ClusterError
 from conclave.tools.drill.plan.chaos import KINDS, chaos_drill
 from conclave.tools.drill.plan.drill import Drill, Steady, Workload
 from conclave.tools.drill.report.archive import standalone_reports

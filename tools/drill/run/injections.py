@@ -12,7 +12,7 @@ from typing import Any, Final
 
 import msgspec
 
-from conclave.cluster.document import NOT_CUT, Event
+from conclave.cluster.model.document import NOT_CUT, Event
 from conclave.tools.check.history import ClockRate
 from conclave.tools.drill.plan.file import describe_step
 from conclave.tools.drill.plan.step import (

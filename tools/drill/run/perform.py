@@ -19,9 +19,9 @@ from typing import Any, TypeVar
 
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.client.etcd_access import open_client
-from conclave.cluster.document import StatusDocument, endpoints_of
-from conclave.cluster.errors import ClusterError, WaitTimeout
-from conclave.cluster.service_settings import shell_command
+from conclave.cluster.model.document import StatusDocument, endpoints_of
+from conclave.cluster.model.errors import ClusterError, WaitTimeout
+from conclave.cluster.model.service_settings import shell_command
 from conclave.node.client.etcd_client import ClientError
 from conclave.node.proto import rpc
 from conclave.tools.check import Operation

@@ -21,11 +21,11 @@ from typing import NamedTuple, Self
 from msgspec.structs import replace
 
 from conclave.cluster.client.client import ClusterClient
-from conclave.cluster.document import Event, StatusDocument, endpoints_of
-from conclave.cluster.errors import ClusterError
-from conclave.cluster.event import rfc3339
-from conclave.cluster.state import DOWN, State
-from conclave.cluster.tls import files_of
+from conclave.cluster.host.event import rfc3339
+from conclave.cluster.model.document import Event, StatusDocument, endpoints_of
+from conclave.cluster.model.errors import ClusterError
+from conclave.cluster.model.state import DOWN, State
+from conclave.cluster.settings.tls import files_of
 from conclave.tools.check import HistoryWriter, Operation
 from conclave.tools.drill.judge.judge import Run
 from conclave.tools.drill.judge.promise import PromiseRun

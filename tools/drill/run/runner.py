@@ -23,8 +23,8 @@ from types import MappingProxyType
 from msgspec.structs import replace
 
 from conclave.cluster.client.client import ClusterClient
-from conclave.cluster.document import StatusDocument
-from conclave.cluster.errors import BadRequest, ClusterError, NotRunning, Unsafe
+from conclave.cluster.model.document import StatusDocument
+from conclave.cluster.model.errors import BadRequest, ClusterError, NotRunning, Unsafe
 from conclave.tools.drill.errors import ExecFailed, NotSteady, StepFailed
 from conclave.tools.drill.judge.judge import INTERRUPTED
 from conclave.tools.drill.judge.measure import CALM_WRITES, STALL_MS, USUAL_FACTOR

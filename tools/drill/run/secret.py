@@ -11,7 +11,7 @@ from contextlib import contextmanager
 
 from msgspec.structs import replace
 
-from conclave.cluster.errors import ClusterError
+from conclave.cluster.model.errors import ClusterError
 from conclave.tools.drill.judge.judge import Run
 from conclave.tools.drill.plan.drill import ClusterPlan, Drill
 from conclave.tools.drill.plan.step import Command, Wait

@@ -11,9 +11,9 @@ from typing import Final, TypeVar
 
 import msgspec
 
-from conclave.cluster.document import StatusDocument
-from conclave.cluster.selector import COUNT, Candidate, resolve
-from conclave.cluster.state import State
+from conclave.cluster.model.document import StatusDocument
+from conclave.cluster.model.selector import COUNT, Candidate, resolve
+from conclave.cluster.model.state import State
 from conclave.tools.drill.plan.step import Partition, Step
 
 Some = TypeVar("Some", bound=Step)

@@ -9,8 +9,13 @@ from collections.abc import Callable, Mapping
 from typing import Final
 
 from conclave.cluster.client.client import ClusterClient
-from conclave.cluster.document import ServiceDocument, StatusDocument, exit_reason, service_rows
-from conclave.cluster.state import State
+from conclave.cluster.model.document import (
+    ServiceDocument,
+    StatusDocument,
+    exit_reason,
+    service_rows,
+)
+from conclave.cluster.model.state import State
 from conclave.tools.drill.judge.budget import SERVED_MS
 from conclave.tools.drill.plan.service import ServicePlan
 from conclave.tools.drill.run.services import budget_of, rows_of

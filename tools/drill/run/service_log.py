@@ -8,7 +8,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from conclave.cluster.log_file import plain_line, plain_lines
+from conclave.cluster.host.log_file import plain_line, plain_lines
 from conclave.cluster.process.service_log import LineTimes
 from conclave.tools.drill.judge.excerpt import LogLine, unusual
 

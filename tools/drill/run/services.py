@@ -15,10 +15,10 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from conclave.cluster.client.client import ClusterClient
-from conclave.cluster.document import ServiceDocument, StatusDocument, service_rows
-from conclave.cluster.errors import ClusterError, NoSuchNode, StartFailed, WaitTimeout
-from conclave.cluster.service_settings import ServiceSettings
-from conclave.cluster.variables import TLS_VARIABLES, port_variables, program_variables
+from conclave.cluster.model.document import ServiceDocument, StatusDocument, service_rows
+from conclave.cluster.model.errors import ClusterError, NoSuchNode, StartFailed, WaitTimeout
+from conclave.cluster.model.service_settings import ServiceSettings
+from conclave.cluster.settings.variables import TLS_VARIABLES, port_variables, program_variables
 from conclave.tools.drill.judge.promise import PromiseRun
 from conclave.tools.drill.judge.service import ServiceRun, is_death
 from conclave.tools.drill.judge.users import ProbeResult

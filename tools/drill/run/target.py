@@ -13,10 +13,10 @@ from pathlib import Path
 from typing import cast
 
 from conclave.cluster.client.client import ClusterClient, launch
-from conclave.cluster.config import ClusterConfig
-from conclave.cluster.document import Progress
-from conclave.cluster.errors import BadRequest, Conflict, NotRunning
-from conclave.cluster.reports import DRILLS, LOCK
+from conclave.cluster.host.reports import DRILLS, LOCK
+from conclave.cluster.model.document import Progress
+from conclave.cluster.model.errors import BadRequest, Conflict, NotRunning
+from conclave.cluster.settings.config import ClusterConfig
 from conclave.tools.drill.errors import BadDrill
 from conclave.tools.drill.plan.drill import ClusterPlan, Drill
 from conclave.tools.drill.plan.validate import validate_new_cluster

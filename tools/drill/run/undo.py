@@ -21,7 +21,7 @@ from typing import Final, Self
 import msgspec
 
 from conclave.cluster.client.client import ClusterClient
-from conclave.cluster.errors import ClusterError
+from conclave.cluster.model.errors import ClusterError
 from conclave.start import python_command
 from conclave.tools.drill.plan.drill import Drill
 from conclave.tools.drill.plan.file import read_drill, write_drill

@@ -14,7 +14,7 @@ from collections.abc import Callable, Mapping
 from threading import Event, Thread
 from typing import Final, Self
 
-from conclave.cluster.service_settings import shell_command
+from conclave.cluster.model.service_settings import shell_command
 from conclave.tools.drill.errors import ExecFailed, StepFailed
 from conclave.tools.drill.plan.drill import Abort
 from conclave.tools.drill.plan.variable import as_written, for_shell, variables_in

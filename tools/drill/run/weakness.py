@@ -12,9 +12,9 @@ from msgspec.structs import replace
 
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.client.permission import KEYS
-from conclave.cluster.document import endpoints_of, service_rows
-from conclave.cluster.errors import BadRequest, ClusterError, NoSuchNode
-from conclave.cluster.tls import files_of
+from conclave.cluster.model.document import endpoints_of, service_rows
+from conclave.cluster.model.errors import BadRequest, ClusterError, NoSuchNode
+from conclave.cluster.settings.tls import files_of
 from conclave.node.client.etcd_client import ClientError, EtcdClient
 from conclave.node.proto import rpc
 from conclave.tools.drill.errors import NotSteady

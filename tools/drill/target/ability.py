@@ -12,9 +12,9 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Final
 
 from conclave.cluster.client.permission import COMPACTION_HINT, Permission
-from conclave.cluster.errors import ClusterError
-from conclave.cluster.selector import Candidate, resolve_all
-from conclave.cluster.state import State
+from conclave.cluster.model.errors import ClusterError
+from conclave.cluster.model.selector import Candidate, resolve_all
+from conclave.cluster.model.state import State
 from conclave.tools.drill.errors import BadDrill
 from conclave.tools.drill.plan.drill import ClusterPlan, Drill
 from conclave.tools.drill.plan.file import describe_step

@@ -13,9 +13,9 @@ import msgspec
 
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.client.permission import Permission
-from conclave.cluster.config import ANY_PORTS, ClusterConfig
 from conclave.cluster.engine.target import PASSWORD, TargetCluster, TargetMember
 from conclave.cluster.process.attendant import Outside
+from conclave.cluster.settings.config import ANY_PORTS, ClusterConfig
 from conclave.tools.drill.report.archive import standalone_reports
 from conclave.tools.drill.run.target import own_cluster, unique_cluster_name
 from conclave.tools.drill.target.commands import commands_of, shell_of, start_timeout_s

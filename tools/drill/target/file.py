@@ -19,9 +19,9 @@ from typing import Any, Final
 
 import msgspec
 
-from conclave.cluster.config import NODES_MAX
-from conclave.cluster.places import NAME
-from conclave.cluster.selector import WORDS
+from conclave.cluster.model.names import NAME
+from conclave.cluster.model.selector import WORDS
+from conclave.cluster.settings.config import NODES_MAX
 from conclave.node.client.connection import Address, ClientError
 from conclave.tools.drill.errors import BadDrill
 from conclave.tools.drill.plan.drill import Abort

@@ -8,7 +8,7 @@ from typing import Any
 
 import msgspec
 
-from conclave.cluster.environment.ownership import FILE_MODE
+from conclave.cluster.host.ownership import FILE_MODE
 from conclave.tools.drill.report.document import Report, encode_report
 from conclave.tools.drill.view.chart import latency_svg, timeline_svg
 from conclave.tools.drill.view.markdown import markdown_text

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from conclave.cluster.document import TlsDocument
+from conclave.cluster.model.document import TlsDocument
 from conclave.tools.kube.control_plane.files import FRONT_PROXY, SERVICE_RANGE, PlaneFiles
 from conclave.tools.kube.control_plane.kubeconfig_file import HOST
 from conclave.tools.kube.control_plane.part import APISERVER, CONTROLLER_MANAGER, Part

@@ -29,7 +29,7 @@ from urllib.parse import parse_qs, urlsplit
 import yaml
 
 from conclave import syscalls
-from conclave.cluster.places import SOCKET_PATH_MAX
+from conclave.cluster.host.places import SOCKET_PATH_MAX
 from conclave.node.kernel import name_process
 from conclave.tools.kube.client import KubeClient
 from conclave.tools.kube.control_plane.address import own_server

@@ -25,7 +25,8 @@ import secrets
 from pathlib import Path
 from typing import Final
 
-from conclave.cluster.certificate import (
+from conclave.cluster.model.errors import Conflict
+from conclave.cluster.settings.certificate import (
     LOCAL_NAMES,
     Authority,
     certificate_pem,
@@ -34,8 +35,7 @@ from conclave.cluster.certificate import (
     write_folder,
     write_private,
 )
-from conclave.cluster.errors import Conflict
-from conclave.cluster.variables import KUBE_FOLDER, PROGRAMS_KUBECONFIG
+from conclave.cluster.settings.variables import KUBE_FOLDER, PROGRAMS_KUBECONFIG
 from conclave.tools.kube.control_plane.part import CLIENTS
 
 ADMIN: Final = "admin"

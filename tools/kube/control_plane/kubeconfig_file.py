@@ -14,8 +14,8 @@ from typing import Any, Final
 
 import yaml
 
-from conclave.cluster.certificate import write_private
-from conclave.cluster.errors import Conflict
+from conclave.cluster.model.errors import Conflict
+from conclave.cluster.settings.certificate import write_private
 from conclave.tools.kube.control_plane.files import ADMIN
 
 HOST: Final = "127.0.0.1"

@@ -14,11 +14,11 @@ from typing import Any, Final
 from msgspec.structs import replace as struct_replace
 
 from conclave.cluster.client.client import ClusterClient
-from conclave.cluster.document import StatusDocument
-from conclave.cluster.errors import ClusterError, Conflict, NotRunning
-from conclave.cluster.places import read_json, write_json
+from conclave.cluster.host.places import read_json, write_json
+from conclave.cluster.model.document import StatusDocument
+from conclave.cluster.model.errors import ClusterError, Conflict, NotRunning
+from conclave.cluster.model.service_settings import Check, ServiceSettings, build_settings
 from conclave.cluster.resources.ports import PortClaims, free_port
-from conclave.cluster.service_settings import Check, ServiceSettings, build_settings
 from conclave.start import python_command
 from conclave.tools.kube.control_plane.address import publish
 from conclave.tools.kube.control_plane.files import ADMIN, PlaneFiles

@@ -19,7 +19,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from conclave.cluster.errors import ClusterError, Conflict, StartFailed
+from conclave.cluster.model.errors import ClusterError, Conflict, StartFailed
 from conclave.tools.kube.control_plane.part import APISERVER, CLIENTS, CONTROLLER_MANAGER, Part
 
 MINOR_MIN: Final = 28

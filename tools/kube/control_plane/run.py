@@ -8,8 +8,8 @@ from pathlib import Path
 from typing import NoReturn
 
 from conclave.cluster.client.client import ClusterClient
-from conclave.cluster.document import StatusDocument
-from conclave.cluster.errors import StartFailed
+from conclave.cluster.model.document import StatusDocument
+from conclave.cluster.model.errors import StartFailed
 from conclave.start import python_command
 from conclave.tools.kube.control_plane import egress
 from conclave.tools.kube.control_plane.address import kubeconfig_here, publish, write_program_config

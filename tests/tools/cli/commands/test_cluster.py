@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from conclave.cluster.places import runtime_root
+from conclave.cluster.host.places import runtime_root
 from conclave.tools.cli.framework.exit import Exit
 from tests.support.command import RunConclave, document_of
 from tests.support.management_server import ManagementServer

@@ -12,8 +12,8 @@ import pytest
 import yaml
 from msgspec.structs import replace
 
-from conclave.cluster.places import runtime_root
-from conclave.cluster.reports import DRILLS
+from conclave.cluster.host.places import runtime_root
+from conclave.cluster.host.reports import DRILLS
 from conclave.tools.cli.drill_run import check_passed
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.drill.library import NAMES

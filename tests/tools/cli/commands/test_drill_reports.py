@@ -11,9 +11,9 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from conclave.cluster.event import rfc3339
-from conclave.cluster.places import data_root
-from conclave.cluster.reports import DRILLS
+from conclave.cluster.host.event import rfc3339
+from conclave.cluster.host.places import data_root
+from conclave.cluster.host.reports import DRILLS
 from conclave.tools.cli.framework.exit import Exit
 from conclave.tools.drill.report.archive import new_folder, standalone_reports
 from conclave.tools.drill.view.directory import write_report

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from conclave.cluster.document import FaultDocument, faults_document
+from conclave.cluster.model.document import FaultDocument, faults_document
 from conclave.tools.cli.framework.exit import Exit
 from conclave.tools.view.fault_view import fault_lines, faults_by_node
 from tests.support.command import RunConclave, document_of

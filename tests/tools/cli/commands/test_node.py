@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from conclave.cluster.document import Affected
-from conclave.cluster.errors import (
+from conclave.cluster.model.document import Affected
+from conclave.cluster.model.errors import (
     ClusterError,
     Conflict,
     Degraded,

@@ -9,9 +9,9 @@ import msgspec
 import pytest
 
 from conclave.cluster.management.methods import METHODS
-from conclave.tools.cli.__main__ import conclave
 from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.exit import Exit
+from conclave.tools.cli.program import conclave
 from tests.support.command import RunConclave
 from tests.support.management_server import ManagementServer
 

@@ -6,8 +6,8 @@ import json
 
 import pytest
 
-from conclave.cluster.document import HealthDocument
-from conclave.cluster.errors import WaitTimeout
+from conclave.cluster.model.document import HealthDocument
+from conclave.cluster.model.errors import WaitTimeout
 from conclave.tools.cli.framework.exit import Exit
 from tests.support.command import RunConclave, document_of
 from tests.support.management_server import ManagementServer, raising

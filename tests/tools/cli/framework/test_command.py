@@ -11,9 +11,9 @@ from pathlib import Path
 import click
 import pytest
 
-from conclave.tools.cli.__main__ import SECTIONS, conclave
 from conclave.tools.cli.framework.command import CommandGroup
 from conclave.tools.cli.framework.exit import Exit
+from conclave.tools.cli.program import SECTIONS, conclave
 from tests.support.command import RunConclave, document_of, error_of
 from tests.support.management_server import ManagementServer
 from tests.support.status_document import status_document
@@ -149,7 +149,7 @@ def test_fast_path_loads_nothing_heavy(home: Path) -> None:
     heavy = ("rich", "asyncio", "grpc", "google.protobuf", "msgspec", "psutil", "yaml", "zmq")
     code = (
         "import sys\n"
-        "from conclave.tools.cli.__main__ import conclave\n"
+        "from conclave.tools.cli.program import conclave\n"
         "try: conclave.main(['status'])\n"
         "except SystemExit as left: print(left.code)\n"
         f"print([name for name in {heavy} if name in sys.modules])\n"

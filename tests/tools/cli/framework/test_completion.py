@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from conclave.cluster.places import write_json
+from conclave.cluster.host.places import write_json
 from conclave.tools.cli.framework.exit import Exit
 from tests.support.command import RunConclave, document_of
 from tests.support.management_server import ManagementServer

@@ -8,9 +8,9 @@ from typing import Any
 
 import pytest
 
-from conclave.cluster.document import TlsDocument
-from conclave.cluster.errors import BadRequest
-from conclave.cluster.tls import PLAIN, ClusterTls
+from conclave.cluster.model.document import TlsDocument
+from conclave.cluster.model.errors import BadRequest
+from conclave.cluster.settings.tls import PLAIN, ClusterTls
 from conclave.tools.cli.framework.exit import Exit
 from conclave.tools.cli.launch_progress import Launch, ready_lines
 from conclave.tools.cli.options.tls_options import client_files

@@ -9,7 +9,7 @@ from threading import Timer
 
 import pytest
 
-from conclave.cluster.errors import ClusterError
+from conclave.cluster.model.errors import ClusterError
 from conclave.tools.drill.errors import StepFailed
 from conclave.tools.drill.plan.step import (
     At,

@@ -5,7 +5,7 @@ import stat
 import pytest
 import yaml
 
-from conclave.cluster.errors import Conflict
+from conclave.cluster.model.errors import Conflict
 from conclave.tools.kube.control_plane.arguments import arguments_of
 from conclave.tools.kube.control_plane.files import ADMIN, PlaneFiles
 from conclave.tools.kube.control_plane.kubeconfig_file import write_kubeconfig

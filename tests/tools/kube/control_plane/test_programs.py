@@ -4,7 +4,7 @@ import platform
 
 import pytest
 
-from conclave.cluster.errors import Conflict, StartFailed
+from conclave.cluster.model.errors import Conflict, StartFailed
 from conclave.tools.kube.control_plane.part import APISERVER, CONTROLLER_MANAGER, SCHEDULER
 from conclave.tools.kube.control_plane.programs import (
     ARCHITECTURES,

@@ -1,0 +1,62 @@
+"""Runs blocking calls for asyncio, each in a thread of its own."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Generator
+from concurrent.futures import Future
+from functools import partial
+from threading import Thread
+from typing import Any, Generic, TypeVar
+
+R = TypeVar("R")
+
+
+def start_thread(call: Callable[[], R], *, daemon: bool = True) -> Future[R]:
+    """Run a blocking call in a thread of its own. The interpreter does not wait for a daemon
+    thread."""
+    future: Future[R] = Future()
+
+    def work() -> None:
+        try:
+            future.set_result(call())
+        except BaseException as error:
+            future.set_exception(error)
+
+    future.set_running_or_notify_cancel()
+    Thread(target=work, daemon=daemon).start()
+    return future
+
+
+async def in_thread(call: Callable[[], R]) -> R:
+    """The result of a blocking call, run in a thread."""
+    return await asyncio.wrap_future(start_thread(call))
+
+
+class AsyncResource(Generic[R]):
+    """A resource to `await`, or to enter with `async with`, which also closes it."""
+
+    def __init__(self, make: Callable[[], R], end: Callable[[R], None]) -> None:
+        self._make = make
+        self._end = end
+
+    def __await__(self) -> Generator[Any, None, R]:
+        return in_thread(self._make).__await__()
+
+    async def __aenter__(self) -> R:
+        making = start_thread(self._make, daemon=False)
+        try:
+            self._made = await asyncio.wrap_future(making)
+        except asyncio.CancelledError:
+            making.add_done_callback(self._undo)
+            raise
+        return self._made
+
+    async def __aexit__(self, *_: object) -> None:
+        await in_thread(partial(self._end, self._made))
+
+    def _undo(self, making: Future[R]) -> None:
+        """Close a resource whose task was cancelled while it was created. Runs in the creating
+        thread."""
+        if making.exception() is None:
+            self._end(making.result())

@@ -1,1 +1,0 @@
-"""The user's machine: ownership of files, and explanations of system errors."""

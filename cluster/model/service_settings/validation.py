@@ -1,0 +1,189 @@
+"""Refuses settings of a service that cannot work, before anything is started. Pure."""
+
+from __future__ import annotations
+
+import re
+from urllib.parse import urlsplit
+
+from conclave.cluster.model.errors import BadRequest
+from conclave.cluster.model.names import NAME
+from conclave.cluster.model.selector import WORDS
+from conclave.cluster.model.service_settings.settings import (
+    ID,
+    REPLICA,
+    VALUE,
+    Check,
+    ServiceSettings,
+)
+
+TAKEN_NAME = re.compile(r"n\d+|client|supervisor")
+"""Names with another meaning in commands."""
+EVERY_MS_MIN = 10
+CHECKS_AT_ONCE_MAX = 100
+"""Limit for each check: its timeout divided by its interval."""
+SERVICES_MAX = 50
+PROBES_MAX = 20
+PROBE_NAME = re.compile(r"[a-z0-9][a-z0-9_-]{0,31}")
+PORTS_MAX = 10
+PLACE = re.compile(r"\{(?:replica|port|(?:port|announce)\.([\w-]+))\}")
+"""A placeholder for a number, with the name of its port."""
+PROMISE_OF = {"two_leaders_max_ms": "leads", "no_leader_max_ms": "leads", "stale_max_ms": "fresh"}
+"""The key that measures a limit of the budget."""
+
+
+def validate(settings: ServiceSettings) -> None:
+    """Check all settings.
+
+    Raises:
+        BadRequest: one is invalid; with the reason.
+    """
+    name = settings.name
+    if not NAME.fullmatch(name) or TAKEN_NAME.fullmatch(name) or name in WORDS:
+        raise BadRequest(
+            f"a service cannot be called {name!r}",
+            hint="up to 32 of a-z 0-9 - _; names of nodes and selectors are taken",
+        )
+    _validate_replicas(settings)
+    if settings.container:
+        _validate_container(settings)
+    elif not settings.group and not (settings.run and settings.run[0]):
+        raise BadRequest(
+            f"service {name} has no command",
+            hint=f"conclave service add {name} --run COMMAND, in a file the key `run`",
+        )
+    if not 0 <= settings.port <= (1 << 16) - max(1, settings.replicas):
+        raise BadRequest(f"{settings.port} is no port", hint="0 chooses a free one")
+    if name in settings.depends_on:
+        raise BadRequest(f"service {name} needs itself")
+    if len(settings.probes) > PROBES_MAX:
+        raise BadRequest(f"service {name} has more than {PROBES_MAX} probes")
+    for each in settings.probes:
+        if not PROBE_NAME.fullmatch(each):
+            raise BadRequest(
+                f"a probe of service {name} cannot be called {each!r}",
+                hint="up to 32 of a-z 0-9 - _, such as read or write",
+            )
+    if settings.ready is not None:
+        _validate_check(f"ready of service {name}", settings.ready)
+    for each, check in settings.all_probes.items():
+        _validate_check(f"probe {each} of service {name}".replace("  ", " "), check)
+    _validate_ports(settings)
+    _validate_promises(settings)
+
+
+def _validate_container(settings: ServiceSettings) -> None:
+    """Refuse settings that conclave would have to change in a container."""
+    if settings.run:
+        raise BadRequest(f"service {settings.name} has a command and a container", hint="take one")
+    if settings.restart != "never":
+        raise BadRequest(
+            f"service {settings.name}: the engine decides whether it restarts a container",
+            hint="leave out the setting `restart`",
+        )
+
+
+def _validate_check(title: str, check: Check) -> None:
+    if not check.url and not check.command:
+        raise BadRequest(f"{title} has no URL and no command", hint="http://127.0.0.1:{port}/")
+    if check.url:
+        try:
+            parts = urlsplit(PLACE.sub("1", check.url))
+            well = parts.scheme in {"http", "https", "tcp"} and parts.hostname and parts.port != 0
+            well = well and (parts.scheme != "tcp" or parts.port is not None)
+        except ValueError:
+            well = False
+        if not well:
+            raise BadRequest(
+                f"{title}: cannot ask {check.url!r}",
+                hint="http://HOST:PORT/PATH, tcp://HOST:PORT, or a command",
+            )
+    if check.every_ms < EVERY_MS_MIN or check.timeout_ms <= 0:
+        raise BadRequest(f"{title}: the shortest interval is {EVERY_MS_MIN} ms")
+    if check.timeout_ms / check.every_ms > CHECKS_AT_ONCE_MAX:
+        raise BadRequest(
+            f"{title}: too many checks at once",
+            hint=f"the time-out may be {CHECKS_AT_ONCE_MAX} times the interval",
+        )
+
+
+def _validate_replicas(settings: ServiceSettings) -> None:
+    name = settings.name
+    if not 0 <= settings.replicas <= SERVICES_MAX:
+        raise BadRequest(
+            f"service {name} cannot have {settings.replicas} replicas", hint=f"1 to {SERVICES_MAX}"
+        )
+    if not all(map(NAME.fullmatch, settings.replica_names)):
+        raise BadRequest(
+            f"the names of the replicas of {name} are not valid", hint="up to 32 of a-z 0-9 - _"
+        )
+    if settings.replicas > 1 and settings.container and REPLICA not in settings.container:
+        raise BadRequest(
+            f"service {name} has {settings.replicas} replicas and one container",
+            hint=f"put their number into its name, such as {name}-{REPLICA}",
+        )
+    own = (settings.run, settings.container, settings.replicas, settings.port, settings.ports)
+    if settings.group and (any(own) or settings.ready or settings.restart != "never"):
+        raise BadRequest(
+            f"service {name} is a group of other services, which keep their own settings",
+            hint="leave out run, container, replicas, port, ports, ready and restart",
+        )
+    if name in settings.group or len({*settings.group}) < len(settings.group):
+        raise BadRequest(f"the group {name} names a service twice, or itself")
+
+
+def _validate_ports(settings: ServiceSettings) -> None:
+    name, ports = settings.name, settings.ports
+    if (
+        len({*ports}) < len(ports)
+        or len(ports) > PORTS_MAX
+        or not all(map(PROBE_NAME.fullmatch, ports))
+    ):
+        raise BadRequest(
+            f"service {name} cannot have the ports {', '.join(ports)}",
+            hint=f"up to {PORTS_MAX} different names of a-z 0-9 - _",
+        )
+    if ports and settings.container:
+        raise BadRequest(
+            f"service {name}: a container has the ports that it publishes", hint="leave out ports"
+        )
+    texts = [*settings.run, *settings.environment.values()]
+    for check in (settings.ready, *settings.all_probes.values(), *settings.promises.values()):
+        texts += [check.url, *check.command] if check else []
+    texts += settings.writes.list if settings.writes else ()
+    for place in PLACE.finditer(" ".join(texts)):
+        if place[1] and ports and place[1] not in ports:
+            raise BadRequest(
+                f"service {name} has no port for {place[0]}", hint=f"its ports: {', '.join(ports)}"
+            )
+
+
+def _validate_promises(settings: ServiceSettings) -> None:
+    name, writes, fresh = settings.name, settings.writes, settings.fresh
+    for key, check in settings.promises.items():
+        _validate_check(f"{key} of service {name}", check)
+        if key in settings.probes:
+            raise BadRequest(
+                f"service {name} has '{key}', and a probe of this name", hint="rename the probe"
+            )
+    if writes and not any(ID in word for word in writes.put.command):
+        raise BadRequest(f"writes of service {name}: put has no {ID}", hint=f"./insert.sh {ID}")
+    if fresh and (not fresh.key or fresh.check.url.startswith("tcp:")):
+        raise BadRequest(
+            f"fresh of service {name} needs a key, and an answer that can contain its value",
+            hint="such as the key /routes/canary, and http://127.0.0.1:{port}/canary",
+        )
+    if fresh and VALUE not in fresh.value:
+        raise BadRequest(f"fresh of service {name}: the value has no {VALUE}", hint=f"v{VALUE}")
+    for limit in settings.budget.limits:
+        key = PROMISE_OF.get(limit, "")
+        if key and key not in settings.promises:
+            raise BadRequest(
+                f"service {name} has the limit {limit.removesuffix('_ms')} "
+                f"and no '{key}' that measures it",
+                hint=f"add '{key}', or leave out the limit",
+            )
+        if not (key or settings.all_probes or writes or fresh):
+            raise BadRequest(
+                f"service {name} has a budget and no 'probe' that measures its outages",
+                hint='probe: {http: "http://127.0.0.1:{port}/"}',
+            )

@@ -1,0 +1,91 @@
+"""The states of a node's process, as a table of transitions.
+
+    STOPPED --start--> STARTING --serving--> RUNNING <--resume/pause--> PAUSED
+       ^                  |  stop from any live state                     |
+       +---- death ---- STOPPING <----------------------------------------+
+                          death from STARTING, RUNNING, PAUSED --> EXITED
+    EXITED --retry--> BACKOFF --start--> …      EXITED --give up--> FAILED
+
+- STOPPED: the node was stopped by a command.
+- EXITED: the process ended without `stop`. This includes `kill`, which a drill wants to see.
+- FAILED: a restart would not help.
+
+A transition that is not in the table is an error of the caller.
+"""
+
+from __future__ import annotations
+
+from enum import Enum
+from typing import Literal
+
+from conclave.cluster.model.errors import InvariantViolated
+
+RestartPolicy = Literal["never", "on-failure", "always"]
+
+
+class State(Enum):
+    """The value is the word that documents show."""
+
+    STOPPED = "stopped"
+    STARTING = "starting"
+    RUNNING = "running"
+    PAUSED = "paused"
+    STOPPING = "stopping"
+    EXITED = "exited"
+    BACKOFF = "backoff"
+    FAILED = "failed"
+
+
+class Trigger(Enum):
+    """The cause of a transition."""
+
+    START = "start"
+    SERVING = "serving"
+    PAUSE = "pause"
+    RESUME = "resume"
+    STOP = "stop"
+    DEATH = "death"
+    SURVIVAL = "survival"
+    """The program that runs an outside process could not stop it."""
+    RETRY = "retry"
+    GIVE_UP = "give up"
+
+
+LIVE = frozenset({State.STARTING, State.RUNNING, State.PAUSED, State.STOPPING})
+"""States with a process."""
+DOWN = frozenset(State) - LIVE
+SERVING = frozenset({State.RUNNING})
+
+TRANSITIONS: dict[tuple[State, Trigger], State] = {
+    **{(state, Trigger.START): State.STARTING for state in DOWN},
+    **{(state, Trigger.STOP): State.STOPPING for state in LIVE - {State.STOPPING}},
+    **{(state, Trigger.STOP): State.STOPPED for state in DOWN - {State.STOPPED}},
+    **{(state, Trigger.DEATH): State.EXITED for state in LIVE - {State.STOPPING}},
+    (State.STOPPING, Trigger.DEATH): State.STOPPED,
+    (State.STOPPING, Trigger.SURVIVAL): State.RUNNING,
+    (State.STARTING, Trigger.SERVING): State.RUNNING,
+    # A report that was written before a pause or stop may be read after it.
+    (State.PAUSED, Trigger.SERVING): State.PAUSED,
+    (State.STOPPING, Trigger.SERVING): State.STOPPING,
+    (State.RUNNING, Trigger.PAUSE): State.PAUSED,
+    (State.PAUSED, Trigger.RESUME): State.RUNNING,
+    (State.EXITED, Trigger.RETRY): State.BACKOFF,
+    (State.EXITED, Trigger.GIVE_UP): State.FAILED,
+}
+
+
+def allowed(state: State, trigger: Trigger) -> bool:
+    """Whether the table has this transition."""
+    return (state, trigger) in TRANSITIONS
+
+
+def after(state: State, trigger: Trigger) -> State:
+    """The next state.
+
+    Raises:
+        InvariantViolated: the table does not have this transition.
+    """
+    try:
+        return TRANSITIONS[state, trigger]
+    except KeyError:
+        raise InvariantViolated(f"{trigger.value} while {state.value}") from None

@@ -1,0 +1,1 @@
+"""The settings of a cluster, and what follows from them: paths, addresses, certificates."""

@@ -1,0 +1,33 @@
+"""Each way to lose a leader has its timeouts, and a real etcd has only its own way."""
+
+import pytest
+
+from conclave.cluster.model.errors import BadRequest
+from conclave.cluster.settings.config import ClusterConfig
+from conclave.cluster.settings.engine_defaults import default_config
+
+
+@pytest.mark.parametrize(
+    ("engine", "chosen", "found", "heartbeat_ms", "election_ms"),
+    [
+        ("conclave", None, "fast", 50, 500),
+        ("conclave", "etcd", "etcd", 100, 1_000),
+        ("etcd", None, "etcd", 100, 1_000),
+        ("etcd", "etcd", "etcd", 100, 1_000),
+    ],
+)
+def test_leader_loss_brings_its_timeouts(engine, chosen, found, heartbeat_ms, election_ms):
+    config = default_config("one", engine, chosen)
+
+    assert config.leader_loss == found
+    assert config.tick_ms * config.heartbeat_ticks == heartbeat_ms
+    assert config.tick_ms * config.election_ticks == election_ms
+
+
+def test_real_etcd_cannot_lose_its_leader_fast():
+    with pytest.raises(BadRequest, match="real etcd"):
+        default_config("one", "etcd", "fast")
+
+
+def test_config_of_a_real_etcd_from_an_older_release_has_its_only_way():
+    assert ClusterConfig.from_document({"engine": "etcd"}).leader_loss == "etcd"
