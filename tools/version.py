@@ -22,7 +22,7 @@ def version_document() -> dict[str, object]:
 
 
 def version_lines() -> list[str]:
-    """`conclave 0.1.0 (etcd API 3.6.11, Python 3.13.1)`."""
+    """A line such as `conclave 1.2.3 (etcd API 3.7.1, Python 3.13.1)`."""
     document = version_document()
     return [
         f"conclave {document['conclave']}"
