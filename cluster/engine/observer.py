@@ -17,26 +17,20 @@ import time
 from collections import deque
 from collections.abc import Awaitable, Callable, Container
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final, Protocol
 
 import msgspec
 
 from conclave.cluster.engine import figures
+from conclave.node.client.async_connection import AsyncConnection, Endpoint
 from conclave.node.client.connection import Address, tls_context
 from conclave.node.metrics.status_page import NodeStatus as Page
 from conclave.node.metrics.status_page import StatusPage
 from conclave.node.proto import rpc
 from conclave.node.raft.ready import Role
 from conclave.transport.errors import ConnectionLost
-from conclave.transport.grpc import (
-    CallEnded,
-    ConnectionClosed,
-    GrpcClient,
-    MessageReceived,
-    Status,
-    UnaryReply,
-)
+from conclave.transport.grpc import Status
 from conclave.transport.tls import ClientFiles
 
 LOOK_S: Final = 0.05
@@ -46,7 +40,6 @@ READ_S_MAX: Final = 2.0
 METRICS_S: Final = 5.0
 EXTERNAL_S: Final = 0.25
 STOPPING_S: Final = 0.25
-RECEIVE_BYTES: Final = 64 << 10
 STATUS: Final = "/etcdserverpb.Maintenance/Status"
 MEMBER_LIST: Final = "/etcdserverpb.Cluster/MemberList"
 RANGE: Final = "/etcdserverpb.KV/Range"
@@ -175,17 +168,22 @@ class Observer:
                 with suppress(OSError):
                     await self._ask_for_metrics()
 
-    async def _connect(
-        self, *, http: bool = False
-    ) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
-        host, port = self._address.host, self._address.port
-        context = self._tls and (self._tls.http if http else self._tls.grpc)
+    async def _connect(self, token: str = "") -> AsyncConnection:
+        address = replace(self._address, secure=self._tls is not None)
+        connection = AsyncConnection(
+            Endpoint(address, self._tls.grpc if self._tls else None, token)
+        )
         async with asyncio.timeout(self._observed.silence_s):
-            return await asyncio.open_connection(host, port, ssl=context)
+            await connection.connect()
+        return connection
 
     async def _get(self, path: str) -> bytes:
         """The whole HTTP response, with its head."""
-        reader, writer = await self._connect(http=True)
+        host, port = self._address.host, self._address.port
+        async with asyncio.timeout(self._observed.silence_s):
+            reader, writer = await asyncio.open_connection(
+                host, port, ssl=self._tls and self._tls.http
+            )
         try:
             # HTTP/1.0, because 1.1 would send the text in chunks.
             writer.write(f"GET {path} HTTP/1.0\r\n\r\n".encode())
@@ -201,14 +199,11 @@ class Observer:
         if outsider is not None:
             await self._ask_for_metrics()  # they show whether it is still the same process
         token = outsider.token() if outsider else ""
-        reader, writer = await self._connect()
-        metadata = ((b"token", token.encode()),) if token else ()
-        client = GrpcClient(str(self._address), secure=self._tls is not None, metadata=metadata)
+        connection = await self._connect(token)
         try:
             while not (self._replaced or self._observed.leaving()):
-                client.unary(STATUS, b"")
                 async with asyncio.timeout(self._observed.silence_s):
-                    status = rpc.StatusResponse.FromString(await _answer(client, reader, writer))
+                    status = rpc.StatusResponse.FromString(await _ask(connection, STATUS))
                 self._connected = True
                 self._take(status)
                 self._take_refusal("")
@@ -217,8 +212,7 @@ class Observer:
                 elif status.leader != status.header.member_id:
                     self._listed, self._listed_at = {}, 0
                 elif status.raftAppliedIndex != self._listed_at and not self._observed.leaving():
-                    client.unary(MEMBER_LIST, b"")
-                    self._take_members(await _answer(client, reader, writer, also=NOT_PERMITTED))
+                    self._take_members(await _ask(connection, MEMBER_LIST, also=NOT_PERMITTED))
                     self._listed_at = status.raftAppliedIndex
                 await asyncio.sleep(LOOK_S)
         except Refused as refusal:
@@ -227,7 +221,7 @@ class Observer:
                 await outsider.refused(token)
         finally:
             self._connected = False
-            writer.close()
+            connection.drop()
 
     def _take_refusal(self, refusal: str) -> None:
         if refusal != self._refusal:
@@ -303,8 +297,7 @@ class Observer:
         """
         self._followed.clear()
         await self._followed.wait()
-        reader, writer = await self._connect()
-        client = GrpcClient(str(self._address), secure=self._tls is not None)
+        connection = await self._connect()
         try:
             while (page := self._last) and _follows(page) and not self._observed.leaving():
                 began_ns = time.monotonic_ns()
@@ -314,15 +307,14 @@ class Observer:
                         response = await self._get("/health?exclude=NOSPACE")
                         confirmed = response.split(maxsplit=2)[1:2] == [b"200"]
                     else:
-                        client.unary(RANGE, READ)
-                        await _answer(client, reader, writer, also=NOT_PERMITTED)
+                        await _ask(connection, RANGE, READ, also=NOT_PERMITTED)
                         confirmed = True
                 if confirmed:
                     now_ns = time.monotonic_ns()
                     self._page.link(page.leader).record_exchange(now_ns, now_ns - began_ns)
                 await asyncio.sleep(CONTACT_S)
         finally:
-            writer.close()
+            connection.drop()
 
     async def _check_external_members(self) -> None:
         """Record contact with each external member from which the leader receives steadily. One
@@ -377,34 +369,18 @@ def _follows(page: Page) -> bool:
     return page.leader != 0 and page.role != Role.LEADER
 
 
-async def _answer(
-    client: GrpcClient,
-    reader: asyncio.StreamReader,
-    writer: asyncio.StreamWriter,
-    also: Container[int] = (),
+async def _ask(
+    connection: AsyncConnection, path: str, request: bytes = b"", also: Container[int] = ()
 ) -> bytes:
-    """The response to the one open call. It is empty if the call fails with a status in `also`.
+    """The response to a call. It is empty if the call fails with a status in `also`.
 
     Raises:
+        Refused: it fails with another status.
         ConnectionLost: the connection ended first.
     """
-    answer: bytes | None = None
-    while True:
-        writer.write(client.data_to_send())
-        data = await reader.read(RECEIVE_BYTES)
-        if not data:
-            raise ConnectionLost
-        for event in client.receive(data, time.monotonic()):
-            match event:
-                case UnaryReply(_, message):
-                    return message
-                case MessageReceived(_, message):
-                    answer = message
-                case CallEnded(_, Status.OK) if answer is not None:
-                    return answer
-                case CallEnded(_, status) if status in also:
-                    return b""
-                case CallEnded(_, _, text):
-                    raise Refused(text)
-                case ConnectionClosed():
-                    raise ConnectionLost
+    result = await connection.request(path, request)
+    if result.status is None:
+        raise ConnectionLost
+    if result.message is None and result.status not in also:
+        raise Refused(result.error)
+    return result.message or b""

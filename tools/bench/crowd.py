@@ -15,25 +15,21 @@ import gc
 import sys
 import time
 from collections.abc import Sequence
+from functools import partial
 from statistics import median
 from typing import Final
 
 import msgspec
 import uvloop
 
+from conclave.node.client.async_connection import AsyncConnection, CallResult
 from conclave.node.proto import rpc
 from conclave.tools.bench.compare import figure_rows, rendered
-from conclave.tools.bench.endpoint import Endpoint, GrpcConnection, parse_endpoints
+from conclave.tools.bench.endpoint import answer_of, parse_endpoints
 from conclave.tools.bench.errors import BenchFailed
 from conclave.tools.bench.plan import PATHS
 from conclave.tools.bench.report import percentile_ms
 from conclave.tools.bench.side import ConclaveSide, EtcdSide, Side
-from conclave.transport.grpc import (
-    CallEnded,
-    ConnectionClosed,
-    MessageReceived,
-    UnaryReply,
-)
 
 SCHEMA: Final = "conclave/crowd.v1"
 _PATIENCE_S: Final = 120.0
@@ -59,9 +55,10 @@ class Crowd:
     """Watchers on several connections, and one more connection for puts."""
 
     def __init__(self) -> None:
-        self.received: list[tuple[CrowdConnection, bytes]] = []
-        """Messages of watch streams since the last put."""
-        self._connections: list[CrowdConnection] = []
+        self.received: list[tuple[int, bytes]] = []
+        """Messages of watch streams since the last put, with the number of their connection."""
+        self._connections: list[AsyncConnection] = []
+        self._watchers = 0
         self._changed = asyncio.Event()
         self._failure = ""
 
@@ -74,11 +71,17 @@ class Crowd:
         self._writer = await self._connect(endpoints[0])
         # Begin at the current revision, because a member that lags would send older events.
         revision, _ = await self._write(b"unwatched")
+        create = rpc.WatchCreateRequest(
+            key=_PREFIX, range_end=_PREFIX[:-1] + b"0", start_revision=revision + 1
+        )
+        request = rpc.WatchRequest(create_request=create).SerializeToString()
         for number in range(connections):
             connection = await self._connect(endpoints[number % len(endpoints)])
-            share = watchers // connections + (number < watchers % connections)
-            connection.watch(share, revision + 1)
-            self._connections.append(connection)
+            stream = connection.open_stream(PATHS["watch"], partial(self._take, number), self._fail)
+            if stream is not None:
+                for _ in range(watchers // connections + (number < watchers % connections)):
+                    connection.send(stream, request)
+        self._watchers = watchers
         await self._await_messages(watchers)
 
     async def put(self, number: int) -> tuple[float, float]:
@@ -90,39 +93,36 @@ class Crowd:
             BenchFailed: a watcher received another event, or none.
         """
         self.received.clear()
-        watchers = sum(connection.watchers for connection in self._connections)
-        began = time.perf_counter()
+        began = time.monotonic()
         revision, at = await self._write(_PREFIX + b"%d" % number)
-        await self._await_messages(watchers)
-        last = time.perf_counter()
+        await self._await_messages(self._watchers)
+        last = time.monotonic()
         self._verify(revision)
         return at - began, last - began
 
     def close(self) -> None:
         """Disconnect."""
-        for connection in (self._writer, *self._connections):
-            connection.close()
+        for connection in self._connections:
+            connection.drop()
 
-    def take(self, connection: CrowdConnection, message: bytes) -> None:
-        """Handle a message for a watcher."""
+    def _take(self, connection: int, message: bytes, _: int) -> None:
         self.received.append((connection, message))
         self._changed.set()
 
-    def fail(self, reason: str) -> None:
-        """Handle the end of a connection or stream."""
-        self._failure = self._failure or reason
+    def _fail(self, end: CallResult) -> None:
+        self._failure = self._failure or end.error
         self._changed.set()
 
     async def _write(self, key: bytes) -> tuple[int, float]:
-        request = rpc.PutRequest(key=key, value=_VALUE)
-        answered = self._writer.put(request.SerializeToString())
-        message, at = await asyncio.wait_for(answered, _PATIENCE_S)
+        request = rpc.PutRequest(key=key, value=_VALUE).SerializeToString()
+        async with asyncio.timeout(_PATIENCE_S):
+            message, at = answer_of(await self._writer.request(PATHS["put"], request))
         return rpc.PutResponse.FromString(message).header.revision, at
 
-    async def _connect(self, address: str) -> CrowdConnection:
-        (endpoint,) = parse_endpoints([address])
-        connection = CrowdConnection(self, endpoint)
-        await endpoint.connect(connection)
+    async def _connect(self, address: str) -> AsyncConnection:
+        connection = AsyncConnection(*parse_endpoints([address]))
+        await connection.connect()
+        self._connections.append(connection)
         return connection
 
     async def _await_messages(self, messages: int) -> None:
@@ -144,58 +144,9 @@ class Crowd:
             response = rpc.WatchResponse.FromString(message)
             if [event.kv.mod_revision for event in response.events] != [revision]:
                 raise BenchFailed(f"a watcher received another event than {revision}: {response}")
-            seen.add((id(connection), response.watch_id))
+            seen.add((connection, response.watch_id))
         if len(seen) != len(self.received):
             raise BenchFailed(f"some watchers received revision {revision} twice")
-
-
-class CrowdConnection(GrpcConnection):
-    """One connection, for watchers or for puts."""
-
-    def __init__(self, crowd: Crowd, endpoint: Endpoint) -> None:
-        super().__init__(endpoint)
-        self.watchers = 0
-        self._crowd = crowd
-        self._put = -1
-        """The ID of the last put's call."""
-        self._answer: asyncio.Future[tuple[bytes, float]]
-
-    def watch(self, watchers: int, start: int) -> None:
-        """Create watchers on one stream, beginning at revision `start`."""
-        self.watchers = watchers
-        create = rpc.WatchCreateRequest(
-            key=_PREFIX, range_end=_PREFIX[:-1] + b"0", start_revision=start
-        )
-        message = rpc.WatchRequest(create_request=create).SerializeToString()
-        stream = self._grpc.start(PATHS["watch"])
-        for _ in range(watchers):
-            self._grpc.send(stream, message)
-        self._flush()
-
-    def put(self, request: bytes) -> asyncio.Future[tuple[bytes, float]]:
-        """Send a put. The future has its answer, and the time of it."""
-        self._answer = asyncio.get_running_loop().create_future()
-        self._put = self._grpc.unary(PATHS["put"], request)
-        self._flush()
-        return self._answer
-
-    def data_received(self, data: bytes) -> None:
-        """Handle received data."""
-        now = time.perf_counter()
-        for event in self._grpc.receive(data, now):
-            match event:
-                case UnaryReply(call, message) | MessageReceived(call, message):
-                    if call == self._put:
-                        self._answer.set_result((message, now))
-                    else:
-                        self._crowd.take(self, message)
-                case CallEnded(_, status, text) if status:
-                    self._crowd.fail(text)
-                case ConnectionClosed(reason):
-                    self._crowd.fail(reason)
-                case _:
-                    pass
-        self._flush()
 
 
 async def measure_crowd(side: Side, watchers: int, connections: int, puts: int) -> Figures:

@@ -11,12 +11,12 @@ import time
 from collections import Counter
 from typing import Final
 
+from conclave.node.client.async_connection import AsyncConnection
 from conclave.node.proto import rpc
-from conclave.tools.bench.endpoint import Endpoint, GrpcConnection, endpoints_of_plan
+from conclave.tools.bench.endpoint import answer_of, endpoints_of_plan
 from conclave.tools.bench.errors import BenchFailed
 from conclave.tools.bench.plan import PATHS, Plan, keys_of, put_request
 from conclave.tools.bench.report import Report, make_report
-from conclave.transport.grpc import CallEnded, ConnectionClosed, MessageReceived, UnaryReply
 
 UPDATES: Final = 4
 """Of a pod: its node, its conditions, its addresses, and the time of its deletion."""
@@ -52,49 +52,6 @@ def _get(key: bytes) -> rpc.RequestOp:
     return rpc.RequestOp(request_range=rpc.RangeRequest(key=key))
 
 
-class TxnConnection(GrpcConnection):
-    """One connection, for any number of transactions at the same time."""
-
-    def __init__(self, endpoint: Endpoint) -> None:
-        super().__init__(endpoint)
-        self._answers: dict[int, asyncio.Future[bytes]] = {}
-
-    async def txn(self, request: rpc.TxnRequest) -> rpc.TxnResponse:
-        """Send a transaction, and return its answer.
-
-        Raises:
-            BenchFailed: the server refused it, or the connection was lost.
-        """
-        if self._transport is None or self._transport.is_closing():
-            raise BenchFailed("connection lost")
-        call_id = self._grpc.unary(PATHS["kubernetes"], request.SerializeToString())
-        answer = self._answers[call_id] = asyncio.get_running_loop().create_future()
-        self._flush()
-        try:
-            return rpc.TxnResponse.FromString(await answer)
-        finally:
-            self._answers.pop(call_id, None)  # it is still there if the time was over
-
-    def data_received(self, data: bytes) -> None:
-        """Handle answers."""
-        for event in self._grpc.receive(data, time.perf_counter()):
-            match event:
-                case UnaryReply(call_id, message) | MessageReceived(call_id, message):
-                    if call_id in self._answers:
-                        self._answers.pop(call_id).set_result(message)
-                case CallEnded(call_id, _, text) if call_id in self._answers:
-                    self._answers.pop(call_id).set_exception(BenchFailed(text))
-                case ConnectionClosed():
-                    self.close()
-        self._flush()
-
-    def connection_lost(self, exc: Exception | None) -> None:
-        """Fail the transactions without an answer."""
-        for answer in self._answers.values():
-            answer.set_exception(BenchFailed("connection lost"))
-        self._answers.clear()
-
-
 class Run:
     """State that all clients of a run share."""
 
@@ -106,7 +63,7 @@ class Run:
         self._keys = keys_of(plan)
         self._left = plan.total or -1
 
-    async def write_objects(self, connection: TxnConnection) -> None:
+    async def write_objects(self, connection: AsyncConnection) -> None:
         """Write one object after the other, as one client. An error ends the client."""
         try:
             while self._goes_on():
@@ -126,14 +83,15 @@ class Run:
         duration = self._plan.duration_s
         return self._left != 0 and (not duration or time.perf_counter() - self.started < duration)
 
-    async def _write(self, connection: TxnConnection, request: rpc.TxnRequest) -> int:
+    async def _write(self, connection: AsyncConnection, request: rpc.TxnRequest) -> int:
         """Send a transaction, and return its revision. The deletions after the end of the run are
         not measured."""
         measured = self._goes_on()
         self._left -= measured
         sent = time.perf_counter()
         async with asyncio.timeout(self._plan.patience_s):
-            answer = await connection.txn(request)
+            result = await connection.request(PATHS["kubernetes"], request.SerializeToString())
+        answer = rpc.TxnResponse.FromString(answer_of(result)[0])
         if not answer.succeeded:
             raise BenchFailed(
                 "an object is left of an earlier run, or was written by another client"
@@ -151,13 +109,12 @@ async def measure_kubernetes(plan: Plan) -> Report:
         BenchFailed: the connections could not be opened.
     """
     endpoints = endpoints_of_plan(plan)
-    connections: list[tuple[TxnConnection, int]] = []
+    connections: list[tuple[AsyncConnection, int]] = []
     try:
         async with asyncio.timeout(plan.patience_s):
             for number, share in enumerate(plan.shares):
-                endpoint = endpoints[number % len(endpoints)]
-                connection = TxnConnection(endpoint)
-                await endpoint.connect(connection)
+                connection = AsyncConnection(endpoints[number % len(endpoints)])
+                await connection.connect()
                 connections.append((connection, share))
         run = Run(plan)
         await asyncio.gather(
@@ -167,5 +124,5 @@ async def measure_kubernetes(plan: Plan) -> Report:
         raise BenchFailed(f"cannot connect: {error or 'timed out'}") from error
     finally:
         for connection, _ in connections:
-            connection.close()
+            connection.drop()
     return make_report(plan, run.latencies, run.errors, run.ended - run.started)

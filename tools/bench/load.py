@@ -21,8 +21,9 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from conclave.node.client.async_connection import AsyncConnection, Endpoint
 from conclave.node.client.etcd_client import ClientError, EtcdClient
-from conclave.tools.bench.endpoint import Endpoint, GrpcConnection, endpoints_of_plan
+from conclave.tools.bench.endpoint import endpoints_of_plan
 from conclave.tools.bench.errors import BenchFailed
 from conclave.tools.bench.kubernetes_load import measure_kubernetes
 from conclave.tools.bench.plan import MIXED_PUTS, PATHS, Plan, Requests
@@ -79,31 +80,19 @@ class Run:
             self._done()
 
 
-class LoadConnection(GrpcConnection):
-    """One connection with its share of the clients."""
+class LoadConnection(AsyncConnection):
+    """One connection with its share of the clients.
+
+    It handles the events of the codec itself: a callback and a result for each request would make
+    the generator slower, and so lower the rates that it measures.
+    """
 
     def __init__(self, run: Run, endpoint: Endpoint, clients: int) -> None:
         super().__init__(endpoint)
         self._run = run
-        self._endpoint = endpoint
         self._clients = clients
         self._in_flight: dict[int, float] = {}
-        self._loop = asyncio.get_running_loop()
         self._going = False
-
-    async def connect(self) -> None:
-        """Connect.
-
-        Raises:
-            OSError: the endpoint does not accept the connection.
-        """
-        self._grpc = self._endpoint.codec()
-        await self._endpoint.connect(self)
-
-    @property
-    def connected(self) -> bool:
-        """Whether it is connected now."""
-        return self._transport is not None
 
     @property
     def in_flight(self) -> int:
@@ -118,18 +107,18 @@ class LoadConnection(GrpcConnection):
             return
         for _ in range(self._clients):
             self._send_next()
-        self._flush()
+        self.flush()
 
     def close(self) -> None:
         """Close the connection for good."""
         self._going = False
-        super().close()
+        self.drop()
 
     def data_received(self, data: bytes) -> None:
         """Handle answers. After each one, a client sends its next request."""
         now = time.perf_counter()
         run, in_flight = self._run, self._in_flight
-        for event in self._grpc.receive(data, now):
+        for event in self._codec.receive(data, now):
             if type(event) is UnaryReply:
                 run.latencies.append(now - in_flight.pop(event.call_id))
                 self._send_next()
@@ -139,13 +128,13 @@ class LoadConnection(GrpcConnection):
             elif isinstance(event, CallEnded):
                 self._end_call(event, now)
             elif isinstance(event, ConnectionClosed):
-                super().close()
+                self.drop()
         run.ended = now
-        self._flush()
+        self.flush()
 
     def connection_lost(self, exc: Exception | None) -> None:
         """Fail the requests in flight, and reconnect."""
-        self._transport = None
+        super().connection_lost(exc)
         if not self._going:
             return
         lost = len(self._in_flight)
@@ -170,10 +159,10 @@ class LoadConnection(GrpcConnection):
             return
         try:
             if self._run.streams:
-                call_id = stream or self._grpc.start(request[0])
-                self._grpc.send(call_id, request[1])
+                call_id = stream or self._codec.start(request[0])
+                self._codec.send(call_id, request[1])
             else:
-                call_id = self._grpc.unary(*request)
+                call_id = self._codec.unary(*request)
         except (ConnectionLost, StreamsExhausted) as error:
             self._run.errors[type(error).__name__] += 1
             self._loop.call_later(_PAUSE_S, self._retry, 1)
@@ -181,12 +170,12 @@ class LoadConnection(GrpcConnection):
             self._in_flight[call_id] = time.perf_counter()
 
     def _retry(self, clients: int) -> None:
-        if self._transport is None:
+        if not self.connected:
             self._loop.call_later(_PAUSE_S, self._retry, clients)
             return
         for _ in range(clients):
             self._send_next()
-        self._flush()
+        self.flush()
 
     def _reopen(self, clients: int) -> None:
         self._opening = self._loop.create_task(self._open_again(clients))

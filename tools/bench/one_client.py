@@ -15,13 +15,13 @@ from typing import Final, Literal
 
 import msgspec
 
+from conclave.node.client.async_connection import AsyncConnection, CallResult
 from conclave.node.proto import rpc
-from conclave.tools.bench.endpoint import GrpcConnection, parse_endpoints
+from conclave.tools.bench.endpoint import answer_of, parse_endpoints
 from conclave.tools.bench.errors import BenchFailed
 from conclave.tools.bench.kubernetes_load import UPDATES, create, update
 from conclave.tools.bench.plan import PATHS, put_request
 from conclave.tools.bench.report import percentile_ms
-from conclave.transport.grpc import CallEnded, ConnectionClosed, MessageReceived, UnaryReply
 
 PATIENCE_S: Final = 30.0
 VALUE_BYTES: Final = 256
@@ -42,81 +42,47 @@ class Waits(msgspec.Struct, frozen=True):
     """Median delay of the last event; 0 = it came before the answer, or there are no watchers."""
 
 
-class Write:
-    """The write in progress: its answer, and its events."""
+class Watchers:
+    """One watcher at each member, for one write at a time."""
 
-    def __init__(self, watchers: int) -> None:
-        self.answer: bytes | None = None
-        self.answered_at = self.seen_at = 0.0
-        self._events = watchers
-        self._done: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+    def __init__(self) -> None:
+        self._count = 0
+        self._missing = 0
+        """Messages that are due. Negative while events are ahead of the answer of their write."""
+        self._seen_at = 0.0
+        self._failure = ""
+        self._changed = asyncio.Event()
 
-    async def wait(self) -> None:
-        """Wait for the answer and all events.
+    def add(self, member: AsyncConnection, prefix: bytes) -> None:
+        """Create a watcher, which answers once."""
+        self._count += 1
+        request = rpc.WatchCreateRequest(key=prefix, range_end=prefix + b"\xff")
+        stream = member.open_stream(PATHS["watch"], self._see, self._fail)
+        if stream is not None:
+            member.send(stream, rpc.WatchRequest(create_request=request).SerializeToString())
+
+    async def all_seen(self) -> float:
+        """Wait for one more message of each watcher. Returns the time of the last one.
 
         Raises:
-            BenchFailed: the server refused the request, or closed a connection.
-            TimeoutError: there is no answer.
+            BenchFailed: the server has ended a watcher, or closed a connection.
         """
-        async with asyncio.timeout(PATIENCE_S):
-            await self._done
+        self._missing += self._count
+        while self._missing > 0 and not self._failure:
+            self._changed.clear()
+            await self._changed.wait()
+        if self._failure:
+            raise BenchFailed(self._failure)
+        return self._seen_at
 
-    def answered(self, answer: bytes, now: float) -> None:
-        """Record the answer."""
-        self.answer, self.answered_at = answer, now
-        self._check()
+    def _see(self, _: bytes, at_ns: int) -> None:
+        self._missing -= 1
+        self._seen_at = at_ns / 1e9
+        self._changed.set()
 
-    def seen(self, now: float) -> None:
-        """Record the event at one watcher."""
-        self._events -= 1
-        self.seen_at = now
-        self._check()
-
-    def fail(self, reason: str) -> None:
-        """End the wait with an error."""
-        if not self._done.done():
-            self._done.set_exception(BenchFailed(reason))
-
-    def _check(self) -> None:
-        if self.answer is not None and self._events <= 0 and not self._done.done():
-            self._done.set_result(None)
-
-
-class MemberConnection(GrpcConnection):
-    """The client's connection to one member."""
-
-    write: Write
-    """The write in progress. Set it before a request is sent."""
-    _watch = 0
-    """The call with the watcher; 0 = none."""
-
-    def watch(self, prefix: bytes) -> None:
-        """Create a watcher, which answers once."""
-        request = rpc.WatchCreateRequest(key=prefix, range_end=prefix + b"\xff")
-        call_id = self._grpc.start(PATHS["watch"])
-        self._grpc.send(call_id, rpc.WatchRequest(create_request=request).SerializeToString())
-        self._watch = call_id
-        self._flush()
-
-    def request(self, path: str, request: bytes) -> None:
-        """Send a request."""
-        self._grpc.unary(path, request)
-        self._flush()
-
-    def data_received(self, data: bytes) -> None:
-        """Handle answers and events."""
-        now = time.perf_counter()
-        for event in self._grpc.receive(data, now):
-            match event:
-                case MessageReceived(call_id, _) if call_id == self._watch:
-                    self.write.seen(now)
-                case UnaryReply(_, message) | MessageReceived(_, message):
-                    self.write.answered(message, now)
-                case CallEnded(_, status, text) if status:
-                    self.write.fail(text)
-                case ConnectionClosed():
-                    self.write.fail("connection lost")
-        self._flush()
+    def _fail(self, end: CallResult) -> None:
+        self._failure = end.error
+        self._changed.set()
 
 
 def run_one_client(
@@ -137,32 +103,29 @@ async def measure_one_client(
     Raises:
         BenchFailed: a request failed, or there was no answer.
     """
-    members: list[MemberConnection] = []
+    members = [AsyncConnection(endpoint) for endpoint in parse_endpoints(endpoints)]
+    watchers = Watchers()
     try:
-        write = Write(len(endpoints))
-        for endpoint in parse_endpoints(endpoints):
-            members.append(MemberConnection(endpoint))
-            members[-1].write = write
-            await endpoint.connect(members[-1])
-        if watched:
-            for member in members:
-                member.watch(prefix)
-            write.answered(b"", 0.0)
-            await write.wait()
-        return await _write(members, work, seconds, prefix, len(members) if watched else 0)
+        for member in members:
+            await member.connect()
+            if watched:
+                watchers.add(member, prefix)
+        async with asyncio.timeout(PATIENCE_S):
+            await watchers.all_seen()
+        return await _write(members, work, seconds, prefix, watchers)
     except (OSError, TimeoutError) as error:
         raise BenchFailed(f"no answer: {error or 'timed out'}") from error
     finally:
         for member in members:
-            member.close()
+            member.drop()
 
 
 async def _write(
-    members: list[MemberConnection], work: Work, seconds: float, prefix: bytes, watchers: int
+    members: list[AsyncConnection], work: Work, seconds: float, prefix: bytes, watchers: Watchers
 ) -> Waits:
     answers, events = [], []
     revision, turns = 0, cycle(members)
-    until = time.perf_counter() + seconds
+    until = time.monotonic() + seconds
     for number in count():
         put = put_request(prefix + b"%08d" % (number // (1 + UPDATES)), VALUE_BYTES)
         if work == "put":
@@ -171,18 +134,16 @@ async def _write(
             first = number % (1 + UPDATES) == 0
             txn = create(put) if first else update(put, revision)
             path, request = PATHS["kubernetes"], txn.SerializeToString()
-        write = Write(watchers)
-        for member in members:
-            member.write = write
-        sent = time.perf_counter()
-        if sent > until and number >= len(members):
+        if time.monotonic() > until and number >= len(members):
             break
-        next(turns).request(path, request)
-        await write.wait()
-        answers.append(write.answered_at - sent)
-        events.append(max(0.0, write.seen_at - write.answered_at))
+        async with asyncio.timeout(PATIENCE_S):
+            sent = time.monotonic()
+            message, answered_at = answer_of(await next(turns).request(path, request))
+            seen_at = await watchers.all_seen()
+        answers.append(answered_at - sent)
+        events.append(max(0.0, seen_at - answered_at))
         if work == "transaction":
-            answer = rpc.TxnResponse.FromString(write.answer or b"")
+            answer = rpc.TxnResponse.FromString(message)
             if not answer.succeeded:
                 raise BenchFailed("an object was written by another client")
             revision = answer.header.revision

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from conclave.node.client.async_connection import Endpoint
 from conclave.node.client.connection import Address
 from conclave.node.client.etcd_client import EtcdClient
 from conclave.node.proto import rpc
@@ -20,7 +21,6 @@ from conclave.tools.bench.compare import (
     compare_for_tests,
     rendered,
 )
-from conclave.tools.bench.endpoint import Endpoint
 from conclave.tools.bench.errors import BenchFailed
 from conclave.tools.bench.etcd import EtcdCluster
 from conclave.tools.bench.load import LoadConnection, Run, measure

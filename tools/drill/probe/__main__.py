@@ -15,8 +15,8 @@ from typing import IO, Final
 
 import uvloop
 
-from conclave.tools.bench.endpoint import parse_endpoints
-from conclave.tools.bench.errors import BenchFailed
+from conclave.node.client.async_connection import parse_endpoints
+from conclave.node.client.connection import ClientError
 from conclave.tools.drill.errors import NoLoad
 from conclave.tools.drill.probe.clients import Clients
 from conclave.tools.drill.probe.machine import MachineLoad
@@ -143,7 +143,7 @@ def main() -> None:
             runner.run(serve(order, file))
     except asyncio.CancelledError:
         return
-    except (NoLoad, BenchFailed, OSError) as error:
+    except (NoLoad, ClientError, OSError) as error:
         _reply(Trouble(str(error)))
 
 

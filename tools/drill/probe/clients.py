@@ -20,8 +20,8 @@ from time import monotonic, monotonic_ns, time_ns
 from typing import Final
 
 from conclave.cluster.client.permission import LOAD_KEYS
+from conclave.node.client.async_connection import Endpoint
 from conclave.node.proto import rpc
-from conclave.tools.bench.endpoint import Endpoint
 from conclave.tools.check.convert import message_of
 from conclave.tools.check.history import Baseline, Range, Request
 from conclave.tools.drill.errors import NoLoad

@@ -14,6 +14,7 @@ from typing import IO, Final, NamedTuple
 
 from google.protobuf.message import DecodeError
 
+from conclave.node.client.async_connection import CallResult, resolve
 from conclave.tools.check import HistoryWriter, Operation, Record
 from conclave.tools.check.convert import message_of, outcome_of, response_of
 from conclave.tools.check.history import (
@@ -30,7 +31,7 @@ from conclave.tools.check.history import (
     Response,
     Txn,
 )
-from conclave.tools.drill.probe.connection import CallResult, ProbeConnection, resolve
+from conclave.tools.drill.probe.connection import ProbeConnection
 from conclave.tools.drill.probe.message import Live
 from conclave.tools.drill.report.document import FAILOVER
 from conclave.tools.quantity import percentile

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from conclave.tools.bench.endpoint import parse_endpoints
+from conclave.node.client.async_connection import parse_endpoints
 from conclave.tools.check import read_history
 from conclave.tools.check.history import WatchEnded
 from conclave.tools.drill.probe.connection import ProbeConnection
