@@ -11,8 +11,6 @@ A name is loaded on its first use, because every node and every command imports 
 
 TYPE_CHECKING = False  # typing has it too, and costs each start of Python its import
 if TYPE_CHECKING:
-    from conclave.cluster.client.api import Cluster as Cluster
-    from conclave.cluster.client.async_api import AsyncCluster as AsyncCluster
     from conclave.cluster.model.errors import BadRequest as BadRequest
     from conclave.cluster.model.errors import ClusterError as ClusterError
     from conclave.cluster.model.errors import Conflict as Conflict
@@ -31,6 +29,8 @@ if TYPE_CHECKING:
     from conclave.cluster.model.errors import WaitTimeout as WaitTimeout
     from conclave.cluster.settings.config import ClusterConfig as ClusterConfig
     from conclave.cluster.settings.tls import ClusterTls as ClusterTls
+    from conclave.tools.api.async_cluster import AsyncCluster as AsyncCluster
+    from conclave.tools.api.cluster import Cluster as Cluster
     from conclave.tools.drill.errors import BadDrill as BadDrill
     from conclave.tools.drill.errors import NoLoad as NoLoad
     from conclave.tools.drill.errors import NotSteady as NotSteady
@@ -39,8 +39,8 @@ if TYPE_CHECKING:
     from conclave.tools.drill.run.script import drill as drill
 
 _MODULES = {
-    "conclave.cluster.client.api": "Cluster",
-    "conclave.cluster.client.async_api": "AsyncCluster",
+    "conclave.tools.api.cluster": "Cluster",
+    "conclave.tools.api.async_cluster": "AsyncCluster",
     "conclave.cluster.settings.config": "ClusterConfig",
     "conclave.cluster.model.errors": (
         "BadRequest ClusterError Conflict Degraded Forbidden Held Inconsistent NoSuchNode NotReady "

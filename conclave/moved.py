@@ -17,9 +17,11 @@ _PACKAGES = {
         "beginning=engine_defaults certificate config engine_defaults limits reach tls variables"
     ),
     ("cluster.environment", "cluster.host"): "exit_message installation ownership refusal",
-    ("cluster", "cluster.client"): (
-        "api async_api client exchange=unix_http handle keyspace=contents launch "
-        "witness=diagnostics"
+    ("cluster", "cluster.client"): "client exchange=unix_http keyspace=contents launch",
+    ("cluster", "tools.api"): "api=cluster async_api=async_cluster handle witness=diagnostics",
+    ("cluster.client", "tools.api"): (
+        "api=cluster async_api=async_cluster async_kv diagnostics handle kube kube_objects "
+        "kube_restore kv service_handle watcher"
     ),
     ("cluster", "cluster.daemon"): "daemon directory startup",
     ("cluster", "cluster.faults"): "fault faults=active",
@@ -84,6 +86,7 @@ _PACKAGES = {
     ("tools.cli", "tools.cluster_options"): "limit_options=limits",
     ("tools.cli", "tools.reference"): "reference=command_line",
     ("tools.cli", "tools.view"): "colour event_view fault_view kv_view log_view status_view table",
+    ("tools.kube", "tools"): "shared_plane=pytest_kube",
     ("tools.drill", "tools.drill.judge"): (
         "failover judge measure price=budget remains=final_state settle=resolve_unknown"
     ),
@@ -114,6 +117,11 @@ MOVED = {
     "conclave_pytest": "tools.pytest_plugin",
     "node.raft.reconfiguration": "node.raft.core",
 }
+MOVED_NAMES = {
+    "cluster.AsyncCluster": "tools.api.async_cluster",
+    "cluster.Cluster": "tools.api.cluster",
+}
+"""Classes and functions that have left a module, with their present one."""
 for (_before, _now), _names in _PACKAGES.items():
     for _name in _names.split():
         _old, _, _new = _name.partition("=")

@@ -20,7 +20,7 @@ from importlib import import_module, util
 from importlib.machinery import ModuleSpec
 from types import CodeType, ModuleType
 
-from conclave.moved import MOVED
+from conclave.moved import MOVED, MOVED_NAMES
 
 OURS = "conclave."
 
@@ -98,6 +98,14 @@ def withdraw(name: str) -> None:
             isinstance(module, OldPackage) or getattr(module, "__name__", "").startswith(OURS)
         ):
             del sys.modules[key]
+
+
+def moved_name(module: str, name: str) -> object:
+    """A class or function that has left a module which still exists, for its `__getattr__`."""
+    home = MOVED_NAMES.get(f"{module.removeprefix(OURS)}.{name}")
+    if home is None:
+        raise AttributeError(f"module {module!r} has no attribute {name!r}")
+    return getattr(import_module(f"{OURS}{home}"), name)
 
 
 def new_name(name: str) -> str:

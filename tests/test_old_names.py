@@ -37,6 +37,18 @@ def test_old_names_give_the_same_objects(tmp_path: Path) -> None:
     assert result.stderr == ""
 
 
+@pytest.mark.parametrize(
+    "module",
+    ["conclave.cluster", "conclave.cluster.api", "conclave.cluster.client.api", "cluster.api"],
+)
+def test_each_old_name_of_cluster_has_kube(module: str, tmp_path: Path) -> None:
+    same = "import conclave; assert Cluster.kube is conclave.Cluster.kube"
+
+    result = run(tmp_path, "-c", f"from {module} import Cluster; {same}")
+
+    assert result.stderr == ""
+
+
 def test_module_that_moved_within_the_package_can_be_imported_and_run(tmp_path: Path) -> None:
     name = "conclave.tools.drill.judge.rejudge"
 

@@ -9,13 +9,13 @@ from itertools import count
 from pathlib import Path
 from typing import Any, Self
 
-from conclave.cluster.client.api import Cluster
 from conclave.cluster.directories.known_clusters import describe
 from conclave.cluster.host.event import read_events
 from conclave.cluster.host.log_file import last_lines
 from conclave.cluster.model.document import Event
 from conclave.cluster.model.errors import ClusterError
 from conclave.cluster.settings.config import ClusterConfig
+from conclave.tools.api.cluster import Cluster
 from conclave.tools.drill.load import DrillCluster
 from conclave.tools.view.event_view import event_line
 from conclave.tools.view.log_view import log_text, merged

@@ -38,12 +38,12 @@ import pytest
 if TYPE_CHECKING:
     from pluggy import Result
 
-    from conclave.cluster.client.api import Cluster
-    from conclave.cluster.client.async_api import AsyncCluster
-    from conclave.cluster.client.kube import KubeControlPlane
+    from conclave.tools.api.async_cluster import AsyncCluster
+    from conclave.tools.api.cluster import Cluster
+    from conclave.tools.api.kube import KubeControlPlane
     from conclave.tools.drill.load import DrillCluster
-    from conclave.tools.kube.shared_plane import SharedPlane
     from conclave.tools.pytest_clusters import Pool
+    from conclave.tools.pytest_kube import SharedPlane
 
 FIXTURES = (
     "conclave_cluster",
@@ -89,7 +89,7 @@ def conclave_cluster_session(request: pytest.FixtureRequest, _conclave_pool: Poo
 @pytest.fixture
 def conclave_cluster_async(conclave_cluster: DrillCluster) -> AsyncCluster:
     """The same as `conclave_cluster`, for tests with asyncio."""
-    from conclave.cluster.client.async_api import AsyncCluster
+    from conclave.tools.api.async_cluster import AsyncCluster
 
     return AsyncCluster(conclave_cluster)
 
@@ -105,7 +105,7 @@ def conclave_cluster_factory() -> Iterator[Callable[..., DrillCluster]]:
 
 
 @pytest.fixture
-def conclave_kube(_conclave_kube: SharedPlane) -> Iterator[KubeControlPlane]:
+def conclave_kube(_conclave_kube: SharedPlane) -> Iterator[KubeControlPlane[DrillCluster]]:
     """A Kubernetes control plane with three fake nodes. At the start of each test, all nodes run,
     and it has the objects of a new one. During the test, KUBECONFIG names it."""
     with _conclave_kube.lend() as kube:
@@ -115,8 +115,8 @@ def conclave_kube(_conclave_kube: SharedPlane) -> Iterator[KubeControlPlane]:
 @pytest.fixture(scope="session")
 def _conclave_kube() -> Iterator[SharedPlane]:
     """The control plane of this process."""
-    from conclave.tools.kube.shared_plane import SharedPlane
     from conclave.tools.pytest_clusters import new_cluster
+    from conclave.tools.pytest_kube import SharedPlane
 
     with new_cluster({}) as cluster, cluster.kube(node_timeout="5s") as kube:
         yield SharedPlane(kube)
@@ -147,7 +147,7 @@ def pytest_fixture_setup(
 ) -> Generator[None, Result[object], None]:
     """Remember the clusters that fixtures return, also those of the user's own fixtures."""
     outcome = yield
-    api = sys.modules.get("conclave.cluster.client.api")  # not loaded: there is no cluster
+    api = sys.modules.get("conclave.tools.api.cluster")  # not loaded: there is no cluster
     if api is not None and outcome.excinfo is None:
         value: Any = outcome.get_result()
         if fixturedef.argname == "conclave_kube":

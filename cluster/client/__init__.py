@@ -1,1 +1,1 @@
-"""The client's side of the management socket: launcher, Python API, handles."""
+"""The client's side of the management socket, and the launcher."""

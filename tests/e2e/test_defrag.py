@@ -8,8 +8,8 @@ from random import Random
 
 import pytest
 
-from conclave.cluster.client.api import Cluster
 from conclave.node.client.etcd_client import EtcdClient
+from conclave.tools.api.cluster import Cluster
 from tests.support.home import at_home
 from tests.support.target_drill import STEADY, WORKLOAD
 

@@ -12,13 +12,13 @@ from collections.abc import Callable
 
 import pytest
 
-from conclave.cluster.client.api import Cluster
-from conclave.cluster.client.async_api import AsyncCluster
 from conclave.cluster.client.unix_http import request
 from conclave.cluster.model.document import HealthDocument
 from conclave.cluster.model.errors import Unsafe, WaitTimeout
 from conclave.node.client.etcd_client import ClientError, EtcdClient
 from conclave.node.proto import rpc
+from conclave.tools.api.async_cluster import AsyncCluster
+from conclave.tools.api.cluster import Cluster
 from tests.e2e.conftest import ENGINES, on_every_engine
 from tests.support.etcdctl import Etcdctl
 from tests.support.live_cluster import DEADLINE_S, LiveCluster

@@ -10,9 +10,9 @@ from typing import Any
 
 import pytest
 
-from conclave.cluster.client.api import Cluster
 from conclave.cluster.settings.tls import ClusterTls
 from conclave.node.proto import rpc
+from conclave.tools.api.cluster import Cluster
 from conclave.tools.cli.framework.exit import Exit
 from tests.support.certificates import ServerCertificates
 from tests.support.etcdctl import BINARY

@@ -12,7 +12,7 @@ from pathlib import Path
 import psutil
 import pytest
 
-from conclave.cluster.client.api import Cluster
+from conclave.tools.api.cluster import Cluster
 from conclave.tools.cli.framework.exit import Exit
 from tests.support.conclave_process import ConclaveHome
 from tests.support.home import at_home

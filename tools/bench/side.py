@@ -20,10 +20,10 @@ from typing import ClassVar, Final, NamedTuple, Self
 
 import psutil
 
-from conclave.cluster.client.api import Cluster
 from conclave.cluster.client.client import ClusterClient
 from conclave.node.client.etcd_client import ClientError, EtcdClient
 from conclave.node.proto import rpc
+from conclave.tools.api.cluster import Cluster
 from conclave.tools.bench.errors import BenchFailed
 from conclave.tools.bench.etcd import EtcdCluster
 

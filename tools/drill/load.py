@@ -24,8 +24,8 @@ from typing import Any, Self
 
 from msgspec.structs import replace
 
-from conclave.cluster.client.api import Cluster
 from conclave.cluster.model.document import service_rows
+from conclave.tools.api.cluster import Cluster
 from conclave.tools.drill.plan.drill import OPERATIONS_PER_SECOND_MIN, Drill, Steady, Workload
 from conclave.tools.drill.plan.service import ServicePlan
 from conclave.tools.drill.probe import Live

@@ -10,15 +10,15 @@ from typing import Any
 from click import Option
 
 import conclave
-from conclave.cluster.client.api import Cluster
-from conclave.cluster.client.async_api import AsyncCluster
-from conclave.cluster.client.handle import Fault, NodeHandle, ProcessHandle
-from conclave.cluster.client.kv import KeyValues
-from conclave.cluster.client.service_handle import ServiceHandle
 from conclave.cluster.model.errors import ClusterError
 from conclave.cluster.settings.config import ClusterConfig
 from conclave.cluster.settings.tls import ClusterTls
 from conclave.tools import pytest_plugin
+from conclave.tools.api.async_cluster import AsyncCluster
+from conclave.tools.api.cluster import Cluster
+from conclave.tools.api.handle import Fault, NodeHandle, ProcessHandle
+from conclave.tools.api.kv import KeyValues
+from conclave.tools.api.service_handle import ServiceHandle
 from conclave.tools.cluster_options.config import up_options
 from conclave.tools.drill.load import DrillCluster, Load
 from conclave.tools.reference.markdown import code, field_texts, summary, table

@@ -12,10 +12,10 @@ import msgspec
 import pytest
 
 from conclave.cluster.client import client
-from conclave.cluster.client.api import Cluster
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.management.methods import METHODS
 from conclave.cluster.model.errors import BadRequest
+from conclave.tools.api.cluster import Cluster
 
 PARAMS = {name: method.params for name, method in METHODS.items()}
 del PARAMS["logs"]  # the methods of this name have arguments of their own

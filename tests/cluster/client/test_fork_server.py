@@ -15,10 +15,10 @@ from tempfile import TemporaryDirectory
 import psutil
 import pytest
 
-from conclave.cluster.client.api import Cluster
 from conclave.cluster.client.fork_server import release
 from conclave.node.client.etcd_client import EtcdClient
 from conclave.node.proto import rpc
+from conclave.tools.api.cluster import Cluster
 from tests.support.process_end import wait_ended
 
 pytestmark = pytest.mark.e2e

@@ -14,8 +14,8 @@ import psutil
 import pytest
 
 from conclave import BadRequest, Cluster, ClusterError, NoSuchNode, StartFailed, WaitTimeout
-from conclave.cluster.client.service_handle import ServiceHandle
 from conclave.cluster.model.service_settings import ServiceSettings, build_settings
+from conclave.tools.api.service_handle import ServiceHandle
 from tests.support.conclave_process import DEADLINE_S
 from tests.support.process_end import wait_ended
 

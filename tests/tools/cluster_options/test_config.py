@@ -2,7 +2,7 @@
 
 import pytest
 
-from conclave.cluster.client.api import Cluster
+from conclave.tools.api.cluster import Cluster
 from conclave.tools.cluster_options.config import config_from
 
 

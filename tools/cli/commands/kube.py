@@ -23,7 +23,7 @@ from conclave.tools.cli.shell_variables import (
     unset_option,
 )
 from conclave.tools.click_types import PathType, duration
-from conclave.tools.kube.control_plane.part import APISERVER, FAKE_NODES, PARTS
+from conclave.tools.kube.control_plane.part import APISERVER, FAKE_NODES, FAKE_NODES_MAX, PARTS
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -64,7 +64,7 @@ kube_command.add_command(pod_command)
 )
 @click.option(
     "--fake-nodes",
-    type=click.IntRange(0, 1_000),
+    type=click.IntRange(0, FAKE_NODES_MAX),
     help="Add N nodes that only seem to run pods.  [default: as the last time]",
 )
 @click.option(

@@ -25,9 +25,9 @@ from typing import Any
 
 import msgspec
 
-from conclave.cluster.client.api import Cluster
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.management.params import parse_params
+from conclave.tools.api.cluster import Cluster
 from conclave.tools.drill.errors import BadDrill
 from conclave.tools.drill.plan.drill import Drill
 from conclave.tools.drill.plan.source import HINT, check_encoding, declared_faults, drill_of

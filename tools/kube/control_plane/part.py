@@ -32,5 +32,6 @@ CLIENTS: Final = (CONTROLLER_MANAGER, SCHEDULER)
 PARTS: Final = {part.name: part for part in (APISERVER, *CLIENTS)}
 FAKE_NODES: Final = "fake-nodes"
 """The service that runs `tools.kube.fake_nodes`."""
+FAKE_NODES_MAX: Final = 1_000
 FAKE_NODES_PATTERN: Final = "fake-[0-9]*"
 """The names of the nodes, which `conclave kill` and others take."""

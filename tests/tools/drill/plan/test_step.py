@@ -6,7 +6,7 @@ from inspect import signature
 
 import pytest
 
-from conclave.cluster.client.api import Cluster
+from conclave.tools.api.cluster import Cluster
 from conclave.tools.drill.plan.file import read_drill
 from conclave.tools.drill.plan.step import STEP_TYPES, Command
 

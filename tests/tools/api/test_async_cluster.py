@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from conclave.cluster import AsyncCluster
-from conclave.cluster.client.threads import AsyncResource, in_thread
+from conclave.tools.api.threads import AsyncResource, in_thread
 from tests.support.home import at_home
 
 pytestmark = pytest.mark.e2e

@@ -19,12 +19,12 @@ from typing import Final, TypeAlias, TypeVar
 
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.client.etcd_access import CALL_S, cluster_errors, connect
-from conclave.cluster.client.handle import TIMEOUT_S, Duration, seconds
-from conclave.cluster.client.watcher import Watcher
 from conclave.cluster.model.errors import BadRequest
 from conclave.node.client.etcd_client import EtcdClient
 from conclave.node.machine.interval import prefix_range
 from conclave.node.proto import rpc
+from conclave.tools.api.handle import TIMEOUT_S, Duration, seconds
+from conclave.tools.api.watcher import Watcher
 
 Text: TypeAlias = str | bytes
 """A key or value. A `str` is encoded as UTF-8."""

@@ -1,9 +1,12 @@
 """A control plane in tests: the objects of Kubernetes come back by ordinary writes."""
 
-from conclave.cluster.client.kube import error_of
-from conclave.cluster.client.kube_objects import KEYS_MAX, batches, changes_to, newer_events
-from conclave.cluster.client.kube_restore import has_work
-from conclave.cluster.model.errors import NotRunning, StartFailed
+import pytest
+
+from conclave.cluster.client.client import ClusterClient
+from conclave.cluster.model.errors import StartFailed
+from conclave.tools.api.kube import start_parts
+from conclave.tools.api.kube_objects import KEYS_MAX, batches, changes_to, newer_events
+from conclave.tools.api.kube_restore import has_work
 
 
 def test_restore_writes_what_differs_and_leaves_what_lives():
@@ -53,9 +56,17 @@ def test_transactions_are_small_enough_for_etcd():
     assert [len(batch) for batch in batches(large)] == [2, 1]
 
 
-def test_failure_of_the_program_becomes_an_error():
-    told = '{"exit": 3, "message": "none", "cause": null, "hint": "conclave kube up"}'
+@pytest.mark.parametrize(
+    ("given", "said"),
+    [
+        ({}, "kube-apiserver is not on this machine"),
+        ({"bin_folder": "/no/such/folder"}, "'/no/such/folder' is no folder"),
+        ({"fake_nodes": -1}, "must be from 0 to 1000"),
+        ({"node_timeout_ms": -1}, "node_timeout is negative"),
+    ],
+)
+def test_control_plane_that_cannot_start_says_why(given, said, tmp_path):
+    usual = {"fake_nodes": 3, "node_timeout_ms": None, "bin_folder": str(tmp_path), "flags": ()}
 
-    assert isinstance(error_of(f"a note\n{told}"), NotRunning)
-    assert "Traceback" in error_of("Traceback").message
-    assert isinstance(error_of(""), StartFailed)
+    with pytest.raises(StartFailed, match=said):
+        start_parts(ClusterClient("no-such-cluster"), **usual | given)

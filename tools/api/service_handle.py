@@ -12,9 +12,9 @@ from __future__ import annotations
 from typing import Self
 
 from conclave.cluster.client.client import ClusterClient
-from conclave.cluster.client.handle import ProcessHandle
 from conclave.cluster.model.document import OutageDocument, ServiceDocument, service_rows
 from conclave.cluster.model.errors import NoSuchNode
+from conclave.tools.api.handle import ProcessHandle
 
 
 class ServiceHandle(ProcessHandle):

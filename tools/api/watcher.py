@@ -10,10 +10,10 @@ from threading import Lock
 from typing import Final, Self
 
 from conclave.cluster.client.client import ClusterClient
-from conclave.cluster.client.diagnostics import with_diagnostics
 from conclave.cluster.client.etcd_access import CALL_S, cluster_errors, connect
 from conclave.cluster.model.errors import ClusterError, Conflict, Degraded, WaitTimeout
 from conclave.node.proto import rpc
+from conclave.tools.api.diagnostics import with_diagnostics
 
 LOOK_S: Final = 0.1
 """Time within which a waiting iterator notices `close` and its timeout."""

@@ -1,4 +1,4 @@
-"""The keys of a cluster for asyncio: the methods of `cluster.client.kv`, as coroutines.
+"""The keys of a cluster for asyncio: the methods of `tools.api.kv`, as coroutines.
 
     async with cluster.kv.watch(prefix="jobs/") as changes:
         await cluster.kv.put("jobs/1", "new")
@@ -16,9 +16,9 @@ from concurrent.futures import Future
 from functools import partial, wraps
 from typing import Any, Concatenate, ParamSpec, Self, TypeVar
 
-from conclave.cluster.client.kv import KeyValues
-from conclave.cluster.client.threads import AsyncResource, in_thread, start_thread
-from conclave.cluster.client.watcher import Change, Watcher
+from conclave.tools.api.kv import KeyValues
+from conclave.tools.api.threads import AsyncResource, in_thread, start_thread
+from conclave.tools.api.watcher import Change, Watcher
 
 P = ParamSpec("P")
 R = TypeVar("R")

@@ -21,9 +21,11 @@ from http import HTTPStatus
 from http.client import HTTPException, HTTPSConnection
 from math import inf
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
-from conclave.cluster.client.kube_objects import (
+from conclave.cluster.model.errors import WaitTimeout
+from conclave.tools.api.handle import Nodes
+from conclave.tools.api.kube_objects import (
     OBJECTS,
     Changes,
     Objects,
@@ -31,10 +33,7 @@ from conclave.cluster.client.kube_objects import (
     changes_to,
     newer_events,
 )
-from conclave.cluster.model.errors import WaitTimeout
-
-if TYPE_CHECKING:
-    from conclave.cluster.client.api import Cluster
+from conclave.tools.api.kv import KeyValues
 
 API_SERVER: Final = "apiserver"
 CONTROLLER_MANAGER: Final = "controller-manager"
@@ -64,7 +63,7 @@ class Restorer:
         folder: with its certificates and tokens.
     """
 
-    def __init__(self, cluster: Cluster, folder: Path) -> None:
+    def __init__(self, cluster: Nodes, folder: Path) -> None:
         self._cluster = cluster
         self._tls = ssl.create_default_context(cafile=folder / "ca.crt")
         self._token = (folder / "admin.token").read_text()
@@ -149,14 +148,14 @@ class Restorer:
 
     def _history(self) -> tuple[object, ...]:
         """A value that changes when the store has a fault, or the API server starts again."""
-        status = self._cluster.status()
+        status = self._cluster.client.status()
         servers = [each for each in status["services"] if each["name"] == API_SERVER]
         pids = [each["pid"] for each in status["nodes"]] + [each["pid"] for each in servers]
         return status["term"], status["leaderless_ms"], status["fault_hits"], pids
 
     def _ports(self, *states: str) -> dict[str, int]:
         """The ports of the services that are in one of these states, by name."""
-        services = self._cluster.status()["services"]
+        services = self._cluster.client.status()["services"]
         return {each["name"]: each["port"] for each in services if each["state"] in states}
 
     def _get(self, port: int, path: str, headers: dict[str, str]) -> str:
@@ -171,12 +170,12 @@ class Restorer:
             connection.close()
 
     def _read(self) -> Objects:
-        return self._cluster.kv.get_prefix(OBJECTS)
+        return KeyValues(self._cluster.client).get_prefix(OBJECTS)
 
     def _write(self, changes: Changes) -> None:
         for batch in batches(changes):
             put = {key: value for key, value in batch.items() if value is not None}
-            self._cluster.kv.txn(put=put, delete=batch.keys() - put.keys())
+            KeyValues(self._cluster.client).txn(put=put, delete=batch.keys() - put.keys())
 
 
 def has_work(metrics: str) -> bool:

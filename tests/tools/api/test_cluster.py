@@ -9,8 +9,6 @@ import pytest
 
 from conclave.cluster import Cluster
 from conclave.cluster.client.contents import compare
-from conclave.cluster.client.diagnostics import status_lines
-from conclave.cluster.client.handle import milliseconds
 from conclave.cluster.model.document import StatusDocument
 from conclave.cluster.model.errors import (
     BadRequest,
@@ -21,6 +19,8 @@ from conclave.cluster.model.errors import (
 )
 from conclave.node.client.etcd_client import CallFailed, EtcdClient
 from conclave.node.proto import rpc
+from conclave.tools.api.diagnostics import status_lines
+from conclave.tools.api.handle import milliseconds
 from tests.support.api_client import ApiClient
 from tests.support.conclave_process import ConclaveHome
 from tests.support.home import at_home

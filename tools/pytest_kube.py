@@ -10,7 +10,8 @@ from typing import Final
 
 import pytest
 
-from conclave.cluster.client.kube import KubeControlPlane
+from conclave.tools.api.kube import KubeControlPlane
+from conclave.tools.drill.load import DrillCluster
 from conclave.tools.kube.control_plane.part import FAKE_NODES
 from conclave.tools.kube.control_plane.plane import NAMES
 
@@ -22,13 +23,13 @@ READ_AT_IMPORT: Final = "KUBE_CONFIG_DEFAULT_LOCATION"
 class SharedPlane:
     """A new control plane, and the way back to its present state."""
 
-    def __init__(self, kube: KubeControlPlane) -> None:
+    def __init__(self, kube: KubeControlPlane[DrillCluster]) -> None:
         self._kube = kube.save()
         self._saved = dict(kube.saved)
         self._kubeconfig = kube.kubeconfig.read_bytes()
 
     @contextmanager
-    def lend(self) -> Iterator[KubeControlPlane]:
+    def lend(self) -> Iterator[KubeControlPlane[DrillCluster]]:
         """Undo the last test, and lead all clients in this process to the control plane."""
         kube, cluster = self._kube, self._kube.cluster
         down = [
@@ -49,7 +50,7 @@ class SharedPlane:
 
 
 @contextmanager
-def _as_only_cluster(kube: KubeControlPlane) -> Iterator[None]:
+def _as_only_cluster(kube: KubeControlPlane[DrillCluster]) -> Iterator[None]:
     with pytest.MonkeyPatch.context() as patch:
         for name in os.environ.keys() - kube.env().keys():
             patch.delenv(name)

@@ -18,9 +18,9 @@ from conclave import (
     OutcomeUnknown,
     WaitTimeout,
 )
-from conclave.cluster.client.kv import TXN_OPS_MAX
-from conclave.cluster.client.watcher import Change
 from conclave.node.client.etcd_client import EtcdClient
+from conclave.tools.api.kv import TXN_OPS_MAX
+from conclave.tools.api.watcher import Change
 from tests.support.api_client import ApiClient
 from tests.support.auth_client import enable, make_users
 from tests.support.home import at_home

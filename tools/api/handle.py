@@ -17,7 +17,6 @@ from pathlib import Path
 from typing import Concatenate, ParamSpec, Self, TypeAlias, TypeVar
 
 from conclave.cluster.client.client import ClusterClient
-from conclave.cluster.client.diagnostics import with_diagnostics
 from conclave.cluster.host.log_file import size_of, text_after
 from conclave.cluster.model.document import (
     DiskFailure,
@@ -27,6 +26,7 @@ from conclave.cluster.model.document import (
 )
 from conclave.cluster.model.errors import NoSuchNode, NotRunning, WaitTimeout
 from conclave.node.options.go_duration import go_duration
+from conclave.tools.api.diagnostics import with_diagnostics
 
 P = ParamSpec("P")
 R = TypeVar("R")

@@ -10,7 +10,7 @@
 
 Methods take node selectors and return node names.
 
-Each method runs the blocking one of `cluster.client.api` in a thread of its own, because the
+Each method runs the blocking one of `tools.api.cluster` in a thread of its own, because the
 command line needs the blocking client and cannot afford to load asyncio. With a thread, an undo
 that has begun is also completed when its task is cancelled. A cancelled wait ends by its own
 timeout and blocks neither the event loop nor the exit of the interpreter.
@@ -22,14 +22,14 @@ from collections.abc import Callable, Coroutine, Sequence
 from functools import partial, wraps
 from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Self, TypeVar
 
-from conclave.cluster.client.api import Cluster
-from conclave.cluster.client.handle import Fault, NodeHandle
-from conclave.cluster.client.service_handle import ServiceHandle
-from conclave.cluster.client.threads import AsyncResource, in_thread
 from conclave.cluster.model.document import TlsDocument
+from conclave.tools.api.cluster import Cluster
+from conclave.tools.api.handle import Fault, NodeHandle
+from conclave.tools.api.service_handle import ServiceHandle
+from conclave.tools.api.threads import AsyncResource, in_thread
 
 if TYPE_CHECKING:
-    from conclave.cluster.client.async_kv import AsyncKeyValues
+    from conclave.tools.api.async_kv import AsyncKeyValues
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -158,7 +158,7 @@ class AsyncCluster:
     @property
     def kv(self) -> AsyncKeyValues:
         """The keys: read, write and watch them."""
-        from conclave.cluster.client.async_kv import AsyncKeyValues  # loads etcd's messages
+        from conclave.tools.api.async_kv import AsyncKeyValues  # loads etcd's messages
 
         return AsyncKeyValues(self.blocking.kv)
 

@@ -10,7 +10,7 @@
 
 All methods block. Durations are seconds, or text such as "50ms". Roles are resolved at the moment
 of the call: `c.leader` is the current leader. Every wait has a timeout. Its `WaitTimeout` carries
-the status and the last log lines, and a failed test prints them. `cluster.client.async_api` is the
+the status and the last log lines, and a failed test prints them. `tools.api.async_cluster` is the
 same API for asyncio; load and drills are in `tools.drill`.
 """
 
@@ -26,20 +26,6 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Self, TypeVar
 
 from conclave.cluster.client.client import ClusterClient, launch
-from conclave.cluster.client.diagnostics import with_diagnostics
-from conclave.cluster.client.handle import (
-    LOOK_MS,
-    TIMEOUT_S,
-    Duration,
-    Fault,
-    NodeHandle,
-    Nodes,
-    fault_of,
-    maybe_milliseconds,
-    milliseconds,
-    seconds,
-)
-from conclave.cluster.client.service_handle import ServiceHandle
 from conclave.cluster.host.log_file import last_lines
 from conclave.cluster.model.document import (
     Event,
@@ -56,10 +42,24 @@ from conclave.cluster.model.errors import NoSuchNode, NotRunning, WaitTimeout
 from conclave.cluster.model.link_selector import is_link
 from conclave.cluster.settings.engine_defaults import default_config
 from conclave.cluster.settings.variables import program_variables
+from conclave.tools.api.diagnostics import with_diagnostics
+from conclave.tools.api.handle import (
+    LOOK_MS,
+    TIMEOUT_S,
+    Duration,
+    Fault,
+    NodeHandle,
+    Nodes,
+    fault_of,
+    maybe_milliseconds,
+    milliseconds,
+    seconds,
+)
+from conclave.tools.api.service_handle import ServiceHandle
 
 if TYPE_CHECKING:
-    from conclave.cluster.client.kube import KubeControlPlane
-    from conclave.cluster.client.kv import KeyValues
+    from conclave.tools.api.kube import KubeControlPlane
+    from conclave.tools.api.kv import KeyValues
 
 LOG_LINES = 100
 NUMBERS = count(1)
@@ -218,24 +218,28 @@ class Cluster(Nodes):
         node_timeout: Duration | None = None,
         bin_folder: str | None = None,
         flags: Sequence[str] = (),
-    ) -> KubeControlPlane:
+    ) -> KubeControlPlane[Self]:
         """Start a Kubernetes control plane on the cluster; returns when its API server is ready.
 
         Args:
             fake_nodes: nodes that only seem to run pods.
             node_timeout: pods of a lost node are replaced after this time.
-            bin_folder: of kube-apiserver; by default as `conclave kube up`.
+            bin_folder: of kube-apiserver; by default it is searched as by `conclave kube up`.
             flags: for kube-apiserver.
 
         Raises:
             StartFailed: with the reason, such as a missing program.
         """
-        from conclave.cluster.client.kube import KubeControlPlane, options_of
+        from conclave.tools.api.kube import KubeControlPlane, start_parts  # few programs need them
 
-        options = options_of(
-            fake_nodes=fake_nodes, node_timeout=node_timeout, bin_folder=bin_folder, flags=flags
+        parts = start_parts(
+            self.client,
+            fake_nodes=fake_nodes,
+            node_timeout_ms=maybe_milliseconds(node_timeout),
+            bin_folder=bin_folder,
+            flags=flags,
         )
-        return KubeControlPlane(self, options, fake_nodes)
+        return KubeControlPlane(self, parts, fake_nodes)
 
     # Endpoints, status and logs.
 
@@ -491,7 +495,7 @@ class Cluster(Nodes):
     @property
     def kv(self) -> KeyValues:
         """The keys: read, write and watch them."""
-        from conclave.cluster.client.kv import KeyValues  # loads the messages of etcd's API
+        from conclave.tools.api.kv import KeyValues  # loads the messages of etcd's API
 
         return KeyValues(self.client)
 

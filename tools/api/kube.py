@@ -14,17 +14,14 @@ revisions, and then starts the control plane again.
 
 from __future__ import annotations
 
-import json
 import os
-import subprocess
 import time
 from collections.abc import Sequence
+from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, Self
+from typing import Any, Final, Generic, Self, TypeVar
 
-from conclave.cluster.client.handle import Duration, seconds
-from conclave.cluster.client.kube_objects import OBJECTS, Objects
-from conclave.cluster.client.kube_restore import CONTROLLER_MANAGER, Restorer
+from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.model.errors import (
     BadRequest,
     ClusterError,
@@ -32,12 +29,18 @@ from conclave.cluster.model.errors import (
     StartFailed,
     WaitTimeout,
 )
-from conclave.cluster.settings.variables import PROGRAMS_KUBECONFIG
-from conclave.start import python_command
+from conclave.cluster.settings.variables import PROGRAMS_KUBECONFIG, program_variables
+from conclave.tools.api.handle import Nodes
+from conclave.tools.api.kube_objects import OBJECTS, Objects
+from conclave.tools.api.kube_restore import CONTROLLER_MANAGER, Restorer
+from conclave.tools.api.kv import KeyValues
+from conclave.tools.kube.control_plane import plane
+from conclave.tools.kube.control_plane.files import PlaneFiles
+from conclave.tools.kube.control_plane.kubeconfig_file import server_url
+from conclave.tools.kube.control_plane.part import FAKE_NODES_MAX
+from conclave.tools.kube.control_plane.programs import find_all
 
-if TYPE_CHECKING:
-    from conclave.cluster.client.api import Cluster
-
+C = TypeVar("C", bound=Nodes)
 NOT_READY: Final = b"node.kubernetes.io/not-ready"
 """A taint that new nodes have until the controller manager has seen them."""
 SETTLED_S: Final = 120.0
@@ -46,22 +49,22 @@ OTHER_CLUSTER_VARIABLES: Final = ("KUBERNETES_SERVICE_", "KUBERNETES_MASTER", "H
 """Beginnings of variables with which clients of Kubernetes would ignore KUBECONFIG."""
 
 
-class KubeControlPlane:
+class KubeControlPlane(Generic[C]):
     """A running control plane. Leaving its context ends it."""
 
-    def __init__(self, cluster: Cluster, options: Sequence[str], fake_nodes: int) -> None:
+    def __init__(self, cluster: C, parts: Sequence[plane.Started], fake_nodes: int) -> None:
         self.cluster = cluster
         """The cluster that keeps the objects."""
-        told = self._run("up", *options)
-        self.server: str = told["server"]
+        self.server = server_url(parts[0].port)
         """The address of the API server: https://127.0.0.1:PORT."""
-        self.kubeconfig: Path = Path(told["kubeconfig"]).with_name(PROGRAMS_KUBECONFIG)
+        files = PlaneFiles(Path(cluster.client.status()["directory"]))
+        self.kubeconfig = files.kubeconfig.with_name(PROGRAMS_KUBECONFIG)
         """For kubectl and client libraries."""
         self.nodes = [f"fake-{number}" for number in range(1, fake_nodes + 1)]
         """The names of the fake nodes, for `cluster.kill` and others."""
         self.saved: dict[str, Objects] = {}
         """The states of `save`, by name."""
-        if CONTROLLER_MANAGER in told["services"]:
+        if CONTROLLER_MANAGER in {part.name for part in parts}:
             self._await_settled()
         self._restorer = Restorer(cluster, self.kubeconfig.parent)
 
@@ -73,15 +76,15 @@ class KubeControlPlane:
 
     def down(self) -> None:
         """End the control plane. The cluster runs on and keeps the objects."""
-        try:
-            self._run("down")
-        except NotRunning:
-            return
+        client = self.cluster.client
+        with suppress(NotRunning):
+            plane.end(client, client.status())
 
     def env(self) -> dict[str, str]:
         """The environment for kubectl, and for a controller under test."""
         kept = (name for name in os.environ if not name.startswith(OTHER_CLUSTER_VARIABLES))
-        return {name: os.environ[name] for name in kept} | self.cluster.env()
+        own = program_variables(self.cluster.client.status())
+        return {name: os.environ[name] for name in kept} | own
 
     def configuration(self) -> Any:
         """The configuration for clients of the package `kubernetes`.
@@ -131,46 +134,52 @@ class KubeControlPlane:
     def _waits_for(self) -> str:
         account = f"{OBJECTS}serviceaccounts/default/default"
         nodes = {name: f"{OBJECTS}minions/{name}" for name in self.nodes}
-        if self.cluster.kv.get(account) is None:
+        kv = KeyValues(self.cluster.client)
+        if kv.get(account) is None:
             return "the default service account"
         for name, key in nodes.items():
-            if NOT_READY in (self.cluster.kv.get(key) or NOT_READY):
+            if NOT_READY in (kv.get(key) or NOT_READY):
                 return f"node {name} ready"
         return ""
 
-    def _run(self, *words: str) -> dict[str, Any]:
-        """Run `conclave kube`, which is a layer above this one.
 
-        Raises:
-            NotRunning: there is no control plane. StartFailed: with its message.
-        """
-        name = self.cluster.client.name
-        command = python_command("conclave.tools.cli", "--json", "-c", name, "kube", *words)
-        ran = subprocess.run(command, capture_output=True, text=True, errors="replace")
-        if ran.returncode == 0:
-            document: dict[str, Any] = json.loads(ran.stdout)
-            return document
-        raise error_of(ran.stderr)
+def start_parts(
+    client: ClusterClient,
+    *,
+    fake_nodes: int,
+    node_timeout_ms: float | None,
+    bin_folder: str | None,
+    flags: Sequence[str],
+) -> list[plane.Started]:
+    """Start the nodes that are down and the parts of a control plane, as `conclave kube up` does.
 
-
-def options_of(
-    *, fake_nodes: int, node_timeout: Duration | None, bin_folder: str | None, flags: Sequence[str]
-) -> list[str]:
-    """The options of `conclave kube up`."""
-    found = ["--fake-nodes", str(fake_nodes)]
-    if node_timeout is not None:
-        found += ["--node-timeout", f"{round(1e3 * seconds(node_timeout))}ms"]
-    if bin_folder is not None:
-        found += ["--bin", bin_folder]
-    return [*found, "--", *flags]
-
-
-def error_of(text: str) -> ClusterError:
-    """The failure that a command has printed as JSON."""
+    Raises:
+        NotRunning: the cluster does not run.
+        StartFailed: for any other reason, with the end of a log if there is one.
+    """
+    if not 0 <= fake_nodes <= FAKE_NODES_MAX:
+        raise StartFailed(f"fake_nodes is {fake_nodes}, but must be from 0 to {FAKE_NODES_MAX}")
+    if (node_timeout_ms or 0) < 0:
+        raise StartFailed("node_timeout is negative", hint='node_timeout="5s"')
+    if bin_folder is not None and not os.path.isdir(bin_folder):
+        raise StartFailed(f"bin_folder {os.fspath(bin_folder)!r} is no folder")
+    folder = None if bin_folder is None else Path(bin_folder).resolve()
     try:
-        told = json.loads(text.splitlines()[-1])
-        kind = NotRunning if told["exit"] == NotRunning.exit_code else StartFailed
-        cause = f"\n{told['cause']}" if told["cause"] else ""
-        return kind(told["message"] + cause, hint=told["hint"] or "")
-    except (ValueError, KeyError, IndexError, TypeError):
-        return StartFailed(f"conclave kube failed: {text[-1000:]}")
+        programs, _ = find_all(folder, plane.running_folders(client))
+        wanted = plane.Wanted(
+            programs=programs,
+            arguments=flags,
+            fake_nodes=fake_nodes,
+            node_timeout_ms=node_timeout_ms,
+        )
+        if client.status()["state"] != "READY":
+            client.start(["down"])
+            client.wait("ready", timeout_ms=round(wanted.ready_timeout_ms))
+        return list(plane.start(client, client.status(), wanted))
+    except NotRunning:
+        raise
+    except ClusterError as error:
+        said = "\n".join([error.message, *map(str, error.data.get("log", ()))])
+        raise StartFailed(said, hint=error.hint, data=error.data) from error
+    except OSError as error:
+        raise StartFailed(f"cannot write the files of the control plane: {error}") from error

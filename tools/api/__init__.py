@@ -1,0 +1,8 @@
+"""The Python API. Programs import its names from `conclave`.
+
+cluster, handle, service_handle   `Cluster`, and its nodes, faults and services
+kv, watcher                       its keys
+kube, kube_*                      a Kubernetes control plane on it
+async_cluster, async_kv, threads  the same for asyncio
+diagnostics                       status and logs for a wait that timed out
+"""
