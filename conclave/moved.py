@@ -41,6 +41,7 @@ _PACKAGES = {
         "leadership metrics readiness status supervisor table trend"
     ),
     ("cluster.dashboard", "cluster.dashboard"): "door=browser_auth verb=command",
+    ("cluster.service_settings", "tools"): "declaration=service_declaration",
     ("cluster.services", "cluster.probes"): "check outages",
     ("cluster.services", "cluster.process"): "runner",
     ("cluster.services", "cluster.management"): "commands=process_commands",
@@ -120,6 +121,9 @@ MOVED = {
 MOVED_NAMES = {
     "cluster.AsyncCluster": "tools.api.async_cluster",
     "cluster.Cluster": "tools.api.cluster",
+    "cluster.model.service_settings.build_settings": "tools.service_declaration",
+    "cluster.model.service_settings.read_check": "tools.service_declaration",
+    "cluster.model.service_settings.shell_command": "tools.own_program",
 }
 """Classes and functions that have left a module, with their present one."""
 for (_before, _now), _names in _PACKAGES.items():

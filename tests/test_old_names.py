@@ -49,6 +49,15 @@ def test_each_old_name_of_cluster_has_kube(module: str, tmp_path: Path) -> None:
     assert result.stderr == ""
 
 
+def test_function_that_has_left_its_module_keeps_its_old_name(tmp_path: Path) -> None:
+    old = "from conclave.cluster.service_settings import build_settings, read_check, shell_command"
+    module = "from conclave.cluster.service_settings.declaration import build_settings as same"
+
+    result = run(tmp_path, "-c", f"{old}; {module}; assert same is build_settings")
+
+    assert result.stderr == ""
+
+
 def test_module_that_moved_within_the_package_can_be_imported_and_run(tmp_path: Path) -> None:
     name = "conclave.tools.drill.judge.rejudge"
 

@@ -12,7 +12,7 @@ from typing import Any
 
 from playwright.sync_api import Browser, Page
 
-from conclave.cluster.model.service_settings import build_settings
+from conclave.tools.service_declaration import build_settings
 from conclave.tools.top.app import Top
 from tests.simulator.equipment import plan_of
 from tests.simulator.pool import simulate

@@ -21,13 +21,13 @@ from conclave.cluster.model.service_settings import (
     start_order,
     validate,
 )
-from conclave.cluster.model.service_settings.declaration import declare
 from conclave.cluster.model.state import DOWN
 from conclave.cluster.services.stored import STORED, read_services, replace_services
 from conclave.cluster.settings.config import ClusterConfig, paths_of
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session
 from conclave.tools.quantity import parse_duration
+from conclave.tools.service_declaration import declare
 from conclave.tools.view.table import printable
 
 DOWN_WORDS = frozenset(state.value for state in DOWN)

@@ -7,7 +7,6 @@ from typing import Any, Literal, get_args, get_origin
 
 import msgspec
 
-from conclave.cluster.model.service_settings.declaration import FreshPlan, WritesPlan
 from conclave.tools.drill.plan.drill import Abort, Budget, ClusterPlan, Drill, Steady, Workload
 from conclave.tools.drill.plan.file import STEP_LISTS
 from conclave.tools.drill.plan.notation import (
@@ -25,6 +24,7 @@ from conclave.tools.drill.plan.service import (
 )
 from conclave.tools.drill.plan.step import STEP_TYPES, At, Every, Parallel, Repeat, Step, step_name
 from conclave.tools.reference.markdown import code, field_texts, table
+from conclave.tools.service_declaration import FreshPlan, WritesPlan
 
 SECTIONS: dict[str, type[msgspec.Struct]] = {
     "workload": Workload,

@@ -1,26 +1,26 @@
 """What a service is: its program, its replicas, and the checks that show whether it works.
 
-declaration   the keys that users write
 settings      what the supervisor takes and stores
 validation    refuses settings that cannot work
 command       commands of the shell
+
+The keys that users write are in `tools.service_declaration`.
 """
+
+from typing import TYPE_CHECKING
 
 from conclave.cluster.model.service_settings.command import (
     SHELL,
     SHELL_VARIABLES,
     command_text,
-    shell_command,
     shell_variables,
 )
-from conclave.cluster.model.service_settings.declaration import build_settings
 from conclave.cluster.model.service_settings.settings import (
     PORT,
     URL,
     Check,
     ServiceSettings,
     filled,
-    read_check,
     start_order,
 )
 from conclave.cluster.model.service_settings.validation import (
@@ -40,12 +40,17 @@ __all__ = [
     "URL",
     "Check",
     "ServiceSettings",
-    "build_settings",
     "command_text",
     "filled",
-    "read_check",
-    "shell_command",
     "shell_variables",
     "start_order",
     "validate",
 ]
+
+if not TYPE_CHECKING:
+
+    def __getattr__(name: str) -> object:
+        """Serve the old names of functions that have moved."""
+        from conclave.old_names import moved_name
+
+        return moved_name(__name__, name)

@@ -14,7 +14,6 @@ from collections.abc import Mapping, Sequence
 import msgspec
 
 from conclave.cluster.model.errors import BadRequest
-from conclave.cluster.model.service_settings.command import shell_command
 from conclave.cluster.model.state import RestartPolicy
 
 PORT = "{port}"
@@ -181,17 +180,6 @@ def start_order(needs: Mapping[str, Sequence[str]]) -> list[str]:
     for name in needs:
         add(name, ())
     return found
-
-
-def read_check(text: str, *, every_ms: float = 100.0, timeout_ms: float = 1_000.0) -> Check:
-    """A check as it is typed: a URL or a command.
-
-    Raises:
-        BadRequest: it is neither.
-    """
-    if not URL.match(text):
-        return Check(command=shell_command(text), every_ms=every_ms, timeout_ms=timeout_ms)
-    return Check(url=text, every_ms=every_ms, timeout_ms=timeout_ms)
 
 
 def filled(words: Sequence[str], port: int, places: Mapping[str, int] = NO_PLACES) -> list[str]:

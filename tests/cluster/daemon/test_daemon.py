@@ -25,8 +25,8 @@ from conclave.cluster.model.errors import (
     Unsafe,
     WaitTimeout,
 )
-from conclave.cluster.model.service_settings import build_settings
 from conclave.cluster.settings.config import load
+from conclave.tools.service_declaration import build_settings
 from tests.support.cluster_daemon import Daemon
 from tests.support.process_end import wait_ended
 

@@ -7,11 +7,11 @@ from conclave.cluster.model.service_settings import (
     Check,
     ServiceSettings,
     filled,
-    read_check,
-    shell_command,
     start_order,
     validate,
 )
+from conclave.tools.own_program import shell_command
+from conclave.tools.service_declaration import read_check
 
 
 def test_check_is_a_url_or_a_command():

@@ -21,7 +21,6 @@ from click.core import ParameterSource
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.model.errors import NotRunning
 from conclave.cluster.model.service_settings import PORT
-from conclave.cluster.model.service_settings.declaration import check_keys
 from conclave.cluster.settings.variables import TLS_VARIABLES, program_variables
 from conclave.start import python_command
 from conclave.tools.cli.drill_run import complete_drill, find_drill
@@ -33,6 +32,7 @@ from conclave.tools.cli.jobs import run_together
 from conclave.tools.cli.launch_progress import launch_cluster
 from conclave.tools.cli.options.probe_option import budget_of, probe_option
 from conclave.tools.cluster_options.config import cluster_config, up_options
+from conclave.tools.service_declaration import check_keys
 from conclave.tools.view.table import printable
 
 if TYPE_CHECKING:

@@ -10,13 +10,13 @@ from typing import Any
 import click
 
 from conclave.cluster.model.errors import ClusterError
-from conclave.cluster.model.service_settings.declaration import check_keys, declare
 from conclave.tools.cli.framework.command import Command, CommandGroup
 from conclave.tools.cli.framework.completion import complete_service
 from conclave.tools.cli.framework.session import Session, pass_session
 from conclave.tools.cli.framework.target import connect
 from conclave.tools.cli.options.probe_option import budget_of, probe_option
 from conclave.tools.click_types import PathType, duration
+from conclave.tools.service_declaration import check_keys, declare
 from conclave.tools.view.service_view import service_lines
 from conclave.tools.view.table import printable
 

@@ -7,7 +7,7 @@
         probe: {http: "http://127.0.0.1:{port}/lock", every: 50ms}
         budget: {unavailable_max: 2s}
 
-The keys are those of `cluster.model.service_settings.declaration`. This module adds what only
+The keys are those of `tools.service_declaration`. This module adds what only
 drill files have: variables, and services that the cluster runs already.
 """
 
@@ -22,13 +22,13 @@ from conclave.cluster.model.errors import BadRequest
 from conclave.cluster.model.service_settings import (
     SERVICES_MAX,
     ServiceSettings,
-    declaration,
     start_order,
     validate,
 )
-from conclave.cluster.model.service_settings.declaration import ProbePlan, ReadyPlan, ServicePlan
 from conclave.cluster.model.service_settings.settings import ROLES, ServiceBudget
+from conclave.tools import service_declaration
 from conclave.tools.drill.plan.variable import for_shell, variables_in
+from conclave.tools.service_declaration import ProbePlan, ReadyPlan, ServicePlan
 
 __all__ = ["ProbePlan", "ReadyPlan", "ServiceBudget", "ServicePlan"]
 
@@ -43,7 +43,7 @@ def settings_of(name: str, plan: ServicePlan) -> ServiceSettings:
         BadRequest: the entry cannot work.
     """
     env = variables_in(tuple(commands_of(plan))) | plan.env
-    settings = declaration.settings_of(name, _plain(msgspec.structs.replace(plan, env=env)))
+    settings = service_declaration.settings_of(name, _plain(msgspec.structs.replace(plan, env=env)))
     validate(settings)
     return settings
 

@@ -26,7 +26,7 @@ from conclave.cluster.model.errors import BadRequest, ClusterError, NoSuchNode
 from conclave.cluster.model.link_selector import part, resolve_links, side_of
 from conclave.cluster.model.names import NAME
 from conclave.cluster.model.selector import Candidate, resolve
-from conclave.cluster.model.service_settings import TAKEN_NAME, shell_command
+from conclave.cluster.model.service_settings import TAKEN_NAME
 from conclave.cluster.model.state import State
 from conclave.cluster.settings.config import ClusterConfig
 from conclave.tools.drill.errors import BadDrill
@@ -62,6 +62,7 @@ from conclave.tools.drill.plan.step import (
     step_name,
 )
 from conclave.tools.drill.plan.variable import as_written
+from conclave.tools.own_program import shell_command
 
 FIXED_RANDOM = Random(0)  # noqa: S311  only syntax and counts matter
 

@@ -21,7 +21,6 @@ from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.client.etcd_access import open_client
 from conclave.cluster.model.document import StatusDocument, endpoints_of
 from conclave.cluster.model.errors import ClusterError, WaitTimeout
-from conclave.cluster.model.service_settings import shell_command
 from conclave.node.client.etcd_client import ClientError
 from conclave.node.proto import rpc
 from conclave.tools.check import Operation
@@ -49,6 +48,7 @@ from conclave.tools.drill.run.execute import execute
 from conclave.tools.drill.run.injections import DoneStep, done_step, text_of
 from conclave.tools.drill.run.selectors import candidates, has_choices, resolve_choices
 from conclave.tools.drill.run.services import exec_variables
+from conclave.tools.own_program import shell_command
 
 LEAVE_S = 10.0
 """After an interrupt, faults and parallel branches may finish their current call for this long."""

@@ -14,11 +14,11 @@ from collections.abc import Callable, Mapping
 from threading import Event, Thread
 from typing import Final, Self
 
-from conclave.cluster.model.service_settings import shell_command
 from conclave.tools.drill.errors import ExecFailed, StepFailed
 from conclave.tools.drill.plan.drill import Abort
 from conclave.tools.drill.plan.variable import as_written, for_shell, variables_in
 from conclave.tools.drill.run.execute import execute
+from conclave.tools.own_program import shell_command
 from conclave.tools.quantity import format_duration
 
 LOOK_S: Final = 0.25

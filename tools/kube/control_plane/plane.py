@@ -17,7 +17,7 @@ from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.host.places import read_json, write_json
 from conclave.cluster.model.document import StatusDocument
 from conclave.cluster.model.errors import ClusterError, Conflict, NotRunning
-from conclave.cluster.model.service_settings import Check, ServiceSettings, build_settings
+from conclave.cluster.model.service_settings import Check, ServiceSettings
 from conclave.cluster.resources.ports import PortClaims, free_port
 from conclave.start import python_command
 from conclave.tools.kube.control_plane.address import publish
@@ -33,9 +33,10 @@ from conclave.tools.kube.control_plane.part import (
     Part,
 )
 from conclave.tools.kube.control_plane.programs import Program
+from conclave.tools.own_program import CLI_MODULE, conclave_command
+from conclave.tools.service_declaration import build_settings
 
 NAMES: Final = (*PARTS, FAKE_NODES)
-CLI_MODULE: Final = "conclave.tools.cli"
 FAKE_NODES_MODULE: Final = "conclave.tools.kube.fake_nodes"
 CHOSEN: Final = "chosen.json"
 REMEMBERED: Final = ("fake_nodes", "node_timeout_ms")
@@ -224,7 +225,7 @@ def _services(
         server = part is APISERVER
         settings = build_settings(
             part.name,
-            python_command(CLI_MODULE, "kube", "exec", *command, "--", *flags.get(part, ())),
+            conclave_command("kube", "exec", *command, "--", *flags.get(part, ())),
             port=(wanted.port or last_port(files, status)) if server else 0,
             directory=files.folder,
             ready=f"https://{HOST}:{{port}}{part.health}",

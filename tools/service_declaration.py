@@ -16,7 +16,7 @@ from typing import Any
 import msgspec
 
 from conclave.cluster.model.errors import BadRequest
-from conclave.cluster.model.service_settings.command import shell_command, shell_variables
+from conclave.cluster.model.service_settings.command import shell_variables
 from conclave.cluster.model.service_settings.settings import (
     URL,
     VALUE,
@@ -27,6 +27,7 @@ from conclave.cluster.model.service_settings.settings import (
     Writes,
 )
 from conclave.cluster.model.state import RestartPolicy
+from conclave.tools.own_program import shell_command
 
 CHECK_KEYS = ("http", "tcp", "command")
 DURATIONS = frozenset(
@@ -278,6 +279,17 @@ def _has_names(probe: object) -> bool:
 def check_keys(text: str) -> dict[str, str]:
     """Return a check as it is typed, a URL or a command, with the key that says which it is."""
     return {"tcp" if text.startswith("tcp:") else "http" if URL.match(text) else "command": text}
+
+
+def read_check(text: str, *, every_ms: float = 100.0, timeout_ms: float = 1_000.0) -> Check:
+    """A check as it is typed: a URL or a command.
+
+    Raises:
+        BadRequest: it is neither.
+    """
+    if not URL.match(text):
+        return Check(command=shell_command(text), every_ms=every_ms, timeout_ms=timeout_ms)
+    return Check(url=text, every_ms=every_ms, timeout_ms=timeout_ms)
 
 
 def build_settings(name: str, run: str | Sequence[str] = (), **keys: Any) -> ServiceSettings:
