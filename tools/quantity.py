@@ -7,8 +7,7 @@ milliseconds, bytes, shares from 0 to 1, and numbers per second.
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping, Sequence
-from math import ceil
+from collections.abc import Mapping
 
 MILLISECONDS: Mapping[str, float] = {
     "us": 0.001,
@@ -173,9 +172,3 @@ def parse_throughput(text: str) -> int:
     if text.strip() != "0" and (not slash or second.strip() != "s"):
         raise ValueError(f"{text!r} is not a size per second: write for example 64KiB/s or 1MB/s")
     return parse_size(size or "0")
-
-
-def percentile(ordered: Sequence[float], share: float) -> float:
-    """Return the smallest value that `share` of all values do not exceed; `ordered` is not
-    empty."""
-    return ordered[max(0, ceil(share * len(ordered)) - 1)]

@@ -9,6 +9,7 @@ from typing import Final, TypeAlias
 from conclave.node.metrics.status_page import AlarmFlag, NodeStatus
 from conclave.node.proto import rpc
 from conclave.node.raft.ready import Role
+from conclave.percentile import percentile_bucket
 
 SYNCS: Final = re.compile(rb'^etcd_disk_wal_fsync_\w+_bucket\{()le="([^"]+)"\} (\S+)$', re.M)
 ROUND_TRIPS: Final = re.compile(
@@ -58,12 +59,9 @@ def since(before: Buckets, now: Buckets) -> dict[float, int]:
 
 def percentile_ns(counted: Buckets, share: float) -> int:
     """The middle of the bucket that contains the percentile; 0 = no counts."""
-    left = share * sum(counted.values())
-    for bound, count in sorted(counted.items()):
-        left -= count
-        if left <= 0 and count:
-            return middle_ns(bound, counted)
-    return 0
+    bounds = sorted(counted)
+    bucket = percentile_bucket((counted[bound] for bound in bounds), share)
+    return 0 if bucket is None else middle_ns(bounds[bucket], counted)
 
 
 def middle_ns(bound: float, counted: Buckets) -> int:

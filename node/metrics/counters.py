@@ -11,6 +11,8 @@ from collections.abc import Sequence
 
 from msgspec import Struct
 
+from conclave.percentile import percentile
+
 RECENT_SECONDS = 10.0
 """Age limit of samples."""
 SAMPLES_MAX = 1_000
@@ -82,5 +84,4 @@ class Samples:
         if not samples:
             return 0.0, 0.0
         durations = sorted([seconds for _, seconds in samples])
-        last = len(durations) - 1
-        return durations[last // 2], durations[last * 99 // 100]
+        return percentile(durations, 0.5), percentile(durations, 0.99)

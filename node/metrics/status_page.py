@@ -18,8 +18,7 @@ import os
 from bisect import bisect_left
 from collections.abc import Iterator, Mapping
 from enum import IntFlag
-from itertools import accumulate, chain, filterfalse
-from math import ceil
+from itertools import chain, filterfalse
 from operator import add, sub
 from typing import Final
 
@@ -28,6 +27,7 @@ import msgspec
 from conclave import syscalls
 from conclave.node.faults.schema import FAULTS_MAX
 from conclave.node.raft.ready import Role
+from conclave.percentile import percentile_bucket
 from conclave.transport.shared_memory.page import PageReader, PageWriter, Shape
 from conclave.transport.shared_memory.page import create_page as create_any_page
 
@@ -408,10 +408,9 @@ class StatusPageReader:
 
 def _percentile_ms(counts: list[int], longest_ns: int, share: float) -> float | None:
     """Return the middle of the bucket that contains the percentile, limited to the maximum."""
-    below = list(accumulate(counts))
-    if not below[-1]:
+    bucket = percentile_bucket(counts, share)
+    if bucket is None:
         return None
-    bucket = bisect_left(below, ceil(below[-1] * share))
     if bucket >= len(BUCKET_BOUNDS_NS):
         return longest_ns / 1e6
     upper = BUCKET_BOUNDS_NS[bucket]

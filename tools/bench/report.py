@@ -7,8 +7,8 @@ from typing import Any, Final
 
 import msgspec
 
+from conclave.percentile import percentile
 from conclave.tools.bench.plan import Plan
-from conclave.tools.quantity import percentile
 
 SCHEMA: Final = "conclave/bench.v1"
 

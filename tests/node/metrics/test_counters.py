@@ -39,3 +39,12 @@ def test_samples_are_forgotten_by_age_and_by_number() -> None:
     assert samples.percentiles(2.0) == (0.002, 0.002)
     assert samples.percentiles(11.9) == (0.5, 0.5)
     assert samples.percentiles(12.1) == (0.0, 0.0)
+
+
+def test_one_slow_sample_among_few_is_their_p99() -> None:
+    samples = Samples()
+
+    for seconds in (0.002, 0.002, 0.5):
+        samples.add(1.0, seconds)
+
+    assert samples.percentiles(1.0) == (0.002, 0.5)

@@ -22,6 +22,7 @@ from typing import Final, Literal, TypeAlias
 
 import msgspec
 
+from conclave.percentile import percentile
 from conclave.tools.check import Operation
 from conclave.tools.check.history import DeleteRange, Put, Range, Txn
 from conclave.tools.drill.judge.leader_loss import LeaderLoss, cause_of
@@ -33,7 +34,6 @@ from conclave.tools.drill.report.document import (
     Slice,
     Window,
 )
-from conclave.tools.quantity import percentile
 
 STALL_MS: Final = 25.0
 """An answer that takes longer counts as an outage."""

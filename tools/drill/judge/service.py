@@ -16,6 +16,7 @@ from typing import Any, Final, TypeVar, cast
 import msgspec
 
 from conclave.cluster.model.document import Exit, ending
+from conclave.percentile import percentile
 from conclave.tools.drill.judge.excerpt import LogLine, excerpt
 from conclave.tools.drill.judge.promise import (
     PromiseRun,
@@ -42,7 +43,6 @@ from conclave.tools.drill.report.document import (
     ServiceResult,
     ServiceSpan,
 )
-from conclave.tools.quantity import percentile
 
 IDS_SHOWN: Final = 10
 CAUSE_MS: Final = 500.0

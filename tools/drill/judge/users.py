@@ -19,8 +19,8 @@ from typing import Final
 
 import msgspec
 
+from conclave.percentile import percentile
 from conclave.tools.drill.report.document import Injection, Phase, ServiceOutage, ServicePhase
-from conclave.tools.quantity import percentile
 
 SECOND_MS: Final = 1_000.0
 SILENCE_MS: Final = 1_000.0

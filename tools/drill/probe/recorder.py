@@ -15,6 +15,7 @@ from typing import IO, Final, NamedTuple
 from google.protobuf.message import DecodeError
 
 from conclave.node.client.async_connection import CallResult, resolve
+from conclave.percentile import percentile
 from conclave.tools.check import HistoryWriter, Operation, Record
 from conclave.tools.check.convert import message_of, outcome_of, response_of
 from conclave.tools.check.history import (
@@ -34,7 +35,6 @@ from conclave.tools.check.history import (
 from conclave.tools.drill.probe.connection import ProbeConnection
 from conclave.tools.drill.probe.message import Live
 from conclave.tools.drill.report.document import FAILOVER
-from conclave.tools.quantity import percentile
 
 PATHS: Final[dict[type[Request], str]] = {
     Put: "/etcdserverpb.KV/Put",
