@@ -8,7 +8,13 @@ from typing import TypeVar
 
 import click
 
-from conclave.tools.quantity import parse_duration, parse_share, parse_size, parse_throughput
+from conclave.tools.quantity import (
+    parse_duration,
+    parse_offset,
+    parse_share,
+    parse_size,
+    parse_throughput,
+)
 
 T = TypeVar("T")
 
@@ -53,14 +59,11 @@ duration = click_type("duration", parse_duration)
 """Milliseconds."""
 whole_duration = click_type("duration", lambda text: round(parse_duration(text)))
 """Whole milliseconds, as the supervisor takes time limits."""
+offset = click_type("offset", parse_offset)
+"""Milliseconds with a sign."""
 size = click_type("size", parse_size)
 """Bytes."""
 share = click_type("share", parse_share)
 """A number from 0 to 1."""
 throughput = click_type("throughput", parse_throughput)
 """Bytes per second."""
-
-
-def offset(text: str) -> float:
-    """Milliseconds with a sign: `+5s`, `-5s`."""
-    return -duration(text[1:]) if text.startswith("-") else duration(text.removeprefix("+"))

@@ -62,6 +62,13 @@ def parse_duration(text: str) -> float:
     return milliseconds
 
 
+def parse_offset(text: str) -> float:
+    """Milliseconds of a duration that may have a sign: `+5s`, `-5s`. Raises as `parse_duration`."""
+    if text.startswith("-"):
+        return -parse_duration(text[1:])
+    return parse_duration(text.removeprefix("+"))
+
+
 def parse_size(text: str) -> int:
     """Bytes of a size such as `256B`, `64KiB` or `1.5MB`; `0` alone needs no unit.
 

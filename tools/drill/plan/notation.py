@@ -19,7 +19,13 @@ import msgspec
 
 from conclave.tools.drill.plan.variable import as_written
 from conclave.tools.drill.plan.yaml_value import YamlValue
-from conclave.tools.quantity import parse_duration, parse_rate, parse_share, parse_size
+from conclave.tools.quantity import (
+    parse_duration,
+    parse_offset,
+    parse_rate,
+    parse_share,
+    parse_size,
+)
 
 Value = TypeVar("Value", bound=msgspec.Struct)
 UNITS: Final = ("_ms", "_bytes")
@@ -51,12 +57,6 @@ def _write_duration(milliseconds: float) -> str:
     return f"{sign}{_number(size)}ms" if size else "0"
 
 
-def _read_offset(text: str) -> float:
-    """Read a duration with an optional sign."""
-    size = parse_duration(text.lstrip("+-"))
-    return -size if text.startswith("-") else size
-
-
 def _read_plain(text: str) -> float:
     try:
         return float(text)
@@ -65,7 +65,7 @@ def _read_plain(text: str) -> float:
 
 
 DURATION: Final = Quantity(parse_duration, _write_duration, "250ms")
-OFFSET: Final = Quantity(_read_offset, _write_duration, "+5s")
+OFFSET: Final = Quantity(parse_offset, _write_duration, "+5s")
 SIZE: Final = Quantity(parse_size, lambda size: f"{_number(size)}B" if size else "0", "128B")
 THROUGHPUT: Final = Quantity(
     lambda text: parse_size(text.removesuffix("/s")),
