@@ -14,16 +14,16 @@ A new controller manager knows nothing of earlier work, but costs two seconds of
 from __future__ import annotations
 
 import re
-import ssl
 import time
 from collections import Counter
 from http import HTTPStatus
-from http.client import HTTPException, HTTPSConnection
 from math import inf
 from pathlib import Path
 from typing import Final
 
 from conclave.cluster.model.errors import WaitTimeout
+from conclave.node.client.connection import ClientError
+from conclave.node.client.http import http_get
 from conclave.tools.api.handle import Nodes
 from conclave.tools.api.kube_objects import (
     OBJECTS,
@@ -34,6 +34,7 @@ from conclave.tools.api.kube_objects import (
     newer_events,
 )
 from conclave.tools.api.kv import KeyValues
+from conclave.transport.tls.files import ClientFiles
 
 API_SERVER: Final = "apiserver"
 CONTROLLER_MANAGER: Final = "controller-manager"
@@ -65,7 +66,7 @@ class Restorer:
 
     def __init__(self, cluster: Nodes, folder: Path) -> None:
         self._cluster = cluster
-        self._tls = ssl.create_default_context(cafile=folder / "ca.crt")
+        self._tls = ClientFiles(cacert=str(folder / "ca.crt"))
         self._token = (folder / "admin.token").read_text()
         self._trusted = self._history()
         """The history up to which the caches of the controller manager are known to be right."""
@@ -143,7 +144,7 @@ class Restorer:
             if server:
                 self._get(server, CONSISTENT_READ, {"Authorization": f"Bearer {self._token}"})
             return not manager or not has_work(self._get(manager, "/metrics", {}))
-        except (OSError, HTTPException):
+        except ClientError:
             return False
 
     def _history(self) -> tuple[object, ...]:
@@ -159,15 +160,11 @@ class Restorer:
         return {each["name"]: each["port"] for each in services if each["state"] in states}
 
     def _get(self, port: int, path: str, headers: dict[str, str]) -> str:
-        connection = HTTPSConnection("127.0.0.1", port, timeout=ANSWER_S, context=self._tls)
-        try:
-            connection.request("GET", path, headers=headers)
-            answer = connection.getresponse()
-            if answer.status != HTTPStatus.OK:
-                raise HTTPException(f"{path}: status {answer.status}")
-            return answer.read().decode()
-        finally:
-            connection.close()
+        server = f"https://127.0.0.1:{port}"
+        status, body = http_get(server, path, self._tls, ANSWER_S, headers=headers)
+        if status != HTTPStatus.OK:
+            raise ClientError(f"{path}: status {status}")
+        return body.decode()
 
     def _read(self) -> Objects:
         return KeyValues(self._cluster.client).get_prefix(OBJECTS)

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import sys
-from contextlib import closing, suppress
+from contextlib import suppress
 from http import HTTPStatus
-from http.client import HTTPConnection, HTTPException
 
 from conclave.cluster.model.errors import ClusterError
-from conclave.node.client.connection import Address, ClientError, tls_context
+from conclave.node.client.connection import Address, ClientError
+from conclave.node.client.http import http_get
 from conclave.tools.image import container
 from conclave.transport.tls.files import ClientFiles
 
@@ -24,18 +24,9 @@ def check_health(endpoint: str, tls: ClientFiles | None, timeout_s: float = TIME
     Raises:
         ClientError: the member does not serve.
     """
-    address = Address.parse(endpoint)
-    try:
-        with closing(HTTPConnection(address.host, address.port)) as http:
-            http.sock = address.connect(timeout_s)
-            if address.secure:
-                http.sock = tls_context(tls).wrap_socket(http.sock, server_hostname=address.host)
-            http.request("GET", "/health")
-            answer = http.getresponse()
-            if answer.status != HTTPStatus.OK:
-                raise ClientError(answer.read(200).decode(errors="replace"))
-    except (OSError, HTTPException) as error:
-        raise ClientError(str(error)) from error
+    status, body = http_get(endpoint, "/health", tls, timeout_s, bytes_max=200)
+    if status != HTTPStatus.OK:
+        raise ClientError(body.decode(errors="replace"))
 
 
 def main() -> int:

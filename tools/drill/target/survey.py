@@ -6,8 +6,6 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing
-from http.client import HTTPConnection, HTTPException, HTTPSConnection
 from pathlib import Path
 from typing import Final, TypeVar
 
@@ -17,8 +15,8 @@ from msgspec.structs import replace
 from conclave.cluster.client.permission import KEYS, LOCK_KEY
 from conclave.cluster.engine.figures import QUOTA, alarms_of, gauge
 from conclave.cluster.engine.target_access import TargetAccess, another_drill
-from conclave.node.client.connection import Address, tls_context
 from conclave.node.client.etcd_client import ClientError, EtcdClient
+from conclave.node.client.http import http_get
 from conclave.node.machine.interval import prefix_range
 from conclave.node.proto import rpc
 from conclave.tools.drill.errors import BadDrill
@@ -232,15 +230,10 @@ def _with_contents(member: LiveMember, client: EtcdClient) -> LiveMember:
 
 def _quota_bytes(target: Target, endpoint: str) -> int:
     """Read the quota from the metrics, because the status has it only since etcd 3.6."""
-    address = Address.parse(endpoint)
-    connection = HTTPConnection(address.host, address.port, timeout=ANSWER_S)
-    if address.secure:
-        context = tls_context(client_files(target))
-        connection = HTTPSConnection(address.host, address.port, timeout=ANSWER_S, context=context)
     try:
-        with closing(connection):
-            connection.request("GET", "/metrics")
-            text = connection.getresponse().read(METRICS_BYTES_MAX)
-    except (OSError, HTTPException):
+        _, text = http_get(
+            endpoint, "/metrics", client_files(target), ANSWER_S, bytes_max=METRICS_BYTES_MAX
+        )
+    except ClientError:
         return 0
     return max(0, int(gauge(text, QUOTA) or 0))
