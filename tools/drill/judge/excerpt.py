@@ -14,6 +14,7 @@ from typing import Final, TypeAlias
 LogLine: TypeAlias = tuple[float, str]
 """When a line was written, on the report's clock, and its text."""
 NUMBER: Final = re.compile(r"[0-9a-f]*\d[0-9a-f]*")
+REASON: Final = re.compile(r"\b(because|due to|reason)\b", re.IGNORECASE)
 ROUTINE_MS: Final = 15_000.0
 AFTER_MS: Final = 2_000.0
 """A program may explain an effect after it has begun."""
@@ -35,15 +36,17 @@ def unusual(lines: Iterable[LogLine]) -> Iterator[LogLine]:
 def excerpt(lines: Sequence[LogLine], cause_ms: float, began_ms: float) -> tuple[str, ...]:
     """Return the lines from a fault until shortly after its effect began.
 
-    Of too many, the indented ones go first, such as those of tracebacks. Then those nearest to the
-    effect stay.
+    Of too many, the indented ones go first, such as those of tracebacks. Of the others, those that
+    give a reason stay, and then those nearest to the effect.
     """
     since_ms, until_ms = min(cause_ms, began_ms) - EARLY_MS, began_ms + AFTER_MS
     within = [place for place, (at_ms, _) in enumerate(lines) if since_ms <= at_ms <= until_ms]
     if len(within) > LINES_MAX:
         within = [place for place in within if not _is_indented(lines[place][1])]
-    nearest = sorted(within, key=lambda place: abs(lines[place][0] - began_ms))[:LINES_MAX]
-    return tuple(lines[place][1] for place in sorted(nearest))
+    within.sort(
+        key=lambda place: (not REASON.search(lines[place][1]), abs(lines[place][0] - began_ms))
+    )
+    return tuple(lines[place][1] for place in sorted(within[:LINES_MAX]))
 
 
 def _is_indented(text: str) -> bool:

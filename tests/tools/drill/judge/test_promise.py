@@ -82,3 +82,12 @@ def test_excerpt_keeps_the_explanation_among_routine_and_tracebacks():
     lines = excerpt(list(unusual(sorted(log))), cause_ms=15_000.0, began_ms=21_000.0)
 
     assert lines == ("demoting self because DCS is not accessible",)
+
+
+def test_excerpt_keeps_the_reason_when_a_shutdown_fills_the_log():
+    log = [(19_000.0, "demoting self because DCS is not accessible")]
+    log += [(21_000.0, f"stopping worker {letter}") for letter in "ghijklmnopqrstuvwxyzGHIJKL"]
+
+    lines = excerpt(log, cause_ms=15_000.0, began_ms=21_000.0)
+
+    assert (lines[0], len(lines)) == (log[0][1], 20)
