@@ -44,8 +44,8 @@ from conclave.transport.grpc import Status
 TOKEN_LETTERS = 16
 ATTEMPTS_MAX = 8
 """How often a password is checked again because users or roles have changed meanwhile."""
-EVERYTHING = auth.Permission(permType="READWRITE", range_end=b"\0")
-"""The permission that the role root shows."""
+ROOT_PERMISSION = auth.Permission(permType="READWRITE", range_end=b"\0")
+"""RoleGet reports this for the role root: all keys."""
 CANNOT_SIGN = GrpcError(Status.UNKNOWN, "auth: token signing attempted with verify-only key")
 
 
@@ -80,16 +80,16 @@ class Auth:
             request.password = ""
             self._propose(RequestKind.USER_ADD, request, call)
         else:
-            self._with_hash(RequestKind.USER_ADD, request, call)
+            self._propose_with_hash(RequestKind.USER_ADD, request, call)
 
     def user_get(self, call: Call, message: bytes) -> None:
         """Answer the roles of a user. Root and the user itself may ask."""
         name = rpc.AuthUserGetRequest.FromString(message).name
 
         def query() -> Message | Refusal:
-            state, by = self._member.machine.auth, call.credential
-            refusal = state.check_admin(by)
-            if refusal is not None and name != (by.name if by else ""):
+            state, credential = self._member.machine.auth, call.credential
+            refusal = state.check_admin(credential)
+            if refusal is not None and name != (credential.name if credential else ""):
                 return refusal
             user = state.user(name)
             return UserNotFound() if user is None else rpc.AuthUserGetResponse(roles=user.roles)
@@ -97,7 +97,6 @@ class Auth:
         self._query(call, query)
 
     def user_list(self, call: Call, message: bytes) -> None:
-        """List all users."""
         rpc.AuthUserListRequest.FromString(message)
 
         def query() -> Message | Refusal:
@@ -112,7 +111,7 @@ class Auth:
         revoked."""
         request = rpc.AuthUserChangePasswordRequest.FromString(message)
         if request.password:
-            self._with_hash(RequestKind.USER_CHANGE_PASSWORD, request, call)
+            self._propose_with_hash(RequestKind.USER_CHANGE_PASSWORD, request, call)
         else:
             self._propose(RequestKind.USER_CHANGE_PASSWORD, request, call)
 
@@ -123,21 +122,20 @@ class Auth:
         name = rpc.AuthRoleGetRequest.FromString(message).role
 
         def query() -> Message | Refusal:
-            state, by = self._member.machine.auth, call.credential
-            refusal = state.check_admin(by)
-            user = state.user(by.name) if by else None
+            state, credential = self._member.machine.auth, call.credential
+            refusal = state.check_admin(credential)
+            user = state.user(credential.name) if credential else None
             if refusal is not None and (user is None or name not in user.roles):
                 return refusal
             role = state.role(name)
             if role is None:
                 return RoleNotFound()
-            permissions = [EVERYTHING] if name == ROOT else role.keyPermission
+            permissions = [ROOT_PERMISSION] if name == ROOT else role.keyPermission
             return rpc.AuthRoleGetResponse(perm=permissions)
 
         self._query(call, query)
 
     def role_list(self, call: Call, message: bytes) -> None:
-        """List all roles."""
         rpc.AuthRoleListRequest.FromString(message)
 
         def query() -> Message | Refusal:
@@ -152,14 +150,14 @@ class Auth:
     def _query(self, call: Call, query: Callable[[], Message | Refusal]) -> None:
         """Answer with the result of `query`, called at a linearizable moment."""
 
-        def fresh(stale: Refusal | None) -> None:
-            found = stale or query()
+        def on_read_index(read_error: Refusal | None) -> None:
+            found = read_error or query()
             if isinstance(found, Refusal):
                 call.refuse(found)
             else:
                 call.respond(found)
 
-        self._member.read(fresh)
+        self._member.read(on_read_index)
 
     def _propose(
         self,
@@ -169,7 +167,7 @@ class Auth:
     ) -> None:
         self._member.propose(kind, request.SerializeToString(), call.done, call)
 
-    def _with_hash(
+    def _propose_with_hash(
         self,
         kind: RequestKind,
         request: rpc.AuthUserAddRequest | rpc.AuthUserChangePasswordRequest,
@@ -193,17 +191,19 @@ class Auth:
         passwords.hash(password, hashed, partial(_is_awaited, call))
 
     def _authenticate(self, call: Call, request: rpc.AuthenticateRequest, attempts: int) -> None:
-        def fresh(stale: Refusal | None) -> None:
-            refusal = stale or self._check(call, request, attempts)
+        def on_read_index(read_error: Refusal | None) -> None:
+            refusal = read_error or self._check_password(call, request, attempts)
             if refusal is not None:
                 call.refuse(refusal)
 
         if attempts:
-            self._member.read(fresh)
+            self._member.read(on_read_index)
         else:
             call.refuse(AuthOldRevision())
 
-    def _check(self, call: Call, request: rpc.AuthenticateRequest, attempts: int) -> Refusal | None:
+    def _check_password(
+        self, call: Call, request: rpc.AuthenticateRequest, attempts: int
+    ) -> Refusal | None:
         """Start to compare the password with the user's hash, or return why the request fails at
         once."""
         state, passwords = self._member.machine.auth, self._member.passwords
@@ -218,22 +218,22 @@ class Auth:
             return TooManyRequests()
         revision = state.revision
 
-        def checked(right: bool) -> None:
-            if not right:
+        def checked(matches: bool) -> None:
+            if not matches:
                 call.refuse(AuthFailed())
             elif not call.over:
-                self._assign(call, request, revision, attempts)
+                self._assign_token(call, request, revision, attempts)
 
         passwords.check(request.password, user.password, checked, partial(_is_awaited, call))
         return None
 
-    def _assign(
+    def _assign_token(
         self, call: Call, request: rpc.AuthenticateRequest, revision: int, attempts: int
     ) -> None:
         """Assign a token through the log. The log entry does not contain the password."""
         kind = self._member.tokens.kind
-        word = "".join(self._rng.choices(ascii_letters, k=TOKEN_LETTERS)) if kind.simple else ""
-        entry = rpc.InternalAuthenticateRequest(name=request.name, simple_token=word)
+        token = "".join(self._rng.choices(ascii_letters, k=TOKEN_LETTERS)) if kind.simple else ""
+        entry = rpc.InternalAuthenticateRequest(name=request.name, simple_token=token)
 
         def done(outcome: Outcome) -> None:
             if isinstance(outcome, Refusal):
@@ -243,11 +243,11 @@ class Auth:
             elif kind.simple:
                 call.done(outcome)
             else:
-                self._sign(call, request.name, revision)
+                self._sign_token(call, request.name, revision)
 
         self._member.propose(RequestKind.AUTHENTICATE, entry.SerializeToString(), done, call)
 
-    def _sign(self, call: Call, name: str, revision: int) -> None:
+    def _sign_token(self, call: Call, name: str, revision: int) -> None:
         try:
             token = self._member.tokens.kind.sign(name, revision)
         except CannotSign:

@@ -1,4 +1,4 @@
-"""A call of a client from its request to its end, and the method that it calls.
+"""The state of one unary or streaming call of a client, and the gRPC method that it calls.
 
     unary    Call: open ──reply | refuse | fail──► over
     stream   StreamCall: open ──send*──► open ──finish──► over; `Stream` is the handler's half
@@ -55,7 +55,7 @@ class Right(Enum):
 
     NONE = "none"
     """Nothing. The token is ignored."""
-    JUDGED = "judged"
+    OPTIONAL = "judged"
     """A token is optional but must be valid. The handler or the state machine checks the
     permissions."""
     USER = "user"
@@ -92,7 +92,7 @@ class Method:
         service: str,
         name: str,
         kind: Kind,
-        right: Right = Right.JUDGED,
+        right: Right = Right.OPTIONAL,
         *,
         learner: bool = False,
         allowed_if_corrupt: bool = False,
@@ -163,7 +163,7 @@ class ClientConnection(Scheduler, Protocol):
 
     @property
     def transport(self) -> asyncio.Transport | None:
-        """Leads to the client; None = it has left."""
+        """The connection to the client; None = it has disconnected."""
 
     common_name: str
     """Name in the client's verified certificate. With required client certificates, it names the
@@ -173,8 +173,8 @@ class ClientConnection(Scheduler, Protocol):
     unwritten: int
     """Bytes of answers that wait for a flush."""
 
-    def when_writable(self, call: Call, go_on: Callable[[], None]) -> None:
-        """Call `go_on` now, or when the client has read most of its earlier answers.
+    def when_writable(self, call: Call, callback: Callable[[], None]) -> None:
+        """Call `callback` now, or when the client has read most of its earlier answers.
 
         For potentially large answers: a client that does not read must not fill the memory.
         """
@@ -185,14 +185,14 @@ class ClientConnection(Scheduler, Protocol):
     def awaits(self, call: Call) -> bool:
         """Whether the client still waits for the answer of a unary call."""
 
-    def touch(self) -> None:
+    def request_flush(self) -> None:
         """Request a flush at the end of the turn."""
 
-    def sent(self, call: StreamCall) -> None:
-        """A message was sent on a stream: check whether the client still reads."""
+    def apply_backpressure(self, call: StreamCall) -> None:
+        """Pause the stream if its client does not read. Called after each message that is sent."""
 
-    def ended(self, call: StreamCall) -> None:
-        """The server ended a stream."""
+    def forget_stream(self, call: StreamCall) -> None:
+        """Forget a stream that the server has ended."""
 
 
 class Call:
@@ -234,7 +234,7 @@ class Call:
         connection = self.connection
         connection.unwritten += len(message)
         connection.grpc.reply(self.call_id, message)
-        connection.touch()
+        connection.request_flush()
 
     def reply_in_parts(self, parts: Sequence[Part]) -> None:
         """End the call with a large response, which is sent as fast as the client reads it."""
@@ -268,7 +268,7 @@ class Call:
         self.over = True
         self.method.handled[grpc_error.status] += 1
         self.connection.grpc.finish(self.call_id, grpc_error.status, grpc_error.text)
-        self.connection.touch()
+        self.connection.request_flush()
 
     @property
     def awaited(self) -> bool:
@@ -347,8 +347,8 @@ class StreamCall:
         self.method.bytes_sent += len(message)
         connection = self.connection
         connection.grpc.send(self.call_id, message)
-        connection.touch()
-        connection.sent(self)
+        connection.request_flush()
+        connection.apply_backpressure(self)
 
     def refuse(self, refusal: Refusal) -> None:
         """End the stream with etcd's error for a refusal."""
@@ -379,9 +379,9 @@ class StreamCall:
             return
         connection = self.connection
         connection.grpc.finish(self.call_id, status, text)
-        connection.touch()
+        connection.request_flush()
         self.abandon(status)
-        connection.ended(self)
+        connection.forget_stream(self)
 
 
 def availability_error(member: Member, method: Method, metadata: Metadata) -> GrpcError | None:

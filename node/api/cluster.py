@@ -22,11 +22,9 @@ from conclave.node.machine.envelope import RequestKind
 from conclave.node.machine.errors import MemberNotFound, Refusal
 from conclave.node.proto import rpc
 
-_ID_BITS = 64
-
 
 class Cluster:
-    """MemberList, MemberAdd, MemberRemove, MemberUpdate, MemberPromote."""
+    """Handlers for all methods of the service."""
 
     def __init__(self, member: Member, rng: random.Random) -> None:
         """`rng` generates the IDs of new members."""
@@ -36,29 +34,29 @@ class Cluster:
     def member_list(self, call: Call, message: bytes) -> None:
         """List the members. `linearizable` requests an up-to-date list."""
         if not rpc.MemberListRequest.FromString(message).linearizable:
-            self._list(call)
+            self._send_members(call)
             return
 
-        def fresh(stale: Refusal | None) -> None:
-            if stale is None:
-                self._list(call)
+        def on_read_index(read_error: Refusal | None) -> None:
+            if read_error is None:
+                self._send_members(call)
             else:
-                call.refuse(stale)
+                call.refuse(read_error)
 
-        self._member.read(fresh)
+        self._member.read(on_read_index)
 
     def member_add(self, call: Call, message: bytes) -> None:
         """Add a voter or learner to the configuration. Its process is started separately."""
         request = rpc.MemberAddRequest.FromString(message)
-        if not are_urls(request.peerURLs):
+        if not are_valid_urls(request.peerURLs):
             call.fail(MEMBER_BAD_URLS)
             return
         added = rpc.Member(
-            ID=self._rng.getrandbits(_ID_BITS) or 1,
+            ID=self._rng.getrandbits(64) or 1,
             peerURLs=sorted(request.peerURLs),
             isLearner=request.isLearner,
         )
-        answer = self._answer(
+        answer = self._responder_for(
             call, lambda: rpc.MemberAddResponse(member=added, members=self._members())
         )
         self._member.change_members(RequestKind.MEMBER_ADD, added, answer)
@@ -67,7 +65,7 @@ class Cluster:
         """Remove a member permanently."""
         removed = rpc.MemberRemoveRequest.FromString(message).ID
         # A member that removes itself may get the answer before it has applied the change.
-        answer = self._answer(
+        answer = self._responder_for(
             call, lambda: rpc.MemberRemoveResponse(members=self._members(without=removed))
         )
         self._member.change_members(RequestKind.MEMBER_REMOVE, rpc.Member(ID=removed), answer)
@@ -75,26 +73,32 @@ class Cluster:
     def member_update(self, call: Call, message: bytes) -> None:
         """Change the peer URLs of a member."""
         request = rpc.MemberUpdateRequest.FromString(message)
-        if not are_urls(request.peerURLs):
+        if not are_valid_urls(request.peerURLs):
             # etcd accepts any URL here, but reports unknown members first.
             known = any(record.id == request.ID for record in self._member.members())
             call.fail(MEMBER_BAD_URLS if known else error_of(MemberNotFound()))
             return
         updated = rpc.Member(ID=request.ID, peerURLs=sorted(request.peerURLs))
-        answer = self._answer(call, lambda: rpc.MemberUpdateResponse(members=self._members()))
+        answer = self._responder_for(
+            call, lambda: rpc.MemberUpdateResponse(members=self._members())
+        )
         request_bytes = updated.SerializeToString()
         self._member.propose(RequestKind.MEMBER_UPDATE, request_bytes, answer, call)
 
     def member_promote(self, call: Call, message: bytes) -> None:
         """Turn a learner into a voter."""
         promoted = rpc.Member(ID=rpc.MemberPromoteRequest.FromString(message).ID)
-        answer = self._answer(call, lambda: rpc.MemberPromoteResponse(members=self._members()))
+        answer = self._responder_for(
+            call, lambda: rpc.MemberPromoteResponse(members=self._members())
+        )
         self._member.change_members(RequestKind.MEMBER_PROMOTE, promoted, answer)
 
-    def _list(self, call: Call) -> None:
+    def _send_members(self, call: Call) -> None:
         call.respond(rpc.MemberListResponse(members=self._members()), revision=0)
 
-    def _answer(self, call: Call, response: Callable[[], Message]) -> Callable[[Outcome], None]:
+    def _responder_for(
+        self, call: Call, response: Callable[[], Message]
+    ) -> Callable[[Outcome], None]:
         def done(outcome: Outcome) -> None:
             if isinstance(outcome, Refusal):
                 call.refuse(outcome)
@@ -117,14 +121,14 @@ class Cluster:
         ]
 
 
-def are_urls(urls: Iterable[str]) -> bool:
+def are_valid_urls(urls: Iterable[str]) -> bool:
     """Whether etcd accepts these as URLs of a member: at least one, each with a known scheme, host
     and port, and no path. Source: etcd client/pkg/types/urls.go (NewURLs)."""
     given = list(urls)
-    return bool(given) and all(_is_url(url.strip()) for url in given)
+    return bool(given) and all(_is_valid_url(url.strip()) for url in given)
 
 
-def _is_url(url: str) -> bool:
+def _is_valid_url(url: str) -> bool:
     try:
         parts = urlsplit(url)
         host, port = parts.hostname, parts.port

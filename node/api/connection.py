@@ -1,9 +1,9 @@
-"""One gRPC connection of a client: turns bytes into calls, and answers into bytes.
+"""One gRPC connection of a client: parses its bytes into calls, and writes their answers.
 
-A read may contain many calls, and all answers of a turn leave in one write. Costly work therefore
-happens once per wakeup, not once per call.
+Answers are buffered. A call that has one asks for a flush (`request_flush`), and all answers of a
+turn leave in one write. System calls therefore happen once per wakeup, not once per call.
 
-Slow clients are held back in two ways:
+Backpressure on a client that reads slowly has two levels:
 
     HTTP/2 window closed     the stream's messages wait in the codec → this stream is paused
     socket buffer full       the kernel takes no more → all streams are paused and nothing is read,
@@ -11,8 +11,8 @@ Slow clients are held back in two ways:
 
 A paused watch produces nothing. Its watchers catch up from history once the client reads again.
 A client that sends faster than a stream can answer is not read until that stream has caught up.
-Reads with potentially large answers wait until neither limit applies, and until this pass of the
-event loop has time for reads.
+A read that may have a large answer is deferred until neither limit applies and this pass of the
+event loop has time for it (`when_writable`).
 """
 
 from __future__ import annotations
@@ -77,22 +77,21 @@ class LongAnswer:
     """The answer of a unary call that is sent as fast as the client reads it."""
 
     def __init__(self, grpc: GrpcServer, call_id: int, parts: Sequence[Part], size: int) -> None:
-        """Begin the answer."""
         grpc.begin_reply(call_id, size)
         self._call_id = call_id
         self._pieces = deque(flat(parts))
         self.size = size
-        """Bytes that are not sent."""
+        """Bytes that are not sent yet."""
 
     @property
     def ended(self) -> bool:
         """Whether everything was sent."""
         return not self._pieces
 
-    def send(self, grpc: GrpcServer, room: int) -> int:
-        """Send about `room` bytes, or fewer if the client does not read. Returns their number."""
+    def send(self, grpc: GrpcServer, budget: int) -> int:
+        """Send about `budget` bytes, or fewer if the client does not read. Returns their number."""
         sent = 0
-        while self._pieces and sent < room and grpc.buffered(self._call_id) < PART_BYTES:
+        while self._pieces and sent < budget and grpc.buffered(self._call_id) < PART_BYTES:
             piece = self._pieces.popleft()
             sent += len(piece)
             grpc.send_part(self._call_id, piece)
@@ -135,15 +134,15 @@ class GrpcConnection(asyncio.Protocol):
         self._backlog_max = limits.watch_backlog_bytes_max
         self.unwritten = 0
         self._deferred: OrderedDict[int, tuple[Call, Callable[[], None]]] = OrderedDict()
-        self._long: OrderedDict[int, LongAnswer] = OrderedDict()
+        self._long_answers: OrderedDict[int, LongAnswer] = OrderedDict()
         """Large answers that are being sent, by call."""
-        self._dirty = False
+        self._flush_requested = False
         self._socket_full = False
         self._draining = False
         self._streams: dict[int, StreamCall] = {}
         self._congested: set[StreamCall] = set()
-        """Streams for whose sake the socket is not read."""
-        self._heard_at = self._now()
+        """Streams with too many unhandled messages. The socket is not read while there is one."""
+        self._received_at = self._now()
         self._pinged_at = 0.0
         """When the last keep-alive ping was sent; 0.0 = never."""
         transport.set_write_buffer_limits(high=self._backlog_max)
@@ -152,14 +151,14 @@ class GrpcConnection(asyncio.Protocol):
 
     def data_received(self, data: bytes) -> None:
         """Parse the bytes and start every call in them."""
-        now = self._heard_at = self._now()
+        now = self._received_at = self._now()
         for event in self.grpc.receive(data, now):
             if type(event) is UnaryCall:
                 self._start_unary(event, now)
             else:
-                self._other(event, now)
+                self._handle_event(event, now)
         # The codec may have frames of its own to send: settings, window updates, ping answers.
-        self.touch()
+        self.request_flush()
         # Many clients may send at the same moment; heartbeats must not wait for all of them.
         self.member.beat()
 
@@ -176,14 +175,14 @@ class GrpcConnection(asyncio.Protocol):
             call.fail(grpc_error)
             return
         if self.member.machine.auth.enabled:
-            admit(call, event.metadata, partial(_handle, handler, call, event.message))
+            admit(call, event.metadata, partial(_run_handler, handler, call, event.message))
         else:
-            _handle(handler, call, event.message)
+            _run_handler(handler, call, event.message)
 
-    def _other(self, event: ServerEvent, now: float) -> None:
+    def _handle_event(self, event: ServerEvent, now: float) -> None:
         match event:
             case MessageReceived(call_id, message):
-                self._message(call_id, message)
+                self._receive_message(call_id, message)
             case CallStarted():
                 self._start_stream(event, now)
             case HalfClosed(call_id):
@@ -201,11 +200,11 @@ class GrpcConnection(asyncio.Protocol):
                 elif call_id in self._deferred:
                     self._deferred.pop(call_id)[0].abandon(Status.CANCELLED)
                 else:
-                    self._long.pop(call_id, None)
+                    self._long_answers.pop(call_id, None)
             case Drained(call_id):
                 call = self._streams.get(call_id)
                 if call is not None:
-                    self.sent(call)
+                    self.apply_backpressure(call)
             case ConnectionClosed() | UnaryCall():
                 pass  # flush() writes GOAWAY and closes; unary calls are handled elsewhere
 
@@ -228,7 +227,7 @@ class GrpcConnection(asyncio.Protocol):
         self._streams[event.call_id] = call
         call.stream = handler(call)
 
-    def _message(self, call_id: int, message: bytes) -> None:
+    def _receive_message(self, call_id: int, message: bytes) -> None:
         call = self._streams.get(call_id)
         if call is None or call.stream is None:
             return  # the server has ended the call, or refused it
@@ -240,76 +239,77 @@ class GrpcConnection(asyncio.Protocol):
         except DecodeError as error:
             call.fail(malformed_message(str(error)))
         except Exception as error:
-            _broken(call, error)
+            _fail_with_internal_error(call, error)
         if call not in self._congested and _is_congested(call):
             self._congested.add(call)
             self.transport.pause_reading()
 
     # Bytes out.
 
-    def touch(self) -> None:
+    def request_flush(self) -> None:
         """Request a flush at the end of the turn."""
-        if not self._dirty:
-            self._dirty = True
-            self._port.touched(self)
+        if not self._flush_requested:
+            self._flush_requested = True
+            self._port.queue_flush(self)
 
     def flush(self) -> None:
         """Write all pending bytes, resume deferred reads, and close the connection if it is
         finished."""
         if armed:
             failpoint("client.before-flush")
-        self._dirty = False
+        self._flush_requested = False
         if self._socket_full:
             return  # resume_writing flushes again
         if self._congested:
             self._congested = set(filter(_is_congested, self._congested))
             if not self._congested:
                 self.transport.resume_reading()
-        if self._long:
-            self._send_long()
+        if self._long_answers:
+            self._send_long_answers()
         data = self.grpc.data_to_send()
         self.unwritten = 0
         if data:
             self._port.writes += 1
             self.transport.write(data)
-        self._go_on()
+        self._run_deferred()
         over = self.grpc.closed or (self._draining and not self.grpc.open_calls)
-        if over and not self._dirty:  # dirty = deferred reads have just been answered
+        if over and not self._flush_requested:  # a deferred read may just have been answered
             self.transport.close()
         if armed:
             failpoint("client.after-flush")
 
-    def _send_long(self) -> None:
-        """Send the next parts of large answers, in turn."""
-        room = PART_BYTES
-        for call_id, answer in list(self._long.items()):
-            room -= answer.send(self.grpc, room)
+    def _send_long_answers(self) -> None:
+        """Send the next parts of large answers, round robin."""
+        budget = PART_BYTES
+        for call_id, answer in list(self._long_answers.items()):
+            budget -= answer.send(self.grpc, budget)
             if answer.ended:
-                del self._long[call_id]
-            elif room <= 0:
-                self._long.move_to_end(call_id)
-                self._port.schedule(self.touch)
+                del self._long_answers[call_id]
+            elif budget <= 0:
+                self._long_answers.move_to_end(call_id)
+                self._port.schedule(self.request_flush)
                 return
 
-    def _go_on(self) -> None:
+    def _run_deferred(self) -> None:
+        """Run deferred reads while the client takes their answers and this pass has time."""
         for _ in range(DEFERRED_PER_FLUSH):
             if not self._deferred or self._backlogged:
                 return
             if not self._port.may_read():
                 break
-            _, (_, go_on) = self._deferred.popitem(last=False)
-            go_on()
-        self.touch()
+            _, (_, callback) = self._deferred.popitem(last=False)
+            callback()
+        self.request_flush()
 
     @property
     def _backlogged(self) -> bool:
         waiting = self.unwritten + self.grpc.buffered_total
-        if self._long:
-            waiting += sum(answer.size for answer in self._long.values())
+        if self._long_answers:
+            waiting += sum(answer.size for answer in self._long_answers.values())
         return self._socket_full or waiting > self._backlog_max
 
-    def when_writable(self, call: Call, go_on: Callable[[], None]) -> None:
-        """Call `go_on` now, in a later flush, or never if the client has cancelled the call.
+    def when_writable(self, call: Call, callback: Callable[[], None]) -> None:
+        """Call `callback` now, in a later flush, or never if the client has cancelled the call.
 
         Each open call is deferred at most once, so the queue is bounded.
         """
@@ -319,30 +319,30 @@ class GrpcConnection(asyncio.Protocol):
             if len(self._deferred) > 2 * self.grpc.open_calls:  # some have timed out
                 waiting = [item for item in self._deferred.items() if not item[1][0].over]
                 self._deferred = OrderedDict(waiting)
-            self._deferred[call.call_id] = (call, go_on)
-            self.touch()  # there may be no other reason for a flush
+            self._deferred[call.call_id] = (call, callback)
+            self.request_flush()  # there may be no other reason for a flush
         else:
-            go_on()
+            callback()
 
     def send_parts(self, call: Call, parts: Sequence[Part], size: int) -> None:
         """Send a large answer, a part with each flush."""
-        self._long[call.call_id] = LongAnswer(self.grpc, call.call_id, parts, size)
-        self.touch()
+        self._long_answers[call.call_id] = LongAnswer(self.grpc, call.call_id, parts, size)
+        self.request_flush()
 
     def awaits(self, call: Call) -> bool:
         """Whether the client is connected and has not cancelled the call."""
         return not self.transport.is_closing() and self.grpc.awaits(call.call_id)
 
-    def later(self, seconds: float, go_on: Callable[[], None]) -> None:
-        """Call `go_on` after a delay."""
-        self._port.later(seconds, go_on)
+    def later(self, seconds: float, callback: Callable[[], None]) -> None:
+        """Call `callback` after a delay."""
+        self._port.later(seconds, callback)
 
-    def schedule(self, go_on: Callable[[], None]) -> None:
+    def schedule(self, callback: Callable[[], None]) -> None:
         """Schedule a step of long work; see `ClientPort.schedule`."""
-        self._port.schedule(go_on)
+        self._port.schedule(callback)
 
-    def sent(self, call: StreamCall) -> None:
-        """Pause a stream whose client does not read, or resume it."""
+    def apply_backpressure(self, call: StreamCall) -> None:
+        """Pause a stream whose messages pile up unread. Resume it when all of them have left."""
         grpc = self.grpc
         waiting = grpc.buffered(call.call_id)
         if call.paused:
@@ -362,7 +362,7 @@ class GrpcConnection(asyncio.Protocol):
             else:
                 call.stream.resume()
 
-    def ended(self, call: StreamCall) -> None:
+    def forget_stream(self, call: StreamCall) -> None:
         """Forget a stream that the server has ended."""
         self._streams.pop(call.call_id, None)
 
@@ -370,19 +370,19 @@ class GrpcConnection(asyncio.Protocol):
         """The socket buffer is full: stop reading and pause all streams."""
         self._socket_full = True
         self.transport.pause_reading()
-        self._resume_streams()
+        self._apply_backpressure_to_all()
 
     def resume_writing(self) -> None:
         """The socket buffer has room again."""
         self._socket_full = False
         if not self._congested:
             self.transport.resume_reading()
-        self._resume_streams()
-        self.touch()
+        self._apply_backpressure_to_all()
+        self.request_flush()
 
-    def _resume_streams(self) -> None:
+    def _apply_backpressure_to_all(self) -> None:
         for call in list(self._streams.values()):
-            self.sent(call)
+            self.apply_backpressure(call)
 
     # Closing.
 
@@ -392,7 +392,7 @@ class GrpcConnection(asyncio.Protocol):
         for call in list(self._streams.values()):
             call.fail(grpc_error)
         self.grpc.goaway(grpc_error.text)
-        self.touch()
+        self.request_flush()
 
     def keep_alive(self, now: float, interval: float, timeout: float) -> None:
         """Ping a client that has been silent for `interval` seconds. Disconnect it after `timeout`
@@ -402,14 +402,14 @@ class GrpcConnection(asyncio.Protocol):
         either.
         """
         if self.grpc.expire(now):
-            self.touch()
-        elif self._pinged_at > self._heard_at:
+            self.request_flush()
+        elif self._pinged_at > self._received_at:
             if now - self._pinged_at >= timeout and not self._socket_full:
                 self.transport.abort()
-        elif now - self._heard_at >= interval:
+        elif now - self._received_at >= interval:
             self._pinged_at = now
             self.grpc.ping()
-            self.touch()
+            self.request_flush()
 
     def end_state_streams(self) -> None:
         """End the streams that show this member's state, which is corrupt."""
@@ -431,29 +431,29 @@ class GrpcConnection(asyncio.Protocol):
         """End all streams. Answers that come later are ignored."""
         self._socket_full = True
         self._deferred.clear()
-        self._long.clear()
+        self._long_answers.clear()
         streams, self._streams = self._streams, {}
         for call in streams.values():
             call.abandon(Status.CANCELLED)
-        self._port.gone(self.transport, self)
+        self._port.forget_client(self.transport, self)
 
 
 def _is_congested(call: StreamCall) -> bool:
     return call.stream is not None and call.stream.congested
 
 
-def _handle(handler: UnaryHandler, call: Call, message: bytes) -> None:
+def _run_handler(handler: UnaryHandler, call: Call, message: bytes) -> None:
     try:
         handler(call, message)
     except DecodeError as error:
         call.fail(malformed_message(str(error)))
     except Exception as error:
-        _broken(call, error)
+        _fail_with_internal_error(call, error)
 
 
-def _broken(call: Call | StreamCall, error: Exception) -> None:
-    """Answer a call that met a bug of this server, and report the exception. Other calls of the
-    connection go on; the exception handler decides whether the process does."""
+def _fail_with_internal_error(call: Call | StreamCall, error: Exception) -> None:
+    """Fail a call whose handler raised, and report the exception. Other calls of the connection
+    continue. The event loop's exception handler decides whether the process does."""
     context = {"message": f"{call.method.path} failed", "exception": error}
     asyncio.get_running_loop().call_exception_handler(context)
     call.fail(INTERNAL_ERROR)

@@ -50,7 +50,7 @@ class Election:
                 key,
                 request.value,
                 lease,
-                lambda answer: self._joined(call, leader, request.value, answer),
+                lambda answer: self._on_joined(call, leader, request.value, answer),
             )
 
         self._waiters.with_lease(call, request.lease, join)
@@ -68,7 +68,7 @@ class Election:
             else:
                 call.fail(NOT_LEADER)
 
-        self._waiters.execute(call, _proclaimed(request.leader, request.value), done)
+        self._waiters.execute(call, _proclaim_txn(request.leader, request.value), done)
 
     def resign(self, call: Call, message: bytes) -> None:
         """Give up leadership. A caller that does not lead gets the same answer."""
@@ -90,7 +90,7 @@ class Election:
         """Answer the current leader's key."""
         name = election.LeaderRequest.FromString(message).name
 
-        def fresh(refusal: Refusal | None) -> None:
+        def on_read_index(refusal: Refusal | None) -> None:
             outcome = refusal or read(self._member, call.credential, first_key(name + b"/"))
             if not isinstance(outcome, Answer):
                 refuse(call, outcome)
@@ -101,13 +101,15 @@ class Election:
             else:
                 call.fail(NO_LEADER)
 
-        self._member.read(fresh)
+        self._member.read(on_read_index)
 
-    def _joined(self, call: Call, leader: election.LeaderKey, value: bytes, answer: Answer) -> None:
+    def _on_joined(
+        self, call: Call, leader: election.LeaderKey, value: bytes, answer: Answer
+    ) -> None:
         leader.rev, former = put_result(answer)
         if former is not None and former.value != value:
             self._waiters.execute(
-                call, _proclaimed(leader, value), lambda _: self._wait(call, leader, answer)
+                call, _proclaim_txn(leader, value), lambda _: self._wait(call, leader, answer)
             )
         else:
             self._wait(call, leader, answer)
@@ -138,7 +140,7 @@ class Observer(Stream):
             return
         self._prefix = election.LeaderRequest.FromString(message).name + b"/"
         if self._member.machine.auth.enabled:
-            authenticate_or_fail(self._call, self._known)
+            authenticate_or_fail(self._call, self._on_authenticated)
         else:
             self._read_leader()
 
@@ -156,14 +158,14 @@ class Observer(Stream):
             self._member.close_watch(self._stream)
             self._stream = 0
 
-    def _known(self, by: Credential | None) -> None:
-        self._call.credential = by
+    def _on_authenticated(self, credential: Credential | None) -> None:
+        self._call.credential = credential
         self._read_leader()
 
     def _read_leader(self) -> None:
-        self._member.read(self._fresh)
+        self._member.read(self._on_read_index)
 
-    def _fresh(self, refusal: Refusal | None) -> None:
+    def _on_read_index(self, refusal: Refusal | None) -> None:
         if self._call.over:
             return
         outcome = refusal or read(self._member, self._call.credential, first_key(self._prefix))
@@ -193,15 +195,15 @@ class Observer(Stream):
             if not self._stream:
                 return
             if event.type == kv.Event.DELETE and self._watched:
-                self._start_again()
+                self._reread_leader()
             elif event.type == kv.Event.PUT and self._watched:
                 self._send_leader(event.kv, event.kv.mod_revision)
             elif event.type == kv.Event.PUT:
-                self._start_again()
+                self._reread_leader()
         if watch_response.canceled and self._stream:
-            self._start_again()
+            self._reread_leader()
 
-    def _start_again(self) -> None:
+    def _reread_leader(self) -> None:
         """The leader is gone, or a first candidate has come: read the current leader."""
         self.closed()
         self._read_leader()
@@ -211,7 +213,7 @@ class Observer(Stream):
         self._call.send(self._member.header(revision) + response.SerializeToString())
 
 
-def _proclaimed(leader: election.LeaderKey, value: bytes) -> rpc.TxnRequest:
+def _proclaim_txn(leader: election.LeaderKey, value: bytes) -> rpc.TxnRequest:
     """A transaction that changes the leader's value if it still leads."""
     put = rpc.PutRequest(key=leader.key, value=value, lease=leader.lease)
     return rpc.TxnRequest(

@@ -1,7 +1,7 @@
 """Maps refusals to the gRPC errors that etcd's clients expect.
 
 Go clients recognise an error by its exact text, other clients by its code. Both are part of the API
-and are defined only here. Two rows have the code UNKNOWN where their family has another, because
+and are defined only here. Two rows have the code UNKNOWN where rpctypes lists another, because
 etcd's server sends that.
 
 Source: etcd api/v3rpc/rpctypes/error.go and the errors that each server handler returns.
@@ -24,12 +24,12 @@ class GrpcError:
     text: str
 
 
-def _family(status: Status, texts: dict[str, str]) -> dict[str, GrpcError]:
+def _with_status(status: Status, texts: dict[str, str]) -> dict[str, GrpcError]:
     return {name: GrpcError(status, "etcdserver: " + text) for name, text in texts.items()}
 
 
 ETCD_ERRORS: dict[str, GrpcError] = {
-    **_family(
+    **_with_status(
         Status.INVALID_ARGUMENT,
         {
             "EmptyKey": "key is not provided",
@@ -52,7 +52,7 @@ ETCD_ERRORS: dict[str, GrpcError] = {
             "InvalidDowngradeTargetVersion": "invalid downgrade target version",
         },
     ),
-    **_family(
+    **_with_status(
         Status.OUT_OF_RANGE,
         {
             "Compacted": "mvcc: required revision has been compacted",
@@ -60,22 +60,22 @@ ETCD_ERRORS: dict[str, GrpcError] = {
             "LeaseTTLTooLarge": "too large lease TTL",
         },
     ),
-    **_family(
+    **_with_status(
         Status.RESOURCE_EXHAUSTED,
         {"NoSpace": "mvcc: database space exceeded"},
     ),
-    **_family(
+    **_with_status(
         Status.UNKNOWN,
         {
             "RequestTooManyRequests": "too many requests",
             "MemberNotEnoughStarted": ("re-configuration failed due to not enough started members"),
         },
     ),
-    **_family(
+    **_with_status(
         Status.NOT_FOUND,
         {"LeaseNotFound": "requested lease not found", "MemberNotFound": "member not found"},
     ),
-    **_family(
+    **_with_status(
         Status.FAILED_PRECONDITION,
         {
             "LeaseExist": "lease already exists",
@@ -103,13 +103,13 @@ ETCD_ERRORS: dict[str, GrpcError] = {
             "NoInflightDowngrade": "no inflight downgrade job",
         },
     ),
-    **_family(
+    **_with_status(
         Status.CANCELLED,
         {"WatchCanceled": "watch canceled", "Canceled": "request canceled"},
     ),
-    **_family(Status.PERMISSION_DENIED, {"PermissionDenied": "permission denied"}),
-    **_family(Status.UNAUTHENTICATED, {"InvalidAuthToken": "invalid auth token"}),
-    **_family(
+    **_with_status(Status.PERMISSION_DENIED, {"PermissionDenied": "permission denied"}),
+    **_with_status(Status.UNAUTHENTICATED, {"InvalidAuthToken": "invalid auth token"}),
+    **_with_status(
         Status.UNAVAILABLE,
         {
             "NoLeader": "no leader",
@@ -126,7 +126,7 @@ ETCD_ERRORS: dict[str, GrpcError] = {
             "Unhealthy": "unhealthy cluster",
         },
     ),
-    **_family(Status.DATA_LOSS, {"Corrupt": "corrupt cluster"}),
+    **_with_status(Status.DATA_LOSS, {"Corrupt": "corrupt cluster"}),
 }
 """All errors of etcd by their names in rpctypes, without the prefixes `Err` and `ErrGRPC`."""
 
@@ -238,7 +238,7 @@ def malformed_message(reason: str) -> GrpcError:
     return GrpcError(Status.INTERNAL, f"grpc: error unmarshalling request: {reason}")
 
 
-def too_large_to_send(size: int, most: int) -> GrpcError:
+def too_large_to_send(size: int, limit: int) -> GrpcError:
     """The error for an answer that gRPC cannot carry. Source: grpc-go server.go (sendResponse)."""
-    text = f"grpc: trying to send message larger than max ({size} vs. {most})"
+    text = f"grpc: trying to send message larger than max ({size} vs. {limit})"
     return GrpcError(Status.RESOURCE_EXHAUSTED, text)

@@ -71,16 +71,18 @@ METHOD_NOT_ALLOWED = GrpcError(Status.UNIMPLEMENTED, "Method Not Allowed")
 INLINE_JSON_BYTES: Final = 64 << 10
 """Larger answers are written in pieces."""
 CHUNK_BYTES: Final = 256 << 10
-CHECKED_PIECES: Final = 64
-"""Pieces between two checks of the clock."""
+PIECES_PER_CLOCK_CHECK: Final = 64
+
 _JSON: Final[Headers] = (("content-type", "application/json"),)
 _TIMEOUT: Final = "grpc-timeout"
 _METADATA_PREFIX: Final = "grpc-metadata-"
-_CALL: Final = 1
-"""Every exchange has one call, with this ID."""
+_CALL_ID: Final = 1
+"""An HTTP request is one call, which always has this ID."""
 
 Later = Callable[[float, Callable[[], None]], None]
-InTurn = Callable[[Callable[[], None]], None]
+"""Calls a function after a delay in seconds: `ClientPort.later`."""
+Schedule = Callable[[Callable[[], None]], None]
+"""Calls a function in a later pass of the event loop: `ClientPort.schedule`."""
 
 
 class Gateway:
@@ -91,14 +93,14 @@ class Gateway:
         member: Member,
         services: Services,
         later: Later,
-        schedule: InTurn,
+        schedule: Schedule,
         timed: set[Call | StreamCall],
     ) -> None:
         """`timed` collects the calls that have a deadline."""
         self._member = member
         self._services = services
         self._later = later
-        self._in_turn = schedule
+        self._schedule = schedule
         self._timed = timed
 
     def serves(self, path: str) -> bool:
@@ -122,13 +124,13 @@ class Gateway:
         service, name = route
         request_type, response_type = messages_of(service, name)
         path = f"/{service}/{name}"
-        exchange = Exchange(
+        connection = GatewayConnection(
             self._member,
             self._services,
             responder,
             response_type,
             self._later,
-            self._in_turn,
+            self._schedule,
         )
         metadata, timeout = metadata_of(request.headers), timeout_of(request.headers)
         call: Call | StreamCall
@@ -136,18 +138,18 @@ class Gateway:
             method, handler = self._services.unary[path]
             message = first_message(request_type, request.body)
             self._check_size(message)
-            call = exchange.start_unary(method, handler, metadata, message)
+            call = connection.start_unary(method, handler, metadata, message)
         elif path in self._services.streams:
-            method, opener = self._services.streams[path]
-            alone = method.kind is Kind.SERVER_STREAM
+            method, open_stream = self._services.streams[path]
+            single_request = method.kind is Kind.SERVER_STREAM
             messages = (
                 [first_message(request_type, request.body)]
-                if alone
+                if single_request
                 else all_messages(request_type, request.body)
             )
             for message in messages:
                 self._check_size(message)
-            call = exchange.start_stream(method, opener, metadata, messages)
+            call = connection.start_stream(method, open_stream, metadata, messages)
         else:
             refuse(responder, self._services.unserved(path))
             return
@@ -162,13 +164,14 @@ class Gateway:
         Raises:
             TooLarge: the message exceeds it.
         """
-        size, most = len(message), self._member.limits.message_bytes_max
-        if size > most:
-            raise TooLarge(f"grpc: received message larger than max ({size} vs. {most})")
+        size, limit = len(message), self._member.limits.message_bytes_max
+        if size > limit:
+            raise TooLarge(f"grpc: received message larger than max ({size} vs. {limit})")
 
 
-class Exchange:
-    """The connection of one gateway call: turns its answers into the answer of one HTTP request."""
+class GatewayConnection:
+    """Presents one HTTP request to a handler as a gRPC connection, and sends the answers as
+    JSON."""
 
     def __init__(
         self,
@@ -177,9 +180,8 @@ class Exchange:
         responder: Responder,
         response_type: type[Message],
         later: Later,
-        schedule: InTurn,
+        schedule: Schedule,
     ) -> None:
-        """`response_type` is the response's message type."""
         self.member = member
         self.common_name = ""
         """Always empty. etcd's gateway connects to gRPC with its own certificate, so only a token
@@ -195,13 +197,13 @@ class Exchange:
         self._writable = True
 
     @property
-    def grpc(self) -> Exchange:
-        """The exchange itself sends the answers."""
+    def grpc(self) -> GatewayConnection:
+        """The `ResponseSender`, which is this object."""
         return self
 
     @property
     def transport(self) -> asyncio.Transport | None:
-        """Leads to the client; None = it has left."""
+        """The connection to the client; None = it has disconnected."""
         return self._responder.transport
 
     def start_unary(
@@ -214,7 +216,7 @@ class Exchange:
         """Run a unary call."""
         method.started += 1
         method.bytes_received += len(message)
-        call = self._services.new_call(self, _CALL, method)
+        call = self._services.new_call(self, _CALL_ID, method)
         self._responder.on_disconnect = lambda: call.abandon(Status.CANCELLED)
         self._responder.may_wait = method.service in (LOCK, ELECTION)
         grpc_error = availability_error(self.member, method, metadata)
@@ -235,9 +237,9 @@ class Exchange:
     ) -> StreamCall:
         """Open a stream and pass it all of its requests."""
         method.started += 1
-        call = self._stream = self._services.new_stream(self, _CALL, method, metadata)
+        call = self._stream = self._services.new_stream(self, _CALL_ID, method, metadata)
         self._responder.on_disconnect = lambda: call.abandon(Status.CANCELLED)
-        self._responder.on_drain = self._drained
+        self._responder.on_drain = self._resume_stream
         self._responder.may_wait = True
         grpc_error = availability_error(self.member, method, metadata)
         if grpc_error is not None:
@@ -253,27 +255,27 @@ class Exchange:
             call.stream.half_closed()
         return call
 
-    # The connection as calls use it.
+    # The interfaces `ClientConnection` and `ResponseSender`.
 
-    def when_writable(self, call: Call, go_on: Callable[[], None]) -> None:
+    def when_writable(self, call: Call, callback: Callable[[], None]) -> None:
         """Schedule the read. There is one request at a time, so its answer always has room."""
-        self.schedule(go_on)
+        self.schedule(callback)
 
     def awaits(self, call: Call) -> bool:
         """Whether the client is still connected."""
         return self._responder.connected
 
-    def touch(self) -> None:
+    def request_flush(self) -> None:
         """Nothing to do: answers are written at once."""
 
-    def sent(self, call: StreamCall) -> None:
+    def apply_backpressure(self, call: StreamCall) -> None:
         """Pause the stream if its client does not read."""
         if not self._writable and not call.paused and call.stream is not None:
             call.paused = True
             call.stream.pause()
 
-    def ended(self, call: StreamCall) -> None:
-        """Nothing to do."""
+    def forget_stream(self, call: StreamCall) -> None:
+        """Nothing to do: the stream ends with the HTTP request."""
 
     def reply(self, call_id: int, message: bytes) -> None:
         """Send the answer of a unary call."""
@@ -288,15 +290,15 @@ class Exchange:
         self._send_pieces(parts)
 
     def _send_pieces(self, parts: Sequence[Part]) -> None:
-        """Write a large answer as JSON. A hundred thousand keys take a second, so the event loop
-        turns in between."""
+        """Write a large answer as JSON, in steps: a hundred thousand keys take a second, which
+        would block the event loop."""
         pieces = json_pieces(self._response_type.DESCRIPTOR, parts)
-        self._responder.on_drain = lambda: self.schedule(partial(self._write_some, pieces))
+        self._responder.on_drain = lambda: self.schedule(partial(self._write_next_chunk, pieces))
         self._responder.start(200, _JSON, finite=True)
-        self._write_some(pieces)
+        self._write_next_chunk(pieces)
 
-    def _write_some(self, pieces: Iterator[bytes]) -> None:
-        """Write the next pieces, and go on when the client has read them."""
+    def _write_next_chunk(self, pieces: Iterator[bytes]) -> None:
+        """Write the next pieces, and continue when the client has read them."""
         if not self._responder.connected:
             return
         chunk: list[bytes] = []
@@ -305,10 +307,10 @@ class Exchange:
             chunk.append(piece)
             size += len(piece)
             if size >= CHUNK_BYTES or (
-                not len(chunk) % CHECKED_PIECES and self.member.now() > until
+                not len(chunk) % PIECES_PER_CLOCK_CHECK and self.member.now() > until
             ):
                 if self._responder.write(b"".join(chunk)):
-                    self.schedule(partial(self._write_some, pieces))
+                    self.schedule(partial(self._write_next_chunk, pieces))
                 return
         self._responder.write(b"".join(chunk))
         self._responder.end()
@@ -330,19 +332,19 @@ class Exchange:
         if status != Status.OK:
             self._write({"error": error_document(status, text)}, HTTP_STATUS[status])
         elif not self._streaming:
-            self._begin(200)
+            self._send_headers(200)
         self._responder.end()
 
     def _write(self, document: dict[str, Any], status: int) -> None:
         if not self._streaming:
-            self._begin(status)
+            self._send_headers(status)
         self._writable = self._responder.write(msgspec.json.encode(document) + b"\n")
 
-    def _begin(self, status: int) -> None:
+    def _send_headers(self, status: int) -> None:
         self._streaming = True
         self._responder.start(status, _JSON)
 
-    def _drained(self) -> None:
+    def _resume_stream(self) -> None:
         self._writable = True
         call = self._stream
         if call is not None and call.paused and call.stream is not None:
@@ -356,7 +358,7 @@ def first_message(request_type: type[Message], body: bytes) -> bytes:
     Raises:
         BadRequest: the body is malformed.
     """
-    return _encoded(request_type, next(documents(body), {}))
+    return _to_protobuf(request_type, next(documents(body), {}))
 
 
 def all_messages(request_type: type[Message], body: bytes) -> list[bytes]:
@@ -365,10 +367,10 @@ def all_messages(request_type: type[Message], body: bytes) -> list[bytes]:
     Raises:
         BadRequest: the body is malformed.
     """
-    return [_encoded(request_type, document) for document in documents(body)]
+    return [_to_protobuf(request_type, document) for document in documents(body)]
 
 
-def _encoded(request_type: type[Message], document: Any) -> bytes:
+def _to_protobuf(request_type: type[Message], document: Any) -> bytes:
     message = request_type()
     fill(message, document)
     return message.SerializeToString()

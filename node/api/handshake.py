@@ -1,4 +1,5 @@
-"""TLS on the client port: pace of handshakes, reload of certificates, and refused clients.
+"""TLS on the client port: limits the time for handshakes, reloads certificates, and counts refused
+clients.
 
 - **Handshakes.** A handshake needs a signature: tenths of a millisecond with elliptic curves, some
   milliseconds with a long RSA key. Thousands of clients may reconnect at once and must not delay
@@ -26,7 +27,7 @@ from conclave.transport.tls.files import ServerFiles
 
 HANDSHAKE_SECONDS = 0.005
 LOG_SECONDS = 1.0
-LOOK_SECONDS = 1.0
+RELOAD_CHECK_SECONDS = 1.0
 """Minimum time between two checks of the certificate files, which happen when clients connect."""
 
 
@@ -59,8 +60,8 @@ class ServerCertificates:
         self._files = files
         self._now = now
         self._log = log
-        self._looked_at = now()
-        self._stamp = self._stamps()
+        self._checked_at = now()
+        self._stamp = self._file_stamps()
         self._context = server_context(files)
         self._admission = Admission(files)
 
@@ -71,15 +72,15 @@ class ServerCertificates:
     def context(self) -> ssl.SSLContext:
         """The TLS context for a new connection."""
         now = self._now()
-        if now - self._looked_at >= LOOK_SECONDS:
-            self._looked_at = now
-            stamp = self._stamps()
+        if now - self._checked_at >= RELOAD_CHECK_SECONDS:
+            self._checked_at = now
+            stamp = self._file_stamps()
             if stamp != self._stamp:
                 self._stamp = stamp
-                self._renew()
+                self._reload()
         return self._context
 
-    def _renew(self) -> None:
+    def _reload(self) -> None:
         try:
             self._context, self._admission = server_context(self._files), Admission(self._files)
         except BadCertificate as error:
@@ -87,7 +88,7 @@ class ServerCertificates:
         else:
             self._log("tls.renewed", cert=self._files.cert_file)
 
-    def _stamps(self) -> list[tuple[int, int, int]]:
+    def _file_stamps(self) -> list[tuple[int, int, int]]:
         files = self._files
         paths = (files.cert_file, files.key_file, files.trusted_ca_file, files.crl_file)
         return [_stamp(path) for path in paths]
@@ -146,15 +147,15 @@ class HandshakeQueue:
         """Handshakes that wait for a later pass."""
         return len(self._begun) + len(self._new)
 
-    def admit(self, go_on: Callable[[], None], *, begun: bool) -> None:
+    def admit(self, callback: Callable[[], None], *, begun: bool) -> None:
         """Continue a handshake now, or queue it. `begun`: it has already exchanged messages."""
         if not self._until:
             self._until = self._now() + HANDSHAKE_SECONDS
             self._soon(self._next_pass)
         if self.waiting or self._now() >= self._until:
-            (self._begun if begun else self._new).append(go_on)
+            (self._begun if begun else self._new).append(callback)
         else:
-            go_on()
+            callback()
 
     def agreed(self) -> None:
         """A handshake succeeded."""
@@ -172,11 +173,11 @@ class HandshakeQueue:
             return
         self._until = self._now() + HANDSHAKE_SECONDS
         self._soon(self._next_pass)
-        self._next()
+        self._run_next()
         while self.waiting and self._now() < self._until:
-            self._next()
+            self._run_next()
 
-    def _next(self) -> None:
+    def _run_next(self) -> None:
         (self._begun or self._new).popleft()()
 
 

@@ -49,21 +49,21 @@ if TYPE_CHECKING:
 
 ANY_ORIGIN: Final = "*"
 ANY_HOST: Final = "*"
-NOT_LISTED: Final = (
+HOST_NOT_ALLOWED: Final = (
     "this server does not accept the host name {0}\n\n"
     "To allow it, add it to --host-whitelist, or use TLS. Without TLS, any web site could point "
     "its own name at this machine (DNS rebinding).\n"
 )
-NAME_IGNORED: Final = (
+COMMON_NAME_IGNORED: Final = (
     b"CommonName of client sending a request against gateway will be ignored "
     b"and not used as expected\n"
 )
 """etcd's words. Through the gateway, only a token identifies a user. A client whose certificate
 names a user might expect otherwise."""
-MISSING: Final = (404, TEXT, b"404 page not found\n")
+PAGE_NOT_FOUND: Final = (404, TEXT, b"404 page not found\n")
 HEAD_BYTES_MAX: Final = 256 * 1024
 """Headers of one request. Go's servers accept 1 MiB, but parsing blocks the event loop."""
-ARRIVING_BYTES_MAX: Final = 32 << 20
+INCOMPLETE_BYTES_MAX: Final = 32 << 20
 """Incomplete requests of all clients together; at least twice the largest request."""
 BASE64_GROWTH: Final = 2
 """JSON is at most this much larger than the message: a third for values, more for names."""
@@ -79,16 +79,16 @@ class HttpConnection(Http1Protocol):
         limits: Limits,
         memory: RequestMemory,
         now: Callable[[], float],
-        gone: Callable[[asyncio.Transport, HttpConnection], None],
+        on_disconnect: Callable[[asyncio.Transport, HttpConnection], None],
     ) -> None:
-        """Take over an open transport. `gone` is called when the client disconnects."""
+        """Take over an open transport."""
         super().__init__(handle, limits, memory)
         self.transport = transport
         self._active_at = now()
         self._unread = 0
         """Unsent bytes of answers at the last call of `stuck_since`."""
         self._now = now
-        self._gone = gone
+        self._on_disconnect = on_disconnect
 
     @property
     def active_at(self) -> float:
@@ -115,7 +115,7 @@ class HttpConnection(Http1Protocol):
 
     def connection_lost(self, exc: Exception | None) -> None:
         super().connection_lost(exc)
-        self._gone(self.transport, self)
+        self._on_disconnect(self.transport, self)
 
 
 class HttpEndpoints:
@@ -131,16 +131,16 @@ class HttpEndpoints:
             body_bytes_max=BASE64_GROWTH * member.limits.message_bytes_max,
             head_bytes_max=HEAD_BYTES_MAX,
         )
-        room = max(ARRIVING_BYTES_MAX, 2 * self._limits.request_bytes_max)
+        room = max(INCOMPLETE_BYTES_MAX, 2 * self._limits.request_bytes_max)
         self._memory = RequestMemory(room)
         self._hosts = frozenset(member.limits.host_whitelist or (ANY_HOST,))
         origins = port.page_origins
         self._rules = None if origins is None else PageRules(origins)
         self._endpoints: dict[str, Endpoint] = {
             **probes.endpoints,
-            "/version": self._version,
-            "/metrics": self._scrape,
-            "/debug/vars": self._variables,
+            "/version": self._serve_version,
+            "/metrics": self._serve_metrics,
+            "/debug/vars": self._serve_variables,
         }
         self._metrics_paths = {"/metrics", *probes.endpoints}
 
@@ -148,7 +148,7 @@ class HttpEndpoints:
         self,
         transport: asyncio.Transport,
         common_name: str,
-        gone: Callable[[asyncio.Transport, HttpConnection], None],
+        on_disconnect: Callable[[asyncio.Transport, HttpConnection], None],
         *,
         secure: bool,
         metrics_only: bool,
@@ -169,7 +169,7 @@ class HttpEndpoints:
             self._limits,
             self._memory,
             self._member.now,
-            gone,
+            on_disconnect,
         )
 
     def handle(
@@ -188,18 +188,22 @@ class HttpEndpoints:
         """
         host = host_of(request.headers.get("host", ""))
         if not secure and self._hosts.isdisjoint((ANY_HOST, host)):
-            responder.respond(421, TEXT, NOT_LISTED.format(quote(host)).encode())
+            responder.respond(421, TEXT, HOST_NOT_ALLOWED.format(quote(host)).encode())
             return
         refusal = self._rules.refusal(request.headers, secure=secure) if self._rules else ""
         if refusal:
             responder.respond(403, TEXT, refusal.encode())
             return
-        if outside and request.path == "/debug/vars" and not self._is_user(request, common_name):
+        if (
+            outside
+            and request.path == "/debug/vars"
+            and not self._is_authenticated(request, common_name)
+        ):
             responder.respond(401, TEXT, b"this page needs a user's token in Authorization\n")
             return
         self._serve(request, responder, common_name)
 
-    def _is_user(self, request: Request, common_name: str) -> bool:
+    def _is_authenticated(self, request: Request, common_name: str) -> bool:
         """Whether a client has a certificate or a token. Without users, every client counts."""
         auth = self._member.machine.auth
         token = token_of({b"authorization": request.headers.get("authorization", "").encode()})
@@ -212,7 +216,7 @@ class HttpEndpoints:
     def _serve(self, request: Request, responder: Responder, common_name: str = "") -> None:
         gateway = self._member.limits.gateway and self._gateway.serves(request.path)
         if gateway and common_name and self._member.machine.auth.enabled:
-            responder.respond(400, TEXT, NAME_IGNORED)
+            responder.respond(400, TEXT, COMMON_NAME_IGNORED)
             return
         responder.always = self._cors_headers(request.headers.get("origin", ""))
         location = clean_location(request.target)
@@ -223,7 +227,7 @@ class HttpEndpoints:
         elif gateway:
             self._gateway.handle(request, responder)
         elif request.path not in self._endpoints:
-            responder.respond(*MISSING)
+            responder.respond(*PAGE_NOT_FOUND)
         elif request.method != "GET" and request.path != "/metrics":  # accepts any method in etcd
             responder.respond(405, (("allow", "GET"), *TEXT), b"Method Not Allowed\n")
         else:
@@ -234,7 +238,7 @@ class HttpEndpoints:
         if request.path in self._metrics_paths:
             self._serve(request, responder)
         else:
-            responder.respond(*MISSING)
+            responder.respond(*PAGE_NOT_FOUND)
 
     def _cors_headers(self, origin: str) -> Headers:
         """Headers that allow a page of this origin to read the answer; empty = it may not."""
@@ -244,16 +248,16 @@ class HttpEndpoints:
             return cors_headers(ANY_ORIGIN)
         return cors_headers(origin) if origin in self._origins else ()
 
-    def _version(self, request: Request, responder: Responder) -> None:
+    def _serve_version(self, request: Request, responder: Responder) -> None:
         version = self._member.identity.version
         minor = minor_version(version)
         body = {"etcdserver": version, "etcdcluster": minor, "storage": minor}
         responder.respond(200, JSON, msgspec.json.encode(body))
 
-    def _scrape(self, request: Request, responder: Responder) -> None:
+    def _serve_metrics(self, request: Request, responder: Responder) -> None:
         responder.respond(200, (("content-type", CONTENT_TYPE),), self._metrics.render())
 
-    def _variables(self, request: Request, responder: Responder) -> None:
+    def _serve_variables(self, request: Request, responder: Responder) -> None:
         content_type = (("content-type", debug.CONTENT_TYPE),)
         responder.respond(200, content_type, debug.variables(self._member))
 

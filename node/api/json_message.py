@@ -48,7 +48,7 @@ _INTEGERS = {
     FieldDescriptor.TYPE_INT64: (-(1 << 63), 1 << 63),
     FieldDescriptor.TYPE_UINT64: (0, 1 << 64),
 }
-_WIDE = {FieldDescriptor.TYPE_INT64, FieldDescriptor.TYPE_UINT64}
+_INT64_TYPES = {FieldDescriptor.TYPE_INT64, FieldDescriptor.TYPE_UINT64}
 _NUMBER = re.compile(r"-?(0|[1-9][0-9]*)(\.[0-9]+)?([eE][+-]?[0-9]+)?", re.ASCII)
 _SPACE = " \t\r\n"
 _SHOWN_CHARS = 64
@@ -65,7 +65,6 @@ class BadRequest(Exception):
 
     @property
     def grpc_error(self) -> GrpcError:
-        """The gRPC error."""
         return GrpcError(self.status, str(self))
 
 
@@ -134,7 +133,7 @@ def fill(message: Message, document: Any, depth: int = 0) -> None:
                 members = ", ".join(member.name for member in oneof.fields)
                 raise BadRequest(f"only one of these may be given: {members}")
             taken.add(oneof.full_name)
-        _set(message, field, value, depth)
+        _set_field(message, field, value, depth)
 
 
 def encode(message: Message) -> bytes:
@@ -146,12 +145,14 @@ def document_of(message: Message) -> dict[str, Any]:
     """A message as plain Python values."""
     found: dict[str, Any] = {}
     for field, value in message.ListFields():
-        show = shown(field)
-        found[field.name] = [show(each) for each in value] if field.is_repeated else show(value)
+        convert = converter_of(field)
+        found[field.name] = (
+            [convert(each) for each in value] if field.is_repeated else convert(value)
+        )
     return found
 
 
-def _set(message: Message, field: Field, value: Any, depth: int) -> None:
+def _set_field(message: Message, field: Field, value: Any, depth: int) -> None:
     if field.is_repeated:
         _extend(message, field, value, depth)
     elif field.message_type is not None:
@@ -189,7 +190,7 @@ def _scalar(field: Field, value: Any) -> Any:
         raise BadRequest(f"{field.name} must be a string")
     if field.type == FieldDescriptor.TYPE_BYTES:
         return _bytes(field, value)
-    if not value.isprintable() and any(0xD800 <= ord(sign) < 0xE000 for sign in value):
+    if not value.isprintable() and any(0xD800 <= ord(char) < 0xE000 for char in value):
         raise BadRequest(f"{field.name} is not valid Unicode")
     return value
 
@@ -198,7 +199,7 @@ def _integer(field: Field, value: Any) -> int:
     lo, end = _INTEGERS.get(field.type, _INT32)
     number = value
     if isinstance(value, str) and _NUMBER.fullmatch(value):
-        number = _real(value)
+        number = _parse_decimal(value)
     # Check the range first: a number with a large exponent may not fit into memory.
     if (
         type(number) not in (int, Decimal)
@@ -210,7 +211,7 @@ def _integer(field: Field, value: Any) -> int:
     return int(number)
 
 
-def _real(text: str) -> Decimal:
+def _parse_decimal(text: str) -> Decimal:
     """A JSON number; infinite if its exponent is too large."""
     try:
         return Decimal(text)
@@ -228,7 +229,7 @@ def _enum(field: Field, value: Any) -> int | None:
 def _bytes(field: Field, value: str) -> bytes:
     """Decode base64 with either alphabet, with or without padding. Line ends are skipped, as in
     Go."""
-    plain = value.translate(_PLAIN)
+    plain = value.translate(_TO_STANDARD_BASE64)
     if "=" not in plain:
         plain += "=" * (-len(plain) % 4)
     try:
@@ -237,7 +238,7 @@ def _bytes(field: Field, value: str) -> bytes:
         raise BadRequest(f"{field.name} is not valid base64: {error}") from None
 
 
-_PLAIN = str.maketrans("-_", "+/", "\r\n")
+_TO_STANDARD_BASE64 = str.maketrans("-_", "+/", "\r\n")
 
 
 @cache
@@ -247,23 +248,25 @@ def _fields_of(descriptor: Any) -> dict[str, Field]:
     return {field.name: field for field in fields} | {field.json_name: field for field in fields}
 
 
-def _object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+def _make_object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     found = dict(pairs)
     return found if len(found) == len(pairs) else ObjectWithDuplicates(pairs)
 
 
-def _no_number(text: str) -> None:
+def _reject_constant(text: str) -> None:
     raise ValueError(f"{text} is not JSON")
 
 
-_decoder = json.JSONDecoder(object_pairs_hook=_object, parse_float=_real, parse_constant=_no_number)
+_decoder = json.JSONDecoder(
+    object_pairs_hook=_make_object, parse_float=_parse_decimal, parse_constant=_reject_constant
+)
 
 
-def shown(field: Field) -> Callable[[Any], Any]:
-    """How a value of the field, or an element of a list, becomes a plain value."""
+def converter_of(field: Field) -> Callable[[Any], Any]:
+    """The function that turns a value of the field, or an element of a list, into a plain value."""
     if field.message_type is not None:
         return document_of
-    if field.type in _WIDE:
+    if field.type in _INT64_TYPES:
         return str
     if field.type == FieldDescriptor.TYPE_BYTES:
         return lambda value: b64encode(value).decode()

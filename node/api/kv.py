@@ -42,11 +42,11 @@ class Kv:
         if refusal is not None:
             call.refuse(refusal)
         elif request.serializable:
-            self._fresh(call, request, None)
+            self._on_read_index(call, request, None)
         elif self._member.is_learner:
             call.fail(NOT_SUPPORTED_FOR_LEARNER)
         else:
-            self._member.read(lambda stale: self._fresh(call, request, stale))
+            self._member.read(lambda read_error: self._on_read_index(call, request, read_error))
 
     def put(self, call: Call, message: bytes) -> None:
         """Write one key."""
@@ -73,9 +73,9 @@ class Kv:
         elif not is_read_only(request):
             self._member.propose(RequestKind.TXN, message, call.done, call)
         elif is_serializable(request):
-            self._fresh(call, request, None)
+            self._on_read_index(call, request, None)
         else:
-            self._member.read(lambda stale: self._fresh(call, request, stale))
+            self._member.read(lambda read_error: self._on_read_index(call, request, read_error))
 
     def compact(self, call: Call, message: bytes) -> None:
         """Remove the history before a revision. `physical` waits until it is deleted from disk."""
@@ -98,12 +98,12 @@ class Kv:
             elif not call.over:
                 self._compacting.append((revision, call, answer))
 
-    def _fresh(
-        self, call: Call, request: rpc.RangeRequest | rpc.TxnRequest, stale: Refusal | None
+    def _on_read_index(
+        self, call: Call, request: rpc.RangeRequest | rpc.TxnRequest, read_error: Refusal | None
     ) -> None:
-        """Read if the applied state is up to date (`stale` is None), else refuse the call."""
-        if stale is not None:
-            call.refuse(stale)
+        """Read if the applied state is up to date (`read_error` is None), else refuse the call."""
+        if read_error is not None:
+            call.refuse(read_error)
         else:
             call.connection.when_writable(call, lambda: self._read(call, request))
 
@@ -111,7 +111,7 @@ class Kv:
         if call.over:
             return  # timed out or cancelled
         if self._member.scans_wait and (isinstance(request, rpc.TxnRequest) or request.range_end):
-            call.connection.later(WAIT_SECONDS, lambda: self._fresh(call, request, None))
+            call.connection.later(WAIT_SECONDS, lambda: self._on_read_index(call, request, None))
             return
         machine = self._member.machine
         if isinstance(request, rpc.TxnRequest):

@@ -22,7 +22,7 @@ from conclave.node.proto import rpc
 LEASE_ID_BITS = 63
 """Lease IDs are positive int64 numbers."""
 RENEWALS_MAX = 1_000
-"""Renewals of one stream that are on their way at a time. As many more may wait before the client
+"""Renewals in flight on one stream. As many more may wait before the client
 is slowed down."""
 FULL_RETRY_SECONDS = 0.02
 """Pause of a stream when the member has no room for its renewals."""
@@ -89,9 +89,9 @@ class KeepAlive(Stream):
         self._call = call
         self._waiting: deque[int] = deque()
         """IDs of the leases whose renewal has not begun."""
-        self._open = 0
-        self._held = False
-        """No further renewal may begin: `_go_on` is running, or is scheduled."""
+        self._in_flight = 0
+        self._starting_blocked = False
+        """No further renewal may begin: `_start_renewals` is running, or is scheduled."""
         self._member_full = False
         self._half_closed = False
 
@@ -102,41 +102,41 @@ class KeepAlive(Stream):
     def received(self, message: bytes) -> None:
         """Renew a lease at the leader. TTL 0 means that the lease does not exist."""
         self._waiting.append(rpc.LeaseKeepAliveRequest.FromString(message).ID)
-        self._go_on()
+        self._start_renewals()
 
     def half_closed(self) -> None:
         """Answer the open requests, then end."""
         self._half_closed = True
-        self._go_on()
+        self._start_renewals()
 
     def closed(self) -> None:
         self._waiting.clear()
 
-    def _go_on(self) -> None:
-        """Begin as many renewals as there is room for."""
-        if self._held:
+    def _start_renewals(self) -> None:
+        """Start waiting renewals, up to `RENEWALS_MAX` in flight."""
+        if self._starting_blocked:
             return
-        self._held = True
-        while self._waiting and self._open < RENEWALS_MAX and not self._member_full:
+        self._starting_blocked = True
+        while self._waiting and self._in_flight < RENEWALS_MAX and not self._member_full:
             self._renew(self._waiting.popleft())
         if self._member_full and not self._call.over:
             self._call.connection.later(FULL_RETRY_SECONDS, self._retry)
             return
-        self._held = False
-        if self._half_closed and not self._open:
+        self._starting_blocked = False
+        if self._half_closed and not self._in_flight:
             self._call.finish()
 
     def _retry(self) -> None:
-        self._held = self._member_full = False
-        self._go_on()
+        self._starting_blocked = self._member_full = False
+        self._start_renewals()
 
     def _renew(self, lease_id: int) -> None:
         # Taken before the renewal, as in etcd: watching from an older revision misses nothing.
         revision = self._member.machine.revision
-        self._open += 1
+        self._in_flight += 1
 
         def renewed(ttl: int | Refusal) -> None:
-            self._open -= 1
+            self._in_flight -= 1
             if isinstance(ttl, int):
                 response = rpc.LeaseKeepAliveResponse(ID=lease_id, TTL=ttl)
                 self._call.send(self._member.header(revision) + response.SerializeToString())
@@ -145,17 +145,19 @@ class KeepAlive(Stream):
                 self._member_full = True
             else:
                 self._call.refuse(ttl)
-            self._go_on()
+            self._start_renewals()
 
-        def known(by: Credential | None) -> None:
+        def on_authenticated(credential: Credential | None) -> None:
             machine = self._member.machine
-            refusal = machine.auth.check_user(by) or machine.access.write_lease(by, lease_id)
+            refusal = machine.auth.check_user(credential) or machine.access.write_lease(
+                credential, lease_id
+            )
             if refusal is None:
                 self._member.keep_alive(lease_id, renewed)
             else:
                 self._call.refuse(refusal)
 
         if self._member.machine.auth.enabled:
-            authenticate_or_fail(self._call, known)
+            authenticate_or_fail(self._call, on_authenticated)
         else:
             self._member.keep_alive(lease_id, renewed)

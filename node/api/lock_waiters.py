@@ -1,4 +1,4 @@
-"""Lets callers wait for their turn under a prefix of keys: the basis of locks and elections.
+"""The queue of callers that wait for a lock or an election: keys under one prefix, oldest first.
 
 Each caller puts a key that is named after its lease, so the key disappears when the lease ends. The
 oldest key under the prefix holds the lock. The other callers wait. Each of them watches only the
@@ -113,8 +113,8 @@ class Waiter:
         revision: int,
         then: Callable[[], None],
     ) -> None:
-        """Wait for all keys under `prefix` that were created before `revision`. `then` is called at
-        a linearizable moment without any."""
+        """Wait for all keys under `prefix` that were created before `revision`. `then` is called
+        when a linearizable read finds none."""
         self.call = call
         self.over = False
         self.key = key
@@ -126,7 +126,7 @@ class Waiter:
 
     def check(self) -> None:
         """Check whether an older key exists."""
-        self._member.read(self._fresh)
+        self._member.read(self._on_read_index)
 
     def give_up(self) -> None:
         """Stop waiting and delete the key."""
@@ -134,7 +134,7 @@ class Waiter:
         request = rpc.DeleteRangeRequest(key=self.key).SerializeToString()
         self._member.propose(RequestKind.DELETE_RANGE, request, lambda _: None)
 
-    def _fresh(self, refusal: Refusal | None) -> None:
+    def _on_read_index(self, refusal: Refusal | None) -> None:
         if self.over or self.call.over:
             return  # poll() cleans up
         outcome = refusal or read(self._member, self.call.credential, self._older)
@@ -174,14 +174,14 @@ class Waiter:
             self._stream = 0
 
 
-def read(member: Member, by: Credential | None, request: rpc.RangeRequest) -> Outcome:
-    """Read for a caller that may have waited for long: with its identity from then and its
-    permissions of now."""
+def read(member: Member, credential: Credential | None, request: rpc.RangeRequest) -> Outcome:
+    """Read with the caller's identity and the user's current permissions. The caller may have
+    waited for so long that the auth revision in its credential is out of date."""
     machine = member.machine
     auth = machine.auth
-    if auth.enabled and by is not None and by is not MEMBER:
-        by = Credential(by.name, auth.revision)
-    return machine.access.range(by, request) or machine.range(request)
+    if auth.enabled and credential is not None and credential is not MEMBER:
+        credential = Credential(credential.name, auth.revision)
+    return machine.access.range(credential, request) or machine.range(request)
 
 
 def on_answer(call: Call, then: OnAnswer) -> Callable[[Outcome], None]:

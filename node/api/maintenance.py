@@ -21,7 +21,7 @@ from conclave.node.api.errors import (
 )
 from conclave.node.api.identity import authenticate_or_fail
 from conclave.node.api.member import Member, Outcome
-from conclave.node.api.steps import REST_SECONDS, in_steps
+from conclave.node.api.steps import REST_SECONDS, run_in_steps
 from conclave.node.config import minor_version
 from conclave.node.machine.downgrade import parse_target
 from conclave.node.machine.envelope import Credential, RequestKind
@@ -94,33 +94,35 @@ class Maintenance:
         request = rpc.DowngradeRequest.FromString(message)
         match request.action:
             case rpc.DowngradeRequest.VALIDATE:
-                self._judge_downgrade(call, request.version, lambda _: self._downgraded(call))
+                self._validate_downgrade(
+                    call, request.version, lambda _: self._answer_downgrade(call)
+                )
             case rpc.DowngradeRequest.ENABLE:
-                self._judge_downgrade(
-                    call, request.version, lambda target: self._announce(call, target)
+                self._validate_downgrade(
+                    call, request.version, lambda target: self._propose_downgrade(call, target)
                 )
             case rpc.DowngradeRequest.CANCEL:
-                self._announce(call, "")
+                self._propose_downgrade(call, "")
             case _:
                 call.fail(UNKNOWN_ACTION)
 
-    def _judge_downgrade(self, call: Call, text: str, go_on: Callable[[str], None]) -> None:
+    def _validate_downgrade(self, call: Call, text: str, callback: Callable[[str], None]) -> None:
         target = parse_target(text)
         if isinstance(target, Refusal):
             call.refuse(target)
             return
         version = minor_version(self._member.identity.version)
 
-        def fresh(stale: Refusal | None) -> None:
-            refusal = stale or self._member.machine.downgrade.check(target, version)
+        def on_read_index(read_error: Refusal | None) -> None:
+            refusal = read_error or self._member.machine.downgrade.check(target, version)
             if refusal is None:
-                go_on(target)
+                callback(target)
             else:
                 call.refuse(refusal)
 
-        self._member.read(fresh)
+        self._member.read(on_read_index)
 
-    def _announce(self, call: Call, target: str) -> None:
+    def _propose_downgrade(self, call: Call, target: str) -> None:
         """Enable a downgrade through the log; "" cancels it. Cancelling without a downgrade
         succeeds, as in etcd since 3.6."""
         action = rpc.DowngradeRequest.ENABLE if target else rpc.DowngradeRequest.CANCEL
@@ -130,11 +132,11 @@ class Maintenance:
             if isinstance(outcome, Refusal) and not isinstance(outcome, NoDowngrade):
                 call.refuse(outcome)
             else:
-                self._downgraded(call)
+                self._answer_downgrade(call)
 
         self._member.propose(RequestKind.DOWNGRADE, request.SerializeToString(), done, call)
 
-    def _downgraded(self, call: Call) -> None:
+    def _answer_downgrade(self, call: Call) -> None:
         version = self._member.identity.version.rpartition(".")[0]
         call.respond(rpc.DowngradeResponse(version=version))
 
@@ -170,7 +172,7 @@ class Maintenance:
             )
             call.respond(response)
 
-        self._in_steps(call, begun.work, done)
+        self._run_in_steps(call, begun.work, done)
 
     def hash(self, call: Call, message: bytes) -> None:
         """Answer a checksum of all records of this member. Only its changes are meaningful."""
@@ -182,14 +184,16 @@ class Maintenance:
             )
             return
 
-        self._in_steps(call, begun.step, lambda: call.respond(rpc.HashResponse(hash=begun.crc)))
+        self._run_in_steps(call, begun.step, lambda: call.respond(rpc.HashResponse(hash=begun.crc)))
 
-    def _in_steps(self, call: Call, work: Callable[[int], bool], done: Callable[[], None]) -> None:
-        def gone() -> bool:
+    def _run_in_steps(
+        self, call: Call, work: Callable[[int], bool], done: Callable[[], None]
+    ) -> None:
+        def cancelled() -> bool:
             return not call.awaited
 
         call.connection.schedule(
-            lambda: in_steps(call.connection, self._member.now, gone, work, done)
+            lambda: run_in_steps(call.connection, self._member.now, cancelled, work, done)
         )
 
 
@@ -210,7 +214,7 @@ class SnapshotStream(Stream):
             return
         self._index = self._member.applied
         if self._member.machine.auth.enabled:
-            authenticate_or_fail(self._call, self._known)
+            authenticate_or_fail(self._call, self._on_authenticated)
         else:
             self._open()
 
@@ -221,21 +225,21 @@ class SnapshotStream(Stream):
     def resume(self) -> None:
         self._paused = False
         if self._ready:
-            self._soon(self._send)
+            self._schedule(self._send)
 
     def closed(self) -> None:
         if self._backup is not None:
             self._backup.close()
 
-    def _known(self, by: Credential | None) -> None:
+    def _on_authenticated(self, credential: Credential | None) -> None:
         """Only root may read a snapshot: it contains all keys and the password hashes."""
-        refusal = self._member.machine.auth.check_admin(by)
+        refusal = self._member.machine.auth.check_admin(credential)
         if refusal is None:
             self._open()
         else:
             self._call.refuse(refusal)
 
-    def _soon(self, step: Callable[[], None]) -> None:
+    def _schedule(self, step: Callable[[], None]) -> None:
         self._call.connection.schedule(lambda: None if self._call.over else step())
 
     def _later(self, seconds: float, step: Callable[[], None]) -> None:
@@ -250,9 +254,15 @@ class SnapshotStream(Stream):
         else:
             self._backup = backup
             call = self._call
-            in_steps(call.connection, self._member.now, lambda: call.over, backup.work, self._made)
+            run_in_steps(
+                call.connection,
+                self._member.now,
+                lambda: call.over,
+                backup.work,
+                self._on_converted,
+            )
 
-    def _made(self) -> None:
+    def _on_converted(self) -> None:
         self._ready = True
         self._send()
 
@@ -267,7 +277,7 @@ class SnapshotStream(Stream):
                 return
             blob = backup.read(BLOB_BYTES)
             self._respond(backup.remaining, blob)
-        self._soon(self._send)
+        self._schedule(self._send)
 
     def _respond(self, remaining: int, blob: bytes) -> None:
         response = rpc.SnapshotResponse(

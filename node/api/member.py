@@ -1,4 +1,4 @@
-"""The member that the client port serves, and the callbacks through which it answers.
+"""The interface through which the client port uses its member: propose, read, watch and status.
 
 `node.member.facade` implements `Member`; it joins the parts of a member, which this folder does not
 know.
@@ -33,7 +33,7 @@ from conclave.node.requests.proposals import WaitingCall
 from conclave.node.requests.reads import OnFresh as OnFresh
 from conclave.node.storage.backup import Backup
 
-OnLife = Callable[[int | Refusal], None]
+OnRenewed = Callable[[int | Refusal], None]
 """Receives the TTL of a renewed lease in seconds; 0 = there is no such lease."""
 OnTimeToLive = Callable[[tuple[int, int] | Refusal], None]
 """Receives (remaining, granted) seconds of a lease; (-1, 0) = there is no such lease."""
@@ -120,7 +120,7 @@ class Member(Protocol):
         """Call `done` when the applied state is fresh enough for a linearizable read."""
 
     @abstractmethod
-    def keep_alive(self, lease_id: int, done: OnLife) -> None:
+    def keep_alive(self, lease_id: int, done: OnRenewed) -> None:
         """Ask the leader to renew a lease. `done` receives its TTL."""
 
     @abstractmethod

@@ -31,7 +31,7 @@ from conclave.node.api.call import Method
 from conclave.node.api.call_metrics import render_calls
 from conclave.node.api.member import Member
 from conclave.node.api.probe import Probes
-from conclave.node.api.steps import Scheduler, in_steps
+from conclave.node.api.steps import Scheduler, run_in_steps
 from conclave.node.config import minor_version
 from conclave.node.machine.key_count import KeyCount
 from conclave.node.metrics.status import Durations, Identity, MemberStatus, PeerFigures
@@ -45,8 +45,7 @@ CONTENT_TYPE = "text/plain; version=0.0.4; charset=utf-8"
 
 
 class KeyTotal:
-    """The number of keys. A scrape starts a new count and shows the last one, if many keys are
-    new."""
+    """Counts the keys in steps. While a count runs, a scrape shows the result of the last one."""
 
     def __init__(self, member: Member, scheduler: Scheduler) -> None:
         self._member = member
@@ -60,11 +59,11 @@ class KeyTotal:
         if not self._counting:
             self._counting = True
             key_count = self._member.machine.key_count()
-            done = partial(self._counted, key_count)
-            in_steps(self._scheduler, self._member.now, lambda: False, key_count.count, done)
+            done = partial(self._on_counted, key_count)
+            run_in_steps(self._scheduler, self._member.now, lambda: False, key_count.count, done)
         return self._total
 
-    def _counted(self, key_count: KeyCount) -> None:
+    def _on_counted(self, key_count: KeyCount) -> None:
         self._total, self._counting = key_count.total, False
 
 
@@ -289,11 +288,11 @@ def _health(probes: Probes) -> Iterator[Metric]:
     last = GaugeMetricFamily(
         "etcd_server_healthcheck", "Newest outcomes, 1 = well.", labels=("type", "name")
     )
-    for labels, well in probes.last.items():
-        last.add_metric(labels, well)
+    for labels, passed in probes.last.items():
+        last.add_metric(labels, passed)
     checks = CounterMetricFamily(
         "etcd_server_healthchecks", "Outcomes.", labels=("type", "name", "status")
     )
-    for (kind, name, well), count in probes.checks.items():
-        checks.add_metric((kind, name, "success" if well else "error"), count)
+    for (kind, name, passed), count in probes.checks.items():
+        checks.add_metric((kind, name, "success" if passed else "error"), count)
     yield from (last, checks)

@@ -23,9 +23,9 @@ from conclave.node.machine.errors import Refusal
 from conclave.node.proto import rpc
 from conclave.transport.http1 import Headers, Request, Responder
 
-Verdict = Callable[[str], None]
+OnResult = Callable[[str], None]
 """Receives the reason why a check failed; "" = success."""
-Check = Callable[[Verdict], None]
+Check = Callable[[OnResult], None]
 Endpoint = Callable[[Request, Responder], None]
 
 JSON: Final[Headers] = (("content-type", "application/json"),)
@@ -50,8 +50,8 @@ class Probes:
         """The newest result of each check."""
         self.endpoints: dict[str, Endpoint] = {"/health": self._health}
         reads: dict[str, Check] = {"serializable_read": self._serializable_read}
-        self._offer("livez", reads)
-        self._offer(
+        self._add_endpoints("livez", reads)
+        self._add_endpoints(
             "readyz",
             {
                 "data_corruption": self._data_corruption,
@@ -61,10 +61,10 @@ class Probes:
             },
         )
 
-    def _offer(self, kind: str, checks: dict[str, Check]) -> None:
+    def _add_endpoints(self, kind: str, checks: dict[str, Check]) -> None:
         def answer(request: Request, responder: Responder, names: Iterable[str]) -> None:
-            run = _CheckRun(kind, checks, names, self._record)
-            run.go(lambda: run.answer(request, responder))
+            checking = _CheckRun(kind, checks, names, self._record)
+            checking.run(lambda: checking.answer(request, responder))
 
         def all_but_excluded(request: Request, responder: Responder) -> None:
             # Unknown names are ignored: another release may have such a check.
@@ -75,9 +75,9 @@ class Probes:
         for name in checks:
             self.endpoints[f"/{kind}/{name}"] = partial(answer, names=[name])
 
-    def _record(self, kind: str, name: str, well: bool) -> None:
-        self.checks[kind, name, well] += 1
-        self.last[kind, name] = well
+    def _record(self, kind: str, name: str, passed: bool) -> None:
+        self.checks[kind, name, passed] += 1
+        self.last[kind, name] = passed
 
     # /health.
 
@@ -85,7 +85,7 @@ class Probes:
         excluded = set(request.query.get("exclude", ()))
         serializable = request.query.get("serializable", [""])[0] == "true"
 
-        def verdict(failure: str) -> None:
+        def on_result(failure: str) -> None:
             self.health[not failure] += 1
             found = {"health": "false" if failure else "true", "reason": failure}
             body = msgspec.json.encode(found)
@@ -96,39 +96,39 @@ class Probes:
 
         for alarm in self._member.status().alarms:
             if alarm.name not in excluded:
-                verdict(f"ALARM {alarm.name}")
+                on_result(f"ALARM {alarm.name}")
                 return
         if not self._member.has_leader and not serializable:
-            verdict("RAFT NO LEADER")
+            on_result("RAFT NO LEADER")
             return
 
         def read(failure: str) -> None:
-            verdict(f"RANGE ERROR:{failure}" if failure else "")
+            on_result(f"RANGE ERROR:{failure}" if failure else "")
 
         (self._serializable_read if serializable else self._linearizable_read)(read)
 
     # The checks of /livez and /readyz.
 
-    def _data_corruption(self, verdict: Verdict) -> None:
+    def _data_corruption(self, on_result: OnResult) -> None:
         status = self._member.status()
         corrupt = any(alarm.kind == rpc.AlarmType.CORRUPT for alarm in status.alarms)
-        verdict("alarm activated: CORRUPT" if corrupt else status.corrupt_reason)
+        on_result("alarm activated: CORRUPT" if corrupt else status.corrupt_reason)
 
-    def _serializable_read(self, verdict: Verdict) -> None:
+    def _serializable_read(self, on_result: OnResult) -> None:
         outcome = self._member.machine.range(_PROBE)
-        verdict(error_of(outcome).text if isinstance(outcome, Refusal) else "")
+        on_result(error_of(outcome).text if isinstance(outcome, Refusal) else "")
 
-    def _linearizable_read(self, verdict: Verdict) -> None:
-        def fresh(refusal: Refusal | None) -> None:
+    def _linearizable_read(self, on_result: OnResult) -> None:
+        def on_read_index(refusal: Refusal | None) -> None:
             if refusal is None:
-                self._serializable_read(verdict)
+                self._serializable_read(on_result)
             else:
-                verdict(error_of(refusal).text)
+                on_result(error_of(refusal).text)
 
-        self._member.read(fresh)
+        self._member.read(on_read_index)
 
-    def _non_learner(self, verdict: Verdict) -> None:
-        verdict("not supported for learner" if self._member.is_learner else "")
+    def _non_learner(self, on_result: OnResult) -> None:
+        on_result("not supported for learner" if self._member.is_learner else "")
 
 
 class _CheckRun:
@@ -149,20 +149,20 @@ class _CheckRun:
         self._lines: list[str] = []
         self._failed = False
 
-    def go(self, done: Callable[[], None]) -> None:
+    def run(self, done: Callable[[], None]) -> None:
         """Run the remaining checks, then call `done`."""
         if not self._left:
             done()
             return
         name = self._left.pop(0)
 
-        def verdict(failure: str) -> None:
+        def on_result(failure: str) -> None:
             self._failed = self._failed or bool(failure)
             self._lines.append(f"[-]{name} failed: {failure}\n" if failure else f"[+]{name} ok\n")
             self._record(self._kind, name, not failure)
-            self.go(done)
+            self.run(done)
 
-        self._checks[name](verdict)
+        self._checks[name](on_result)
 
     def answer(self, request: Request, responder: Responder) -> None:
         """Answer with the results. Each check is listed if one failed, or with ?verbose."""

@@ -49,11 +49,11 @@ class RangeStream(Stream):
         self._asked = False
         self._limit = 0
         self._keys_sent = 0
-        """Keys sent."""
+
         self._keys_counted = 0
         """Keys counted but not sent."""
         self._paused = False
-        self._held = False
+        self._page_due = False
         """A page is due when the client reads again."""
 
     def received(self, message: bytes) -> None:
@@ -66,9 +66,9 @@ class RangeStream(Stream):
         if grpc_error is not None:
             self._call.fail(grpc_error)
         elif request.serializable:
-            self._begin(request, None)
+            self._on_read_index(request, None)
         else:
-            self._member.read(lambda stale: self._begin(request, stale))
+            self._member.read(lambda read_error: self._on_read_index(request, read_error))
 
     def pause(self) -> None:
         """The client does not read: read no more pages."""
@@ -77,48 +77,50 @@ class RangeStream(Stream):
     def resume(self) -> None:
         """The client reads again."""
         self._paused = False
-        if self._held and self._paging is not None:
-            self._held = False
-            self._soon(self._send, self._paging)
+        if self._page_due and self._paging is not None:
+            self._page_due = False
+            self._schedule(self._send_page, self._paging)
 
-    def _begin(self, request: rpc.RangeRequest, stale: Refusal | None) -> None:
-        if stale is not None:
-            self._call.fail(error_of(stale))
+    def _on_read_index(self, request: rpc.RangeRequest, read_error: Refusal | None) -> None:
+        if read_error is not None:
+            self._call.fail(error_of(read_error))
         elif self._member.machine.auth.enabled:
-            authenticate_or_fail(self._call, lambda by: self._judge(request, by))
+            authenticate_or_fail(
+                self._call, lambda credential: self._authorize(request, credential)
+            )
         else:
-            self._read(request)
+            self._start_paging(request)
 
-    def _judge(self, request: rpc.RangeRequest, by: Credential | None) -> None:
-        refusal = self._member.machine.access.range(by, request)
+    def _authorize(self, request: rpc.RangeRequest, credential: Credential | None) -> None:
+        refusal = self._member.machine.access.range(credential, request)
         if refusal is None:
-            self._read(request)
+            self._start_paging(request)
         else:
             self._call.refuse(refusal)
 
-    def _read(self, request: rpc.RangeRequest) -> None:
+    def _start_paging(self, request: rpc.RangeRequest) -> None:
         self._limit = max(request.limit, 0)
         self._paging = paging = Paging(request, self._member.machine.revision)
-        self._soon(self._count if request.count_only else self._send, paging)
+        self._schedule(self._count_page if request.count_only else self._send_page, paging)
 
-    def _soon(self, step: Callable[[Paging], None], paging: Paging) -> None:
+    def _schedule(self, step: Callable[[Paging], None], paging: Paging) -> None:
         """Run a step in a later pass of the event loop, so that many streams do not delay
         heartbeats."""
 
-        def go_on() -> None:
+        def callback() -> None:
             if self._call.over:
                 return
             if self._member.scans_wait:
-                self._call.connection.later(WAIT_SECONDS, lambda: self._soon(step, paging))
+                self._call.connection.later(WAIT_SECONDS, lambda: self._schedule(step, paging))
             else:
                 step(paging)
 
-        self._call.connection.schedule(go_on)
+        self._call.connection.schedule(callback)
 
-    def _send(self, paging: Paging) -> None:
+    def _send_page(self, paging: Paging) -> None:
         """Send one page, or remember that one is due."""
         if self._paused:
-            self._held = True
+            self._page_due = True
             return
         room = min(self._limit - self._keys_sent, PAGE_KEYS) if self._limit else PAGE_KEYS
         page = self._member.machine.next_page(paging, room, PAGE_BYTES)
@@ -127,13 +129,15 @@ class RangeStream(Stream):
             return
         self._keys_sent += page.keys
         if paging.ended:
-            self._end(paging, page.key_values)
+            self._finish(paging, page.key_values)
             return
         if page.keys:
             self._call.send(field(1, page.key_values))
-        self._soon(self._count if 0 < self._limit == self._keys_sent else self._send, paging)
+        self._schedule(
+            self._count_page if 0 < self._limit == self._keys_sent else self._send_page, paging
+        )
 
-    def _count(self, paging: Paging) -> None:
+    def _count_page(self, paging: Paging) -> None:
         """Count keys that are not sent."""
         page = self._member.machine.count_page(paging, COUNT_KEYS)
         if isinstance(page, Refusal):
@@ -141,11 +145,11 @@ class RangeStream(Stream):
             return
         self._keys_counted += page.keys
         if paging.ended:
-            self._end(paging, b"")
+            self._finish(paging, b"")
         else:
-            self._soon(self._count, paging)
+            self._schedule(self._count_page, paging)
 
-    def _end(self, paging: Paging, key_values: bytes) -> None:
+    def _finish(self, paging: Paging, key_values: bytes) -> None:
         """Send the last message."""
         more = _MORE if self._keys_sent and self._keys_counted else b""
         total = self._keys_sent + self._keys_counted

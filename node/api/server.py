@@ -58,7 +58,7 @@ BACKLOG = 512
 SWEEP_SECONDS = 0.1
 KEEP_ALIVE_SECONDS = 1.0
 """How often idle gRPC connections are checked."""
-SILENCE_SECONDS = 15
+TCP_KEEP_ALIVE_SECONDS = 15
 """TCP keep-alive: idle time before the first probe, and between probes, as in Go."""
 READ_SECONDS = 0.005
 """Time for reads in one pass of the event loop. More would delay heartbeats, and the leader would
@@ -74,7 +74,7 @@ UNREAD_SECONDS = 120.0
 """Time after which an HTTP/1.1 client that does not read its answer is disconnected, because the
 answer is kept in memory. A client that waits for nothing may stay idle until its descriptor is
 needed, as in etcd."""
-OWN_DESCRIPTORS = 256
+RESERVED_DESCRIPTORS = 256
 """File descriptors reserved for database files and peers, because a member without them cannot
 write and exits. The reserve is a quarter of the limit if that is more, and at most half of it."""
 LEADERLESS_ELECTIONS = 3
@@ -83,10 +83,10 @@ LEADERLESS_ELECTIONS = 3
 
 def client_descriptors() -> int:
     """File descriptors that client connections may use: at least half of this process's limit."""
-    most = open_files_max()
-    if most == resource.RLIM_INFINITY:
+    limit = open_files_max()
+    if limit == resource.RLIM_INFINITY:
         return sys.maxsize
-    return max(most - max(OWN_DESCRIPTORS, most // 4), most // 2)
+    return max(limit - max(RESERVED_DESCRIPTORS, limit // 4), limit // 2)
 
 
 @dataclass(frozen=True, slots=True)
@@ -128,10 +128,10 @@ class ClientPort:
         """
         self.member = member
         self.refusals = RefusedClients(log or no_log, member.now)
-        self.handshakes = HandshakeQueue(self.refusals, member.now, self._soon)
+        self.handshakes = HandshakeQueue(self.refusals, member.now, self._call_soon)
         self.page_origins = page_origins
         self._certificates = certificates
-        self._work = WorkQueue(WORK_SECONDS, member.now, self._soon)
+        self._work = WorkQueue(WORK_SECONDS, member.now, self._call_soon)
         self.services = Services(member, rng or random.SystemRandom())
         self.timed: set[Call | StreamCall] = set()
         self.writes = 0
@@ -149,15 +149,15 @@ class ClientPort:
         """Those of `_transports` that may only see metrics."""
         self._remote: set[asyncio.Transport] = set()
         """Those of `_transports` that are refused while authentication is disabled."""
-        self._grpc: set[GrpcConnection] = set()
-        self._plain: set[HttpConnection] = set()
+        self._grpc_connections: set[GrpcConnection] = set()
+        self._http_connections: set[HttpConnection] = set()
         self._sniffing: dict[asyncio.Transport, float] = {}
-        self._dirty: list[GrpcConnection] = []
+        self._to_flush: list[GrpcConnection] = []
         self._flush_due = False
         self._reads_end = 0.0
         self._keep_alive_at = 0.0
         self._closing = False
-        self._empty = asyncio.Event()
+        self._all_disconnected = asyncio.Event()
 
     @property
     def connections(self) -> int:
@@ -167,7 +167,7 @@ class ClientPort:
     @property
     def open_calls(self) -> int:
         """gRPC calls that have not ended, including streams."""
-        return sum(connection.grpc.open_calls for connection in self._grpc)
+        return sum(connection.grpc.open_calls for connection in self._grpc_connections)
 
     @property
     def closing(self) -> bool:
@@ -187,27 +187,27 @@ class ClientPort:
         self._loop = asyncio.get_running_loop()
         for listener in listening_sockets:
             if listener.after_users:
-                self._opening.append(self._loop.create_task(self._open(listener)))
+                self._opening.append(self._loop.create_task(self._listen(listener)))
             else:
-                await self._open(listener)
+                await self._listen(listener)
         if not listening_sockets:
             serve = partial(self._loop.create_server, backlog=BACKLOG, reuse_port=True)
-            self._servers.append(await serve(self._new_client, host, port))
+            self._servers.append(await serve(self._create_protocol, host, port))
         first = listening_sockets[0].socket if listening_sockets else self._servers[0].sockets[0]
         return 0 if first.family == socket.AF_UNIX else int(first.getsockname()[1])
 
-    async def _open(self, listener: ListeningSocket) -> None:
+    async def _listen(self, listener: ListeningSocket) -> None:
         while listener.after_users and not self.member.machine.auth.enabled:
             await asyncio.sleep(SWEEP_SECONDS)
         loop = asyncio.get_running_loop()
         is_unix = listener.socket.family == socket.AF_UNIX
         serve = loop.create_unix_server if is_unix else loop.create_server
-        new_client = partial(self._new_client, listener)
+        new_client = partial(self._create_protocol, listener)
         self._servers.append(await serve(new_client, sock=listener.socket, backlog=BACKLOG))
 
     def flush(self) -> None:
         """Write the answers of this turn, with one write for each connection."""
-        dirty, self._dirty = self._dirty, []
+        dirty, self._to_flush = self._to_flush, []
         for connection in dirty:
             connection.flush()
 
@@ -220,23 +220,26 @@ class ClientPort:
         for server in self._servers:
             server.close()
         self.services.stop()
-        for connection in list(self._grpc):
+        for connection in list(self._grpc_connections):
             connection.drain(STOPPED)
-        for client in list(self._plain):
+        for client in list(self._http_connections):
             client.finish()
-        grpc, plain = ({each.transport for each in kind} for kind in (self._grpc, self._plain))
+        grpc, plain = (
+            {each.transport for each in kind}
+            for kind in (self._grpc_connections, self._http_connections)
+        )
         for transport in self._transports - grpc - plain:
             transport.close()
         self.flush()
         if self._transports:
             with contextlib.suppress(TimeoutError):
-                await asyncio.wait_for(self._empty.wait(), grace)
+                await asyncio.wait_for(self._all_disconnected.wait(), grace)
         if self._sweeper is not None:
             self._sweeper.cancel()
         for transport in list(self._transports):
             transport.abort()
 
-    # For connections.
+    # Called by the connections.
 
     def accept(
         self,
@@ -257,10 +260,10 @@ class ClientPort:
                 self._refuse_remote(transport)
                 return False
             self._remote.add(transport)
-        most = min(self.member.limits.connections_max, client_descriptors())
-        if len(self._transports) >= most:
-            self._make_room()
-        if self._closing or len(self._transports) >= most:
+        limit = min(self.member.limits.connections_max, client_descriptors())
+        if len(self._transports) >= limit:
+            self._evict_idle_client()
+        if self._closing or len(self._transports) >= limit:
             self.refused += 1
             transport.abort()
             return False
@@ -271,8 +274,8 @@ class ClientPort:
         if client is not None and client.family != socket.AF_UNIX:
             # Keep-alive finds clients whose host has disappeared.
             client.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-            client.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, SILENCE_SECONDS)
-            client.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, SILENCE_SECONDS)
+            client.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, TCP_KEEP_ALIVE_SECONDS)
+            client.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, TCP_KEEP_ALIVE_SECONDS)
         if metrics_only:
             self._metrics_clients.add(transport)
         self._sniffing[transport] = self.member.now() + SNIFF_SECONDS
@@ -282,49 +285,53 @@ class ClientPort:
         self.refusals.note(transport, REMOTE, "no users, no client certificates")
         transport.abort()
 
-    def _make_room(self) -> None:
+    def _evict_idle_client(self) -> None:
         """Disconnect the HTTP/1.1 client that has been idle for longest, if there is one."""
-        idle = [plain for plain in self._plain if not plain.busy]
+        idle = [plain for plain in self._http_connections if not plain.busy]
         if idle:
             longest = min(idle, key=lambda plain: plain.active_at)
             longest.transport.abort()
-            self.gone(longest.transport, longest)
+            self.forget_client(longest.transport, longest)
 
-    def begin(self, transport: asyncio.Transport, first_bytes: bytes, *, http2: bool) -> None:
+    def attach_protocol(
+        self, transport: asyncio.Transport, first_bytes: bytes, *, http2: bool
+    ) -> None:
         """Hand a connection to the protocol that its first bytes show."""
         self._sniffing.pop(transport, None)
         if http2 and transport in self._metrics_clients:
             transport.close()  # this listener serves metrics only
         elif http2:
             connection = GrpcConnection(self, transport, self._common_name(transport))
-            self._grpc.add(connection)
+            self._grpc_connections.add(connection)
             transport.set_protocol(connection)
             connection.data_received(first_bytes)
         elif self._http is not None:
-            self._begin_http(self._http, transport, first_bytes)
+            self._attach_http(self._http, transport, first_bytes)
         else:
             if not self._waiting_http and self._loop is not None:
                 # Load in a thread, so that heartbeats are not delayed.
                 loading = self._loop.run_in_executor(None, import_module, "conclave.node.api.http")
-                loading.add_done_callback(self._serve_http)
+                loading.add_done_callback(self._on_http_loaded)
             waiting = WaitingHttpClient(self, transport, first_bytes)
             transport.set_protocol(waiting)
             transport.pause_reading()
             self._waiting_http.append(waiting)
 
-    def _begin_http(
+    def _attach_http(
         self, http: HttpEndpoints, transport: asyncio.Transport, first_bytes: bytes
     ) -> HttpConnection:
         name, metrics_only = self._common_name(transport), transport in self._metrics_clients
         secure = isinstance(transport, TlsConnection)
-        plain = http.connect(transport, name, self.gone, secure=secure, metrics_only=metrics_only)
-        self._plain.add(plain)
+        plain = http.connect(
+            transport, name, self.forget_client, secure=secure, metrics_only=metrics_only
+        )
+        self._http_connections.add(plain)
         transport.set_protocol(plain)
         plain.connection_made(transport)
         plain.feed_initial(first_bytes)
         return plain
 
-    def _serve_http(self, loading: asyncio.Future[ModuleType]) -> None:
+    def _on_http_loaded(self, loading: asyncio.Future[ModuleType]) -> None:
         waiting, self._waiting_http = self._waiting_http, []
         if error := loading.exception():  # the next HTTP client starts another attempt
             for each in waiting:
@@ -335,7 +342,7 @@ class ClientPort:
         for each in waiting:
             if each.transport in self._transports:
                 each.transport.resume_reading()
-                plain = self._begin_http(self._http, each.transport, each.first_bytes)
+                plain = self._attach_http(self._http, each.transport, each.first_bytes)
                 if each.ended and not plain.eof_received():
                     each.transport.close()
 
@@ -344,33 +351,33 @@ class ClientPort:
         self.refusals.note(transport, TLS_IN_PLAIN, "this port speaks plain text")
         transport.close()
 
-    def touched(self, connection: GrpcConnection) -> None:
+    def queue_flush(self, connection: GrpcConnection) -> None:
         """Note that a connection has bytes to write, and make sure that a flush follows."""
-        self._dirty.append(connection)
+        self._to_flush.append(connection)
         if not self._flush_due and self._loop is not None:
             self._flush_due = True
             self._loop.call_soon(self._flush_now)
 
-    def later(self, seconds: float, go_on: Callable[[], None]) -> None:
-        """Call `go_on` after a delay."""
+    def later(self, seconds: float, callback: Callable[[], None]) -> None:
+        """Call `callback` after a delay."""
         if self._loop is not None:
-            self._loop.call_later(seconds, go_on)
+            self._loop.call_later(seconds, callback)
 
-    def schedule(self, go_on: Callable[[], None]) -> None:
+    def schedule(self, callback: Callable[[], None]) -> None:
         """Schedule a step of long work; all long work shares `WORK_SECONDS` of each pass."""
-        self._work.queue(go_on)
+        self._work.queue(callback)
 
     def may_read(self) -> bool:
         """Whether this pass of the event loop has time for another read. The first read always has.
 
-        A caller that gets False calls `touched` and asks again at its next flush.
+        A caller that gets False calls `queue_flush` and asks again at its next flush.
         """
         now = self.member.now()
         if not self._reads_end:
             self._reads_end = now + READ_SECONDS
         return now < self._reads_end
 
-    def gone(
+    def forget_client(
         self, transport: asyncio.Transport, connection: GrpcConnection | HttpConnection | None
     ) -> None:
         """Forget a client that has disconnected."""
@@ -379,13 +386,13 @@ class ClientPort:
         self._remote.discard(transport)
         self._sniffing.pop(transport, None)
         if isinstance(connection, GrpcConnection):
-            self._grpc.discard(connection)
+            self._grpc_connections.discard(connection)
         elif connection is not None:
-            self._plain.discard(connection)
+            self._http_connections.discard(connection)
         if self._closing and not self._transports:
-            self._empty.set()
+            self._all_disconnected.set()
 
-    def _new_client(self, listener: ListeningSocket | None = None) -> asyncio.Protocol:
+    def _create_protocol(self, listener: ListeningSocket | None = None) -> asyncio.Protocol:
         """Return the protocol of a new connection; `listener` None = the configured address."""
         sniffing = SniffProtocol(self, listener)
         if self._certificates is None or not (listener is None or listener.secure):
@@ -402,40 +409,41 @@ class ClientPort:
 
     # Periodic work.
 
-    def _soon(self, go_on: Callable[[], None]) -> None:
+    def _call_soon(self, callback: Callable[[], None]) -> None:
         if self._loop is not None:
-            self._loop.call_soon(go_on)
+            self._loop.call_soon(callback)
 
     def _flush_now(self) -> None:
         """Begin a new pass. The first connection of the last pass goes last now, because it may
         have used up the time for reads."""
         self._flush_due = False
         self._reads_end = 0.0
-        if len(self._dirty) > 1:
-            self._dirty.append(self._dirty.pop(0))
+        if len(self._to_flush) > 1:
+            self._to_flush.append(self._to_flush.pop(0))
         self.flush()
 
     def _sweep(self) -> None:
+        """Run the periodic checks: deadlines, silent clients, and streams that have to end."""
         now = self.member.now()
-        self._expire(now)
+        self._expire_calls(now)
         self.services.poll()
         self._disconnect_silent(now)
-        self._keep_alive(now)
+        self._check_keep_alives(now)
         if self._remote and not self.member.machine.auth.enabled:
             for transport in list(self._remote):
                 self._refuse_remote(transport)
         if self.member.corrupt:
-            for connection in list(self._grpc):
+            for connection in list(self._grpc_connections):
                 connection.end_state_streams()
         timeout = LEADERLESS_ELECTIONS * self.member.election_timeout_seconds()
         if self.member.leaderless_seconds() > timeout:
-            for connection in list(self._grpc):
+            for connection in list(self._grpc_connections):
                 connection.end_leaderless_streams(NO_LEADER)
         self._sweeper = None
         if self._loop is not None and self._transports:
             self._sweeper = self._loop.call_later(SWEEP_SECONDS, self._sweep)
 
-    def _keep_alive(self, now: float) -> None:
+    def _check_keep_alives(self, now: float) -> None:
         """Check keep-alives once a second: there may be ten thousand connections, and the limits
         are long."""
         if now < self._keep_alive_at:
@@ -444,10 +452,10 @@ class ClientPort:
         limits = self.member.limits
         interval = limits.grpc_keepalive_interval_ms / 1000
         timeout = limits.grpc_keepalive_timeout_ms / 1000
-        for connection in list(self._grpc):
+        for connection in list(self._grpc_connections):
             connection.keep_alive(now, interval, timeout)
 
-    def _expire(self, now: float) -> None:
+    def _expire_calls(self, now: float) -> None:
         # A cancelled call must not keep its connection in memory until the deadline.
         for call in self.timed:
             if isinstance(call, Call) and not call.awaited:
@@ -458,12 +466,13 @@ class ClientPort:
             call.fail(DEADLINE_EXCEEDED)  # no effect on calls that are over
 
     def _disconnect_silent(self, now: float) -> None:
+        """Disconnect clients that have not sent their first bytes, or do not read their answer."""
         for transport in [each for each, until in self._sniffing.items() if until <= now]:
             if isinstance(transport, TlsConnection):
                 transport.expire()
             else:
                 transport.abort()
-        for plain in list(self._plain):
+        for plain in list(self._http_connections):
             if plain.stuck_since(now) <= now - UNREAD_SECONDS:
                 plain.transport.abort()
 
@@ -507,11 +516,11 @@ class SniffProtocol(asyncio.Protocol):
         if protocol == "tls":
             self._port.refuse_tls(self._transport)
         elif protocol != "unknown-yet":
-            self._port.begin(self._transport, self._first, http2=protocol == "http2")
+            self._port.attach_protocol(self._transport, self._first, http2=protocol == "http2")
 
     def connection_lost(self, exc: Exception | None) -> None:
         if self._transport is not None:
-            self._port.gone(self._transport, None)
+            self._port.forget_client(self._transport, None)
 
 
 class WaitingHttpClient(asyncio.Protocol):
@@ -533,4 +542,4 @@ class WaitingHttpClient(asyncio.Protocol):
         return True
 
     def connection_lost(self, exc: Exception | None) -> None:
-        self._port.gone(self.transport, None)
+        self._port.forget_client(self.transport, None)

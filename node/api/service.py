@@ -73,32 +73,32 @@ class Services:
         self._health = Health(member)
         lease = Lease(member, rng)
         maintenance = Maintenance(member)
-        self._unary(KV, "Range", self._kv.range, learner=True)  # if serializable
-        self._stream(KV, "RangeStream", Kind.SERVER_STREAM, partial(RangeStream, member))
-        self._unary(KV, "Put", self._kv.put)
-        self._unary(KV, "DeleteRange", self._kv.delete_range)
-        self._unary(KV, "Txn", self._kv.txn)
-        self._unary(KV, "Compact", self._kv.compact, Right.ROOT)
-        self._stream(WATCH, "Watch", Kind.BIDI_STREAM, partial(WatchStream, member))
-        self._unary(LEASE, "LeaseGrant", lease.grant, Right.USER)
-        self._logged(LEASE, "LeaseRevoke", RequestKind.LEASE_REVOKE, Right.USER)
-        self._stream(LEASE, "LeaseKeepAlive", Kind.BIDI_STREAM, partial(KeepAlive, member))
-        self._unary(LEASE, "LeaseTimeToLive", lease.time_to_live, Right.USER)
-        self._unary(LEASE, "LeaseLeases", lease.leases)
+        self._add_unary(KV, "Range", self._kv.range, learner=True)  # if serializable
+        self._add_stream(KV, "RangeStream", Kind.SERVER_STREAM, partial(RangeStream, member))
+        self._add_unary(KV, "Put", self._kv.put)
+        self._add_unary(KV, "DeleteRange", self._kv.delete_range)
+        self._add_unary(KV, "Txn", self._kv.txn)
+        self._add_unary(KV, "Compact", self._kv.compact, Right.ROOT)
+        self._add_stream(WATCH, "Watch", Kind.BIDI_STREAM, partial(WatchStream, member))
+        self._add_unary(LEASE, "LeaseGrant", lease.grant, Right.USER)
+        self._add_proposed(LEASE, "LeaseRevoke", RequestKind.LEASE_REVOKE, Right.USER)
+        self._add_stream(LEASE, "LeaseKeepAlive", Kind.BIDI_STREAM, partial(KeepAlive, member))
+        self._add_unary(LEASE, "LeaseTimeToLive", lease.time_to_live, Right.USER)
+        self._add_unary(LEASE, "LeaseLeases", lease.leases)
         cluster = Cluster(member, rng)
-        self._unary(CLUSTER, "MemberList", cluster.member_list, Right.USER)
-        self._unary(CLUSTER, "MemberAdd", cluster.member_add, Right.ROOT)
-        self._unary(CLUSTER, "MemberRemove", cluster.member_remove, Right.ROOT)
-        self._unary(CLUSTER, "MemberUpdate", cluster.member_update, Right.ROOT)
-        self._unary(CLUSTER, "MemberPromote", cluster.member_promote, Right.ROOT)
-        self._unary(MAINTENANCE, "Status", maintenance.status, Right.USER, learner=True)
-        self._unary(MAINTENANCE, "Alarm", maintenance.alarm, Right.USER)
-        self._unary(MAINTENANCE, "Defragment", maintenance.defragment, Right.ROOT)
-        self._unary(MAINTENANCE, "Downgrade", maintenance.downgrade, Right.ROOT)
-        self._unary(MAINTENANCE, "Hash", maintenance.hash, Right.ROOT)
-        self._unary(MAINTENANCE, "HashKV", maintenance.hash_kv, Right.ROOT)
-        self._unary(MAINTENANCE, "MoveLeader", maintenance.move_leader, Right.ROOT)
-        self._stream(
+        self._add_unary(CLUSTER, "MemberList", cluster.member_list, Right.USER)
+        self._add_unary(CLUSTER, "MemberAdd", cluster.member_add, Right.ROOT)
+        self._add_unary(CLUSTER, "MemberRemove", cluster.member_remove, Right.ROOT)
+        self._add_unary(CLUSTER, "MemberUpdate", cluster.member_update, Right.ROOT)
+        self._add_unary(CLUSTER, "MemberPromote", cluster.member_promote, Right.ROOT)
+        self._add_unary(MAINTENANCE, "Status", maintenance.status, Right.USER, learner=True)
+        self._add_unary(MAINTENANCE, "Alarm", maintenance.alarm, Right.USER)
+        self._add_unary(MAINTENANCE, "Defragment", maintenance.defragment, Right.ROOT)
+        self._add_unary(MAINTENANCE, "Downgrade", maintenance.downgrade, Right.ROOT)
+        self._add_unary(MAINTENANCE, "Hash", maintenance.hash, Right.ROOT)
+        self._add_unary(MAINTENANCE, "HashKV", maintenance.hash_kv, Right.ROOT)
+        self._add_unary(MAINTENANCE, "MoveLeader", maintenance.move_leader, Right.ROOT)
+        self._add_stream(
             MAINTENANCE,
             "Snapshot",
             Kind.SERVER_STREAM,
@@ -107,18 +107,18 @@ class Services:
         )
         self._waiters = LockWaiters(member, rng)
         locks, elections = Lock(self._waiters), Election(self._waiters)
-        self._unary(LOCK, "Lock", locks.lock)
-        self._unary(LOCK, "Unlock", locks.unlock)
-        self._unary(ELECTION, "Campaign", elections.campaign)
-        self._unary(ELECTION, "Proclaim", elections.proclaim)
-        self._unary(ELECTION, "Leader", elections.leader)
-        self._unary(ELECTION, "Resign", elections.resign)
-        self._stream(ELECTION, "Observe", Kind.SERVER_STREAM, partial(Observer, member))
-        self._users(Auth(member, rng))
-        self._unary(HEALTH, "Check", self._health.check, Right.NONE)
-        self._stream(HEALTH, "Watch", Kind.SERVER_STREAM, self._health.watch)
+        self._add_unary(LOCK, "Lock", locks.lock)
+        self._add_unary(LOCK, "Unlock", locks.unlock)
+        self._add_unary(ELECTION, "Campaign", elections.campaign)
+        self._add_unary(ELECTION, "Proclaim", elections.proclaim)
+        self._add_unary(ELECTION, "Leader", elections.leader)
+        self._add_unary(ELECTION, "Resign", elections.resign)
+        self._add_stream(ELECTION, "Observe", Kind.SERVER_STREAM, partial(Observer, member))
+        self._add_auth(Auth(member, rng))
+        self._add_unary(HEALTH, "Check", self._health.check, Right.NONE)
+        self._add_stream(HEALTH, "Watch", Kind.SERVER_STREAM, self._health.watch)
         for name in (REFLECTION, REFLECTION_ALPHA):
-            self._stream(
+            self._add_stream(
                 name,
                 "ServerReflectionInfo",
                 Kind.BIDI_STREAM,
@@ -150,27 +150,27 @@ class Services:
         """Tell health checks that the server is stopping."""
         self._health.stop()
 
-    def _users(self, auth: Auth) -> None:
-        self._unary(AUTH, "UserAdd", auth.user_add)
-        self._unary(AUTH, "UserGet", auth.user_get)
-        self._unary(AUTH, "UserList", auth.user_list)
-        self._logged(AUTH, "UserDelete", RequestKind.USER_DELETE)
-        self._unary(AUTH, "UserChangePassword", auth.user_change_password)
-        self._logged(AUTH, "UserGrantRole", RequestKind.USER_GRANT_ROLE)
-        self._logged(AUTH, "UserRevokeRole", RequestKind.USER_REVOKE_ROLE)
-        self._logged(AUTH, "RoleAdd", RequestKind.ROLE_ADD)
-        self._unary(AUTH, "RoleGet", auth.role_get)
-        self._unary(AUTH, "RoleList", auth.role_list)
-        self._logged(AUTH, "RoleDelete", RequestKind.ROLE_DELETE)
-        self._logged(AUTH, "RoleGrantPermission", RequestKind.ROLE_GRANT_PERMISSION)
-        self._logged(AUTH, "RoleRevokePermission", RequestKind.ROLE_REVOKE_PERMISSION)
-        self._logged(AUTH, "AuthEnable", RequestKind.AUTH_ENABLE)
-        self._logged(AUTH, "AuthDisable", RequestKind.AUTH_DISABLE)
-        self._unary(AUTH, "AuthStatus", auth.status)
-        self._unary(AUTH, "Authenticate", auth.authenticate, Right.NONE)
+    def _add_auth(self, auth: Auth) -> None:
+        self._add_unary(AUTH, "UserAdd", auth.user_add)
+        self._add_unary(AUTH, "UserGet", auth.user_get)
+        self._add_unary(AUTH, "UserList", auth.user_list)
+        self._add_proposed(AUTH, "UserDelete", RequestKind.USER_DELETE)
+        self._add_unary(AUTH, "UserChangePassword", auth.user_change_password)
+        self._add_proposed(AUTH, "UserGrantRole", RequestKind.USER_GRANT_ROLE)
+        self._add_proposed(AUTH, "UserRevokeRole", RequestKind.USER_REVOKE_ROLE)
+        self._add_proposed(AUTH, "RoleAdd", RequestKind.ROLE_ADD)
+        self._add_unary(AUTH, "RoleGet", auth.role_get)
+        self._add_unary(AUTH, "RoleList", auth.role_list)
+        self._add_proposed(AUTH, "RoleDelete", RequestKind.ROLE_DELETE)
+        self._add_proposed(AUTH, "RoleGrantPermission", RequestKind.ROLE_GRANT_PERMISSION)
+        self._add_proposed(AUTH, "RoleRevokePermission", RequestKind.ROLE_REVOKE_PERMISSION)
+        self._add_proposed(AUTH, "AuthEnable", RequestKind.AUTH_ENABLE)
+        self._add_proposed(AUTH, "AuthDisable", RequestKind.AUTH_DISABLE)
+        self._add_unary(AUTH, "AuthStatus", auth.status)
+        self._add_unary(AUTH, "Authenticate", auth.authenticate, Right.NONE)
 
-    def _logged(
-        self, service: str, name: str, kind: RequestKind, right: Right = Right.JUDGED
+    def _add_proposed(
+        self, service: str, name: str, kind: RequestKind, right: Right = Right.OPTIONAL
     ) -> None:
         """Add a method whose requests go into the log as received."""
         request_type, _ = messages_of(service, name)
@@ -179,14 +179,14 @@ class Services:
             request_type.FromString(message)  # raises if it is malformed
             self._member.propose(kind, message, call.done, call)
 
-        self._unary(service, name, handle, right)
+        self._add_unary(service, name, handle, right)
 
-    def _unary(
+    def _add_unary(
         self,
         service: str,
         name: str,
         handler: UnaryHandler,
-        right: Right = Right.JUDGED,
+        right: Right = Right.OPTIONAL,
         *,
         learner: bool = False,
     ) -> None:
@@ -201,7 +201,7 @@ class Services:
         )
         self.unary[method.path] = (method, handler)
 
-    def _stream(
+    def _add_stream(
         self,
         service: str,
         name: str,

@@ -27,33 +27,35 @@ WAIT_SECONDS = 0.05
 class Scheduler(Protocol):
     """Schedules steps of long work."""
 
-    def later(self, seconds: float, go_on: Callable[[], None]) -> None:
-        """Call `go_on` after a delay."""
+    def later(self, seconds: float, callback: Callable[[], None]) -> None:
+        """Call `callback` after a delay."""
 
-    def schedule(self, go_on: Callable[[], None]) -> None:
-        """Call `go_on` in a later pass of the event loop. All long work shares a part of each
+    def schedule(self, callback: Callable[[], None]) -> None:
+        """Call `callback` in a later pass of the event loop. All long work shares a part of each
         pass."""
 
 
-def in_steps(
+def run_in_steps(
     scheduler: Scheduler,
     now: Callable[[], float],
-    gone: Callable[[], bool],
+    cancelled: Callable[[], bool],
     work: Callable[[int], bool],
     done: Callable[[], None],
     *,
     urgent: bool = False,
-    rest: Callable[[], None] | None = None,
+    before_pause: Callable[[], None] | None = None,
     records: int = FIRST_RECORDS,
 ) -> None:
-    """Call `work(records)` until it returns True, then `done()`. Stop early if `gone()` is true.
+    """Call `work(records)` until it returns True, then `done()`. Stop early if `cancelled()` is
+    true.
 
     Args:
         urgent: make no pause between the steps.
-        rest: called at the end of each step but the last, before others can change the state.
+        before_pause: called at the end of each step but the last, before others can change the
+        state.
         records: for the first call of `work`.
     """
-    if gone():
+    if cancelled():
         return
     began = now()
     until = began + STEP_SECONDS
@@ -65,22 +67,22 @@ def in_steps(
             records *= 2
         began = ended
         if ended >= until:
-            if rest is not None:
-                rest()
-            go_on = partial(
-                in_steps,
+            if before_pause is not None:
+                before_pause()
+            callback = partial(
+                run_in_steps,
                 scheduler,
                 now,
-                gone,
+                cancelled,
                 work,
                 done,
                 urgent=urgent,
-                rest=rest,
+                before_pause=before_pause,
                 records=records,
             )
             if urgent:
-                scheduler.schedule(go_on)
+                scheduler.schedule(callback)
             else:
-                scheduler.later(REST_SECONDS, partial(scheduler.schedule, go_on))
+                scheduler.later(REST_SECONDS, partial(scheduler.schedule, callback))
             return
     done()

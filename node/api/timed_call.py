@@ -25,22 +25,22 @@ class TimedCall(Call):
         self._began = connection.member.now()
 
     def reply(self, message: bytes) -> None:
-        self._note()
+        self._record_duration()
         super().reply(message)
 
     def reply_in_parts(self, parts: Sequence[Part]) -> None:
-        self._note()
+        self._record_duration()
         super().reply_in_parts(parts)
 
     def fail(self, grpc_error: GrpcError) -> None:
-        self._note()
+        self._record_duration()
         super().fail(grpc_error)
 
     def abandon(self, status: int) -> None:
-        self._note()
+        self._record_duration()
         super().abandon(status)
 
-    def _note(self) -> None:
+    def _record_duration(self) -> None:
         if not self.over:
             self.method.durations.add(self.connection.member.now() - self._began)
 

@@ -27,11 +27,11 @@ class WatchStream(Stream):
         """Create or cancel a watcher, or request progress."""
         request = rpc.WatchRequest.FromString(message)
         if self._member.machine.auth.enabled and request.HasField("create_request"):
-            authenticate(self._call, lambda found: self._judge(request, found))
+            authenticate(self._call, lambda found: self._authorize(request, found))
         else:
             self._member.watch_request(self._id, request)
 
-    def _judge(self, request: rpc.WatchRequest, found: Credential | Refusal | None) -> None:
+    def _authorize(self, request: rpc.WatchRequest, found: Credential | Refusal | None) -> None:
         """Create a watcher if its client may read the keys now. Later changes of permissions do not
         end it. A refused watcher does not end the stream."""
         if self._call.over:
@@ -44,7 +44,7 @@ class WatchStream(Stream):
         if refusal is None or create.start_revision < 0:  # etcd checks the revision first
             self._member.watch_request(self._id, request)
         else:
-            self._member.reject_watch(self._id, go_text(error_of(refusal)))
+            self._member.reject_watch(self._id, format_like_go(error_of(refusal)))
 
     def pause(self) -> None:
         """The client does not read: its watchers catch up later."""
@@ -57,7 +57,7 @@ class WatchStream(Stream):
         self._member.close_watch(self._id)
 
 
-def go_text(grpc_error: GrpcError) -> str:
+def format_like_go(grpc_error: GrpcError) -> str:
     """An error as Go's clients print it. etcd uses this text as the reason for a cancelled
     watcher."""
     code = "".join(word.capitalize() for word in grpc_error.status.name.split("_"))

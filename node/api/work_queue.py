@@ -1,4 +1,4 @@
-"""A queue of short pieces of work that share a part of each pass of the event loop.
+"""A queue of short steps of work, with a time budget for each pass of the event loop.
 
 Clients may request hundreds of them at once. Done in one pass, they would delay heartbeats, and the
 leader would be replaced. Work that exceeds the time of a pass continues in the next one, in order
@@ -14,7 +14,7 @@ Step = Callable[[], None]
 
 
 class WorkQueue:
-    """Steps that have `seconds` of each pass."""
+    """Runs steps in order, for at most `seconds` in each pass."""
 
     def __init__(
         self, seconds: float, now: Callable[[], float], soon: Callable[[Step], object]
@@ -23,31 +23,30 @@ class WorkQueue:
         self._seconds = seconds
         self._now = now
         self._soon = soon
-        self._line: deque[Step] = deque()
-        self._due = False
-        """A pass is scheduled."""
+        self._steps: deque[Step] = deque()
+        self._pass_scheduled = False
 
     def __len__(self) -> int:
-        return len(self._line)
+        return len(self._steps)
 
     def queue(self, step: Step) -> None:
         """Add a step. It runs in the next pass at the earliest."""
-        self._line.append(step)
+        self._steps.append(step)
         self._schedule_pass()
 
     def _schedule_pass(self) -> None:
-        if not self._due:
-            self._due = True
-            self._soon(self._pass)
+        if not self._pass_scheduled:
+            self._pass_scheduled = True
+            self._soon(self._run_pass)
 
-    def _pass(self) -> None:
+    def _run_pass(self) -> None:
         """Run steps until the time is up. The first step always runs, however slow it is."""
-        self._due = False
-        if not self._line:
+        self._pass_scheduled = False
+        if not self._steps:
             return
         until = self._now() + self._seconds
-        step = self._line.popleft()
+        step = self._steps.popleft()
         self._schedule_pass()  # first, because a step may raise
         step()
-        while self._line and self._now() < until:
-            self._line.popleft()()
+        while self._steps and self._now() < until:
+            self._steps.popleft()()

@@ -1,9 +1,10 @@
 """Injects etcd's usual errors into the answers to writes (`conclave link --answer`).
 
-    lost                 the write is applied, and the client hears "request timed out"
+    lost                 the write is applied, and the client gets "request timed out"
     no-leader, …         the write is refused, and nothing is applied
 
-The handlers of writes are replaced only while there is such a fault, so others pay nothing.
+The handlers of writes are replaced only while there is such a fault, so that other writes are not
+slowed.
 """
 
 from __future__ import annotations
@@ -44,7 +45,7 @@ class WrongAnswers:
         self._links = ClientLinks(member, hit, answers=True)
         self._hit = hit
         self._table = services.unary
-        self._usual = {path: services.unary[path] for path in WRITES}
+        self._original_handlers = {path: services.unary[path] for path in WRITES}
         self._tickets: dict[str, Tickets] = {}
 
     def update(self, active: FaultSet) -> None:
@@ -56,7 +57,7 @@ class WrongAnswers:
         for name in counts.keys() - self._tickets.keys():
             self._tickets[name] = Tickets(name, counts[name])
         impaired = self._links.update(active)
-        for path, (method, handler) in self._usual.items():
+        for path, (method, handler) in self._original_handlers.items():
             self._table[path] = method, partial(self._handle, handler) if impaired else handler
 
     def _handle(self, handler: UnaryHandler, call: Call, message: bytes) -> None:
@@ -66,7 +67,7 @@ class WrongAnswers:
             if fault.answer != "lost":
                 call.fail(ERRORS[fault.answer])
                 return
-            call.connection = cast(ClientConnection, _LosingConnection(call.connection))
+            call.connection = cast(ClientConnection, _AnswerDroppingConnection(call.connection))
         handler(call, message)
 
     def _fault_of(self, call: Call, message: bytes) -> LinkFault | None:
@@ -77,7 +78,7 @@ class WrongAnswers:
         return next((fault for fault in faults if self._tickets[fault.tickets].take()), None)
 
 
-class _LosingConnection:
+class _AnswerDroppingConnection:
     """A connection that sends a time-out in place of a response."""
 
     def __init__(self, connection: ClientConnection) -> None:
@@ -87,7 +88,7 @@ class _LosingConnection:
         return getattr(self._connection, name)
 
     @property
-    def grpc(self) -> _LosingConnection:
+    def grpc(self) -> _AnswerDroppingConnection:
         return self
 
     def reply(self, call_id: int, _: object) -> None:
@@ -95,7 +96,7 @@ class _LosingConnection:
 
     def send_parts(self, call: Call, *_: object) -> None:
         self.reply(call.call_id, None)
-        self._connection.touch()
+        self._connection.request_flush()
 
     def finish(self, call_id: int, status: int, text: str) -> None:
         self._connection.grpc.finish(call_id, status, text)

@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping
 
 from msgspec.structs import replace
 
-from conclave.node.api.member import Member, OnFresh, OnLife, OnOutcome, OnTimeToLive, Sink
+from conclave.node.api.member import Member, OnFresh, OnOutcome, OnRenewed, OnTimeToLive, Sink
 from conclave.node.auth.passwords import Passwords
 from conclave.node.auth.tokens import TokenAuthenticator
 from conclave.node.config import Limits, Ticks
@@ -153,7 +153,7 @@ class MemberFacade(Member):
         self._parts.reads.add(done, self.now())
         self._loop.wake()
 
-    def keep_alive(self, lease_id: int, done: OnLife) -> None:
+    def keep_alive(self, lease_id: int, done: OnRenewed) -> None:
         self._parts.lease_requests.ask(
             lease_id, True, lambda life: done(life if isinstance(life, Refusal) else life[0])
         )

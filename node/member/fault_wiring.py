@@ -47,16 +47,16 @@ class ImpairedClientPort(ClientPort):
         self._connections = connections
         self._impaired_at = -inf
 
-    def _new_client(self, listener: ListeningSocket | None = None) -> Protocol:
-        return self._connections.impairable(partial(super()._new_client, listener))()
+    def _create_protocol(self, listener: ListeningSocket | None = None) -> Protocol:
+        return self._connections.impairable(partial(super()._create_protocol, listener))()
 
     def _disconnect_silent(self, now: float) -> None:
         if self._clients_are_heard(now):
             super()._disconnect_silent(now)
 
-    def _keep_alive(self, now: float) -> None:
+    def _check_keep_alives(self, now: float) -> None:
         if self._clients_are_heard(now):
-            super()._keep_alive(now)
+            super()._check_keep_alives(now)
 
     def _clients_are_heard(self, now: float) -> bool:
         if self._connections.impaired:

@@ -1,8 +1,11 @@
-"""Publishes a member's name and URLs to the cluster, and its figures on its status page.
+"""Keeps two descriptions of this member up to date: its entry in the member list, and its status
+page.
 
-The name and URLs are proposed through the log if the roster does not show them. If that fails, the
-next call tries again. The page is written even if nothing has changed: its age shows whether the
-member is paused.
+The member list is replicated (`etcdctl member list`). If it lacks this member's name or URLs, they
+are proposed through the log, again and again until the list shows them.
+
+The status page is shared memory that the supervisor reads: role, term, indexes and latencies. It is
+rewritten even if nothing has changed, because its age shows whether the process is paused.
 
 Source: etcd server/etcdserver/server.go (publishV3).
 """
@@ -26,14 +29,12 @@ from conclave.node.proto import rpc_pb2
 from conclave.transport.mesh.traffic import Via
 
 PAGE_INTERVAL_SECONDS = 0.05
-"""The page is written at most this often, and when there is a new leader."""
-QUIET_INTERVAL_SECONDS = 0.35
-"""The page is written at most this often if nothing has changed."""
+"""Minimum time between two writes of the page. A new term or leader is written at once."""
+UNCHANGED_INTERVAL_SECONDS = 0.35
+"""Minimum time between two writes of the page while nothing changes."""
 
 
 class StatusWriter:
-    """Keeps the roster and the status page up to date."""
-
     def __init__(
         self,
         member: MemberFacade,
@@ -41,48 +42,51 @@ class StatusWriter:
         parts: Parts,
         page: StatusPage,
         spec: MemberSpec,
-        fixed: NodeStatus,
+        constant_status: NodeStatus,
         report: Callable[[str], None],
     ) -> None:
-        """`fixed` has the values that do not change: PID, IDs, start time. `report` receives
-        "published" once there is a leader and the roster shows this member; etcd calls that
-        ready."""
+        """`constant_status` has the fields that never change: PID, IDs, start time.
+
+        `report` is called with "published" once the member list shows this member. At this point,
+        etcd says that it is ready.
+        """
         self._member = member
         self._loop = loop
         self._parts = parts
         self._page = page
         self._spec = spec
         self._peer_urls = spec.peer_urls or (f"unix://{spec.name}",)
-        self._fixed = fixed
+        self._constant_status = constant_status
         self._report = report
         self._publishing = False
-        self._in_roster = False
+        self._reported = False
         self._written_at = 0.0
-        self._written: tuple[object, ...] = (0, 0)
-        """What the page shows of the state: first the term and the leader."""
+        self._written_state: tuple[object, ...] = (0, 0)
+        """(term, leader, role, applied, durable applied) at the last write of the page."""
         self._lateness = Samples()
         self._lateness_p99_ns = 0
-        self._lateness_since = 0.0
+        self._percentiles_at = 0.0
         self._write_times = (0.0, 0.0)
 
     def tick(self, now: float) -> None:
-        """Publish if it is due. Call it at news of the loop."""
+        """Write the page and propose the name, if they are due. Call it when the loop's state may
+        have changed."""
         self._lateness.add(now, self._loop.timers.lateness_seconds)
-        if now - self._lateness_since > 1.0:
-            self._lateness_since = now
+        if now - self._percentiles_at > 1.0:
+            self._percentiles_at = now
             self._lateness_p99_ns = int(self._lateness.percentiles(now)[1] * 1e9)
             self._write_times = self._member.write_times.percentiles(now)
         loop, disk = self._loop, self._parts.disk
         state = loop.term, loop.leader, loop.role, disk.applied, disk.durable_applied
-        quiet = state == self._written
-        interval = QUIET_INTERVAL_SECONDS if quiet else PAGE_INTERVAL_SECONDS
-        if now - self._written_at >= interval or state[:2] != self._written[:2]:
-            self._written_at, self._written = now, state
+        unchanged = state == self._written_state
+        interval = UNCHANGED_INTERVAL_SECONDS if unchanged else PAGE_INTERVAL_SECONDS
+        if now - self._written_at >= interval or state[:2] != self._written_state[:2]:
+            self._written_at, self._written_state = now, state
             self._write_page()
             self._publish_name()
 
     def _publish_name(self) -> None:
-        if self._publishing or not self._loop.leader or self._is_published():
+        if self._publishing or not self._loop.leader or self._check_published():
             return
         self._publishing = True
         spec = self._spec
@@ -93,39 +97,39 @@ class StatusWriter:
             clientURLs=spec.client_urls,
         )
         self._member.propose(
-            RequestKind.MEMBER_PUBLISH, message.SerializeToString(), self._published
+            RequestKind.MEMBER_PUBLISH, message.SerializeToString(), self._on_publish_outcome
         )
 
-    def _is_published(self) -> bool:
-        """Whether the roster shows this member as it is. The first time, report it."""
+    def _check_published(self) -> bool:
+        """Whether the member list has this member's name and URLs. The first True is reported."""
         spec = self._spec
         for record in self._parts.machine.members():
             if record.id != spec.id:
                 continue
             # Peer URLs with a port come from a membership change. Only another one may change them.
-            known = record.peer_urls == self._peer_urls or not record.in_directory
-            if known and (record.name, record.client_urls) == (spec.name, spec.client_urls):
-                if not self._in_roster:
-                    self._in_roster = True
+            peer_urls_ok = record.peer_urls == self._peer_urls or not record.in_directory
+            if peer_urls_ok and (record.name, record.client_urls) == (spec.name, spec.client_urls):
+                if not self._reported:
+                    self._reported = True
                     self._report("published")
                 return True
         return False
 
-    def _published(self, outcome: Answer | Refusal) -> None:
+    def _on_publish_outcome(self, outcome: Answer | Refusal) -> None:
         self._publishing = False
-        self._is_published()
+        self._check_published()
 
     def _write_page(self) -> None:
-        parts, fixed = self._parts, self._fixed
+        parts, constant_status = self._parts, self._constant_status
         core = parts.core.status()
         syncs = parts.disk.sync_figures()
         raised = {alarm.kind for alarm in parts.machine.alarms()}
         self._page.publish(
             NodeStatus(
-                pid=fixed.pid,
-                member_id=fixed.member_id,
-                incarnation=fixed.incarnation,
-                started_at_ns=fixed.started_at_ns,
+                pid=constant_status.pid,
+                member_id=constant_status.member_id,
+                incarnation=constant_status.incarnation,
+                started_at_ns=constant_status.started_at_ns,
                 updated_at_ns=time.monotonic_ns(),
                 role=int(core.role),
                 term=core.term,

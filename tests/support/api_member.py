@@ -23,7 +23,7 @@ import uvloop
 from msgspec.structs import replace
 
 from conclave.node.api.handshake import ServerCertificates
-from conclave.node.api.member import OnFresh, OnLife, OnOutcome, OnTimeToLive, Sink
+from conclave.node.api.member import OnFresh, OnOutcome, OnRenewed, OnTimeToLive, Sink
 from conclave.node.api.server import ClientPort
 from conclave.node.auth.passwords import COST_MIN, Passwords
 from conclave.node.auth.tokens import SimpleTokens, TokenAuthenticator, Tokens
@@ -218,7 +218,7 @@ class ApiMember:
         self._reads.add(done, self.now())
         self.wake()
 
-    def keep_alive(self, lease_id: int, done: OnLife) -> None:
+    def keep_alive(self, lease_id: int, done: OnRenewed) -> None:
         done((self._expiry.renew(lease_id, self.now()) or 0) if self.leader else NoLeader())
 
     def time_to_live(self, lease_id: int, done: OnTimeToLive) -> None:

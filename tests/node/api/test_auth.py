@@ -256,7 +256,7 @@ def test_gateway_takes_its_token_from_a_header(served: ServedMember, guarded: Ap
 
 def test_name_in_a_certificate_is_a_user(served: ServedMember, guarded: ApiClient) -> None:
     """What the connection has verified; a token counts more."""
-    for connection in served.client_port._grpc:
+    for connection in served.client_port._grpc_connections:
         connection.common_name = "alice"
     certified = AuthClient(guarded)
 

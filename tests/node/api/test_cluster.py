@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from conclave.node.api.cluster import are_urls
+from conclave.node.api.cluster import are_valid_urls
 from conclave.node.proto import rpc
 from tests.support.api_client import ApiClient, Failed
 
@@ -78,4 +78,4 @@ def test_refusals_read_as_those_of_etcd(client: ApiClient) -> None:
     ],
 )
 def test_urls_that_etcd_takes(urls: list[str], good: bool) -> None:
-    assert are_urls(urls) is good
+    assert are_valid_urls(urls) is good

@@ -135,7 +135,7 @@ def test_connection_is_let_go_with_its_client(secure: bool, tmp_path: Path) -> N
             (held,) = served.call(
                 lambda: [
                     (ref(each), ref(each.grpc._connection._receiver))
-                    for each in served.client_port._grpc
+                    for each in served.client_port._grpc_connections
                 ]
             )
             client.socket.close()
@@ -206,7 +206,7 @@ def test_reads_that_ran_out_of_time_are_let_go(
         served.call(lambda: served.member.jump(2.0))
         served.wait(lambda number=number: method.handled[DEADLINE] == 10 * number)  # type: ignore[misc]
 
-    connection = max(served.client_port._grpc, key=lambda each: len(each._deferred))
+    connection = max(served.client_port._grpc_connections, key=lambda each: len(each._deferred))
     assert len(connection._deferred) < 50
 
 

@@ -1,5 +1,9 @@
-"""Provokes every error of etcd's table: by requests, compared with a real etcd, and by states of
-this member. `ELSEWHERE` names the tests of the others."""
+"""Checks that a member sends each of etcd's errors with etcd's status code and text.
+
+Errors of invalid requests are compared with a real etcd. Errors of a member's state, such as a lost
+leader, are compared with etcd's table of errors. The last test checks that no error of the table is
+forgotten.
+"""
 
 from __future__ import annotations
 
@@ -24,44 +28,44 @@ from tests.support.provocation import (
 )
 from tests.support.raw_client import RawClient
 
-TABLE = {name: Failed(code, text) for name, code, text in rows()}
+ETCD_ERRORS = {name: Failed(code, text) for name, code, text in rows()}
 WATCH = "/etcdserverpb.Watch/Watch"
-HAS_LEADER = (("hasleader", "true"),)
+REQUIRE_LEADER = (("hasleader", "true"),)
 CREATE = rpc.WatchRequest(create_request=rpc.WatchCreateRequest(key=b"k")).SerializeToString()
 
-ELSEWHERE = {
+TESTED_ELSEWHERE = {
     # With authentication on: test_auth_errors.py, tests/node/machine.
     "AuthFailed",
     "AuthOldRevision",
     "InvalidAuthMgmt",
     "InvalidAuthToken",
     "PermissionDenied",
-    # Of members among each other: tests/node/requests.
+    # Between members: tests/node/requests.
     "MemberNotEnoughStarted",
     "TimeoutDueToLeaderFail",
     "Unhealthy",
-    # Downgrades that were announced: tests/node/api/test_downgrade.py.
+    # During a downgrade: tests/node/api/test_downgrade.py.
     "DowngradeInProcess",
-    # Of membership changes: tests/node/api/test_cluster.py, tests/node/requests.
+    # Membership changes: tests/node/api/test_cluster.py, tests/node/requests.
     "LearnerNotReady",
     "MemberNotLearner",
     "PeerURLExist",
     "TooManyLearners",
-    # Of a follower that is to transfer leadership: tests/e2e/test_failover.py.
+    # MoveLeader sent to a follower: tests/e2e/test_failover.py.
     "NotLeader",
 }
 NEVER_SENT = {
-    "Canceled",  # to a client that has gone
-    "ClusterIDMismatch",  # etcd: by the peer port
-    "ClusterVersionUnavailable",  # etcd: before the first leader has set one
-    "InvalidClientAPIVersion",  # etcd: by no server
-    "LeaderChanged",  # here the request is made again
-    "MemberExist",  # ids are drawn here
-    "NoInflightDowngrade",  # etcd: up to 3.5; since then there is nothing to cancel, which is fine
-    "NotCapable",  # etcd: while older members are about
-    "TimeoutDueToConnectionLost",  # here a timeout is a timeout
+    "Canceled",  # the client has already disconnected
+    "ClusterIDMismatch",  # etcd sends it on the peer port only
+    "ClusterVersionUnavailable",  # etcd sends it before the first leader sets a version
+    "InvalidClientAPIVersion",  # etcd's server never sends it either
+    "LeaderChanged",  # conclave proposes the request again
+    "MemberExist",  # conclave chooses random member IDs
+    "NoInflightDowngrade",  # since etcd 3.6, cancelling no downgrade succeeds
+    "NotCapable",  # etcd sends it in a cluster with older members
+    "TimeoutDueToConnectionLost",  # conclave sends Timeout for this and the next
     "TimeoutWaitAppliedIndex",
-    "WatchCanceled",  # etcd: by its proxy
+    "WatchCanceled",  # only etcd's proxy sends it
 }
 
 
@@ -69,76 +73,76 @@ NEVER_SENT = {
 def test_request_is_refused_as_by_etcd(
     served: ServedMember, client: ApiClient, etcd: EtcdProcess, provocation: Provocation
 ) -> None:
-    with ApiClient(etcd.address) as theirs:
-        refused = provocation.provoke(theirs)
+    with ApiClient(etcd.address) as etcd_client:
+        refused = provocation.provoke(etcd_client)
     if not provocation.newer:
-        assert refused == TABLE[provocation.error]
+        assert refused == ETCD_ERRORS[provocation.error]
 
     ours = provocation.provoke(client)
 
     if provocation.path in served.client_port.services.unary:
-        assert ours == TABLE[provocation.error]
+        assert ours == ETCD_ERRORS[provocation.error]
     else:
         service, method = provocation.path.removeprefix("/").split("/")
         assert ours == Failed(12, f"unknown method {method} for service {service}")
 
 
-# States of affairs, here.
+# Errors that depend on the member's state. Each scenario sets one up and returns the error.
 
-State = Callable[[], Failed]
+Scenario = Callable[[ApiClient, ServedMember], Failed]
 
 
-def leaderless(client: ApiClient, served: ServedMember) -> Failed:
+def put_requiring_a_leader(client: ApiClient, served: ServedMember) -> Failed:
     served.call(served.member.lose_leader)
     path, request = put()
-    answer = client.raw(path, request.SerializeToString(), metadata=HAS_LEADER)
+    answer = client.raw(path, request.SerializeToString(), metadata=REQUIRE_LEADER)
     assert isinstance(answer, Failed)
     return answer
 
 
-def leaderless_stream(client: ApiClient, served: ServedMember) -> Failed:
-    call = client.stream(WATCH, [CREATE], metadata=HAS_LEADER)
+def watch_requiring_a_leader(client: ApiClient, served: ServedMember) -> Failed:
+    call = client.stream(WATCH, [CREATE], metadata=REQUIRE_LEADER)
     next(call)
     served.call(served.member.lose_leader)
-    return ended(call)
+    return error_of_stream(call)
 
 
-def ended(call: object) -> Failed:
-    """How a stream ends."""
+def error_of_stream(call: object) -> Failed:
+    """Read a stream to its end, and return the error that ends it."""
     with pytest.raises(Exception) as caught:  # noqa: PT011 - grpcio's errors are its calls
         for _ in call:  # type: ignore[attr-defined]
             pass
     return failure(caught.value)
 
 
-def without_quorum(client: ApiClient, served: ServedMember) -> Failed:
+def put_without_a_leader(client: ApiClient, served: ServedMember) -> Failed:
     served.call(served.member.lose_leader)
     path, request = put()
     return client.refused(path, request)
 
 
-def unread(client: ApiClient, served: ServedMember) -> Failed:
+def read_without_a_leader(client: ApiClient, served: ServedMember) -> Failed:
     served.call(served.member.lose_leader)
     path, request = read()
     return client.refused(path, request)
 
 
-def learner_watches(client: ApiClient, served: ServedMember) -> Failed:
+def watch_on_a_learner(client: ApiClient, served: ServedMember) -> Failed:
     served.member.is_learner = True
-    return ended(client.stream(WATCH, [CREATE]))
+    return error_of_stream(client.stream(WATCH, [CREATE]))
 
 
-def stopping(client: ApiClient, served: ServedMember) -> Failed:
+def watch_during_shutdown(client: ApiClient, served: ServedMember) -> Failed:
     call = client.stream(WATCH, [CREATE])
     next(call)
     closing = served.begin_close(5.0)
-    found = ended(call)
+    found = error_of_stream(call)
     client.channel.close()
     closing.result(10)
     return found
 
 
-def crowded(client: ApiClient, served: ServedMember) -> Failed:
+def put_with_full_queue(client: ApiClient, served: ServedMember) -> Failed:
     served.member.hold = True
     path, request = put()
     message = request.SerializeToString()
@@ -149,7 +153,7 @@ def crowded(client: ApiClient, served: ServedMember) -> Failed:
     return answer
 
 
-def impatient(client: ApiClient, served: ServedMember) -> Failed:
+def txn_past_its_deadline(client: ApiClient, served: ServedMember) -> Failed:
     served.member.hold = True
     with RawClient(served.port) as raw:
         path, request = txn(rpc.RequestOp(request_put=rpc.PutRequest(key=b"k")))
@@ -159,31 +163,29 @@ def impatient(client: ApiClient, served: ServedMember) -> Failed:
     return Failed(end.status, end.text)
 
 
-BROUGHT_ABOUT: list[tuple[str, Callable[[ApiClient, ServedMember], Failed]]] = [
-    ("NoLeader", leaderless),
-    ("NoLeader", leaderless_stream),
-    ("Timeout", without_quorum),
-    ("Timeout", unread),
-    ("NotSupportedForLearner", learner_watches),
-    ("Stopped", stopping),
-    ("RequestTooManyRequests", crowded),
-    ("DeadlineExceeded", impatient),
+SCENARIOS: list[tuple[str, Scenario]] = [
+    ("NoLeader", put_requiring_a_leader),
+    ("NoLeader", watch_requiring_a_leader),
+    ("Timeout", put_without_a_leader),
+    ("Timeout", read_without_a_leader),
+    ("NotSupportedForLearner", watch_on_a_learner),
+    ("Stopped", watch_during_shutdown),
+    ("RequestTooManyRequests", put_with_full_queue),
+    ("DeadlineExceeded", txn_past_its_deadline),
 ]
 
 
-@pytest.mark.parametrize(("name", "bring_about"), BROUGHT_ABOUT)
-def test_state_is_reported_with_etcds_error(
-    name: str, bring_about: Callable[[ApiClient, ServedMember], Failed]
-) -> None:
+@pytest.mark.parametrize(("name", "scenario"), SCENARIOS)
+def test_member_state_gives_etcds_error(name: str, scenario: Scenario) -> None:
     seconds = 0.2 if name == "Timeout" else 30.0
     member = ApiMember(Limits(pending_proposals_max=1), timeout_seconds=seconds)
     with ServedMember(member) as served, ApiClient(served.address) as client:
-        assert bring_about(client, served) == TABLE[name]
+        assert scenario(client, served) == ETCD_ERRORS[name]
 
 
-def test_every_row_is_brought_about_or_said_not_to_be() -> None:
+def test_every_error_is_tested_or_listed_as_never_sent() -> None:
     provoked = {provocation.error for provocation in (*OF_REQUESTS, *OF_AUTH)}
-    brought_about = {name for name, _ in BROUGHT_ABOUT}
+    in_scenarios = {name for name, _ in SCENARIOS}
 
-    assert provoked | brought_about | ELSEWHERE | NEVER_SENT == set(TABLE)
-    assert not NEVER_SENT & (provoked | brought_about | ELSEWHERE)
+    assert provoked | in_scenarios | TESTED_ELSEWHERE | NEVER_SENT == set(ETCD_ERRORS)
+    assert not NEVER_SENT & (provoked | in_scenarios | TESTED_ELSEWHERE)

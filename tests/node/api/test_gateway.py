@@ -14,7 +14,7 @@ from typing import Any
 
 import pytest
 
-from conclave.node.api.gateway import Exchange
+from conclave.node.api.gateway import GatewayConnection
 from conclave.node.api.json_message import DEPTH_MAX, BadRequest, document_of, documents, fill
 from conclave.node.api.route import ROUTES
 from conclave.node.api.service import messages_of
@@ -247,7 +247,7 @@ def test_long_answer_is_let_go(served: ServedMember) -> None:
     try:
         for _ in range(5):
             ask(served.address, "/v3/kv/range", json.dumps({"key": b64("k")}))
-        left = [each for each in gc.get_objects() if isinstance(each, Future | Exchange)]
+        left = [each for each in gc.get_objects() if isinstance(each, Future | GatewayConnection)]
     finally:
         gc.enable()
 

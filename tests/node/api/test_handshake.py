@@ -11,7 +11,7 @@ import pytest
 from conclave.node.api.handshake import (
     HANDSHAKE_SECONDS,
     LOG_SECONDS,
-    LOOK_SECONDS,
+    RELOAD_CHECK_SECONDS,
     HandshakeQueue,
     RefusedClients,
 )
@@ -131,7 +131,7 @@ def test_changed_certificates_serve_the_next_client(time: Time, tmp_path: Path) 
     os.replace(new.cert, old.cert)
     os.replace(new.key, old.key)
     at_once = certificates.context()
-    time.now += LOOK_SECONDS
+    time.now += RELOAD_CHECK_SECONDS
 
     assert at_once is before
     assert certificates.context() is not before
@@ -143,9 +143,9 @@ def test_certificates_that_become_unusable_change_nothing(time: Time, tmp_path: 
     certificates = PortPapers(files.server_files(), lambda: time.now, time.log)
     before = certificates.context()
     files.key.unlink()
-    time.now += LOOK_SECONDS
+    time.now += RELOAD_CHECK_SECONDS
     after = certificates.context()
-    time.now += LOOK_SECONDS
+    time.now += RELOAD_CHECK_SECONDS
     certificates.context()
 
     assert after is before

@@ -174,7 +174,7 @@ def pages(events: Iterable[object]) -> list[rpc.RangeResponse]:
 
 def streams(served: ServedMember) -> list[Any]:
     """The streams that are open; to be called in the loop's thread."""
-    connections = served.client_port._grpc
+    connections = served.client_port._grpc_connections
     return [call for connection in connections for call in connection._streams.values()]
 
 

@@ -1,4 +1,4 @@
-"""The client port with certificates, as real clients find it."""
+"""TLS on a member's client port, with real clients: grpcio, etcdctl, curl and openssl."""
 
 from __future__ import annotations
 
@@ -40,14 +40,14 @@ def certificates(tmp_path_factory: pytest.TempPathFactory) -> ServerCertificates
 
 
 @pytest.fixture
-def secure(certificates: ServerCertificates) -> Iterator[ServedMember]:
-    """A member that shows a certificate and asks for none."""
+def tls_member(certificates: ServerCertificates) -> Iterator[ServedMember]:
+    """A member with a certificate that requires none from its clients."""
     with ServedMember(ApiMember(), tls=certificates.server_files()) as served:
         yield served
 
 
 @pytest.fixture
-def strict(certificates: ServerCertificates) -> Iterator[ServedMember]:
+def mtls_member(certificates: ServerCertificates) -> Iterator[ServedMember]:
     """A member that requires client certificates."""
     with ServedMember(ApiMember(), tls=certificates.server_files(client_cert_auth=True)) as served:
         yield served
@@ -56,39 +56,41 @@ def strict(certificates: ServerCertificates) -> Iterator[ServedMember]:
 def curl(
     certificates: ServerCertificates, served: ServedMember, path: str, *options: str
 ) -> tuple[str, str]:
-    """Body and HTTP version that curl gets; it fails the test if it gets none."""
+    """Run curl, which must succeed. Returns the body and the HTTP version."""
     if shutil.which("curl") is None:
         pytest.skip("curl is not installed")
-    told = ["curl", "-sS", "--cacert", str(certificates.ca), "-w", "\n%{http_version}"]
+    command = ["curl", "-sS", "--cacert", str(certificates.ca), "-w", "\n%{http_version}"]
     url = f"https://127.0.0.1:{served.port}{path}"
-    done = subprocess.run([*told, *options, url], capture_output=True, text=True, timeout=60)
+    done = subprocess.run([*command, *options, url], capture_output=True, text=True, timeout=60)
     assert done.returncode == 0, done.stderr
     body, _, version = done.stdout.rpartition("\n")
     return body, version
 
 
-def causes(served: ServedMember) -> dict[str, int]:
-    """Why clients were sent away so far."""
-    return served.call(lambda: dict(served.client_port.refusals.causes))
+def refusal_counts(served: ServedMember) -> dict[str, int]:
+    """The number of refused clients by cause."""
+    return served.call(lambda: dict(served.client_port.refusals.refusal_counts))
 
 
-def cut_off(connection: socket.socket) -> bytes:
-    """All that the server says before it closes, in whatever way."""
-    said = b""
+def read_until_closed(connection: socket.socket) -> bytes:
+    """All bytes that the server sends before it closes or resets the connection."""
+    data = b""
     try:
         while piece := connection.recv(4096):
-            said += piece
+            data += piece
     except ConnectionResetError:
         pass
-    return said
+    return data
 
 
 # Real clients.
 
 
-def test_grpcio_calls_and_watches(secure: ServedMember, certificates: ServerCertificates) -> None:
+def test_grpcio_calls_and_watches(
+    tls_member: ServedMember, certificates: ServerCertificates
+) -> None:
     tls = certificates.client_files(shown=False)
-    with ApiClient(f"localhost:{secure.port}", tls) as client:
+    with ApiClient(f"localhost:{tls_member.port}", tls) as client:
         client.put(b"k", bytes(1_000_000))
         found = client.get(b"k")
 
@@ -98,11 +100,11 @@ def test_grpcio_calls_and_watches(secure: ServedMember, certificates: ServerCert
 @pytest.mark.parametrize("host", ["127.0.0.1", "localhost"])
 @pytest.mark.parametrize("trusted", ["ca", "cert"])
 def test_etcdctl_puts_and_gets(
-    strict: ServedMember, certificates: ServerCertificates, host: str, trusted: str
+    mtls_member: ServedMember, certificates: ServerCertificates, host: str, trusted: str
 ) -> None:
     shown = certificates.client_files()
-    etcdctl = Etcdctl([f"https://{host}:{strict.port}"])
-    cacert = str(getattr(certificates, trusted))  # the certificate itself will do
+    etcdctl = Etcdctl([f"https://{host}:{mtls_member.port}"])
+    cacert = str(getattr(certificates, trusted))  # the server's own certificate is enough
     options = ["--cacert", cacert, "--cert", shown.cert, "--key", shown.key]
 
     assert etcdctl.done(*options, "put", "k", "v") == "OK\n"
@@ -110,84 +112,90 @@ def test_etcdctl_puts_and_gets(
 
 
 @pytest.mark.parametrize("options", [[], ["--http1.1"], ["--http2"]])
-def test_curl_is_served_as_it_comes(
-    secure: ServedMember, certificates: ServerCertificates, options: list[str]
+def test_curl_gets_http_1_1_with_any_version_option(
+    tls_member: ServedMember, certificates: ServerCertificates, options: list[str]
 ) -> None:
-    body, version = curl(certificates, secure, "/version", *options)
+    body, version = curl(certificates, tls_member, "/version", *options)
 
     assert json.loads(body)["etcdserver"]
     assert version == "1.1"
 
 
-def test_http_2_carries_grpc_only(secure: ServedMember, certificates: ServerCertificates) -> None:
+def test_http_2_carries_grpc_only(
+    tls_member: ServedMember, certificates: ServerCertificates
+) -> None:
     options = ("--http2-prior-knowledge", "--no-alpn", "-o", "/dev/null")
     status, version = curl(
-        certificates, secure, "/version", *options, "-w", "%{http_code}\n%{http_version}"
+        certificates, tls_member, "/version", *options, "-w", "%{http_code}\n%{http_version}"
     )
 
     assert (status, version) == ("415", "2")
 
 
-def test_gateway_is_served(secure: ServedMember, certificates: ServerCertificates) -> None:
+def test_gateway_is_served(tls_member: ServedMember, certificates: ServerCertificates) -> None:
     body, _ = curl(
-        certificates, secure, "/v3/kv/put", "--http1.1", "-d", '{"key":"aw==","value":"dg=="}'
+        certificates, tls_member, "/v3/kv/put", "--http1.1", "-d", '{"key":"aw==","value":"dg=="}'
     )
 
     assert json.loads(body)["header"]["revision"] == "2"
 
 
 @pytest.mark.skipif(shutil.which("openssl") is None, reason="openssl is not installed")
-def test_renegotiation_is_refused(secure: ServedMember, certificates: ServerCertificates) -> None:
+def test_renegotiation_is_refused(
+    tls_member: ServedMember, certificates: ServerCertificates
+) -> None:
     command = ["openssl", "s_client", "-tls1_2", "-CAfile", str(certificates.ca)]
     done = subprocess.run(
-        [*command, "-connect", f"127.0.0.1:{secure.port}"],
+        [*command, "-connect", f"127.0.0.1:{tls_member.port}"],
         input="R\nR\n",
         capture_output=True,
         text=True,
         timeout=30,
     )
 
-    assert "Secure Renegotiation IS supported" in done.stdout  # it could, if we would
+    assert "Secure Renegotiation IS supported" in done.stdout  # so the refusal is ours
     assert "no renegotiation" in done.stderr
 
 
-# Who may come in.
+# Admission of clients.
 
 
 def test_client_without_certificate_is_refused(
-    strict: ServedMember, certificates: ServerCertificates
+    mtls_member: ServedMember, certificates: ServerCertificates
 ) -> None:
-    with ApiClient(f"localhost:{strict.port}", certificates.client_files(shown=False)) as client:
+    with ApiClient(
+        f"localhost:{mtls_member.port}", certificates.client_files(shown=False)
+    ) as client:
         answer = client.raw(RANGE, READ)
 
     assert isinstance(answer, Failed)
     assert answer.code == UNAVAILABLE
-    assert set(causes(strict)) == {NO_CERTIFICATE}
-    event, facts = strict.said[0]
+    assert set(refusal_counts(mtls_member)) == {NO_CERTIFICATE}
+    event, facts = mtls_member.said[0]
     assert (event, facts["cause"]) == ("client.refused", repr(NO_CERTIFICATE))
 
 
 def test_expired_client_certificate_is_refused(
-    strict: ServedMember, certificates: ServerCertificates, tmp_path: Path
+    mtls_member: ServedMember, certificates: ServerCertificates, tmp_path: Path
 ) -> None:
     old = ServerCertificates(tmp_path / "old", expired=True).client_files()
     context = client_context(certificates.client_files(shown=False))
     context.load_cert_chain(old.cert, old.key)
     # With TLS 1.3 the client is done before the server has seen its certificate.
-    with RawClient(strict.port, tls=context) as client, pytest.raises(ssl.SSLError):
+    with RawClient(mtls_member.port, tls=context) as client, pytest.raises(ssl.SSLError):
         client.wait(bool)
 
-    assert causes(strict) == {BAD_CERTIFICATE: 1}
+    assert refusal_counts(mtls_member) == {BAD_CERTIFICATE: 1}
 
 
-@pytest.mark.parametrize("said", [b"GET / HTTP/1.1\r\nhost: x\r\n\r\n", b"PRI * HTTP/2.0\r\n\r\n"])
-def test_plain_text_is_closed_and_counted(secure: ServedMember, said: bytes) -> None:
-    with socket.create_connection(("127.0.0.1", secure.port), timeout=10) as connection:
-        connection.sendall(said)
+@pytest.mark.parametrize("data", [b"GET / HTTP/1.1\r\nhost: x\r\n\r\n", b"PRI * HTTP/2.0\r\n\r\n"])
+def test_plain_text_is_closed_and_counted(tls_member: ServedMember, data: bytes) -> None:
+    with socket.create_connection(("127.0.0.1", tls_member.port), timeout=10) as connection:
+        connection.sendall(data)
 
-        assert b"HTTP" not in cut_off(connection)
-    assert causes(secure) == {NOT_TLS: 1}
-    secure.wait(lambda: secure.client_port.connections == 0)
+        assert b"HTTP" not in read_until_closed(connection)
+    assert refusal_counts(tls_member) == {NOT_TLS: 1}
+    tls_member.wait(lambda: tls_member.client_port.connections == 0)
 
 
 def test_tls_on_a_plain_port_is_closed_and_counted(
@@ -196,7 +204,7 @@ def test_tls_on_a_plain_port_is_closed_and_counted(
     with pytest.raises((ssl.SSLError, ConnectionError)):
         RawClient(served.port, tls=client_context(certificates.client_files()))
 
-    assert causes(served) == {"tls in plain text": 1}
+    assert refusal_counts(served) == {"tls in plain text": 1}
     served.wait(lambda: served.client_port.connections == 0)
 
 
@@ -204,12 +212,12 @@ def test_handshakes_count_as_connections(certificates: ServerCertificates) -> No
     member = ApiMember(Limits(connections_max=1))
     with (
         ServedMember(member, tls=certificates.server_files()) as served,
-        socket.create_connection(("127.0.0.1", served.port), timeout=10) as no_log,
+        socket.create_connection(("127.0.0.1", served.port), timeout=10) as first,
     ):
         served.wait(lambda: served.client_port.connections == 1)
         with socket.create_connection(("127.0.0.1", served.port), timeout=10) as other:
-            assert cut_off(other) == b""
-        no_log.close()
+            assert read_until_closed(other) == b""
+        first.close()
         served.wait(lambda: served.client_port.connections == 0)
         with RawClient(served.port, tls=client_context(certificates.client_files())) as client:
             client.unary(RANGE, READ)
@@ -218,15 +226,15 @@ def test_handshakes_count_as_connections(certificates: ServerCertificates) -> No
         assert served.call(lambda: served.client_port.refused) == 1
 
 
-# Who is there.
+# The client's identity.
 
 
 @pytest.mark.parametrize(
-    ("way", "required", "name"),
+    ("protocol", "required", "name"),
     [("grpc", True, "alice"), ("grpc", False, ""), ("gateway", True, "")],
 )
 def test_common_name_reaches_a_call(
-    certificates: ServerCertificates, way: str, required: bool, name: str
+    certificates: ServerCertificates, protocol: str, required: bool, name: str
 ) -> None:
     files = certificates.server_files(client_cert_auth=required)
     with ServedMember(ApiMember(), tls=files) as served:
@@ -234,12 +242,12 @@ def test_common_name_reaches_a_call(
         method, handler = unary[RANGE]
         found: list[str] = []
 
-        def noting(call: Call, message: bytes) -> None:
+        def recording_handler(call: Call, message: bytes) -> None:
             found.append(call.connection.common_name)
             handler(call, message)
 
-        unary[RANGE] = (method, noting)
-        if way == "grpc":
+        unary[RANGE] = (method, recording_handler)
+        if protocol == "grpc":
             with ApiClient(f"localhost:{served.port}", certificates.client_files()) as client:
                 client.get(b"k")
         else:
@@ -253,7 +261,7 @@ def test_common_name_reaches_a_call(
     assert found == [name]
 
 
-def test_session_that_goes_on_has_the_name_of_before(certificates: ServerCertificates) -> None:
+def test_resumed_session_keeps_the_common_name(certificates: ServerCertificates) -> None:
     files = certificates.server_files(client_cert_auth=True)
     context = client_context(certificates.client_files())
     with ServedMember(ApiMember(), tls=files) as served:
@@ -261,11 +269,11 @@ def test_session_that_goes_on_has_the_name_of_before(certificates: ServerCertifi
         method, handler = unary[RANGE]
         found: list[tuple[str, bool]] = []
 
-        def noting(call: Call, message: bytes) -> None:
+        def recording_handler(call: Call, message: bytes) -> None:
             found.append((call.connection.common_name, bool(resumed)))
             handler(call, message)
 
-        unary[RANGE] = (method, noting)
+        unary[RANGE] = (method, recording_handler)
         resumed = None
         for _ in range(2):
             plain = socket.create_connection(("127.0.0.1", served.port), timeout=10)
@@ -282,7 +290,7 @@ def test_session_that_goes_on_has_the_name_of_before(certificates: ServerCertifi
 # Back pressure.
 
 
-def watched(events: list[ClientEvent]) -> list[int]:
+def event_revisions(events: list[ClientEvent]) -> list[int]:
     """The revisions of the events that a watch delivered."""
     answers = [event.message for event in events if isinstance(event, MessageReceived)]
     responses = [rpc.WatchResponse.FromString(answer) for answer in answers]
@@ -306,24 +314,24 @@ def test_watch_of_a_client_that_does_not_read_is_paused(certificates: ServerCert
         for _ in range(120):
             writer.put(b"k", bytes(100_000))
         served.wait(lambda: bool(served.member.paused))
-        held = served.call(
+        buffered = served.call(
             lambda: max(one.get_write_buffer_size() for one in served.client_port._transports)
         )
-        events = slow.wait(lambda events: len(watched(events)) == 120)
+        events = slow.wait(lambda events: len(event_revisions(events)) == 120)
 
-        assert watched(events) == list(range(2, 122))
-        # The bound, and what one flush may add to it; without a brake it would be 12 MB.
-        assert held < 4 << 20
+        assert event_revisions(events) == list(range(2, 122))
+        # The bound, and what one flush may add to it; without backpressure it would be 12 MB.
+        assert buffered < 4 << 20
         served.wait(lambda: not served.member.paused)
 
 
-def test_gateway_and_a_certificate_that_names_a_user(
-    strict: ServedMember, certificates: ServerCertificates
+def test_gateway_refuses_a_common_name_once_auth_is_enabled(
+    mtls_member: ServedMember, certificates: ServerCertificates
 ) -> None:
     def ask(path: str, body: str) -> tuple[int, str]:
         tls = client_context(certificates.client_files())
         tls.set_alpn_protocols(["http/1.1"])
-        connection = http.client.HTTPSConnection("127.0.0.1", strict.port, context=tls)
+        connection = http.client.HTTPSConnection("127.0.0.1", mtls_member.port, context=tls)
         with closing(connection):
             connection.request("POST" if body else "GET", path, body)
             response = connection.getresponse()
@@ -331,7 +339,7 @@ def test_gateway_and_a_certificate_that_names_a_user(
 
     assert ask("/v3/kv/range", '{"key":"aw=="}')[0] == 200
 
-    with ApiClient(f"localhost:{strict.port}", certificates.client_files()) as client:
+    with ApiClient(f"localhost:{mtls_member.port}", certificates.client_files()) as client:
         make_users(client)
         enable(client)
 

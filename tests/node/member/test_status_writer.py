@@ -13,7 +13,7 @@ from conclave.node.machine.envelope import RequestKind
 from conclave.node.machine.errors import Refusal
 from conclave.node.member.status_writer import (
     PAGE_INTERVAL_SECONDS,
-    QUIET_INTERVAL_SECONDS,
+    UNCHANGED_INTERVAL_SECONDS,
     StatusWriter,
 )
 from conclave.node.metrics.status_page import NodeStatus, StatusPage, StatusPageReader, create_page
@@ -139,7 +139,7 @@ def test_page_shows_the_member(page: Path, reader: StatusPageReader) -> None:
 
 
 @pytest.mark.parametrize(
-    ("busy", "seconds"), [(True, PAGE_INTERVAL_SECONDS), (False, QUIET_INTERVAL_SECONDS)]
+    ("busy", "seconds"), [(True, PAGE_INTERVAL_SECONDS), (False, UNCHANGED_INTERVAL_SECONDS)]
 )
 def test_page_is_written_more_often_while_something_changes(
     page: Path, reader: StatusPageReader, busy: bool, seconds: float
