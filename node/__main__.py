@@ -1,6 +1,6 @@
 """Starts one member, runs it and closes it.
 
-    zygote fork ──► run(config, lifeline_fd, report_fd) ──► live(config, context)
+    zygote fork ──► run(config, lifeline_fd, report_fd) ──► run_until_end(config, context)
       open and verify the store ─► mesh, status page ─► `Parts` ─► loop ─► client port
 
 Exit codes:
@@ -115,7 +115,7 @@ def run(config: NodeConfig, lifeline_fd: int, report_fd: int) -> NoReturn:
     """Run a member in a forked process and exit, so that no code of the parent runs here."""
     code = EXIT_INVARIANT
     try:
-        code = live(
+        code = run_until_end(
             config, ProcessContext(EventLog(2, report_fd, config.log_path), lifeline_fd)
         ).code
     finally:
@@ -123,7 +123,7 @@ def run(config: NodeConfig, lifeline_fd: int, report_fd: int) -> NoReturn:
         os._exit(code)
 
 
-def live(config: NodeConfig, context: ProcessContext) -> End:
+def run_until_end(config: NodeConfig, context: ProcessContext) -> End:
     """Run a member until it stops or fails. Failures are reported with their reason."""
     reporter = context.reporter
     try:

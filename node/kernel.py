@@ -50,7 +50,7 @@ OF_MEMBER: Final = ("memfd_create", "eventfd")
 
 def needed_calls() -> list[tuple[str, bool]]:
     """Try each call in `NEEDED` and return whether it works."""
-    return [(name, _opens(call)) for name, call in NEEDED.items()]
+    return [(name, _can_open(call)) for name, call in NEEDED.items()]
 
 
 def refusal(names: Iterable[str] = tuple(NEEDED)) -> str:
@@ -86,7 +86,7 @@ _given: list[int] = []
 
 
 def given_open_files() -> int:
-    """Return the number of descriptors that this process might open before `raise_open_files`."""
+    """Return the limit of open descriptors as it was before `raise_open_files`."""
     return _given[0] if _given else open_files_max()
 
 
@@ -119,7 +119,7 @@ def name_process(name: str) -> None:
         comm.write(name[:NAME_BYTES_MAX])
 
 
-def _opens(call: Callable[[], int]) -> bool:
+def _can_open(call: Callable[[], int]) -> bool:
     try:
         os.close(call())
     except OSError:

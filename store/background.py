@@ -42,11 +42,11 @@ class Background:
     def __init__(self, path: Path) -> None:
         """`path` is the directory of the database."""
         self._path = path
-        self._known = _threads()
+        self._known = _thread_ids()
         self._new: set[int] = set()
         self._held: dict[str, int] = {}
         self._seen_ns = 0
-        self._over = threading.Event()
+        self._stopped = threading.Event()
         self._thread = threading.Thread(target=self._run, name="store-background", daemon=True)
 
     def start(self) -> None:
@@ -55,7 +55,7 @@ class Background:
 
     def close(self) -> None:
         """End the thread and close all files. Idempotent."""
-        self._over.set()
+        self._stopped.set()
         if self._thread.ident is not None:
             self._thread.join()
         while self._held:
@@ -72,24 +72,24 @@ class Background:
         if changed_ns == self._seen_ns and not self._new:
             return False  # a compaction, for which LevelDB starts its thread, creates files
         self._lower_priority()
-        self._hold(self._newest())
+        self._keep_open(self._newest_files())
         self._seen_ns = final_time(changed_ns)
         return True
 
     def _run(self) -> None:
         interval_s = LOOK_INTERVAL_S
-        while not self._over.wait(interval_s):
+        while not self._stopped.wait(interval_s):
             with suppress(OSError):
                 interval_s = LOOK_INTERVAL_S if self.look() else QUIET_INTERVAL_S
 
-    def _newest(self) -> list[str]:
+    def _newest_files(self) -> list[str]:
         """The newest files, as many as may be open. New files are the ones that are deleted soon:
         all logs, and the tables of the upper levels."""
         most = resource.getrlimit(resource.RLIMIT_NOFILE)[0] // _DESCRIPTORS_SHARE
         names = (name for name in os.listdir(self._path) if name.endswith(_FILES))
         return sorted(names, key=lambda name: (len(name), name))[-most:]  # 999999 before 1000000
 
-    def _hold(self, names: list[str]) -> None:
+    def _keep_open(self, names: list[str]) -> None:
         """Hold exactly these files open. Closes first, to free descriptors."""
         for name in self._held.keys() - set(names):
             os.close(self._held.pop(name))
@@ -104,14 +104,14 @@ class Background:
         A new thread is judged at the second look. By then Python's and ZeroMQ's threads can be
         recognized, and a priority cannot be raised again.
         """
-        new = _threads() - self._known
+        new = _thread_ids() - self._known
         settled = new & self._new
         self._new = new
         own = {thread.native_id for thread in threading.enumerate()} if settled else set()
         for thread in settled:
             self._known.add(thread)
             with suppress(OSError):  # it has ended
-                if thread not in own and not _name(thread).startswith(b"ZMQ"):
+                if thread not in own and not _thread_name(thread).startswith(b"ZMQ"):
                     niceness = os.getpriority(os.PRIO_PROCESS, thread)
                     os.setpriority(os.PRIO_PROCESS, thread, niceness + NICENESS)
 
@@ -124,9 +124,9 @@ def final_time(changed_ns: int) -> int:
     return changed_ns if abs(time.time_ns() - changed_ns) > _FILE_TIME_NS else 0
 
 
-def _threads() -> set[int]:
+def _thread_ids() -> set[int]:
     return {int(thread) for thread in os.listdir("/proc/self/task")}
 
 
-def _name(thread: int) -> bytes:
+def _thread_name(thread: int) -> bytes:
     return Path(f"/proc/self/task/{thread}/comm").read_bytes()

@@ -103,7 +103,7 @@ def open_store(
     directory.acquire()
     try:
         medium = FileMedium(directory)
-        trusted = _trust(
+        trusted = _open_verified(
             medium, cluster_id, member_id, config, first_conf, first_position, first_state
         )
     except BaseException:
@@ -145,7 +145,7 @@ def open_memory_store(
     Raises:
         Quarantined: the data cannot be trusted, by the rules for a data directory.
     """
-    trusted = _trust(engine, cluster_id, member_id, config, first_conf, first_position)
+    trusted = _open_verified(engine, cluster_id, member_id, config, first_conf, first_position)
     image = trusted.image
     writer = SteppedWriter(trusted.committer(), BatchValidator(image, config))
     view = StateView(engine, image.generation)
@@ -154,7 +154,7 @@ def open_memory_store(
 
 
 @dataclass(frozen=True, slots=True)
-class _Trusted(Generic[EngineT]):
+class _Verified(Generic[EngineT]):
     """An open database that has passed all checks."""
 
     engine: EngineT
@@ -168,7 +168,7 @@ class _Trusted(Generic[EngineT]):
         return Committer(self.engine, self.mark, self.image, self.sweep)
 
 
-def _trust(
+def _open_verified(
     medium: Medium[EngineT],
     cluster_id: int,
     member_id: int,
@@ -176,25 +176,25 @@ def _trust(
     first_conf: bytes | None,
     first_position: Position,
     first_state: FirstState | None = None,
-) -> _Trusted[EngineT]:
+) -> _Verified[EngineT]:
     """Open or create the database on the medium, and verify it. See `open_store` for the errors."""
-    mark = _mark_of(medium, member_id, first_conf)
-    engine = _engine_of(
+    mark = _open_mark(medium, member_id, first_conf)
+    engine = _open_engine(
         medium, mark, cluster_id, member_id, config, first_conf, first_position, first_state
     )
     try:
         with _quarantined_if_damaged(engine):
             log = DurableLog(engine)
             image = log.load(config.tail_bytes_max)
-            _compare(image, mark.figures, cluster_id, member_id)
+            _check_against_mark(image, mark.figures, cluster_id, member_id)
             floor = Floor(image.boundary, image.swept)
             sweep = Sweep(engine, floor, image.generation, config)
         with _failed_if_refused(medium.mark_name):
-            _catch_up(mark, image)
+            _update_mark(mark, image)
     except BaseException:
         engine.close()
         raise
-    return _Trusted(engine, mark, log, image, sweep)
+    return _Verified(engine, mark, log, image, sweep)
 
 
 def first_records(meta: Meta, conf: bytes, position: Position = BEGINNING) -> list[Operation]:
@@ -212,7 +212,7 @@ def first_records(meta: Meta, conf: bytes, position: Position = BEGINNING) -> li
     ]
 
 
-def _mark_of(medium: Medium[Engine], member_id: int, first_conf: bytes | None) -> Mark:
+def _open_mark(medium: Medium[Engine], member_id: int, first_conf: bytes | None) -> Mark:
     """Open the mark. Create it only if there is no database either."""
     with _failed_if_refused(medium.mark_name):
         try:
@@ -227,7 +227,7 @@ def _mark_of(medium: Medium[Engine], member_id: int, first_conf: bytes | None) -
         return medium.create_mark(member_id)
 
 
-def _engine_of(
+def _open_engine(
     medium: Medium[EngineT],
     mark: Mark,
     cluster_id: int,
@@ -244,7 +244,7 @@ def _engine_of(
         meta = Meta(figures.uuid, cluster_id, member_id)
         engine = medium.create_engine(config, first_records(meta, first_conf, first_position))
         if first_state is not None:
-            _fill(engine, first_state)
+            _write_initial_state(engine, first_state)
         return engine
     if not medium.holds_database():
         raise Quarantined(
@@ -254,7 +254,7 @@ def _engine_of(
     return medium.open_engine(config)
 
 
-def _fill(engine: Engine, first_state: FirstState) -> None:
+def _write_initial_state(engine: Engine, first_state: FirstState) -> None:
     """Write the initial state. If this is interrupted, the mark is still at 0 and the next start
     begins again."""
     prefix = record.state_prefix(_FIRST_GENERATION)
@@ -284,7 +284,9 @@ def _quarantined_if_damaged(engine: Engine) -> Iterator[None]:
         raise Quarantined(f"LevelDB cannot read the database: {describe_failure(error)}") from error
 
 
-def _compare(image: LogImage, mark: MarkFigures, cluster_id: int, member_id: int) -> None:
+def _check_against_mark(
+    image: LogImage, mark: MarkFigures, cluster_id: int, member_id: int
+) -> None:
     meta = image.meta
     if (meta.cluster_id, meta.member_id) != (cluster_id, member_id):
         raise Quarantined(
@@ -300,7 +302,7 @@ def _compare(image: LogImage, mark: MarkFigures, cluster_id: int, member_id: int
         )
 
 
-def _catch_up(mark: Mark, image: LogImage) -> None:
+def _update_mark(mark: Mark, image: LogImage) -> None:
     """Bring the mark up to the database, and sync it.
 
     The mark is behind if the process died between sync and mark, or if a power cut reset an

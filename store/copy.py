@@ -1,4 +1,4 @@
-"""Copies the files of a member, and puts a copy in their place.
+"""Copies the files of a member for a saved state, and restores them from it.
 
     suspended member ──copy_member──► copy ──settle──► link_member ──► place_member ──► starts
 
@@ -97,7 +97,7 @@ def place_member(copy: Path, target: Path) -> None:
 
 
 def _link(path: Path, target: Path) -> bool:
-    """Whether the file system can share the file."""
+    """Create a hard link. Returns False if the file system cannot."""
     try:
         os.link(path, target)
     except OSError:

@@ -163,11 +163,11 @@ class DurableLog:
             Damaged: a record is missing, has a wrong checksum, or contradicts another one.
             FormatTooNew: a newer release wrote the data.
         """
-        meta = record.decode_meta(self._single(record.META))
-        head = record.decode_head(self._single(record.HEAD))
-        floor = record.decode_floor(self._single(record.FLOOR))
-        applied, digest = record.decode_applied(self._single(record.APPLIED))
-        conf_index, conf = record.decode_conf(self._single(record.CONF))
+        meta = record.decode_meta(self._require_record(record.META))
+        head = record.decode_head(self._require_record(record.HEAD))
+        floor = record.decode_floor(self._require_record(record.FLOOR))
+        applied, digest = record.decode_applied(self._require_record(record.APPLIED))
+        conf_index, conf = record.decode_conf(self._require_record(record.CONF))
         tail = self._verified_tail(floor.boundary, head.last, tail_bytes_max)
         image = LogImage(
             meta=meta,
@@ -180,14 +180,14 @@ class DurableLog:
             digest=digest,
             conf_index=conf_index,
             conf=conf,
-            generation=record.decode_generation(self._single(record.GENERATION)),
+            generation=record.decode_generation(self._require_record(record.GENERATION)),
             tail=tail,
         )
         _verify_relations(image)
         self._verify_marker(head.write_seq)
         return image
 
-    def _single(self, key: bytes) -> bytes:
+    def _require_record(self, key: bytes) -> bytes:
         value = self._engine.get(key)
         if value is None:
             raise Damaged(f"record {key!r} is missing")

@@ -66,7 +66,7 @@ class Mark:
         """
         slots = _map(path)
         try:
-            self._adopt(slots, path.name)
+            self._load_slots(slots, path.name)
         except Damaged:
             slots.close()
             raise
@@ -108,7 +108,7 @@ class Mark:
         if isinstance(self._slots, mmap.mmap):
             self._slots.close()
 
-    def _adopt(self, slots: mmap.mmap | bytearray, name: str) -> None:
+    def _load_slots(self, slots: mmap.mmap | bytearray, name: str) -> None:
         """Read both slots and continue with the newer one."""
         self._slots = slots
         found = [figures for slot in (0, 1) if (figures := self._read(slot)) is not None]
@@ -131,7 +131,7 @@ class MemoryMark(Mark):
         Raises:
             Damaged: no slot is intact.
         """
-        self._adopt(slots, "the mark")
+        self._load_slots(slots, "the mark")
 
     @staticmethod
     def blank(uuid: bytes, member_id: int) -> bytearray:

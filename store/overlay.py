@@ -56,7 +56,7 @@ class StateView:
         self._arrived: list[Operation] = []
         self._records: Reader
         self._frozen: KeptState | None
-        self._point_at(generation)
+        self._use_generation(generation)
 
     @property
     def generation(self) -> int:
@@ -80,7 +80,7 @@ class StateView:
             value = self._read.get(key, _NOT_STAGED)
             if value is _NOT_STAGED:
                 value = self._records.get(key)
-                self._keep(key, value)
+                self._cache_record(key, value)
         return value
 
     def scan(self, lo: bytes, hi: bytes, *, reverse: bool = False) -> Iterator[tuple[bytes, bytes]]:
@@ -135,18 +135,18 @@ class StateView:
                 gone = effects.keys() - self._staged.keys()
                 for _, newer in sealed:
                     gone -= newer.keys()
-                self._read_again(gone)
+                self._refresh_cache(gone)
                 for key in gone:
                     del self._latest[key]
             else:  # all effects, possibly a hundred thousand
-                self._read_again(self._latest.keys())
+                self._refresh_cache(self._latest.keys())
                 self._latest.clear()
         self._drop_dead_names()
 
     def adopt(self, generation: int) -> None:
         """Show an installed snapshot or long effects, once their batch is durable."""
         check(not self._latest, "effects of the replaced state are not durable yet")
-        self._point_at(generation)
+        self._use_generation(generation)
 
     def kept(self) -> "KeptState":
         """The records of this moment, durable or not. They use disk space until the last reference
@@ -162,13 +162,13 @@ class StateView:
         """The *durable* state at one instant, for sending it to another member."""
         return StateSnapshot(self._engine.snapshot())
 
-    def _read_again(self, durable: Set[bytes]) -> None:
+    def _refresh_cache(self, durable: Set[bytes]) -> None:
         """Update cached records whose newest value has become durable."""
         for key in durable & self._read.keys():
             del self._read[key]
-            self._keep(key, self._latest[key])
+            self._cache_record(key, self._latest[key])
 
-    def _keep(self, key: bytes, value: bytes | None) -> None:
+    def _cache_record(self, key: bytes, value: bytes | None) -> None:
         """Cache a record of the engine. A full cache is emptied, because counting uses would cost
         more than reading the frequent records again."""
         if len(key) + len(value or b"") > READ_BYTES_MAX:
@@ -177,7 +177,7 @@ class StateView:
             self._read.clear()
         self._read[key] = value
 
-    def _point_at(self, generation: int) -> None:
+    def _use_generation(self, generation: int) -> None:
         self._read.clear()
         self._generation = generation
         self._prefix = record.state_prefix(generation)
@@ -288,17 +288,17 @@ class StateSnapshot:
     def __init__(self, snapshot: EngineSnapshot) -> None:
         self._snapshot = snapshot
         # Not the view's generation: an install may be durable before the view has adopted it.
-        generation = record.decode_generation(self._single(record.GENERATION))
+        generation = record.decode_generation(self._require_record(record.GENERATION))
         self._prefix = record.state_prefix(generation)
-        self.position, self.digest = record.decode_applied(self._single(record.APPLIED))
-        self.conf_index, self.conf = record.decode_conf(self._single(record.CONF))
+        self.position, self.digest = record.decode_applied(self._require_record(record.APPLIED))
+        self.conf_index, self.conf = record.decode_conf(self._require_record(record.CONF))
 
     position: Position
     digest: bytes
     conf_index: int
     conf: bytes
 
-    def _single(self, key: bytes) -> bytes:
+    def _require_record(self, key: bytes) -> bytes:
         value = self._snapshot.get(key)
         check(value is not None, "a database without its own records", key)
         return value or b""

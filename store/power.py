@@ -118,12 +118,12 @@ def expect_power_cuts(engine: LevelDBEngine, directory: DataDirectory) -> None:
     engine._db = _RecordedDatabase(engine._db, SyncRecord(directory))
 
 
-def cut_power(path: Path, chance: Random) -> int:
+def cut_power(path: Path, rng: Random) -> int:
     """Remove the data that was not synced when the owner of a database was killed.
 
     Args:
         path: the LevelDB directory. Its owner was killed by SIGKILL and has not been restarted.
-        chance: decides whether a part of the unsynced data survives, and how much.
+        rng: decides whether a part of the unsynced data survives, and how much.
 
     Returns the number of bytes removed. 0 if the last owner recorded nothing.
 
@@ -139,13 +139,13 @@ def cut_power(path: Path, chance: Random) -> int:
         mark, synced = found
         with open(directory.mark_path, "r+b") as file:
             file.write(mark)
-        return sum(_cut(log, synced.get(number, 0), chance) for number, log in _logs(path))
+        return sum(_truncate_log(log, synced.get(number, 0), rng) for number, log in _logs(path))
 
 
-def _cut(log: Path, synced: int, chance: Random) -> int:
+def _truncate_log(log: Path, synced: int, rng: Random) -> int:
     length = log.stat().st_size
     certain = min(synced, length)
-    survives = chance.choice((certain, chance.randint(certain, length)))
+    survives = rng.choice((certain, rng.randint(certain, length)))
     os.truncate(log, survives)
     return length - survives
 

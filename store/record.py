@@ -110,7 +110,7 @@ def marker_key(write_seq: int) -> bytes:
 
 def encode_marker() -> bytes:
     """Value of a group marker. The information is in its key."""
-    return _guard(b"")
+    return _add_checksum(b"")
 
 
 def entry_index(key: bytes) -> int:
@@ -146,16 +146,16 @@ def decode_entry(index: int, value: bytes) -> LogEntry:
 
 
 def encode_meta(meta: Meta) -> bytes:
-    return _guard(_META.pack(FORMAT, meta.uuid, meta.cluster_id, meta.member_id))
+    return _add_checksum(_META.pack(FORMAT, meta.uuid, meta.cluster_id, meta.member_id))
 
 
 def decode_meta(value: bytes) -> Meta:
     """Read the version first: a newer format may have more fields."""
-    body = _unguard(value, "meta")
-    (version,), _ = _split(_VERSION, body, "meta")
+    body = _strip_checksum(value, "meta")
+    (version,), _ = _unpack_prefix(_VERSION, body, "meta")
     if version > FORMAT:
         raise FormatTooNew(version, FORMAT)
-    version, uuid, cluster_id, member_id = _whole(_META, body, "meta")
+    version, uuid, cluster_id, member_id = _unpack_exactly(_META, body, "meta")
     if version != FORMAT:
         raise Damaged(f"record meta has format {version}, which was never written")
     return Meta(uuid, cluster_id, member_id)
@@ -163,65 +163,65 @@ def decode_meta(value: bytes) -> Meta:
 
 def encode_head(head: Head) -> bytes:
     hard, last = head.hard_state, head.last
-    return _guard(
+    return _add_checksum(
         _HEAD.pack(head.write_seq, hard.term, hard.vote, hard.commit, last.index, last.term)
     )
 
 
 def decode_head(value: bytes) -> Head:
-    body = _unguard(value, "head")
-    sequence, term, vote, commit, index, last_term = _whole(_HEAD, body, "head")
+    body = _strip_checksum(value, "head")
+    sequence, term, vote, commit, index, last_term = _unpack_exactly(_HEAD, body, "head")
     return Head(sequence, HardState(term, vote, commit), Position(index, last_term))
 
 
 def encode_floor(floor: Floor) -> bytes:
-    return _guard(_FLOOR.pack(floor.boundary.index, floor.boundary.term, floor.swept))
+    return _add_checksum(_FLOOR.pack(floor.boundary.index, floor.boundary.term, floor.swept))
 
 
 def decode_floor(value: bytes) -> Floor:
-    index, term, swept = _whole(_FLOOR, _unguard(value, "floor"), "floor")
+    index, term, swept = _unpack_exactly(_FLOOR, _strip_checksum(value, "floor"), "floor")
     return Floor(Position(index, term), swept)
 
 
 def encode_applied(position: Position, digest: bytes) -> bytes:
-    return _guard(_POSITION.pack(position.index, position.term) + digest)
+    return _add_checksum(_POSITION.pack(position.index, position.term) + digest)
 
 
 def decode_applied(value: bytes) -> tuple[Position, bytes]:
-    position, digest = _split(_POSITION, _unguard(value, "applied"), "applied")
+    position, digest = _unpack_prefix(_POSITION, _strip_checksum(value, "applied"), "applied")
     return Position(*position), digest
 
 
 def encode_conf(index: int, conf: bytes) -> bytes:
-    return _guard(_INDEX.pack(index) + conf)
+    return _add_checksum(_INDEX.pack(index) + conf)
 
 
 def decode_conf(value: bytes) -> tuple[int, bytes]:
-    (index,), conf = _split(_INDEX, _unguard(value, "conf"), "conf")
+    (index,), conf = _unpack_prefix(_INDEX, _strip_checksum(value, "conf"), "conf")
     return index, conf
 
 
 def encode_generation(generation: int) -> bytes:
-    return _guard(_GENERATION.pack(generation))
+    return _add_checksum(_GENERATION.pack(generation))
 
 
 def decode_generation(value: bytes) -> int:
-    (generation,) = _whole(_GENERATION, _unguard(value, "generation"), "generation")
+    (generation,) = _unpack_exactly(_GENERATION, _strip_checksum(value, "generation"), "generation")
     return int(generation)
 
 
-def _guard(body: bytes) -> bytes:
+def _add_checksum(body: bytes) -> bytes:
     return CRC.pack(crc32(body)) + body
 
 
-def _unguard(value: bytes, what: str) -> bytes:
+def _strip_checksum(value: bytes, what: str) -> bytes:
     body = value[4:]
     if value[:4] != CRC.pack(crc32(body)):
         raise Damaged(f"record {what} fails its checksum")
     return body
 
 
-def _split(layout: Struct, body: bytes, what: str) -> tuple[tuple[Any, ...], bytes]:
+def _unpack_prefix(layout: Struct, body: bytes, what: str) -> tuple[tuple[Any, ...], bytes]:
     """The fields at the front of a body, and the rest.
 
     The length is checked because a correct checksum is not enough: four zero bytes, which a failing
@@ -232,8 +232,8 @@ def _split(layout: Struct, body: bytes, what: str) -> tuple[tuple[Any, ...], byt
     return layout.unpack_from(body), body[layout.size :]
 
 
-def _whole(layout: Struct, body: bytes, what: str) -> tuple[Any, ...]:
-    fields, rest = _split(layout, body, what)
+def _unpack_exactly(layout: Struct, body: bytes, what: str) -> tuple[Any, ...]:
+    fields, rest = _unpack_prefix(layout, body, what)
     if rest:
         raise Damaged(f"record {what} is too long")
     return fields

@@ -80,7 +80,9 @@ class Sweep:
         """Delete entries that exist: after an install, most indices below the boundary may not."""
         boundary = self._floor.boundary
         stop = record.entry_key(boundary.index + 1)
-        operations, more = self._found(record.entry_key(self._floor.swept), stop, records_max)
+        operations, more = self._deletions_in(
+            record.entry_key(self._floor.swept), stop, records_max
+        )
         swept = boundary.index + 1
         if more:
             swept = record.entry_index(operations[-1][0]) + 1
@@ -91,7 +93,7 @@ class Sweep:
     def _sweep_generation(self, records_max: int) -> list[Operation]:
         prefix = self._leftover[0]
         lo = max(self._cursor, prefix)
-        operations, more = self._found(lo, record.after_prefix(prefix), records_max)
+        operations, more = self._deletions_in(lo, record.after_prefix(prefix), records_max)
         if not more:
             # Its last record is deleted in this batch. After that, an install may reuse the
             # generation.
@@ -101,7 +103,7 @@ class Sweep:
             self._cursor = operations[-1][0] + _KEY_AFTER
         return operations
 
-    def _found(self, lo: bytes, hi: bytes, records_max: int) -> tuple[list[Operation], bool]:
+    def _deletions_in(self, lo: bytes, hi: bytes, records_max: int) -> tuple[list[Operation], bool]:
         """Deletions of the records in a range, and whether more records remain."""
         found = self._engine.scan(lo, hi)
         operations: list[Operation] = [(key, None) for key, _ in islice(found, records_max)]

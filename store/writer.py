@@ -174,13 +174,13 @@ class Writer(BatchWriter):
 
     def _run(self) -> None:
         try:
-            while (first := self._next()) is not None:
+            while (first := self._wait_for_batch()) is not None:
                 if not self._write(first):
                     return
         except BaseException as error:
             self._die(error)
 
-    def _next(self) -> QueuedBatch | None:
+    def _wait_for_batch(self) -> QueuedBatch | None:
         """Wait for a batch, and sweep or compact meanwhile. None if the writer was closed."""
         while self._queue.empty() and self._committer.tidy():
             pass
@@ -212,7 +212,7 @@ class Writer(BatchWriter):
 
     def _write(self, first: QueuedBatch) -> bool:
         """Write `first` and further queued batches as one group; False if the writer was closed."""
-        group, more = self._gather(first)
+        group, more = self._collect_group(first)
         started = monotonic_ns()
         self._committer.write(group)
         self._syncs.add(monotonic_ns() - started)
@@ -223,7 +223,7 @@ class Writer(BatchWriter):
         syscalls.eventfd_write(self._wake, 1)
         return more
 
-    def _gather(self, first: QueuedBatch) -> tuple[list[QueuedBatch], bool]:
+    def _collect_group(self, first: QueuedBatch) -> tuple[list[QueuedBatch], bool]:
         group = [first]
         bytes_stop = first.bytes_total + self._config.group_bytes_max
         while group[-1].bytes_total < bytes_stop and not self._queue.empty():

@@ -1,4 +1,4 @@
-"""Tells clients of this machine from those of other machines.
+"""Decides whether a client runs on this machine, in one of its containers, or on another machine.
 
 Containers are *guests*. They connect through a bridge whose ports are all virtual cables into other
 network namespaces. Any other port may lead to another machine: a network card, a tunnel, or a tap
@@ -54,7 +54,7 @@ def guest_bridges() -> list[str]:
 
 
 def is_program_here(client: str, here: str) -> bool:
-    """Whether a client is a program of this machine, and no guest.
+    """Whether a client runs on this machine, outside of containers.
 
     Args:
         client, here: the addresses of both ends of its connection.

@@ -234,12 +234,12 @@ class Http1Protocol(asyncio.Protocol):
         if self._transport.is_closing():
             return
         if events:
-            self._regulate()
+            self._apply_backpressure()
         else:
             self._transport.pause_reading()
-            asyncio.get_running_loop().call_soon(self._go_on)
+            asyncio.get_running_loop().call_soon(self._advance_if_open)
 
-    def _go_on(self) -> None:
+    def _advance_if_open(self) -> None:
         if not self._transport.is_closing():
             self._advance()
 
@@ -291,7 +291,7 @@ class Http1Protocol(asyncio.Protocol):
             return
         self._responder = responder = Responder(self)
         try:
-            request = _request(head, bytes(self._body))
+            request = _parse_request(head, bytes(self._body))
         except ValueError:
             self._refuse(400, "malformed request target")
             return
@@ -299,13 +299,13 @@ class Http1Protocol(asyncio.Protocol):
         self._memory.release(self)
         self._handle(request, responder)
 
-    def _regulate(self) -> None:
+    def _apply_backpressure(self) -> None:
         """Pause reading while too much is pipelined, while the client does not read answers, or
         while a large request waits for memory."""
         unread = len(self._parser.trailing_data[0])
         if self._responder is not None or not self._writable:
             go_on = unread <= self._small_bytes
-        elif self._head is None and unread > self._small_bytes and not self._has_line():
+        elif self._head is None and unread > self._small_bytes and not self._first_line_fits():
             self._refuse(414, "request line too long")
             return
         elif self._head is None:
@@ -321,7 +321,7 @@ class Http1Protocol(asyncio.Protocol):
         else:
             self._transport.pause_reading()
 
-    def _has_line(self) -> bool:
+    def _first_line_fits(self) -> bool:
         """Whether the first line ends within the length that clients use."""
         return b"\n" in self._parser.trailing_data[0][: self._small_bytes]
 
@@ -408,7 +408,7 @@ def _encode(headers: Headers) -> list[tuple[bytes, bytes]]:
     return [(name.encode("latin-1"), value.encode("latin-1")) for name, value in headers]
 
 
-def _request(head: h11.Request, body: bytes) -> Request:
+def _parse_request(head: h11.Request, body: bytes) -> Request:
     """Interpret the head of a request.
 
     Raises:

@@ -68,7 +68,6 @@ class Http1Client:
         return self._reader.at_eof() or self._writer.is_closing()
 
     def close(self) -> None:
-        """Close it at once."""
         self._writer.transport.abort()
 
     async def _next_event(self) -> h11.Event:

@@ -52,7 +52,7 @@ def tcp_part(impairment: Impairment) -> Impairment:
     return msgspec.structs.replace(impairment, duplicate=0.0, reorder=0.0, corrupt=0.0, count=0)
 
 
-def joined(impairments: Iterable[Impairment]) -> Impairment:
+def combine_impairments(impairments: Iterable[Impairment]) -> Impairment:
     """Combine several faults of one link: times add up, the lowest rate limit applies."""
     rows = list(impairments)
     return Impairment(
@@ -64,8 +64,8 @@ def joined(impairments: Iterable[Impairment]) -> Impairment:
     )
 
 
-def late_s(impairment: Impairment, size: int, chance: Callable[[], float]) -> float:
-    """The time that data needs on its way, in seconds.
+def transit_time_s(impairment: Impairment, size: int, chance: Callable[[], float]) -> float:
+    """The delay of one piece of data, in seconds.
 
     Args:
         size: bytes that are sent together. Their lost segments are repeated at the same time.
@@ -172,7 +172,7 @@ class ImpairedStream:
             due = max(now, self._free_at)
             if impairment.rate_bytes:
                 due = self._free_at = due + size / impairment.rate_bytes
-            due += late_s(impairment, size, random.random)
+            due += transit_time_s(impairment, size, random.random)
         self._held.append((max(due, self._held[-1][0] if self._held else due), item))
         self._deliver_due()
 

@@ -60,7 +60,6 @@ class ImpairedConnections:
             transport.impair(faults)
 
     def add(self, transport: ImpairedTransport) -> None:
-        """Add a new connection."""
         self._transports.add(transport)
         if self._faults_of is not None:
             # Together with others, because each call may search the services' processes.
@@ -103,7 +102,7 @@ class ImpairedTransport(asyncio.Transport, asyncio.BaseProtocol):
     def keep_early_data(self) -> None:
         """Keep data until `impair` is called."""
         self.data_received = self._early.append
-        self._below.set_protocol(self)
+        self._socket_transport.set_protocol(self)
 
     def impair(self, faults: BothWays, *, new: bool = False) -> None:
         """Set the faults of both directions."""
@@ -120,7 +119,7 @@ class ImpairedTransport(asyncio.Transport, asyncio.BaseProtocol):
         if self._incoming is not None:
             self._incoming.impair(incoming)
             self._incoming = None if self._incoming.idle else self._incoming
-        self._bind()
+        self._route_incoming()
         if self._outgoing is not None:
             self._outgoing.impair(outgoing)
             self._outgoing = None if self._outgoing.idle else self._outgoing
@@ -129,23 +128,23 @@ class ImpairedTransport(asyncio.Transport, asyncio.BaseProtocol):
     def _pass_early_data_on(self) -> None:
         early, self._early = self._early, []
         if early:
-            self._bind()
+            self._route_incoming()
         for data in early:
             self.data_received(data)
 
-    def _bind(self) -> None:
+    def _route_incoming(self) -> None:
         incoming = self._incoming
         self.data_received = self._protocol.data_received if incoming is None else incoming.pass_on
-        if not self._below.is_closing():
-            self._below.set_protocol(self)
+        if not self._socket_transport.is_closing():
+            self._socket_transport.set_protocol(self)
 
     def _receive(self, data: bytes) -> None:
         if not self._closed:
             self._protocol.data_received(data)
 
     def _send(self, data: bytes) -> None:
-        if not self._below.is_closing():
-            self._below.write(data)
+        if not self._socket_transport.is_closing():
+            self._socket_transport.write(data)
 
     # Flow control: the client and the protocol wait while too much data is held back.
 
@@ -155,9 +154,13 @@ class ImpairedTransport(asyncio.Transport, asyncio.BaseProtocol):
 
     def _regulate_reading(self) -> None:
         reading = self._wanted and not self._incoming_full and not self._closed
-        if reading is not self._reading and not self._below.is_closing():
+        if reading is not self._reading and not self._socket_transport.is_closing():
             self._reading = reading
-            (self._below.resume_reading if reading else self._below.pause_reading)()
+            (
+                self._socket_transport.resume_reading
+                if reading
+                else self._socket_transport.pause_reading
+            )()
 
     def _allow_protocol(self, allowed: bool) -> None:
         self._outgoing_full = not allowed
@@ -172,8 +175,9 @@ class ImpairedTransport(asyncio.Transport, asyncio.BaseProtocol):
     # The interface for the socket's transport.
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Start the connection."""
-        self._below = cast(asyncio.Transport, transport)  # uvloop's does not inherit from asyncio's
+        self._socket_transport = cast(
+            asyncio.Transport, transport
+        )  # uvloop's does not inherit from asyncio's
         self._connections.add(self)
         self._protocol.connection_made(self)
 
@@ -211,7 +215,7 @@ class ImpairedTransport(asyncio.Transport, asyncio.BaseProtocol):
         self._regulate_writing()
 
     def resume_writing(self) -> None:
-        """It has caught up."""
+        """The client reads again."""
         self._socket_full = False
         self._regulate_writing()
 
@@ -220,17 +224,17 @@ class ImpairedTransport(asyncio.Transport, asyncio.BaseProtocol):
     def write(self, data: bytes | bytearray | memoryview) -> None:
         """Send data, now or later."""
         if self._outgoing is None:
-            self._below.write(data)
+            self._socket_transport.write(data)
         else:
             self._outgoing.pass_on(data)
 
     def close(self) -> None:
         """Close the connection after all data is sent."""
-        self._finish(self._below.close)
+        self._finish(self._socket_transport.close)
 
     def abort(self) -> None:
         """Close the connection at once, or after the data that is held back."""
-        self._finish(self._below.abort)
+        self._finish(self._socket_transport.abort)
 
     def _finish(self, end: Callable[[], None]) -> None:
         self._closed = True
@@ -242,17 +246,15 @@ class ImpairedTransport(asyncio.Transport, asyncio.BaseProtocol):
 
     def is_closing(self) -> bool:
         """Whether the connection is closed or will be."""
-        return self._closed or self._below.is_closing()
+        return self._closed or self._socket_transport.is_closing()
 
     def pause_reading(self) -> None:
-        """Stop reading."""
-        self._want(False)
+        self._set_reading(False)
 
     def resume_reading(self) -> None:
-        """Continue reading."""
-        self._want(True)
+        self._set_reading(True)
 
-    def _want(self, wanted: bool) -> None:
+    def _set_reading(self, wanted: bool) -> None:
         self._wanted = wanted
         if self._incoming is not None:
             self._incoming.accept(wanted)
@@ -261,21 +263,18 @@ class ImpairedTransport(asyncio.Transport, asyncio.BaseProtocol):
     def get_write_buffer_size(self) -> int:
         """Bytes that were written but not sent yet."""
         held_bytes = 0 if self._outgoing is None else self._outgoing.held_bytes
-        return held_bytes + self._below.get_write_buffer_size()
+        return held_bytes + self._socket_transport.get_write_buffer_size()
 
     def set_write_buffer_limits(self, high: int | None = None, low: int | None = None) -> None:
         """Set the limits of the socket's own transport."""
-        self._below.set_write_buffer_limits(high, low)
+        self._socket_transport.set_write_buffer_limits(high, low)
 
     def set_protocol(self, protocol: asyncio.BaseProtocol) -> None:
-        """Replace the protocol."""
         self._protocol = cast(asyncio.Protocol, protocol)
-        self._bind()
+        self._route_incoming()
 
     def get_protocol(self) -> asyncio.BaseProtocol:
-        """Return the current protocol."""
         return self._protocol
 
     def get_extra_info(self, name: str, default: Any = None) -> Any:
-        """Return information about the connection."""
-        return self._below.get_extra_info(name, default)
+        return self._socket_transport.get_extra_info(name, default)

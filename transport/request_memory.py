@@ -50,7 +50,7 @@ class RequestMemory:
             self._reserve(requester, size)
             return True
         self._waiting.setdefault(requester, size)
-        self._watch()
+        self._schedule_expiry()
         return False
 
     def release(self, requester: Requester) -> None:
@@ -73,7 +73,7 @@ class RequestMemory:
             self._reserve(requester, size)
             requester.memory_reserved()
 
-    def _watch(self) -> None:
+    def _schedule_expiry(self) -> None:
         """Check again when the oldest reservation expires."""
         if self._timer is None and self._waiting and self._reserved:
             _, since = next(iter(self._reserved.values()))
@@ -89,4 +89,4 @@ class RequestMemory:
                 break
             self.release(requester)
             requester.memory_expired()
-        self._watch()
+        self._schedule_expiry()

@@ -123,7 +123,8 @@ class RefusedClients:
 
 
 class HandshakeQueue:
-    """Queue of all handshakes of a port. Implements `transport.tls.connection.Pace`."""
+    """Queue of all handshakes of a port. Implements
+    `transport.tls.connection.HandshakeScheduler`."""
 
     def __init__(
         self,
@@ -157,7 +158,7 @@ class HandshakeQueue:
         else:
             callback()
 
-    def agreed(self) -> None:
+    def succeeded(self) -> None:
         """A handshake succeeded."""
         self.done += 1
 

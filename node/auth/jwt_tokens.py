@@ -64,7 +64,7 @@ class JwtTokens(Tokens):
         self._method = option.settings["sign-method"]
         self._ttl_seconds = option.ttl_seconds
         self._clock = clock
-        self._private, self._public = _keys(option)
+        self._private, self._public = _load_keys(option)
         self._verified: OrderedDict[str, tuple[Credential, float]] = OrderedDict()
 
     def find(self, token: str, revision: int) -> Credential | None:
@@ -105,7 +105,7 @@ class JwtTokens(Tokens):
         return known
 
 
-def _keys(option: TokenOption) -> tuple[Any, Any]:
+def _load_keys(option: TokenOption) -> tuple[Any, Any]:
     """The signing key (None = it cannot sign) and the verifying key.
 
     Raises:
@@ -122,10 +122,10 @@ def _keys(option: TokenOption) -> tuple[Any, Any]:
         return secret, secret
     private = public = None
     if private_path:
-        private = _parsed(private_path, lambda pem: load_pem_private_key(pem, None))
+        private = _load_key(private_path, lambda pem: load_pem_private_key(pem, None))
         _require_kind(private, PRIVATE[family], private_path, method)
     if public_path:
-        public = _parsed(public_path, _public_key)
+        public = _load_key(public_path, _public_key)
         _require_kind(public, PUBLIC[family], public_path, method)
     if private is not None:
         if public is not None and private.public_key() != public:
@@ -146,7 +146,7 @@ def _public_key(pem: bytes) -> Any:
     return load_pem_public_key(pem)
 
 
-def _parsed(path: str, parse: Callable[[bytes], Any]) -> Any:
+def _load_key(path: str, parse: Callable[[bytes], Any]) -> Any:
     try:
         return parse(to_utf8(_read(path)))
     except (ValueError, TypeError, UnsupportedAlgorithm) as error:

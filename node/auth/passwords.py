@@ -121,19 +121,19 @@ class Passwords:
     ) -> None:
         self._waiting.append((work, done, wanted))
         if not self._busy:
-            self._begin()
+            self._start_next()
 
-    def _begin(self) -> None:
+    def _start_next(self) -> None:
         """Start the next task that is still wanted."""
         self._busy = False
         while self._waiting:
             work, done, wanted = self._waiting.popleft()
             if wanted():
                 self._busy = True
-                self._work(work, done)
+                self._run_in_thread(work, done)
                 return
 
-    def _work(self, work: Callable[[], T], done: Callable[[T], None]) -> None:
+    def _run_in_thread(self, work: Callable[[], T], done: Callable[[T], None]) -> None:
         loop = asyncio.get_running_loop()
         if self._pool is None:
             self._pool = self._make_pool()
@@ -144,7 +144,7 @@ class Passwords:
                     loop.call_soon_threadsafe(finish, future)
 
         def finish(future: Future[T]) -> None:
-            self._begin()
+            self._start_next()
             done(future.result())
 
         self._pool.submit(work).add_done_callback(worked)

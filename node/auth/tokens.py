@@ -84,14 +84,14 @@ class SimpleTokens(Tokens):
         if end <= now:
             del self._tokens[token]
             return None
-        self._enter(token, name, now)
+        self._store(token, name, now)
         return Credential(name, revision)
 
     def note(self, changes: Iterable[TokenChange]) -> None:
         for change in changes:
             match change.kind:
                 case TokenChangeKind.ASSIGNED:
-                    self._enter(change.token, change.name, self._clock())
+                    self._store(change.token, change.name, self._clock())
                 case TokenChangeKind.USER_REVOKED:
                     for token, (name, _) in list(self._tokens.items()):
                         if name == change.name:
@@ -110,7 +110,7 @@ class SimpleTokens(Tokens):
     def clear(self) -> None:
         self._tokens.clear()
 
-    def _enter(self, token: str, name: str, now: float) -> None:
+    def _store(self, token: str, name: str, now: float) -> None:
         self._tokens[token] = (name, now + self._ttl_seconds)
         self._tokens.move_to_end(token)
         if len(self._tokens) > TOKENS_MAX:

@@ -125,18 +125,17 @@ class Connection:
                 raise
         self._grpc = codec_for(address, token)
         self._address = address
-        self._heard = False
+        self._received_any = False
         self._going_away = False
 
     def close(self) -> None:
-        """Close the connection."""
         self._socket.close()
 
     def usable(self) -> bool:
         """Return whether the connection can take another call after it was idle."""
         self._socket.settimeout(0)
         try:
-            self._take(self._socket.recv(_RECEIVE_BYTES))
+            self._parse_received(self._socket.recv(_RECEIVE_BYTES))
         except (BlockingIOError, ssl.SSLWantReadError):
             pass
         except (OSError, ConnectionLost, Unreachable):
@@ -161,7 +160,7 @@ class Connection:
                     case MessageReceived(receiver, message) if receiver == call_id:
                         answer = message
                     case CallEnded(ended, status, text) if ended == call_id:
-                        return _outcome(answer, status, text)
+                        return _answer_or_raise(answer, status, text)
 
     def open_watch(self, request: rpc.WatchCreateRequest) -> None:
         """Start a watch. The connection is used for nothing else."""
@@ -189,7 +188,7 @@ class Connection:
         self._socket.settimeout(left)
         try:
             self._socket.sendall(self._grpc.data_to_send())
-            return self._take(self._socket.recv(_RECEIVE_BYTES))
+            return self._parse_received(self._socket.recv(_RECEIVE_BYTES))
         except TimeoutError as error:
             text = "context deadline exceeded"
             raise CallFailed(Status.DEADLINE_EXCEEDED, text) from error
@@ -201,15 +200,15 @@ class Connection:
         except OSError as error:
             raise ConnectionLost from error
 
-    def _take(self, data: bytes) -> list[ClientEvent]:
-        if not data and not (self._heard or self._address.secure):
+    def _parse_received(self, data: bytes) -> list[ClientEvent]:
+        if not data and not (self._received_any or self._address.secure):
             where = self._address
             raise ConnectionLost(
                 f"{where} closed the connection without an answer; for TLS, write https://{where}"
             )
         if not data:
             raise ConnectionLost
-        self._heard = True
+        self._received_any = True
         events = self._grpc.receive(data, time.monotonic())
         for event in events:
             if isinstance(event, ConnectionClosed):
@@ -219,7 +218,7 @@ class Connection:
         return events
 
 
-def _outcome(answer: bytes | None, status: int, text: str) -> bytes:
+def _answer_or_raise(answer: bytes | None, status: int, text: str) -> bytes:
     if status == Status.OK and answer is not None:
         return answer
     if status == Status.OK:

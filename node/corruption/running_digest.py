@@ -126,9 +126,9 @@ class RunningDigest:
             crc, _ = _with_effects(crc, effects, None)
         self._crc = crc
         if not index % CHECKPOINT_ENTRIES:
-            self._remember(index)
+            self._store_checkpoint(index)
 
-    def foresee(self, entry: Logged, answer: Answer, effects: LongEffects) -> Steps[bytes]:
+    def precompute(self, entry: Logged, answer: Answer, effects: LongEffects) -> Steps[bytes]:
         """Compute what `encoded` returns after `absorb` of a long change, without absorbing it."""
         head = _HEAD(entry.index, entry.term, answer.revision, len(entry.data), len(effects))
         crc, before = crc32(head, self._crc), None
@@ -140,11 +140,11 @@ class RunningDigest:
             yield
         return _DIGEST.pack(self._origin, crc)
 
-    def absorb_foreseen(self, index: int, digest: bytes) -> None:
-        """Add the entry at `index`, for which `foresee` has returned `digest`."""
+    def absorb_precomputed(self, index: int, digest: bytes) -> None:
+        """Add the entry at `index`, for which `precompute` has returned `digest`."""
         _, self._crc = _DIGEST.unpack(digest)
         if not index % CHECKPOINT_ENTRIES:
-            self._remember(index)
+            self._store_checkpoint(index)
 
     def absorb_puts(self, entries: Sequence[Logged], puts: Puts) -> None:
         """Add a run of puts, with which `entries` begin. Equals `absorb` for each of them."""
@@ -160,19 +160,19 @@ class RunningDigest:
             if not index % CHECKPOINT_ENTRIES:
                 self._crc = crc32(b"".join(parts), self._crc)
                 parts.clear()
-                self._remember(index)
+                self._store_checkpoint(index)
         self._crc = crc32(b"".join(parts), self._crc)
 
     def begin(self, index: int) -> None:
         """Store a checkpoint at `index`, then start a new checksum there."""
-        self._remember(index)
+        self._store_checkpoint(index)
         self._origin, self._crc = index, 0
 
     def at(self, index: int) -> Digest | None:
         """The checkpoint at an index; None = it is not stored."""
         return self._checkpoints.get(index)
 
-    def _remember(self, index: int) -> None:
+    def _store_checkpoint(self, index: int) -> None:
         checkpoints = self._checkpoints
         checkpoints[index] = self.current
         if len(checkpoints) > CHECKPOINTS_MAX:

@@ -182,7 +182,7 @@ class StateChecker:
             self._clients_wait = self._wants_check and not self.corrupt and waited < timeout
         return not self._clients_wait
 
-    def took_office(self) -> None:
+    def on_became_leader(self) -> None:
         """This member leads and has applied an entry of its term. If its own clients wait, as after
         the start of the whole cluster, begin the check at once."""
         if self._clients_wait and self._wants_check:
@@ -267,11 +267,11 @@ class StateChecker:
     def take_digest(self, sender: int, digest: StateDigest) -> None:
         """Handle the digests of another member."""
         if not self._core.leads:
-            self._follow(digest)
+            self._take_leader_digest(digest)
             return
         if digest.index and digest.index == self._log_comparison.index:
             self._log_comparison.values[sender] = Digest(digest.origin, digest.crc)
-        if self._takes_part(sender, digest):
+        if self._record_result(sender, digest):
             return
         now = self._clock()
         if (
@@ -282,7 +282,7 @@ class StateChecker:
         ):
             self._check_requested, self._urgent_until = True, now + URGENT_SECONDS
 
-    def _takes_part(self, sender: int, digest: StateDigest) -> bool:
+    def _record_result(self, sender: int, digest: StateDigest) -> bool:
         """Record a member's result of the newest check. Returns False if the message does not
         concern it."""
         if not digest.checking or digest.checking != self._state_comparison.index:
@@ -304,7 +304,7 @@ class StateChecker:
         """Another member has responded."""
         self._met_peer = True
 
-    def _follow(self, digest: StateDigest) -> None:
+    def _take_leader_digest(self, digest: StateDigest) -> None:
         if digest.index and digest.index != self._log_comparison.index:
             # Drop answers collected while this member led: they concern another checkpoint.
             self._log_comparison = Comparison(digest.index, self._clock())
@@ -334,7 +334,7 @@ class StateChecker:
             self._record_state(self._member_id, self._checked_state)
         self._compare_states(conf, now)
         self._compare_logs(conf, now)
-        self._hand_over()
+        self._transfer_if_corrupt()
         if self._check_due(conf, now):
             self._propose(RequestKind.STATE_CHECK, b"")
             self._check_started_at = now
@@ -358,7 +358,7 @@ class StateChecker:
 
     def _compare_states(self, conf: ConfState, now: float) -> None:
         comparison = self._state_comparison
-        agreed = self._judge(comparison, conf, now, "state")
+        agreed = self._find_majority(comparison, conf, now, "state")
         if agreed is not None:
             self._agreed = (comparison.index, agreed)
             self._note_majority(*self._agreed)
@@ -374,7 +374,7 @@ class StateChecker:
                 member: digest for member, digest in others if digest.origin == own.origin
             }
             comparison.values = {**comparable, self._member_id: own}
-            self._judge(comparison, conf, now, "log")
+            self._find_majority(comparison, conf, now, "log")
             complete = len(comparison.values) == len(members_of(conf))
             waiting = (
                 comparison.undecided_since is not None
@@ -387,7 +387,7 @@ class StateChecker:
             now,
         )
 
-    def _judge(
+    def _find_majority(
         self, comparison: Comparison[Value], conf: ConfState, now: float, what: str
     ) -> Value | None:
         """The value of a majority. Raises alarms for members that differ."""
@@ -423,7 +423,7 @@ class StateChecker:
             self.figures.mismatches += 1
             self._reporter.report("state.differs", member=f"{member:x}", at=at, of=of)
 
-    def _hand_over(self) -> None:
+    def _transfer_if_corrupt(self) -> None:
         """A corrupt leader transfers leadership, if another member can lead."""
         if not self.corrupt:
             return
@@ -449,9 +449,9 @@ class StateChecker:
             or (self._wants_check and self._state_comparison.index == 0)
             or (unfinished and since >= COMPACTED_SECONDS)
         )
-        return wanted and not (since < ANSWER_SECONDS and self._under_way())
+        return wanted and not (since < ANSWER_SECONDS and self._check_in_progress())
 
-    def _under_way(self) -> bool:
+    def _check_in_progress(self) -> bool:
         """Whether an active member still computes its checksum for the newest check."""
         progress = self._core.status().progress
         return self._state_hash is not None or any(

@@ -18,7 +18,7 @@ from conclave.node.faults.service_sockets import (
     other_end,
     sockets_of,
 )
-from conclave.transport.impaired_stream import StreamFaults, joined
+from conclave.transport.impaired_stream import StreamFaults, combine_impairments
 from conclave.transport.impaired_transport import BothWays
 
 
@@ -52,22 +52,22 @@ class ClientLinks:
 
     def faults_of(self, connections: Sequence[asyncio.Transport]) -> list[BothWays]:
         """The faults of each connection: on the way from the client, and on the way to it."""
-        self._look_for(connections)
-        return [self._both_ways(connection) for connection in connections]
+        self._refresh_sockets(connections)
+        return [self._both_directions(connection) for connection in connections]
 
     def concerning(self, connection: asyncio.Transport) -> list[LinkFault]:
         """The faults of one connection."""
-        self._look_for([connection])
+        self._refresh_sockets([connection])
         return [fault for fault in self._faults if self._concerns(fault, connection)]
 
-    def _look_for(self, connections: Sequence[asyncio.Transport]) -> None:
+    def _refresh_sockets(self, connections: Sequence[asyncio.Transport]) -> None:
         if self._sockets:
             new = {self._end_of(each) for each in connections if each not in self._ends}
             if not new <= frozenset().union(*self._sockets.values()):
                 # The services may have connected after the last look.
                 self._find_sockets()
 
-    def _both_ways(self, connection: asyncio.Transport) -> BothWays:
+    def _both_directions(self, connection: asyncio.Transport) -> BothWays:
         found = [fault for fault in self._faults if self._concerns(fault, connection)]
         incoming, outgoing = (
             [fault for fault in found if (fault.sender == CLIENTS) is to_member]
@@ -103,4 +103,4 @@ class ClientLinks:
 def combined(faults: Sequence[LinkFault], hit: Callable[[int], None]) -> StreamFaults:
     """All faults of one link."""
     ids = tuple(fault.id for fault in faults)
-    return StreamFaults(joined(fault.impairment for fault in faults), ids, hit)
+    return StreamFaults(combine_impairments(fault.impairment for fault in faults), ids, hit)

@@ -34,16 +34,16 @@ class Failpoints:
             if isinstance(fault, PointFault) and fault.member == self._member:
                 wanted.setdefault(fault.point, []).append(fault)
         # Never cleared first: other threads pass failpoints that stay armed.
-        armed.update({point: partial(self._reach, faults) for point, faults in wanted.items()})
+        armed.update({point: partial(self._on_reached, faults) for point, faults in wanted.items()})
         for point in armed.keys() - wanted.keys():
             del armed[point]
 
-    def _reach(self, faults: Sequence[PointFault]) -> None:
+    def _on_reached(self, faults: Sequence[PointFault]) -> None:
         for fault in faults:
             if not fault.count or self._faults.hits.get(fault.id, 0) < fault.count:
-                self._cause(fault)
+                self._trigger(fault)
 
-    def _cause(self, fault: PointFault) -> None:
+    def _trigger(self, fault: PointFault) -> None:
         self._faults.hit(fault.id)
         if fault.action == "sleep":
             time.sleep(fault.sleep_ms / 1000)

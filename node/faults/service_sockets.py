@@ -80,7 +80,7 @@ def sockets_of(pid: int) -> frozenset[int]:
 
 
 def addresses_of(pid: int) -> frozenset[IPAddress]:
-    """The addresses that a process has, and this one has not: those of another network."""
+    """The IP addresses of a process in another network namespace, without those of this process."""
     return _addresses(str(pid)) - _addresses("self")
 
 

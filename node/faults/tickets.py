@@ -1,4 +1,4 @@
-"""Lets the members of a host share the count of a fault, without a message between them.
+"""Shares the count of a fault, such as "the next 3 writes", between the members of a host.
 
 Each use of the fault is a name in the kernel (an abstract unix socket). Only one process can bind
 it, and keeps it until the fault ends.
@@ -13,7 +13,7 @@ TICKETS_MAX: Final = 100
 
 
 class Tickets:
-    """The uses of one fault."""
+    """One ticket for each time that a fault may act."""
 
     def __init__(self, name: str, count: int) -> None:
         """`count` 0 = no limit."""

@@ -82,7 +82,7 @@ class LeaseExpiry:
         leases = list(islice(self._unloaded or (), LOADED_LEASES))
         for lease_id, ttl, remaining in leases:
             left = remaining or ttl
-            self._set(lease_id, ttl, now + left + self._extra_seconds)
+            self._set_deadline(lease_id, ttl, now + left + self._extra_seconds)
             self._checkpoints.applied(lease_id, remaining)
             self._checkpoints.schedule(lease_id, left, now)
         if self.loading and len(leases) < LOADED_LEASES:
@@ -96,7 +96,7 @@ class LeaseExpiry:
         for lease_id, deadline in self._deadlines.items():
             if deadline > now - seconds:
                 self._deadlines[lease_id] = deadline + seconds
-        self._rebuild()
+        self._rebuild_heap()
 
     def demote(self) -> None:
         """Forget everything, because another member leads."""
@@ -125,7 +125,7 @@ class LeaseExpiry:
     def granted(self, lease_id: int, ttl: int, now: float) -> None:
         """A grant was applied."""
         if self._leading:
-            self._set(lease_id, ttl, now + ttl)
+            self._set_deadline(lease_id, ttl, now + ttl)
             self._checkpoints.schedule(lease_id, ttl, now)
 
     def revoked(self, lease_id: int) -> None:
@@ -146,7 +146,7 @@ class LeaseExpiry:
         self._checkpoints.applied(lease_id, remaining)
         if not remaining and deadline > now:
             ttl = self._ttls[lease_id]
-            self._set(lease_id, ttl, now + ttl)
+            self._set_deadline(lease_id, ttl, now + ttl)
             self._checkpoints.schedule(lease_id, ttl, now)
 
     def checkpoints(self, now: float, count_max: int) -> list[tuple[int, int]]:
@@ -181,7 +181,7 @@ class LeaseExpiry:
             self._checkpoints.remove(lease_id)
             return None
         ttl = self._ttls[lease_id]
-        self._set(lease_id, ttl, now + ttl)
+        self._set_deadline(lease_id, ttl, now + ttl)
         self.renewed += 1
         return ttl
 
@@ -206,14 +206,14 @@ class LeaseExpiry:
         self.expired += len(ids)
         return ids
 
-    def _set(self, lease_id: int, ttl: int, deadline: float) -> None:
+    def _set_deadline(self, lease_id: int, ttl: int, deadline: float) -> None:
         self._deadlines[lease_id] = deadline
         self._ttls[lease_id] = ttl
         heapq.heappush(self._heap, (deadline, lease_id))
         if len(self._heap) > 64 + 4 * len(self._deadlines):
             # Each renewal leaves an outdated entry; rebuilding keeps the heap bounded.
-            self._rebuild()
+            self._rebuild_heap()
 
-    def _rebuild(self) -> None:
+    def _rebuild_heap(self) -> None:
         self._heap = [(when, key) for key, when in self._deadlines.items()]
         heapq.heapify(self._heap)

@@ -250,12 +250,12 @@ class Applier:
         for segment in effects.segments:
             deletions.note(segment.items())
             yield
-        digest = yield from self._chain.foresee(entry, answer, effects)
+        digest = yield from self._chain.precompute(entry, answer, effects)
         self._write_long(entry, digest, effects)
         yield
         kind, origin, sequence, request, by = unpack(entry.data)
         applied = self._machine.apply(entry.index, kind, request, by)
-        self._chain.absorb_foreseen(entry.index, digest)
+        self._chain.absorb_precomputed(entry.index, digest)
         self._watchers.publish_long(answer.revision)
         self._leases(applied.leases)
         answer_client = partial(self._complete, origin, sequence, applied.outcome)

@@ -1,4 +1,5 @@
-"""The member that the client port serves (`node.api.member`)."""
+"""Implements `node.api.member.Member`: the one object through which the client port reaches the
+loop, the state machine and the request queues."""
 
 from __future__ import annotations
 
@@ -39,7 +40,7 @@ BACKUPS_MAX = 8
 
 
 class MemberFacade(Member):
-    """Joins loop and parts to the interface of the client port. See there for the methods."""
+    """The methods are documented in `node.api.member.Member`."""
 
     def __init__(
         self,
@@ -129,13 +130,13 @@ class MemberFacade(Member):
         if self._parts.quota.admits(kind, request):
             now = self.now()
             if caller is not None and not self.write_times.measuring:
-                done = self._measured(done, now)
+                done = self._timed(done, now)
             self._parts.proposals.add(kind, request, done, now, caller)
         else:
             self._parts.quota.refuse(done)
         self._loop.wake()
 
-    def _measured(self, done: OnOutcome, began: float) -> OnOutcome:
+    def _timed(self, done: OnOutcome, began: float) -> OnOutcome:
         """Return `done` with a measurement around it. Refused requests are not measured."""
         times = self.write_times
         times.measuring = True

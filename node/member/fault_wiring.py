@@ -51,14 +51,14 @@ class ImpairedClientPort(ClientPort):
         return self._connections.impairable(partial(super()._create_protocol, listener))()
 
     def _disconnect_silent(self, now: float) -> None:
-        if self._clients_are_heard(now):
+        if self._clients_unimpaired(now):
             super()._disconnect_silent(now)
 
     def _check_keep_alives(self, now: float) -> None:
-        if self._clients_are_heard(now):
+        if self._clients_unimpaired(now):
             super()._check_keep_alives(now)
 
-    def _clients_are_heard(self, now: float) -> bool:
+    def _clients_unimpaired(self, now: float) -> bool:
         if self._connections.impaired:
             self._impaired_at = now
         return now - self._impaired_at > CATCH_UP_SECONDS
@@ -125,21 +125,21 @@ class FaultWiring:
         clients = ClientFaults(member, self._client_connections, faults.hit)
         faults.subscribe(clients.update)
         faults.subscribe(Failpoints(member, faults).update)
-        faults.subscribe(self._observe)
+        faults.subscribe(self._poll_while_active)
         self.look()
 
     def look(self) -> None:
         """Check for new faults now."""
         self._faults.check()
 
-    def _observe(self, active: FaultSet) -> None:
+    def _poll_while_active(self, active: FaultSet) -> None:
         if active and self._timer is None:
             self._timer = self._events.call_later(CHECK_SECONDS, self._tick)
 
     def _tick(self) -> None:
         self._timer = None
         self._faults.tick()
-        self._observe(self._faults.active)
+        self._poll_while_active(self._faults.active)
 
     def _wake(self) -> None:
         if self._loop is not None:

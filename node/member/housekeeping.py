@@ -50,7 +50,7 @@ class Housekeeping:
         parts.tokens.kind.expire()
         parts.state_checker.tick()
         parts.core.set_wants_commits(parts.hub.watchers > 0)
-        if not self._hold_leases(now):
+        if not self._suspend_lease_clock(now):
             self._expire_leases(now)
             self._checkpoint_leases(now)
         self._flush_effects(now)
@@ -58,7 +58,7 @@ class Housekeeping:
         for member, delivered in parts.snapshots.tick(now):
             parts.core.report_snapshot(member, delivered)
 
-    def _hold_leases(self, now: float) -> bool:
+    def _suspend_lease_clock(self, now: float) -> bool:
         """Stop the time of leases while one entry takes long to apply, because their renewals wait
         for it. Returns whether it is stopped."""
         waiting = self._parts.applier.committed

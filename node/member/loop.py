@@ -154,7 +154,7 @@ class Loop:
 
         self._receive(now)
         self._tick(now, ticks, ticks_left)
-        self._keep_house(now)
+        self._run_housekeeping(now)
         self._finish_writes()
         self._submit_requests(now)
 
@@ -246,7 +246,7 @@ class Loop:
         if parts.state_checker.computing:
             parts.state_checker.continue_check(idle=turns <= IDLE_TURNS_MAX * ticks)
 
-    def _keep_house(self, now: float) -> None:
+    def _run_housekeeping(self, now: float) -> None:
         if rounds := self.timers.take_rounds(now):
             self._housekeeping.tick(now, rounds)
             self.on_news()
@@ -291,7 +291,7 @@ class Loop:
     # -- out of the core -----------------------------------------------------------------------
 
     def _drain_core(self, now: float) -> None:
-        """Carry out what the core asks for.
+        """Take the core's `Ready` and perform its effects.
 
         Messages are sent before the writer thread gets its work. Otherwise the writer would hold
         the interpreter lock while the peers wait.

@@ -278,7 +278,7 @@ class Parts:
         if self.core.leads and term == self.core.term:
             # Not at the election: the log may still hold the removal of a lease checkpoint.
             self.leases.promote(self.machine.scan_leases(), self._clock())
-            self.state_checker.took_office()
+            self.state_checker.on_became_leader()
 
 
 def make_tokens(limits: Limits, clock: Callable[[], float]) -> Tokens:

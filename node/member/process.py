@@ -89,7 +89,7 @@ class Process:
         self._events = events
         self._loop = loop
         loop.timers.set_alarm = self._set_alarm
-        loop.on_news = partial(events.call_soon, self._follow)
+        loop.on_news = partial(events.call_soon, self._on_loop_change)
         self._parts = parts
         self._port = port
         self._status_writer = status_writer
@@ -133,7 +133,7 @@ class Process:
         events.add_signal_handler(signal.SIGINT, self._stop, signal.SIGINT)
         # Run the event loop only once: a signal between two runs would be lost.
         opening = events.create_task(
-            self._open(
+            self._start_serving(
                 host, client_port, listening_sockets, tick_seconds, campaign_first=campaign_first
             )
         )
@@ -147,7 +147,7 @@ class Process:
             os._exit(EXIT_LIFELINE)
         self.on_notice()
 
-    async def _open(
+    async def _start_serving(
         self,
         host: str,
         client_port: int,
@@ -158,7 +158,7 @@ class Process:
     ) -> None:
         tune_interpreter()
         self._loop.wake()
-        self._follow()
+        self._on_loop_change()
         if campaign_first:  # at once, because the comparison of states needs a leader
             self._campaign(time.monotonic() + CAMPAIGN_SECONDS_MAX, tick_seconds)
         # Do not serve before the first snapshot: serializable reads would see an empty store.
@@ -180,8 +180,8 @@ class Process:
             self._alarm.cancel()
         self._alarm = self._events.call_later(seconds + ROUNDING_SECONDS, self._loop.timers.ring)
 
-    def _follow(self) -> None:
-        """Act on news of the loop."""
+    def _on_loop_change(self) -> None:
+        """Stop if this member was removed, and update its status."""
         if self._parts.member_changes.removed:
             self._leave()
         self._status_writer.tick(time.monotonic())

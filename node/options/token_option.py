@@ -48,7 +48,7 @@ class TokenOption:
 
     def __str__(self) -> str:
         """The option's text."""
-        return ",".join([self.kind, *(f"{name}={said}" for name, said in self.settings.items())])
+        return ",".join([self.kind, *(f"{name}={value}" for name, value in self.settings.items())])
 
 
 def parse(option: str) -> TokenOption:
@@ -59,12 +59,12 @@ def parse(option: str) -> TokenOption:
     """
     kind, *pairs = option.split(",")
     try:
-        parsed = TokenOption(kind, _settings(pairs))
+        parsed = TokenOption(kind, _parse_settings(pairs))
         match kind:
             case "simple":
-                _refuse_others(parsed, ())
+                _refuse_unknown_settings(parsed, ())
             case "jwt":
-                _refuse_others(parsed, SETTINGS)
+                _refuse_unknown_settings(parsed, SETTINGS)
                 _check_jwt(parsed)
             case _:
                 raise ConfigError("use simple, or jwt with its settings")
@@ -73,19 +73,19 @@ def parse(option: str) -> TokenOption:
     return parsed
 
 
-def _settings(pairs: list[str]) -> dict[str, str]:
+def _parse_settings(pairs: list[str]) -> dict[str, str]:
     settings: dict[str, str] = {}
     for pair in pairs:
-        name, _, said = pair.partition("=")
-        if not said or "=" in said:
+        name, _, value = pair.partition("=")
+        if not value or "=" in value:
             raise ConfigError(f"{pair!r} is not name=value")
         if name in settings:
             raise ConfigError(f"{name} is given twice")
-        settings[name] = said
+        settings[name] = value
     return settings
 
 
-def _refuse_others(parsed: TokenOption, allowed: tuple[str, ...]) -> None:
+def _refuse_unknown_settings(parsed: TokenOption, allowed: tuple[str, ...]) -> None:
     for name in parsed.settings:
         if name not in allowed:
             raise ConfigError(f"{parsed.kind} has no setting {name}")

@@ -30,7 +30,7 @@ ANNOUNCED_MAX = 64
 
 
 class Introduced(msgspec.Struct, frozen=True, kw_only=True):
-    """One member as others know it; an empty name = it has never been started."""
+    """One member in an `Introduction`; an empty name = it has never been started."""
 
     id: int
     name: str

@@ -70,7 +70,7 @@ class Connections:
         wanted = self._connect(conf)
         self._provisional.clear()
         for peer in set(self._mesh.peers()) - wanted:
-            self._drop(peer)
+            self._disconnect(peer)
 
     def apply_change(self, conf: ConfState) -> None:
         """Apply a membership change. Removed members are notified before they are disconnected."""
@@ -96,14 +96,14 @@ class Connections:
             self._call(peer, [RemovalNotice()])
             if until <= now:
                 del self._disconnect_at[peer]
-                self._drop(peer)
+                self._disconnect(peer)
         if leader:
             self._leader_seen_at = now
             if up_to_date:
                 self._addresses.forget_announced()
             for peer in sorted(self._provisional - {leader}):
                 self._provisional.discard(peer)
-                self._drop(peer)
+                self._disconnect(peer)
         elif now - self._leader_seen_at >= self._leader_timeout_s:
             self._leader_seen_at = now
             self._ask_for_leader()
@@ -116,7 +116,7 @@ class Connections:
                 for member in able:
                     self._call(sender, [LeaderReply(member, self._addresses.address(member))])
             elif isinstance(call, LeaderReply) and not leader:
-                self._meet_leader(call.leader, call.address)
+                self._connect_to_unknown_leader(call.leader, call.address)
 
     def _ask_for_leader(self) -> None:
         for peer in sorted(self._initial - {self._member_id, *self._mesh.peers()}):
@@ -125,7 +125,7 @@ class Connections:
         for peer in self._mesh.peers():
             self._call(peer, [LeaderAsk()])
 
-    def _meet_leader(self, leader: int, address: str) -> None:
+    def _connect_to_unknown_leader(self, leader: int, address: str) -> None:
         """Connect to a leader that is not in the configuration known here."""
         known = (NO_MEMBER, self._member_id, *self._mesh.peers())
         if leader not in known and not self._removed(leader):
@@ -144,6 +144,6 @@ class Connections:
             self._mesh.add_peer(peer)
         return wanted
 
-    def _drop(self, peer: int) -> None:
+    def _disconnect(self, peer: int) -> None:
         self._mesh.remove_peer(peer)
         self._links.drop_link(peer)

@@ -1,4 +1,5 @@
-"""Addresses of members that have host names, as containers of one compose project do.
+"""Resolves the host names of members in the background, such as those of the containers of a
+compose project.
 
 A look-up can take seconds, above all for the name of a stopped container. So each name has a thread
 that repeats it, and the member reads the last result. ZeroMQ would look names up in the thread that
@@ -19,7 +20,7 @@ NAMES_MAX = 64
 
 
 class HostNames:
-    """The present address of each name that was asked for."""
+    """The current address of each name that was asked for."""
 
     def __init__(self) -> None:
         self._found: dict[str, tuple[str, float]] = {}
@@ -29,18 +30,18 @@ class HostNames:
         """Return the address at once; "" = it is not known at the moment."""
         if name not in self._found and len(self._found) < NAMES_MAX:
             self._found[name] = "", 0.0
-            Thread(target=self._follow, args=(name,), daemon=True).start()
+            Thread(target=self._resolve_forever, args=(name,), daemon=True).start()
         address, found_at = self._found.get(name, ("", 0.0))
         return address if time.monotonic() - found_at < VALID_S else ""
 
-    def _follow(self, name: str) -> None:
+    def _resolve_forever(self, name: str) -> None:
         while True:
             self._found[name] = look_up(name), time.monotonic()
             time.sleep(REPEAT_S)
 
 
 def look_up(name: str) -> str:
-    """Return the address of a host as it stands before a port, if possible of IPv4; "" = none."""
+    """Resolve a host name to the host part of "host:port", IPv4 if possible; "" = unknown."""
     try:
         found = socket.getaddrinfo(name, None, type=socket.SOCK_STREAM)
     except (OSError, ValueError):

@@ -182,7 +182,7 @@ class Peers:
         for (to, channel), group in groups.items():
             left = 0
             for part in (group,) if len(group) == 1 else split(group):
-                if not self._post(to, channel, part, now_ns):
+                if not self._send_parcel(to, channel, part, now_ns):
                     unsent += group[left:]
                     break
                 left += len(part)
@@ -223,7 +223,7 @@ class Peers:
         found = self.round_trips.get(peer) or Histogram(ROUND_TRIP_BOUNDS_SECONDS)
         return Durations(found.bounds_seconds, tuple(found.counts), found.sum_seconds)
 
-    def _post(self, to: int, channel: Channel, group: list[Message], now_ns: int) -> bool:
+    def _send_parcel(self, to: int, channel: Channel, group: list[Message], now_ns: int) -> bool:
         stamp = echo = 0
         digest = None
         if channel is Channel.CONTROL:

@@ -62,7 +62,7 @@ from conclave.node.raft.tracker import Tracker
 
 
 class Handoff(msgspec.Struct, frozen=True):
-    """A write that is not yet synced, and what depends on it besides messages to peers."""
+    """A write that is handed to the disk and not yet synced, with the state that waits for it."""
 
     token: PersistToken
     own_messages: list[Message]
@@ -239,7 +239,7 @@ class Core:
 
     def report_unreachable(self, member: int) -> None:
         """The last message to `member` could not be sent."""
-        progress = self._peer(member)
+        progress = self._progress_of(member)
         if progress is not None:
             replication.report_unreachable(progress)
 
@@ -251,7 +251,7 @@ class Core:
 
     def report_snapshot(self, member: int, delivered: bool) -> None:
         """A snapshot for `member` was delivered as a whole, or has failed."""
-        progress = self._peer(member)
+        progress = self._progress_of(member)
         if progress is not None:
             replication.report_snapshot(progress, delivered=delivered)
 
@@ -356,7 +356,7 @@ class Core:
             progress={member: _describe_peer(peer) for member, peer in progress.items()},
         )
 
-    def _peer(self, member: int) -> Progress | None:
+    def _progress_of(self, member: int) -> Progress | None:
         raft = self._raft
         if raft.role is not Role.LEADER or member == raft.id:
             return None

@@ -1,4 +1,5 @@
-"""A follower finds out by itself that an entry is committed, if it and the leader are a majority.
+"""Lets a follower commit an entry without waiting for the leader's commit index, if the two are a
+majority.
 
     follower's disk ─────────────────────────► committed ──► answer
     leader's disk ──"I have it on disk"──►─┘                          (one message instead of two)
@@ -30,8 +31,7 @@ than they save."""
 
 
 def stored_news(raft: Raft, member: int, progress: Progress) -> int:
-    """Return the index up to which the leader should tell `member` that it has the log on disk; 0 =
-    no news."""
+    """Return the leader's stored index if `member` should be told about it now, else 0."""
     log = raft.log
     stored = min(log.stable_index, progress.next - 1)
     if not (
@@ -48,7 +48,7 @@ def stored_news(raft: Raft, member: int, progress: Progress) -> int:
 
 
 def has_news(raft: Raft) -> bool:
-    """Whether a follower should get news, now that a write of the leader has finished."""
+    """Whether a follower should be told that a write of the leader has finished."""
     for member, progress in raft.tracker.progress.items():
         if member != raft.id and stored_news(raft, member, progress):
             return True
@@ -56,8 +56,8 @@ def has_news(raft: Raft) -> bool:
 
 
 def handle_news(raft: Raft, message: Append) -> None:
-    """Take over what the leader has committed and stored. The last entry that it has sent must be
-    in the log, since everything before it is then equal too."""
+    """Adopt the leader's commit index and stored index. The last entry that the leader has sent
+    must be in this log, which proves that everything before it matches."""
     log = raft.log
     if log.matches(message.prev_index, message.prev_term):
         log.commit_to(min(message.commit, message.prev_index))

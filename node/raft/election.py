@@ -117,7 +117,7 @@ def handle_request(raft: Raft, message: Vote | PreVote) -> None:
     later = isinstance(message, PreVote) and message.term > raft.term
     behind = not raft.log.up_to_date(message.last_index, message.last_term)
     if behind or not (free or later):
-        _refuse(raft, message)
+        _refuse_vote(raft, message)
         if behind and later and raft.role in (Role.FOLLOWER, Role.PRE_CANDIDATE):
             # This candidate's log is behind ours, so it cannot win, but its request shows that
             # there is no leader. Campaign after a short random delay, so that the voters do not
@@ -145,7 +145,7 @@ def handle_reply(raft: Raft, message: VoteReply | PreVoteReply) -> None:
     if waits is not type(message) or (message.granted and message.term != asked):
         raft.note(NoteKind.MESSAGE_IGNORED, "vote from another round", message.sender)
         return
-    _count(raft, message.sender, granted=message.granted)
+    _count_vote(raft, message.sender, granted=message.granted)
 
 
 def _ask_pre_votes(raft: Raft) -> None:
@@ -155,7 +155,7 @@ def _ask_pre_votes(raft: Raft) -> None:
         if voter != raft.id:
             raft.send(PreVote(raft.id, voter, raft.term + 1, index, term))
     # This member's own pre-vote promises nothing, so it does not wait for the disk.
-    _count(raft, raft.id, granted=True)
+    _count_vote(raft, raft.id, granted=True)
 
 
 def _ask_votes(raft: Raft, *, force: bool) -> None:
@@ -168,7 +168,7 @@ def _ask_votes(raft: Raft, *, force: bool) -> None:
     raft.send(VoteReply(raft.id, raft.id, raft.term, granted=True))
 
 
-def _count(raft: Raft, voter: int, *, granted: bool) -> None:
+def _count_vote(raft: Raft, voter: int, *, granted: bool) -> None:
     match raft.tracker.record_vote(voter, granted):
         case Verdict.WON if raft.role is Role.PRE_CANDIDATE:
             campaign(raft, Campaign.ELECTION)
@@ -185,7 +185,7 @@ def _campaign_within(raft: Raft, ticks: int) -> None:
     raft.election_elapsed = max(raft.election_elapsed, raft.election_timeout - ticks)
 
 
-def _refuse(raft: Raft, message: Vote | PreVote) -> None:
+def _refuse_vote(raft: Raft, message: Vote | PreVote) -> None:
     raft.note(
         NoteKind.VOTE_REFUSED, f"{type(message).__name__} term {message.term}", message.sender
     )

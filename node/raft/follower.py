@@ -28,7 +28,7 @@ def handle_append(raft: Raft, message: Append) -> None:
         return
     if message.prev_index < log.commit:
         # An old message. Committed entries match already and are never truncated.
-        _accept(raft, message.sender, log.commit)
+        _acknowledge(raft, message.sender, log.commit)
         return
     if log.tail.snapshot_waits:
         # A snapshot must be handed out alone, so treat this append as lost.
@@ -44,7 +44,7 @@ def handle_append(raft: Raft, message: Append) -> None:
         _refuse_append(raft, message)
         return
     log.commit_to(min(message.commit, last))
-    _accept(raft, message.sender, last)
+    _acknowledge(raft, message.sender, last)
 
 
 def contiguous(message: Append) -> bool:
@@ -87,7 +87,7 @@ def handle_snapshot(raft: Raft, message: InstallSnapshot) -> None:
         raft.note(NoteKind.SNAPSHOT, f"installing {meta.index}", message.sender)
     else:
         raft.note(NoteKind.SNAPSHOT, f"ignoring {meta.index}: {reason}", message.sender)
-    _accept(raft, message.sender, raft.log.last_index if reason is None else raft.log.commit)
+    _acknowledge(raft, message.sender, raft.log.last_index if reason is None else raft.log.commit)
 
 
 def _describe_snapshot_refusal(raft: Raft, meta: SnapshotMeta) -> str | None:
@@ -101,7 +101,7 @@ def _describe_snapshot_refusal(raft: Raft, meta: SnapshotMeta) -> str | None:
     return None
 
 
-def _accept(raft: Raft, leader: int, index: int) -> None:
+def _acknowledge(raft: Raft, leader: int, index: int) -> None:
     raft.send(AppendReply(raft.id, leader, raft.term, index, wants_commits=raft.wants_commits))
 
 

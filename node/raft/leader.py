@@ -1,4 +1,4 @@
-"""The leader's timers: heartbeats, the check for a quorum, and the watch over its own disk.
+"""The leader's timers: heartbeats, the quorum check, and the check that its disk makes progress.
 
 A leader that no longer hears a majority steps down by itself. No peer could tell it about a newer
 leader, and its clients would wait forever. Source: Raft thesis §6.2.
@@ -105,7 +105,7 @@ def _check_quorum(raft: Raft) -> None:
 
 
 def _check_disk(raft: Raft, ticks: int) -> None:
-    """Give up leadership if the own disk stalls.
+    """Give up leadership if this member's disk stalls.
 
     Heartbeats do not need the disk, so such a leader would otherwise stay in office without
     committing anything. After one election timeout it transfers leadership, after two it steps

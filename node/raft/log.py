@@ -172,7 +172,7 @@ class RaftLog:
         self.commit = snapshot.index
         self.conf_indexes = []
         self.tail.restore(snapshot)
-        self._find_ends()
+        self._update_cached_ends()
 
     def commit_to(self, index: int) -> bool:
         """Advance the commit index. Returns False if `index` is not newer."""
@@ -189,7 +189,7 @@ class RaftLog:
         """A write is synced. A snapshot in it is the applied state from now on."""
         self.tail.complete(token, term)
         self._advance_applied(token.snapshot_index)
-        self._find_ends()
+        self._update_cached_ends()
 
     # Applying
 
@@ -211,7 +211,7 @@ class RaftLog:
         self.applying_bytes += size
         self._handoffs.append((self.applying, size))
         if self.tail.snapshot is not None:
-            self._find_ends()
+            self._update_cached_ends()
         return entries
 
     def applied_to(self, index: int) -> None:
@@ -220,7 +220,7 @@ class RaftLog:
             violated(f"applied {index}, but only {self.applying} was handed out")
         self._advance_applied(index)
         if self.tail.snapshot is not None:
-            self._find_ends()
+            self._update_cached_ends()
 
     def has_unapplied_conf_change(self) -> bool:
         """Whether a committed configuration change is not applied yet."""
@@ -248,9 +248,9 @@ class RaftLog:
             if entry.kind != NORMAL:
                 self.conf_indexes.append(entry.index)
         self.tail.append(entries)
-        self._find_ends()
+        self._update_cached_ends()
 
-    def _find_ends(self) -> None:
+    def _update_cached_ends(self) -> None:
         """Update the cached ends. Call it after every change; they are read about fifty times per
         change."""
         tail = self.tail

@@ -53,7 +53,7 @@ def round_due(raft: Raft) -> bool:
 def flush(raft: Raft) -> None:
     """Start one round for all reads that arrived since the last turn."""
     if round_due(raft):
-        asked = _asked_first(raft)
+        asked = _first_recipients(raft)
         counter = raft.reads.open(_newest_commit(raft))
         replication.send_heartbeats(raft, asked)
         acknowledge(raft, raft.id, counter)
@@ -65,7 +65,7 @@ def repeat(raft: Raft) -> None:
         replication.send_heartbeats(raft, raft.tracker.quorum.members())
 
 
-def _asked_first(raft: Raft) -> Sequence[int]:
+def _first_recipients(raft: Raft) -> Sequence[int]:
     """Return the voters that get the first heartbeats of a round.
 
     With `RaftConfig.deferred_appends`, these are only as many as a quorum needs. Those that

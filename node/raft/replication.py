@@ -62,18 +62,18 @@ def flush(raft: Raft) -> None:
 
 def count_deferral(raft: Raft, ticks: int) -> None:
     """Count ticks for the followers from which entries or the commit index are held back."""
-    for progress in _held_back(raft):
+    for progress in _deferred_followers(raft):
         progress.held_ticks += ticks
         raft.replicate_due |= progress.held_ticks >= DEFERRAL_TICKS
 
 
 def deferral_ticks_left(raft: Raft) -> int:
     """Return the ticks until a follower gets what is held back; 0 = nothing is."""
-    held = _held_back(raft)
+    held = _deferred_followers(raft)
     return max(1, DEFERRAL_TICKS - max(each.held_ticks for each in held)) if held else 0
 
 
-def _held_back(raft: Raft) -> list[Progress]:
+def _deferred_followers(raft: Raft) -> list[Progress]:
     """Return the followers that were not sent the commit index, or entries that were deferred."""
     log = raft.log
     deferred_to = log.last_index if raft.entries_deferred else 0

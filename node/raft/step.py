@@ -81,10 +81,10 @@ def _answer_earlier_term(raft: Raft, message: Message) -> None:
 def _dispatch(raft: Raft, message: Message) -> None:
     match message:
         case Append() | Heartbeat() | InstallSnapshot():
-            _hear_leader(raft, message)
+            _handle_leader_message(raft, message)
         case AppendReply() | HeartbeatReply() | Propose() | ReadIndex() | TransferLeader():
-            if _expect(raft, message, Role.LEADER):
-                _ask_leader(raft, message)
+            if _require_role(raft, message, Role.LEADER):
+                _dispatch_on_leader(raft, message)
         case Vote() | PreVote():
             election.handle_request(raft, message)
         case VoteReply() | PreVoteReply():
@@ -95,13 +95,13 @@ def _dispatch(raft: Raft, message: Message) -> None:
         case ProposeDropped():
             proposal.handle_dropped(raft, message)
         case TimeoutNow():
-            if _expect(raft, message, Role.FOLLOWER):
+            if _require_role(raft, message, Role.FOLLOWER):
                 election.campaign(raft, Campaign.TRANSFER)
         case _:
             assert_never(message)
 
 
-def _ask_leader(
+def _dispatch_on_leader(
     raft: Raft, message: AppendReply | HeartbeatReply | Propose | ReadIndex | TransferLeader
 ) -> None:
     match message:
@@ -117,7 +117,7 @@ def _ask_leader(
             assert_never(message)
 
 
-def _hear_leader(raft: Raft, message: Append | Heartbeat | InstallSnapshot) -> None:
+def _handle_leader_message(raft: Raft, message: Append | Heartbeat | InstallSnapshot) -> None:
     """Handle a message from the leader of this term, which ends any own campaign."""
     if raft.leader != message.sender or raft.role is not Role.FOLLOWER:
         if raft.role is Role.LEADER or raft.leader not in (NO_MEMBER, message.sender):
@@ -135,7 +135,7 @@ def _hear_leader(raft: Raft, message: Append | Heartbeat | InstallSnapshot) -> N
             assert_never(message)
 
 
-def _expect(raft: Raft, message: Message, role: Role) -> bool:
+def _require_role(raft: Raft, message: Message, role: Role) -> bool:
     if raft.role is role:
         return True
     kind = type(message).__name__

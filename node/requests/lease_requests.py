@@ -97,7 +97,7 @@ class LeaseRequests:
         for _, request in requests:
             request.sent_at = now
         if leader == member_id:
-            self._consult([(n, r.lease_id, r.renew) for n, r in requests], self._finish)
+            self._answer_as_leader([(n, r.lease_id, r.renew) for n, r in requests], self._finish)
         else:
             self._send(leader, [LeaseAsk(n, r.lease_id, r.renew) for n, r in requests])
 
@@ -105,7 +105,7 @@ class LeaseRequests:
         """Handle messages of another member: its requests, and replies to ours."""
         asks = [(c.number, c.lease_id, c.renew) for c in calls if isinstance(c, LeaseAsk)]
         if asks:
-            self._consult(asks, lambda replies: self._send(sender, list(replies)))
+            self._answer_as_leader(asks, lambda replies: self._send(sender, list(replies)))
         self._finish(call for call in calls if isinstance(call, LeaseReply))
 
     def expire(self, now: float) -> None:
@@ -119,7 +119,7 @@ class LeaseRequests:
                 self._unsent.append(number)
         self._unsent = [number for number in self._unsent if number in self._requests]
 
-    def _consult(
+    def _answer_as_leader(
         self,
         asks: list[tuple[int, int, bool]],
         reply: Callable[[Iterable[LeaseReply]], object],

@@ -133,7 +133,9 @@ class MemberChanges:
             asked.term = term
             ask = ChangeAsk(number, term, asked.kind, asked.member.SerializeToString())
             if leader == self._member_id:
-                self._take_reply(ChangeReply(number, term, self._judge(self._member_id, ask)))
+                self._take_reply(
+                    ChangeReply(number, term, self._propose_if_allowed(self._member_id, ask))
+                )
             else:
                 self._send(leader, [ask])
 
@@ -212,10 +214,10 @@ class MemberChanges:
         enter the log."""
         with suppress(DecodeError):
             if call.kind in KINDS:
-                verdict = self._judge(sender, call)
+                verdict = self._propose_if_allowed(sender, call)
                 self._send(sender, [ChangeReply(call.number, call.term, verdict)])
 
-    def _judge(self, origin: int, ask: ChangeAsk) -> str:
+    def _propose_if_allowed(self, origin: int, ask: ChangeAsk) -> str:
         """Propose a change if it is allowed. Returns the verdict.
 
         Raises:

@@ -199,12 +199,12 @@ class Proposals:
             proposal.forward = forward
 
     def put_back(self, proposals: list[Proposal]) -> None:
-        """Raft did not accept the requests, because there is no leader or it is transferring its
-        office. They wait for the next leader."""
+        """Raft did not accept the requests, because there is no leader or leadership is being
+        transferred. They wait for the next leader."""
         self._waiting[:0] = proposals
 
     def dropped(self, forwards: Collection[int]) -> None:
-        """The leader did not accept these messages: it is transferring its office, has too many
+        """The leader did not accept these messages: it is transferring leadership, has too many
         uncommitted entries, or never received them. Their requests are proposed again after the
         next `expire`, or by the next leader."""
         for proposal in self._pending.values():

@@ -105,18 +105,18 @@ class Reads:
         late: Readers = []
         for rounds in (self._confirmed, self._asking):
             while rounds:
-                late += _take_late(rounds[0][1], now)
+                late += _take_expired(rounds[0][1], now)
                 if rounds[0][1]:
                     break
                 rounds.popleft()
-        late += _take_late(self._gathering, now)
+        late += _take_expired(self._gathering, now)
         self.pending -= len(late)
         self.failed += len(late)
         for _, done in late:
             done(Timeout())
 
 
-def _take_late(readers: Readers, now: float) -> Readers:
+def _take_expired(readers: Readers, now: float) -> Readers:
     """Remove and return the readers whose deadline has passed."""
     count = next((at for at, (deadline, _) in enumerate(readers) if deadline > now), len(readers))
     late = readers[:count]

@@ -99,7 +99,7 @@ class WatchHub:
         self._opened.discard(stream_id)
         self._notify_at.pop(stream_id, None)
         for watcher in stream.watchers.values():
-            self._unlink(stream, watcher)
+            self._unregister(stream, watcher)
         if stream.queued:
             self._output = [entry for entry in self._output if entry[0] != stream_id]
 
@@ -166,7 +166,7 @@ class WatchHub:
 
     def _create(self, stream: Stream, request: rpc.WatchCreateRequest) -> None:
         header = self._header(self.revision)
-        reason = stream.objection(request)
+        reason = stream.refusal(request)
         if reason:
             self._emit(stream, response.rejected(header, reason))
             return
@@ -182,7 +182,7 @@ class WatchHub:
     def _cancel(self, stream: Stream, watcher_id: int) -> None:
         watcher = stream.watchers.pop(watcher_id, None)
         if watcher is not None:
-            self._unlink(stream, watcher)
+            self._unregister(stream, watcher)
             self._emit(stream, response.canceled(self._header(self.revision), watcher_id))
 
     def _send_progress(self, stream: Stream) -> None:
@@ -341,7 +341,7 @@ class WatchHub:
             stream, header = self._streams[stream_id], self._header(self.revision)
             for watcher in stream.watchers.values():
                 if watcher.progress_notify:
-                    self._notify(stream, watcher, header)
+                    self._notify_if_idle(stream, watcher, header)
 
     def ticks_left(self, ticks_max: int) -> int:
         """Return how many ticks, up to `ticks_max`, the next `tick` may count without delaying a
@@ -351,7 +351,7 @@ class WatchHub:
         due = next(iter(self._notify_at.values()), None)
         return ticks_max if due is None else min(ticks_max, due - self._ticks)
 
-    def _notify(self, stream: Stream, watcher: Watcher, header: bytes) -> None:
+    def _notify_if_idle(self, stream: Stream, watcher: Watcher, header: bytes) -> None:
         if watcher.idle and not stream.lagging and self._is_current(watcher):
             self._emit(stream, response.progress(header, watcher.id))
         watcher.idle = True
@@ -407,7 +407,7 @@ class WatchHub:
         watcher.synced = False
         (stream.parked if stream.paused else self._behind)[watcher] = None
 
-    def _unlink(self, stream: Stream, watcher: Watcher) -> None:
+    def _unregister(self, stream: Stream, watcher: Watcher) -> None:
         if watcher.synced:
             self._synced.discard(watcher)
         else:
@@ -416,6 +416,6 @@ class WatchHub:
 
     def _end_compacted(self, stream: Stream, watcher: Watcher) -> None:
         del stream.watchers[watcher.id]
-        self._unlink(stream, watcher)
+        self._unregister(stream, watcher)
         compact_revision = self._history.compact_revision
         self._emit(stream, response.compacted(self._header(0), watcher.id, compact_revision))

@@ -26,12 +26,20 @@ _SLACK = 16
 class IntervalMap(Generic[T]):
     """Groups of values by interval."""
 
-    __slots__ = ("_bounded", "_emptied", "_fresh", "_groups", "_highest", "_starts", "_unbounded")
+    __slots__ = (
+        "_bounded",
+        "_emptied",
+        "_groups",
+        "_highest",
+        "_starts",
+        "_unbounded",
+        "_unindexed",
+    )
 
     def __init__(self) -> None:
         """Start empty."""
         self._groups: dict[Interval, Group[T]] = {}
-        self._fresh: dict[Interval, Group[T]] = {}
+        self._unindexed: dict[Interval, Group[T]] = {}
         self._emptied = 0
         self._bounded: list[tuple[bytes, bytes, Group[T]]] = []
         """The tree in order. The root of [a, b) is its middle element."""
@@ -45,11 +53,11 @@ class IntervalMap(Generic[T]):
         """Add a value to the interval's group."""
         group = self._groups.get(interval)
         if group is None:
-            group = self._groups[interval] = self._fresh[interval] = {}
+            group = self._groups[interval] = self._unindexed[interval] = {}
         elif not group:
             self._emptied -= 1
         group[thing] = None
-        if len(self._fresh) > self._slack():
+        if len(self._unindexed) > self._rebuild_threshold():
             self._build()
 
     def discard(self, interval: Interval, thing: T) -> None:
@@ -58,19 +66,19 @@ class IntervalMap(Generic[T]):
         del group[thing]
         if not group:
             self._emptied += 1
-            if self._emptied > self._slack():
+            if self._emptied > self._rebuild_threshold():
                 self._build()
 
     def at(self, key: bytes) -> Iterator[T]:
         """All values whose interval contains `key`."""
-        for (lo, hi), group in self._fresh.items():
+        for (lo, hi), group in self._unindexed.items():
             if contains(lo, hi, key):
                 yield from group
         for group in self._unbounded[: bisect_right(self._starts, key)]:
             yield from group
-        yield from self._stab(key)
+        yield from self._search_tree(key)
 
-    def _stab(self, key: bytes) -> Iterator[T]:
+    def _search_tree(self, key: bytes) -> Iterator[T]:
         spans = [(0, len(self._bounded))]
         while spans:
             lo, hi = spans.pop()
@@ -84,12 +92,12 @@ class IntervalMap(Generic[T]):
                 if key < end:
                     yield from group
 
-    def _slack(self) -> int:
+    def _rebuild_threshold(self) -> int:
         return _SLACK + isqrt(len(self._groups))
 
     def _build(self) -> None:
         self._groups = {interval: group for interval, group in self._groups.items() if group}
-        self._fresh = {}
+        self._unindexed = {}
         self._emptied = 0
         bounded, unbounded = [], []
         for (lo, hi), group in self._groups.items():
@@ -103,15 +111,17 @@ class IntervalMap(Generic[T]):
         bounded.sort(key=lambda entry: entry[:2])
         self._bounded = bounded
         self._highest = [b""] * len(bounded)
-        self._measure(0, len(bounded))
+        self._compute_upper_bounds(0, len(bounded))
 
-    def _measure(self, lo: int, hi: int) -> bytes:
+    def _compute_upper_bounds(self, lo: int, hi: int) -> bytes:
         """Set the highest upper bound of every subtree in [lo, hi). The recursion depth is
         logarithmic."""
         if lo == hi:
             return b""
         middle = (lo + hi) // 2
         end = self._bounded[middle][1]
-        highest = max(self._measure(lo, middle), end, self._measure(middle + 1, hi))
+        highest = max(
+            self._compute_upper_bounds(lo, middle), end, self._compute_upper_bounds(middle + 1, hi)
+        )
         self._highest[middle] = highest
         return highest

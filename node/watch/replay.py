@@ -66,7 +66,7 @@ class Replay:
                     break
                 self._revision = event.revision
             elif count >= REVISION_EVENTS_MAX or load >= 2:
-                self._put_aside()
+                self._encode_step()
                 return False
             count += 1
             size += len(event.kv)
@@ -77,7 +77,7 @@ class Replay:
             self._next = next(self._events, None)
         return True
 
-    def _put_aside(self) -> None:
+    def _encode_step(self) -> None:
         """Encode the events of this step. Watchers for which there is no memory leave the group,
         and get a replay of their own."""
         self._long = True

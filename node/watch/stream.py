@@ -34,7 +34,7 @@ class Stream:
         """Whether events must wait, because the stream is paused or has too much output."""
         return self.paused or self.queued > TURN_BYTES_MAX
 
-    def objection(self, request: rpc.WatchCreateRequest) -> str:
+    def refusal(self, request: rpc.WatchCreateRequest) -> str:
         """Return why a create request must be refused, or ""."""
         lo, hi = watched_interval(request)
         if hi is not None and hi <= lo:

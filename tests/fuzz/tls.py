@@ -53,7 +53,7 @@ class Above(asyncio.Protocol):
         return True
 
 
-class Pace:
+class Scheduler:
     """Counts, and puts off every other step of a handshake."""
 
     def __init__(self) -> None:
@@ -69,7 +69,7 @@ class Pace:
         else:
             self.line.append(go_on)
 
-    def agreed(self) -> None:
+    def succeeded(self) -> None:
         """Count."""
         self.over += 1
 
@@ -84,8 +84,8 @@ class Scene:
 
     def __init__(self) -> None:
         server, client = contexts()
-        self.above, self.pace, self.socket = Above(), Pace(), Socket()
-        self.connection = TlsConnection(server, self.above, self.pace)
+        self.above, self.scheduler, self.socket = Above(), Scheduler(), Socket()
+        self.connection = TlsConnection(server, self.above, self.scheduler)
         self.connection.connection_made(self.socket)
         self.client = TlsClient(client, self.connection, self.socket)
         self.said = b""
@@ -132,7 +132,7 @@ class Scene:
 
     def later(self) -> None:
         """What was put off."""
-        line, self.pace.line = self.pace.line, []
+        line, self.scheduler.line = self.scheduler.line, []
         for go_on in line:
             go_on()
 
@@ -140,7 +140,7 @@ class Scene:
         """What must hold after every step."""
         connection, socket = self.connection, self.socket
         assert self.said.startswith(self.above.heard), "it received what was not sent"
-        assert self.pace.over <= 1
+        assert self.scheduler.over <= 1
         assert self.above.ended <= 1
         assert not self.above.heard or connection.established
         if connection.established and not socket.closed:
@@ -190,7 +190,7 @@ def fuzz_tls(data: bytes) -> None:
     scene.connection.connection_lost(None)
     scene.later()
     scene.judge()
-    assert scene.pace.over <= 1
+    assert scene.scheduler.over <= 1
 
 
 def tls_seeds() -> Iterator[bytes]:

@@ -18,7 +18,7 @@ from conclave.node.machine.errors import LeaderFailed, Refusal, Timeout
 from conclave.node.proto import kv, rpc
 from conclave.node.raft.ready import Role
 from conclave.transport.mesh.frame import Channel
-from conclave.transport.mesh.memory import Letter
+from conclave.transport.mesh.memory import Packet
 from tests.support.member_cluster import TICKS, Call, MemberCluster, Node, Put
 
 ELECTION_SECONDS = 2 * TICKS.election * TICKS.tick_ms / 1000
@@ -130,7 +130,7 @@ def test_put_survives_the_loss_of_two_leaders_in_a_row() -> None:
     first = cluster.elect()
     asked = cluster.followers()[-1]
 
-    def fate(letter: Letter) -> tuple[int, ...]:
+    def fate(letter: Packet) -> tuple[int, ...]:
         forward = letter.sender == asked.id and letter.channel is Channel.APPEND
         return () if forward else (0,)
 
@@ -158,7 +158,7 @@ def test_forward_that_arrives_at_a_leader_elected_again_is_dropped() -> None:
     asked, other = cluster.followers()
     late: list[int] = [200]
 
-    def fate(letter: Letter) -> tuple[int, ...]:
+    def fate(letter: Packet) -> tuple[int, ...]:
         forward = letter.sender == asked.id and letter.channel is Channel.APPEND
         return (late.pop(),) if forward and late else (0,)
 
@@ -291,7 +291,7 @@ def test_member_that_restarts_proposes_nothing_again() -> None:
     assert times_written(other)[put.value] == 0
 
 
-def test_snapshot_that_may_contain_it_leaves_it_unknown() -> None:
+def test_snapshot_that_may_contain_a_put_makes_its_outcome_unknown() -> None:
     """A member that installs a snapshot cannot know the outcome of its requests."""
     limits = Limits(snapshot_count=24, log_entries_kept=8)
     cluster = MemberCluster(limits=limits)
@@ -353,7 +353,7 @@ def write(cluster: MemberCluster, node: Node, count: int) -> None:
     cluster.tick(20)
 
 
-def test_reads_under_way_are_asked_again() -> None:
+def test_pending_reads_are_repeated() -> None:
     cluster = MemberCluster()
     leader = cluster.elect()
     kept = cluster.followers()

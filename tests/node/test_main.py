@@ -12,7 +12,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from conclave.node.__main__ import EXIT_CONFIG, EXIT_HELD, ProcessContext, live
+from conclave.node.__main__ import EXIT_CONFIG, EXIT_HELD, ProcessContext, run_until_end
 from conclave.node.client.etcd_client import EtcdClient
 from conclave.node.config import MemberSpec, NodeConfig
 from conclave.node.member.process import EXIT_LIFELINE
@@ -145,4 +145,4 @@ def test_full_disk_is_a_storage_failure(place: Place, monkeypatch: pytest.Monkey
 
     monkeypatch.setattr("conclave.node.__main__.serve", refuse)
 
-    assert live(place.config, ProcessContext(EventLog(2, None))).code == EXIT_STORAGE
+    assert run_until_end(place.config, ProcessContext(EventLog(2, None))).code == EXIT_STORAGE

@@ -1,4 +1,4 @@
-"""The filter that answers syncs."""
+"""The seccomp filter that makes sync calls return at once."""
 
 from __future__ import annotations
 

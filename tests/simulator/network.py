@@ -16,7 +16,7 @@ import msgspec
 
 from conclave.node.peers.messages import Parcel
 from conclave.transport.mesh.frame import Channel
-from conclave.transport.mesh.memory import Letter, MemoryNetwork
+from conclave.transport.mesh.memory import MemoryNetwork, Packet
 from tests.simulator.plan import Weather
 from tests.simulator.trace import Trace
 
@@ -73,7 +73,7 @@ class SimulatedNetwork(MemoryNetwork):
         self.heal()
         self._clogs.clear()
         self.weather = CALM
-        self._delayed = [(self._step, order, letter) for _, order, letter in self._delayed]
+        self._delayed = [(self._step, order, packet) for _, order, packet in self._delayed]
         heapq.heapify(self._delayed)
 
     # What becomes of a frame.
@@ -83,36 +83,36 @@ class SimulatedNetwork(MemoryNetwork):
         timeouts would never be tested."""
         return self.open(sender, to) and self._chance.random() < TOLD
 
-    def post(self, letter: Letter) -> None:
+    def post(self, packet: Packet) -> None:
         """Send, delay, lose or repeat a frame."""
         trace = self._trace
-        trace.sent(letter.sender, letter.to, letter.payload)
-        way = (letter.sender, letter.to)
+        trace.sent(packet.sender, packet.to, packet.payload)
+        way = (packet.sender, packet.to)
         lost = way in self._cuts
         weather = self.weather
         if not lost and weather is CALM and not self._clogs:
             if trace.shown:
-                self._trace_letter(letter, "sends")
-            self._deliver(letter)
+                self._trace_letter(packet, "sends")
+            self._deliver(packet)
             return
         lost = lost or self._chance.random() < weather.loss
         if trace.shown:
-            self._trace_letter(letter, "loses" if lost else "sends")
+            self._trace_letter(packet, "loses" if lost else "sends")
         if not lost:
-            self._send(letter, self._clogged(way) + self._delay(weather, letter.channel))
+            self._send(packet, self._clogged(way) + self._delay(weather, packet.channel))
         if weather.duplicates and self._chance.random() < weather.duplicates:
-            self._repeat(letter, weather)
+            self._repeat(packet, weather)
 
-    def _send(self, letter: Letter, delay: int) -> None:
+    def _send(self, packet: Packet, delay: int) -> None:
         due = self._step + delay
-        if letter.channel is Channel.BULK:
-            way = (letter.sender, letter.to)
+        if packet.channel is Channel.BULK:
+            way = (packet.sender, packet.to)
             due = self._bulk_due[way] = max(due, self._bulk_due.get(way, 0))
         if due <= self._step:
-            self._deliver(letter)
+            self._deliver(packet)
             return
         self._order += 1
-        heapq.heappush(self._delayed, (due, self._order, letter))
+        heapq.heappush(self._delayed, (due, self._order, packet))
 
     def _clogged(self, way: tuple[int, int]) -> int:
         until = self._clogs.get(way)
@@ -131,23 +131,23 @@ class SimulatedNetwork(MemoryNetwork):
             delay += self.steps(self._chance.expovariate(1 / weather.delay_ms))
         return delay
 
-    def _repeat(self, letter: Letter, weather: Weather) -> None:
+    def _repeat(self, packet: Packet, weather: Weather) -> None:
         """Send copies later, even if the link is cut by then."""
-        if letter.channel is Channel.BULK:
+        if packet.channel is Channel.BULK:
             return
         for _ in range(self._chance.randrange(1, weather.copies_max + 1)):
             late = self._chance.random() ** 3 * weather.repeat_ms
-            self._send(letter, 1 + self.steps(late))
+            self._send(packet, 1 + self.steps(late))
 
-    def _trace_letter(self, letter: Letter, verb: str) -> None:
-        facts: dict[str, object] = {"to": letter.to, "channel": letter.channel.name}
-        if letter.channel is not Channel.BULK:
-            parcel = _decode(letter.payload)
+    def _trace_letter(self, packet: Packet, verb: str) -> None:
+        facts: dict[str, object] = {"to": packet.to, "channel": packet.channel.name}
+        if packet.channel is not Channel.BULK:
+            parcel = _decode(packet.payload)
             said: Sequence[object] = [*parcel.messages, *parcel.calls]
             facts["said"] = "; ".join(describe_message(message) for message in said)
         else:
-            facts["bytes"] = len(letter.payload)
-        self._trace.show(letter.sender, verb, facts)
+            facts["bytes"] = len(packet.payload)
+        self._trace.show(packet.sender, verb, facts)
 
 
 def describe_message(message: object) -> str:

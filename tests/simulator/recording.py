@@ -16,7 +16,7 @@ from conclave.node.raft.errors import LogError
 from conclave.node.raft.ready import Role
 from conclave.tools.replay import Message, NodeState, Replay, Step, encode
 from conclave.transport.mesh.frame import Channel
-from conclave.transport.mesh.memory import Letter
+from conclave.transport.mesh.memory import Packet
 from tests.simulator.network import describe_message
 from tests.simulator.observer import Observer
 from tests.simulator.world import World
@@ -44,8 +44,8 @@ class Recording(Observer):
         self._steps: list[Step] = []
         self._messages: list[Message] = []
         self._sent: dict[int, Message] = {}
-        """Messages under way, by the ID of their letter."""
-        self._letters: list[Letter] = []
+        """Messages under way, by the ID of their packet."""
+        self._packets: list[Packet] = []
         self._states: dict[int, NodeState] = {}
         self._cuts: tuple[str, ...] = ()
         network, trace = world.network, world.trace
@@ -79,28 +79,28 @@ class Recording(Observer):
         text = " ".join(f"{name}={value}" for name, value in facts.items())
         self._add(f"{verb} {text}".strip()[:200], node, None)
 
-    def _posted(self, letter: Letter) -> None:
-        if letter.channel is not Channel.BULK and len(self._messages) < STEPS_MAX:
-            parcel = _decode(letter.payload)
+    def _posted(self, packet: Packet) -> None:
+        if packet.channel is not Channel.BULK and len(self._messages) < STEPS_MAX:
+            parcel = _decode(packet.payload)
             text = "; ".join(describe_message(each) for each in [*parcel.messages, *parcel.calls])
             message = Message(
-                sender=f"n{letter.sender}",
-                to=f"n{letter.to}",
+                sender=f"n{packet.sender}",
+                to=f"n{packet.to}",
                 text=text,
                 sent=max(0, len(self._steps) - 1),
             )
             self._messages.append(message)
-            self._sent[id(letter)] = message
-            self._letters.append(letter)
-        self._post(letter)
+            self._sent[id(packet)] = message
+            self._packets.append(packet)
+        self._post(packet)
 
-    def _delivered(self, letter: Letter) -> None:
-        message = self._sent.pop(id(letter), None)
+    def _delivered(self, packet: Packet) -> None:
+        message = self._sent.pop(id(packet), None)
         if message is not None:
             message.arrived = len(self._steps)
             if not message.text.startswith(EVERYDAY):
-                self._add(f"hears {message.text} of {message.sender}"[:200], letter.to, None)
-        self._deliver(letter)
+                self._add(f"hears {message.text} of {message.sender}"[:200], packet.to, None)
+        self._deliver(packet)
 
     def _add(self, text: str, node: int, state: NodeState | None) -> None:
         if len(self._steps) >= STEPS_MAX:

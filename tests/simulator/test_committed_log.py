@@ -102,8 +102,8 @@ def test_acknowledged_write_that_is_in_no_log_is_found() -> None:
     put = run.ask(Put(b"k", b"1"))
     run.answered(put, 2)
 
-    [objection] = run.objections()
-    assert "is in no log" in objection
+    [refusal] = run.objections()
+    assert "is in no log" in refusal
 
 
 def test_transaction_that_only_reads_needs_no_log() -> None:
@@ -119,8 +119,8 @@ def test_write_that_is_in_the_log_twice_is_found() -> None:
     run.log(put)
     run.log(put)
 
-    [objection] = run.objections()
-    assert "again" in objection
+    [refusal] = run.objections()
+    assert "again" in refusal
 
 
 def test_proposal_that_is_in_the_log_twice_is_found() -> None:
@@ -129,8 +129,8 @@ def test_proposal_that_is_in_the_log_twice_is_found() -> None:
     run.log_raw(RequestKind.LEASE_REVOKE, message, 5)
     run.log_raw(RequestKind.LEASE_REVOKE, message, 5)
 
-    [objection] = run.objections()
-    assert "repeats a proposal" in objection
+    [refusal] = run.objections()
+    assert "repeats a proposal" in refusal
 
 
 def test_write_without_a_request_is_found_unless_the_simulator_may_write() -> None:
@@ -140,8 +140,8 @@ def test_write_without_a_request_is_found_unless_the_simulator_may_write() -> No
     run.log_raw(RequestKind.PUT, message)
     calm.log_raw(RequestKind.PUT, message)
 
-    [objection] = run.objections()
-    assert "has no request" in objection
+    [refusal] = run.objections()
+    assert "has no request" in refusal
     assert calm.objections() == []
     assert [put.revision for put in calm.committed_log.foreign] == [2]
 
@@ -155,8 +155,8 @@ def test_refused_write_that_the_log_lets_happen_is_found() -> None:
     run.refused(put, "requested lease not found")
     run.answered(grant, 1, ID=5, TTL=2)
 
-    [objection] = run.objections()
-    assert "the expected answer" in objection
+    [refusal] = run.objections()
+    assert "the expected answer" in refusal
 
 
 def test_refused_write_that_the_log_refuses_as_well_is_good() -> None:
@@ -176,8 +176,8 @@ def test_answer_that_is_not_that_of_its_place_is_found() -> None:
     run.log(second)
     run.answered(second, 3, prev_kv={"key": b"k", "value": b"0"})
 
-    [objection] = run.objections()
-    assert 'k="1"' in objection
+    [refusal] = run.objections()
+    assert 'k="1"' in refusal
 
 
 def test_entry_that_was_not_applied_is_found() -> None:

@@ -1,5 +1,5 @@
-"""LevelDB's own work does not get in the way: what it deletes is freed later, by another thread,
-its thread leaves the processors to those who are waited for, and members take turns with it."""
+"""LevelDB's background work does not block the store: deleted files are freed on another thread,
+its thread has a low priority, and members do not flush at the same time."""
 
 from __future__ import annotations
 
@@ -85,7 +85,7 @@ def test_the_newest_files_are_held_and_most_descriptors_left_to_others(
     }
 
 
-def test_a_look_without_descriptors_is_made_up_for(tmp_path: Path, background: Background) -> None:
+def test_check_without_free_descriptors_is_repeated(tmp_path: Path, background: Background) -> None:
     (tmp_path / "000004.ldb").write_bytes(b"some")
     background.look()
     (tmp_path / "000004.ldb").unlink()
@@ -115,7 +115,7 @@ def test_an_open_database_keeps_nothing_that_was_deleted(tmp_path: Path) -> None
     assert open_files(path) == set()
 
 
-def test_the_thread_of_leveldb_is_the_only_one_that_steps_back(tmp_path: Path) -> None:
+def test_only_leveldbs_thread_gets_a_lower_priority(tmp_path: Path) -> None:
     """In a process of its own: LevelDB has one such thread for all databases of a process."""
     program = """
         import os, sys, threading, time

@@ -179,9 +179,7 @@ def test_newer_format_is_refused_in_plain_words(
         open_at(tmp_path / "n1")
 
 
-def test_files_that_cannot_be_opened_say_nothing_about_the_data(
-    written: Written, tmp_path: Path
-) -> None:
+def test_unopenable_files_are_not_reported_as_damage(written: Written, tmp_path: Path) -> None:
     path = written.copy(tmp_path)
     (path / "LOCK").unlink()
     (path / "LOCK").mkdir()
@@ -192,9 +190,7 @@ def test_files_that_cannot_be_opened_say_nothing_about_the_data(
     open_at(path).close()
 
 
-def test_mark_that_cannot_be_opened_says_nothing_about_the_data(
-    written: Written, tmp_path: Path
-) -> None:
+def test_unopenable_mark_is_not_reported_as_damage(written: Written, tmp_path: Path) -> None:
     path = written.copy(tmp_path)
     mark = tmp_path / "n1.mark"
     mark.rename(tmp_path / "aside")

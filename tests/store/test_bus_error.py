@@ -1,5 +1,5 @@
-"""Mapped files of the store that fail under a running process: an exit code and a reason, as for
-any other failure of the disk, instead of a bare SIGBUS."""
+"""A failure of a memory-mapped file ends the process with an exit code and a reason, not with a
+bare SIGBUS."""
 
 import os
 import signal
@@ -142,7 +142,7 @@ def test_other_mapped_file_that_is_cut_off_is_named(tmp_path: Path) -> None:
     assert f"{tmp_path}/elsewhere/other was cut off" in (tmp_path / "n1.fatal").read_text()
 
 
-def test_signal_that_a_process_has_sent_ends_this_one_as_ever(tmp_path: Path) -> None:
+def test_sigbus_sent_by_a_process_has_its_default_effect(tmp_path: Path) -> None:
     child = run_child(tmp_path / "n1", "sent")
 
     assert child.returncode == -signal.SIGBUS, child.stdout + child.stderr

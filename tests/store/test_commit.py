@@ -169,7 +169,7 @@ def test_batch_that_contradicts_the_log_is_a_bug(name: str) -> None:
         store.writer.submit(batch)
 
 
-def test_batches_that_only_look_odd_are_taken() -> None:
+def test_unusual_but_valid_batches_are_accepted() -> None:
     store = opened()
     for base in BASE:
         store.writer.submit(base)

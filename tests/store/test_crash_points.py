@@ -1,6 +1,7 @@
-"""SIGKILL for a real process at every step of a write, a start, an install, a sweep.
+"""Kills a real process at every step of a write, a start, an install and a sweep.
 
-What it had acknowledged is there afterwards, nothing else appears, and nothing is refused.
+Afterwards the store must open, and contain all acknowledged batches and nothing that was never
+written.
 """
 
 from __future__ import annotations
@@ -32,7 +33,7 @@ ATTEMPTS = 4
 
 
 def end_at(point: str, count: int, root: Path, seed: int, start: Content) -> tuple[bool, Content]:
-    """One life that ends at the point, or in order if it does not get there."""
+    """Run one process, which is killed at the point, or exits if it never gets there."""
     (root / REPORTS).unlink(missing_ok=True)
     killed = run_child(root, seed, STEPS, kill=(point, count)) == -9
     history = History.of(seed, STEPS, start)
@@ -44,7 +45,7 @@ def end_at(point: str, count: int, root: Path, seed: int, start: Content) -> tup
 def test_killed_at_every_point_loses_nothing_acknowledged(
     tmp_path: Path, request: pytest.FixtureRequest
 ) -> None:
-    """Each life begins with the disk that the life before it has left."""
+    """Each process starts on the files that the previous one has left."""
     seeds = count(1)
     for run in range(int(request.config.getoption("--crash-seeds")) // 2 or 1):
         for number, point in enumerate(POINTS):

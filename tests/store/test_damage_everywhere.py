@@ -25,7 +25,7 @@ def shim(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return compiled_shim(tmp_path_factory.mktemp("shim"))
 
 
-def test_damaged_file_is_never_believed(
+def test_damaged_file_never_gives_a_wrong_answer(
     shim: Path,
     tmp_path: Path,
     request: pytest.FixtureRequest,

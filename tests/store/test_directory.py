@@ -46,6 +46,6 @@ def test_release_lets_the_next_one_in(tmp_path: Path) -> None:
     second.release()
 
 
-def test_two_members_in_one_place_do_not_meet(tmp_path: Path) -> None:
+def test_two_members_in_one_parent_directory_do_not_conflict(tmp_path: Path) -> None:
     with DataDirectory(tmp_path / "n1"), DataDirectory(tmp_path / "n2"):
         assert not DataDirectory(tmp_path / "n1").holds_database()

@@ -1,4 +1,5 @@
-"""Snapshot install: whole before, whole after, nothing in between, at every crash point."""
+"""A snapshot install is atomic: a crash at any point leaves the whole old or the whole new
+state."""
 
 import pytest
 
@@ -135,9 +136,9 @@ def test_abandoned_install_is_swept_and_its_place_not_reused_at_once() -> None:
     assert generations_on_disk(store) == {second.generation}
 
 
-def test_install_is_not_swept_with_what_lay_in_its_place() -> None:
-    """The sweep had deleted exactly as many records as it may at once, the last ones of an install
-    that was broken off, and came back for more when the next one had begun there."""
+def test_sweep_of_an_abandoned_install_spares_the_next_one() -> None:
+    """The sweep's portion ends exactly at the last record of an abandoned install. Its next portion
+    must not delete a new install in the same generation."""
     store = member_with_old_state()
     Installer(store.engine, store.writer).add([(b"%d" % number, b"") for number in range(7)])
     store.writer.step()

@@ -1,4 +1,4 @@
-"""Batches that LevelDB loses from the middle, without a word, while newer ones are there.
+"""The store detects batches that LevelDB silently loses from the middle of its history.
 
 The end of a write-ahead log may vanish when a newer log exists, a manifest may lose its last
 record, a run of zeroes in a log is skipped: none of that is an error to LevelDB. Where the log of

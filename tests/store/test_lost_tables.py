@@ -1,5 +1,5 @@
-"""Tables that are deleted below a running process: it goes on to read what they hold; and a process
-that may open nothing any more.
+"""A running store keeps reading tables that are deleted under it, and works without free file
+descriptors.
 
 LevelDB opens a table when it is first needed, and takes one that is gone by then for one without
 the key: a read would say that there is no such record.
@@ -51,7 +51,9 @@ def delete_tables(path: Path) -> None:
         table.unlink(missing_ok=True)  # a compaction may be as quick
 
 
-def test_tables_that_were_there_at_the_start(tmp_path: Path, records: dict[bytes, bytes]) -> None:
+def test_deleted_tables_from_before_the_start_stay_readable(
+    tmp_path: Path, records: dict[bytes, bytes]
+) -> None:
     fill(tmp_path / "db", records)
     engine = LevelDBEngine(tmp_path / "db", SMALL)
     delete_tables(tmp_path / "db")
@@ -64,7 +66,9 @@ def test_tables_that_were_there_at_the_start(tmp_path: Path, records: dict[bytes
     assert read == of_snapshot == scanned == records
 
 
-def test_tables_that_were_made_since(tmp_path: Path, records: dict[bytes, bytes]) -> None:
+def test_deleted_tables_created_after_the_start_stay_readable(
+    tmp_path: Path, records: dict[bytes, bytes]
+) -> None:
     engine = LevelDBEngine(tmp_path / "db", SMALL, create=True)
     engine.write(list(records.items()))
     engine.compact(b"", b"")
@@ -76,7 +80,9 @@ def test_tables_that_were_made_since(tmp_path: Path, records: dict[bytes, bytes]
     assert read == records
 
 
-def test_absent_is_absent(tmp_path: Path, records: dict[bytes, bytes]) -> None:
+def test_missing_key_is_still_reported_as_missing(
+    tmp_path: Path, records: dict[bytes, bytes]
+) -> None:
     fill(tmp_path / "db", records)
     engine = LevelDBEngine(tmp_path / "db", SMALL)
     delete_tables(tmp_path / "db")
@@ -86,7 +92,7 @@ def test_absent_is_absent(tmp_path: Path, records: dict[bytes, bytes]) -> None:
     assert found == [None] * COUNT
 
 
-def test_size_without_a_descriptor_to_look_by(tmp_path: Path) -> None:
+def test_size_is_known_without_a_free_descriptor(tmp_path: Path) -> None:
     engine = LevelDBEngine(tmp_path / "db", SMALL, create=True)
     engine.write([(b"key", b"value")])
     before = engine.size_on_disk(), engine.unsettled_bytes()

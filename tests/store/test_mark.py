@@ -1,4 +1,4 @@
-"""The lost-tail detector's file."""
+"""The mark: the file that shows whether the database has lost its last batches."""
 
 import os
 from pathlib import Path

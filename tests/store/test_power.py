@@ -1,4 +1,4 @@
-"""What a power cut would leave, taken from a database whose owner was killed."""
+"""The simulated power cut, on the database of a killed process."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ def killed(path: Path, *words: str, acknowledgements: int = 400) -> int:
 
 
 def last_index(path: Path) -> int:
-    """What a member finds that starts on it."""
+    """The last index that a member finds when it starts on this directory."""
     store = open_at(path, first=False)
     last = store.image.last.index
     store.close()
@@ -75,7 +75,7 @@ def test_power_cut_reveals_an_answer_before_the_sync(tmp_path: Path) -> None:
     assert last_index(tmp_path / "n1") < acknowledged
 
 
-def test_power_cut_leaves_a_disk_alone_of_which_nothing_is_known(tmp_path: Path) -> None:
+def test_power_cut_without_a_sync_record_changes_nothing(tmp_path: Path) -> None:
     killed(tmp_path / "n1", "noting", "careful")
     acknowledged = killed(tmp_path / "n1", "silent", "careless")
 
@@ -83,7 +83,7 @@ def test_power_cut_leaves_a_disk_alone_of_which_nothing_is_known(tmp_path: Path)
     assert last_index(tmp_path / "n1") >= acknowledged
 
 
-def test_power_cut_is_over_when_it_has_happened(tmp_path: Path) -> None:
+def test_second_power_cut_changes_nothing(tmp_path: Path) -> None:
     killed(tmp_path / "n1", "noting", "careless")
     cut_power(tmp_path / "n1", Random(1))
 

@@ -47,7 +47,7 @@ def crashes(calls: list[Call], files: Files, chance: Random) -> Iterator[tuple[C
 
 
 def left_behind(files: Files, root: Path, history: History, acknowledged: int) -> Content:
-    """What a store holds that finds these files."""
+    """The content of a store that opens these files."""
     root.mkdir()
     lay_out(files, root)
     content = history.assert_held(root, acknowledged)
@@ -55,10 +55,11 @@ def left_behind(files: Files, root: Path, history: History, acknowledged: int) -
     return content
 
 
-def live(
+def crash_everywhere(
     shim: Path, folder: Path, seed: int, start: Content, files: Files, cut: Cut
 ) -> tuple[Content, Files]:
-    """One life of a store, all of whose deaths are survivable; returns what one of them left."""
+    """Record one run of a store and check the disk after each possible crash. Returns one of these
+    disks."""
     chance = Random(seed)
     history = History.of(seed, STEPS, start)
     calls = record(shim, folder / "recorded", seed, STEPS, files)
@@ -80,11 +81,11 @@ def test_crash_after_any_call_loses_nothing_acknowledged(
     shim: Path, tmp_path: Path, request: pytest.FixtureRequest, name: str
 ) -> None:
     for seed in range(int(request.config.getoption("--crash-seeds"))):
-        content, files = live(shim, tmp_path, seed, Content(), {}, CUTS[name])
-        live(shim, tmp_path, seed + 1_000_000, content, files, CUTS[name])
+        content, files = crash_everywhere(shim, tmp_path, seed, Content(), {}, CUTS[name])
+        crash_everywhere(shim, tmp_path, seed + 1_000_000, content, files, CUTS[name])
 
 
-def test_zeroes_that_a_power_cut_leaves_are_never_taken_for_less(
+def test_zeroes_after_a_power_cut_never_hide_acknowledged_data(
     shim: Path, tmp_path: Path, request: pytest.FixtureRequest
 ) -> None:
     """Where a file grows before its data is there, a torn write looks like damage. Such a

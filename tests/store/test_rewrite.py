@@ -1,4 +1,4 @@
-"""The thread that gives back the space of what is dead, beside the one that writes."""
+"""The thread that compacts the database to free disk space, while writes continue."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ DEADLINE_S = 60.0
 
 
 class Held(MemoryEngine):
-    """An engine whose rewrite lasts until it is let go on."""
+    """An engine whose rewrite blocks until the test releases it."""
 
     def __init__(self) -> None:
         super().__init__()

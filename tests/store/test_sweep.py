@@ -36,7 +36,7 @@ def test_nothing_to_do() -> None:
     assert sweep.operations(100) == []
 
 
-def test_entries_go_in_bounded_pieces_and_progress_is_durable() -> None:
+def test_entries_are_deleted_in_bounded_steps_with_durable_progress() -> None:
     engine = engine_with(range(1, 31), {1: 1})
     sweep = Sweep(engine, Floor(Position(0, 0), 1), 1, StoreConfig())
     engine.write([sweep.raise_floor(Position(25, 3))])
@@ -60,7 +60,7 @@ def test_floor_far_above_the_entries_is_no_work() -> None:
     assert record.decode_floor(engine.get(record.FLOOR) or b"").swept == 10**15 + 1
 
 
-def test_leftover_generations_are_found_and_go() -> None:
+def test_leftover_generations_are_found_and_deleted() -> None:
     engine = engine_with(range(1, 3), {0: 7, 3: 5, 4: 20, 255: 9})
     sweep = Sweep(engine, Floor(Position(0, 0), 1), 3, StoreConfig())
     pieces = swept(sweep, engine, 7)
@@ -69,7 +69,7 @@ def test_leftover_generations_are_found_and_go() -> None:
     assert {key[:2] for key in keys(engine)} == {record.state_prefix(3), b"L\x00"}
 
 
-def test_stretches_for_compaction_do_not_span_entries_and_state() -> None:
+def test_compaction_ranges_do_not_span_entries_and_state() -> None:
     config = StoreConfig(compact_after_records=10)
     engine = engine_with(range(1, 26), {1: 1, 2: 12})
     sweep = Sweep(engine, Floor(Position(0, 0), 1), 1, config)

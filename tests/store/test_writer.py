@@ -35,7 +35,7 @@ from tests.support.store_parts import (
 
 
 class Disk:
-    """A memory engine whose writes can be held up, and what became of the writer."""
+    """A memory engine whose writes can be blocked. Records whether the writer has died."""
 
     def __init__(self, config: StoreConfig) -> None:
         self.engine = MemoryEngine()
@@ -93,7 +93,8 @@ def test_batches_that_wait_share_one_write(disk: Disk) -> None:
 
 
 def test_batch_does_not_wait_for_a_compaction() -> None:
-    """With a million keys it takes seconds: a leader that had a rest first lost its office."""
+    """With a million keys, a compaction takes seconds. A leader whose write waits that long is
+    replaced."""
     disk = Disk(StoreConfig(compact_after_records=5, compact_idle_seconds=0.01))
     compacting = threading.Event()
 
@@ -298,7 +299,7 @@ def test_broken_invariant_of_the_writer_ends_the_process(tmp_path: Path) -> None
 
 
 def test_compaction_that_meets_damage_quarantines(tmp_path: Path) -> None:
-    """No read has met it yet: LevelDB's own thread does, and the next write is told."""
+    """LevelDB's own thread finds the damage before any read does, and the next write fails."""
     store = open_at(tmp_path / "n1")
     put_state(store, 1, 800)
     store.engine.compact(b"", b"")

@@ -1,4 +1,5 @@
-"""The HTTP/1.1 side: curl as a foreign client, raw sockets for what curl would not send."""
+"""The HTTP/1.1 server, tested with curl, and with raw sockets for requests that curl would not
+send."""
 
 from __future__ import annotations
 
@@ -18,7 +19,7 @@ CURL = shutil.which("curl")
 
 
 class Site:
-    """A few resources, and what became of their clients."""
+    """A server with a few resources, which records what its clients do."""
 
     def __init__(self) -> None:
         self.gone = asyncio.Event()
@@ -261,7 +262,7 @@ def test_answer_to_a_client_that_left_is_ignored() -> None:
 
 
 def test_client_that_reads_no_answers_gets_no_more_of_them() -> None:
-    """Two thousand requests in a hundred kilobytes once cost three hundred megabytes."""
+    """Otherwise two thousand requests in a hundred kilobytes cost three hundred megabytes."""
 
     async def scenario(site: Site, port: int) -> None:
         reader, writer = await asyncio.open_connection("127.0.0.1", port)

@@ -1,4 +1,4 @@
-"""The delays by which TCP answers a bad network."""
+"""The delays that TCP shows for loss and latency."""
 
 from __future__ import annotations
 
@@ -9,8 +9,8 @@ from conclave.transport.impaired_stream import (
     SEGMENT_BYTES,
     ImpairedStream,
     StreamFaults,
-    joined,
-    late_s,
+    combine_impairments,
+    transit_time_s,
 )
 from conclave.transport.mesh.fault import Impairment
 
@@ -21,22 +21,22 @@ from conclave.transport.mesh.fault import Impairment
 )
 def test_lost_segment_waits_longer_each_time(luck: float, size: int, repeats: int) -> None:
     """In units of the first time-out: 1, then 1 + 2."""
-    assert late_s(Impairment(loss=0.5), size, lambda: luck) == repeats * RETRANSMIT_S
+    assert transit_time_s(Impairment(loss=0.5), size, lambda: luck) == repeats * RETRANSMIT_S
 
 
 def test_time_out_includes_the_round_trip() -> None:
     slow = Impairment(delay_ms=100.0, loss=0.5)
 
-    assert late_s(slow, 1, lambda: 0.5) == pytest.approx(0.1 + 0.2 + RETRANSMIT_S)
+    assert transit_time_s(slow, 1, lambda: 0.5) == pytest.approx(0.1 + 0.2 + RETRANSMIT_S)
 
 
 def test_faults_of_one_link_add_up() -> None:
-    found = joined(
+    found = combine_impairments(
         [Impairment(delay_ms=5, loss=0.5, rate_bytes=9), Impairment(delay_ms=2, loss=0.5)]
     )
 
     assert found == Impairment(delay_ms=7, loss=0.75, rate_bytes=9)
-    assert joined([Impairment(loss=1.0)]).blocked
+    assert combine_impairments([Impairment(loss=1.0)]).blocked
 
 
 def test_receiver_that_pauses_and_resumes_gets_one_piece_at_a_time() -> None:

@@ -19,7 +19,7 @@ BLOCKED = Impairment(blocked=True)
 
 
 class Echo(asyncio.Protocol):
-    """Gives back what it gets, and remembers what it was told."""
+    """An echo protocol that records its callbacks."""
 
     def __init__(self) -> None:
         self.heard = b""
@@ -74,7 +74,7 @@ class Server:
         return self.echoes[-1]
 
     def client(self, first: bytes = b"") -> socket.socket:
-        """A client that has connected and said something, after the server has taken it."""
+        """Connect a client, and wait until the server has its first bytes."""
         before = len(self.echoes)
         client = socket.create_connection(self.server.sockets[0].getsockname())
         client.send(first)
@@ -92,7 +92,7 @@ class Server:
         self.events.run_until_complete(asyncio.wait_for(look(), DEADLINE_SECONDS))
 
     def passes(self, count: int = 20) -> None:
-        """Let the event loop look at its sockets so many times."""
+        """Run this many passes of the event loop."""
         for _ in range(count):
             self.events.run_until_complete(asyncio.sleep(0))
 
@@ -159,7 +159,7 @@ def test_stopped_writing_still_hears_and_answers_afterwards(server: Server) -> N
         assert server.read(client, 1) == b"a"
 
 
-def test_connection_made_meanwhile_stands_still_too(server: Server) -> None:
+def test_connection_made_during_a_fault_is_blocked_too(server: Server) -> None:
     server.impair(BLOCKED, BLOCKED)
     with server.client(b"a") as client:
         server.passes()
@@ -172,7 +172,7 @@ def test_connection_made_meanwhile_stands_still_too(server: Server) -> None:
         assert server.hits
 
 
-def test_what_is_held_has_a_bound_of_which_the_protocol_is_told(server: Server) -> None:
+def test_held_data_is_limited_by_pausing_the_protocol(server: Server) -> None:
     with server.client() as client:
         echo = server.echoes[0]
         server.impair(outgoing=BLOCKED)
@@ -231,7 +231,7 @@ def test_slow_link_delivers_everything_in_order(server: Server, slow: dict[str, 
         assert server.read(client, len(sent)) == sent
 
 
-def test_client_that_hangs_up_is_heard_to_the_end(server: Server) -> None:
+def test_data_of_a_client_that_disconnects_is_delivered(server: Server) -> None:
     with server.client() as client:
         server.impair(incoming=BLOCKED)
         client.send(b"last words")

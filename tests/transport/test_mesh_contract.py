@@ -1,4 +1,4 @@
-"""What every mesh promises: the same tests with rings, with ZeroMQ alone, and in memory."""
+"""The contract of `MeshPort`: the same tests with rings, with ZeroMQ alone, and in memory."""
 
 from __future__ import annotations
 
@@ -23,14 +23,14 @@ from tests.support.mesh_member import DEADLINE_S, receive_until
 CLUSTER = 7
 
 
-class Ground(Protocol):
-    """Where meshes of one kind live."""
+class Network(Protocol):
+    """Creates meshes of one kind."""
 
     def join(self, member: int, incarnation: int, cluster: int = CLUSTER) -> MeshPort:
-        """Start a life of a member; a former one must have been closed."""
+        """Start an incarnation of a member. A former one must be closed."""
 
     def settle(self, *meshes: MeshPort) -> None:
-        """Give what is under way the time to arrive at meshes that do not look."""
+        """Wait until frames in flight have reached the sockets, without receiving them."""
 
     def wait_for_control(self, mesh: MeshPort) -> None:
         """Wait, without receiving, until something is there to be received as control."""
@@ -39,7 +39,7 @@ class Ground(Protocol):
         """Close every mesh that was made."""
 
 
-class ZeroMqGround:
+class ZeroMqNetwork:
     def __init__(self, directory: Path, *, shared_memory: bool) -> None:
         self._directory = directory
         self._meshes: list[Mesh] = []
@@ -74,8 +74,8 @@ class ZeroMqGround:
                 mesh.close()
 
 
-class TcpGround(ZeroMqGround):
-    """A port of loopback for each member, which it keeps through its lives."""
+class TcpNetwork(ZeroMqNetwork):
+    """A loopback port for each member, which it keeps across restarts."""
 
     def __init__(self) -> None:
         self._meshes = []
@@ -93,14 +93,14 @@ class TcpGround(ZeroMqGround):
         pytest.skip("channels that share a port take turns")
 
 
-class ImpairedGround(ZeroMqGround):
+class ImpairedNetwork(ZeroMqNetwork):
     """The same meshes, each of which could be impaired."""
 
     def join(self, member: int, incarnation: int, cluster: int = CLUSTER) -> MeshPort:
         return impaired(super().join(member, incarnation, cluster))
 
 
-class MemoryGround:
+class InMemoryNetwork:
     def __init__(self) -> None:
         self._network = MemoryNetwork()
 
@@ -120,23 +120,23 @@ class MemoryGround:
 
 
 @pytest.fixture(params=["rings", "zeromq", "tcp", "memory", "impaired"])
-def ground(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Ground]:
-    ground: Ground
+def network(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Network]:
+    network: Network
     if request.param == "memory":
-        ground = MemoryGround()
+        network = InMemoryNetwork()
     elif request.param == "tcp":
-        ground = TcpGround()
+        network = TcpNetwork()
     elif request.param == "impaired":
-        ground = ImpairedGround(tmp_path, shared_memory=True)
+        network = ImpairedNetwork(tmp_path, shared_memory=True)
     else:
-        ground = ZeroMqGround(tmp_path, shared_memory=request.param == "rings")
-    yield ground
-    ground.close()
+        network = ZeroMqNetwork(tmp_path, shared_memory=request.param == "rings")
+    yield network
+    network.close()
 
 
-def pair(ground: Ground) -> tuple[MeshPort, MeshPort]:
+def pair(network: Network) -> tuple[MeshPort, MeshPort]:
     """Two members that have heard of each other."""
-    one, two = ground.join(1, 11), ground.join(2, 21)
+    one, two = network.join(1, 11), network.join(2, 21)
     one.add_peer(2)
     two.add_peer(1)
     meet(one, two)
@@ -160,11 +160,11 @@ def meet(one: MeshPort, two: MeshPort) -> None:
             heard[2] += len(two.receive(10))
 
 
-def succeed(ground: Ground, one: MeshPort, two: MeshPort) -> MeshPort:
-    """Put a new life in the place of member 2's, and let member 1 receive something of it; before,
-    it may speak to the former one."""
+def restart_member_2(network: Network, one: MeshPort, two: MeshPort) -> MeshPort:
+    """Restart member 2, and wait until member 1 has received from the new incarnation. Until then,
+    member 1 may send to the former one."""
     two.close()
-    successor = ground.join(2, 22)
+    successor = network.join(2, 22)
     successor.add_peer(1)
     deadline = time.monotonic() + DEADLINE_S
     sent = False
@@ -180,8 +180,8 @@ def drain(mesh: MeshPort, count: int) -> list[bytes]:
     return [r.payload for r in receive_until(mesh, lambda batch: len(batch) >= count)]
 
 
-def test_payload_arrives_as_it_was_with_sender_life_and_channel(ground: Ground) -> None:
-    one, two = pair(ground)
+def test_payload_arrives_with_sender_incarnation_and_channel(network: Network) -> None:
+    one, two = pair(network)
     assert one.send(2, Channel.APPEND, b"entries")
     assert two.send(1, Channel.CONTROL, b"")
 
@@ -190,8 +190,8 @@ def test_payload_arrives_as_it_was_with_sender_life_and_channel(ground: Ground) 
 
 
 @pytest.mark.parametrize("size", [0, 1, 100, 32 << 10, 100_000, 1 << 20, (4 << 20) - 80])
-def test_any_size_up_to_the_bound_arrives_whole(ground: Ground, size: int) -> None:
-    one, two = pair(ground)
+def test_any_size_up_to_the_bound_arrives_whole(network: Network, size: int) -> None:
+    one, two = pair(network)
     payload = bytes(range(256)) * (size // 256) + bytes(size % 256)
     for channel in Channel:
         assert one.send(2, channel, payload)
@@ -199,16 +199,16 @@ def test_any_size_up_to_the_bound_arrives_whole(ground: Ground, size: int) -> No
     assert drain(two, len(Channel)) == [payload] * len(Channel)
 
 
-def test_payload_over_the_bound_breaks_an_invariant(ground: Ground) -> None:
-    one, _ = pair(ground)
+def test_payload_over_the_bound_breaks_an_invariant(network: Network) -> None:
+    one, _ = pair(network)
 
     with pytest.raises(InvariantViolated):
         one.send(2, Channel.BULK, bytes((4 << 20) - 79))
 
 
 @pytest.mark.parametrize("channel", Channel)
-def test_channel_keeps_its_order(ground: Ground, channel: Channel) -> None:
-    one, two = pair(ground)
+def test_channel_keeps_its_order(network: Network, channel: Channel) -> None:
+    one, two = pair(network)
     wanted = [b"%d" % number for number in range(30)]
     for payload in wanted:
         assert one.send(2, channel, payload)
@@ -217,8 +217,8 @@ def test_channel_keeps_its_order(ground: Ground, channel: Channel) -> None:
 
 
 @pytest.mark.parametrize("channel", Channel)
-def test_small_and_large_payloads_keep_their_order(ground: Ground, channel: Channel) -> None:
-    one, two = pair(ground)
+def test_small_and_large_payloads_keep_their_order(network: Network, channel: Channel) -> None:
+    one, two = pair(network)
     wanted = [bytes([number]) * (50 if number % 2 else 70_000) for number in range(16)]
     for payload in wanted:
         assert one.send(2, channel, payload)
@@ -226,18 +226,18 @@ def test_small_and_large_payloads_keep_their_order(ground: Ground, channel: Chan
     assert drain(two, len(wanted)) == wanted
 
 
-def test_control_is_received_before_what_was_sent_earlier(ground: Ground) -> None:
-    one, two = pair(ground)
+def test_control_is_received_before_what_was_sent_earlier(network: Network) -> None:
+    one, two = pair(network)
     for number in range(10):
         assert one.send(2, Channel.BULK, b"chunk %d" % number)
     assert one.send(2, Channel.CONTROL, b"heartbeat")
-    ground.wait_for_control(two)
+    network.wait_for_control(two)
 
     assert drain(two, 11)[0] == b"heartbeat"
 
 
-def test_receive_returns_no_more_than_asked_and_then_the_rest(ground: Ground) -> None:
-    one, two = pair(ground)
+def test_receive_returns_no_more_than_asked_and_then_the_rest(network: Network) -> None:
+    one, two = pair(network)
     for number in range(7):
         assert one.send(2, Channel.APPEND, b"%d" % number)
     collected: list[bytes] = []
@@ -252,8 +252,8 @@ def test_receive_returns_no_more_than_asked_and_then_the_rest(ground: Ground) ->
     assert two.receive(3) == []
 
 
-def test_send_to_a_stranger_or_an_absent_peer_is_refused(ground: Ground) -> None:
-    one, _ = pair(ground)
+def test_send_to_an_unknown_or_absent_peer_is_refused(network: Network) -> None:
+    one, _ = pair(network)
     one.add_peer(3)
 
     assert not one.send(99, Channel.CONTROL, b"x")
@@ -262,11 +262,11 @@ def test_send_to_a_stranger_or_an_absent_peer_is_refused(ground: Ground) -> None
     assert one.counters.unsent[Unsent.SILENT] >= 1
 
 
-def test_members_of_different_clusters_do_not_hear_each_other(ground: Ground) -> None:
-    one, foreign = ground.join(1, 11), ground.join(2, 21, cluster=8)
+def test_members_of_different_clusters_do_not_hear_each_other(network: Network) -> None:
+    one, foreign = network.join(1, 11), network.join(2, 21, cluster=8)
     one.add_peer(2)
     foreign.add_peer(1)
-    ground.settle(one, foreign)
+    network.settle(one, foreign)
 
     assert one.receive(10) == []
     assert foreign.receive(10) == []
@@ -274,8 +274,8 @@ def test_members_of_different_clusters_do_not_hear_each_other(ground: Ground) ->
     assert not foreign.send(1, Channel.CONTROL, b"x")
 
 
-def test_peers_are_listed_sorted_and_adding_twice_changes_nothing(ground: Ground) -> None:
-    one, two = pair(ground)
+def test_peers_are_listed_sorted_and_adding_twice_changes_nothing(network: Network) -> None:
+    one, two = pair(network)
     one.add_peer(3)
     one.add_peer(2)
     meet(one, two)
@@ -286,25 +286,25 @@ def test_peers_are_listed_sorted_and_adding_twice_changes_nothing(ground: Ground
     assert one.peers() == [2]
 
 
-def test_member_is_not_its_own_peer(ground: Ground) -> None:
-    one = ground.join(1, 11)
+def test_member_is_not_its_own_peer(network: Network) -> None:
+    one = network.join(1, 11)
 
     with pytest.raises(InvariantViolated):
         one.add_peer(1)
 
 
-def test_removed_peer_is_neither_heard_nor_spoken_to(ground: Ground) -> None:
-    one, two = pair(ground)
+def test_removed_peer_is_neither_heard_nor_spoken_to(network: Network) -> None:
+    one, two = pair(network)
     one.remove_peer(2)
     two.send(1, Channel.CONTROL, b"late")
-    ground.settle(one)
+    network.settle(one)
 
     assert one.receive(10) == []
     assert not one.send(2, Channel.CONTROL, b"x")
 
 
-def test_unknown_peer_that_connects_is_reported_once(ground: Ground) -> None:
-    one, two = pair(ground)
+def test_unknown_peer_that_connects_is_reported_once(network: Network) -> None:
+    one, two = pair(network)
     one.take_unknown_peers()
     one.remove_peer(2)
     two.remove_peer(1)
@@ -314,34 +314,34 @@ def test_unknown_peer_that_connects_is_reported_once(ground: Ground) -> None:
     deadline = time.monotonic() + DEADLINE_S
     while not (unknown_attempts := one.take_unknown_peers()):
         assert time.monotonic() < deadline
-        ground.settle(one)
+        network.settle(one)
         one.receive(10)
         two.receive(10)
     assert list(unknown_attempts) == [2]
     assert not one.take_unknown_peers()
 
 
-def test_peer_that_was_removed_can_be_added_again(ground: Ground) -> None:
-    one, two = pair(ground)
+def test_peer_that_was_removed_can_be_added_again(network: Network) -> None:
+    one, two = pair(network)
     one.remove_peer(2)
     one.add_peer(2)
 
     meet(one, two)
 
 
-def test_peer_added_by_one_side_first_is_reached_once_both_know(ground: Ground) -> None:
-    one, two = ground.join(1, 11), ground.join(2, 21)
+def test_peer_added_by_one_side_first_is_reached_once_both_know(network: Network) -> None:
+    one, two = network.join(1, 11), network.join(2, 21)
     two.add_peer(1)
-    ground.settle(one)
+    network.settle(one)
     assert one.receive(10) == []
     one.add_peer(2)
 
     meet(one, two)
 
 
-def test_new_life_is_reached_and_the_old_one_is_over(ground: Ground) -> None:
-    one, two = pair(ground)
-    successor = succeed(ground, one, two)
+def test_new_incarnation_is_reached_and_the_old_one_is_not(network: Network) -> None:
+    one, two = pair(network)
+    successor = restart_member_2(network, one, two)
     meet(one, successor)
     assert one.send(2, Channel.APPEND, b"to the new life")
     assert successor.send(1, Channel.APPEND, b"from the new life")
@@ -350,8 +350,8 @@ def test_new_life_is_reached_and_the_old_one_is_over(ground: Ground) -> None:
     assert receive_until(one, bool) == [Received(2, 22, Channel.APPEND, b"from the new life")]
 
 
-def test_three_members_talk_in_all_directions(ground: Ground) -> None:
-    meshes = {member: ground.join(member, member * 10 + 1) for member in (1, 2, 3)}
+def test_three_members_talk_in_all_directions(network: Network) -> None:
+    meshes = {member: network.join(member, member * 10 + 1) for member in (1, 2, 3)}
     for member, mesh in meshes.items():
         for peer in meshes:
             if peer != member:
@@ -362,7 +362,7 @@ def test_three_members_talk_in_all_directions(ground: Ground) -> None:
 
 
 def send_until_arrived(meshes: dict[int, MeshPort], sender: int, to: int) -> None:
-    """All meshes keep looking, as node loops do."""
+    """Send until the payload arrives, while all meshes keep receiving, as the loops of nodes do."""
     payload = b"%d to %d" % (sender, to)
     deadline = time.monotonic() + DEADLINE_S
     sent = False
@@ -374,8 +374,8 @@ def send_until_arrived(meshes: dict[int, MeshPort], sender: int, to: int) -> Non
             return
 
 
-def test_traffic_is_counted(ground: Ground) -> None:
-    one, two = pair(ground)
+def test_traffic_is_counted(network: Network) -> None:
+    one, two = pair(network)
     before_sent, before_received = one.counters.sent, two.counters.received
     for _ in range(5):
         assert one.send(2, Channel.APPEND, b"0123456789")
@@ -386,8 +386,8 @@ def test_traffic_is_counted(ground: Ground) -> None:
     assert two.counters.received_bytes == 3 * len(b"hello") + 50
 
 
-def test_traffic_is_counted_by_peer(ground: Ground) -> None:
-    one, two = pair(ground)
+def test_traffic_is_counted_by_peer(network: Network) -> None:
+    one, two = pair(network)
     one.add_peer(3)
     before = one.counters.peers[2].sent_bytes, two.counters.peers[1].received_bytes
 
@@ -403,8 +403,8 @@ def test_traffic_is_counted_by_peer(ground: Ground) -> None:
     assert one.counters.peers.keys() == {2}
 
 
-def test_connected_peers_take_frames(ground: Ground) -> None:
-    one, two = pair(ground)
+def test_connected_peers_take_frames(network: Network) -> None:
+    one, two = pair(network)
     one.add_peer(3)
     assert one.connected(2)
     assert not one.connected(3)
@@ -419,14 +419,14 @@ def test_connected_peers_take_frames(ground: Ground) -> None:
         one.receive(10)
 
 
-def test_end_of_a_life_is_told_once(ground: Ground) -> None:
-    one, two = pair(ground)
+def test_end_of_an_incarnation_is_reported_once(network: Network) -> None:
+    one, two = pair(network)
     told = [one.take_lost()]
     two.close()
     deadline = time.monotonic() + DEADLINE_S
     while not (lost := one.take_lost()):
         assert time.monotonic() < deadline
-        ground.settle(one)
+        network.settle(one)
         one.receive(10)
     told += [lost, one.take_lost()]
 
@@ -434,10 +434,10 @@ def test_end_of_a_life_is_told_once(ground: Ground) -> None:
     assert not one.connected(2)
 
 
-def test_end_of_a_life_is_told_also_by_the_next_one(ground: Ground) -> None:
-    """A peer that restarts between two looks has ended too."""
-    one, two = pair(ground)
-    succeed(ground, one, two)
+def test_end_of_an_incarnation_is_reported_when_the_next_one_connects(network: Network) -> None:
+    """The peer restarts between two calls of `receive`."""
+    one, two = pair(network)
+    restart_member_2(network, one, two)
 
     assert one.take_lost() == {2: 21}
     assert one.incarnation_of(2) == 22

@@ -22,14 +22,14 @@ ASKED = 16
 
 
 def dropped(mesh: Mesh, asked: list[bytes]) -> int:
-    """Messages that were looked at and held nothing for us."""
+    """The number of messages that were read and rejected."""
     return len(asked) + sum(mesh.counters.rejected.values())
 
 
 @pytest.mark.parametrize("message", [b"no frame", MEMBER_LIST_QUERY, b""])
-def test_what_is_dropped_does_not_hold_a_turn_up(tmp_path: Path, message: bytes) -> None:
-    """All of it lies in the sockets before the member looks; it takes a bounded part at a time,
-    and what a peer has sent behind it arrives."""
+def test_rejected_messages_do_not_block_a_turn(tmp_path: Path, message: bytes) -> None:
+    """The flood is in the sockets before the member reads. It reads a bounded part in each turn,
+    and a peer's message behind the flood arrives."""
     config = MeshConfig(cluster_id=CLUSTER, member_id=ME, incarnation=11, directory=str(tmp_path))
     asked: list[bytes] = []
 

@@ -1,4 +1,4 @@
-"""Requests that are still arriving have one budget, and none of them is lost to it."""
+"""Incomplete HTTP requests share one memory budget, and each of them is still answered."""
 
 from __future__ import annotations
 
@@ -95,7 +95,7 @@ def test_half_sent_requests_take_no_more_than_the_budget_and_yield(sent: bytes) 
     run(scenario, patience_s=0.05)
 
 
-def test_half_sent_request_stays_while_no_other_needs_its_place() -> None:
+def test_half_sent_request_stays_while_no_other_needs_its_memory() -> None:
     async def scenario(site: Site, port: int) -> None:
         reader, writer = await asyncio.open_connection("127.0.0.1", port)
         writer.write(head() + bytes(BODY - 1))
@@ -110,7 +110,7 @@ def test_half_sent_request_stays_while_no_other_needs_its_place() -> None:
     run(scenario, patience_s=0.0)
 
 
-def test_small_requests_need_no_place() -> None:
+def test_small_requests_need_no_reservation() -> None:
     async def scenario(site: Site, port: int) -> None:
         held = [await asyncio.open_connection("127.0.0.1", port) for _ in range(ROOM // BODY + 1)]
         for _, writer in held:

@@ -1,4 +1,4 @@
-"""Which codec the first bytes of a connection choose."""
+"""Detection of the protocol from the first bytes of a connection."""
 
 from __future__ import annotations
 

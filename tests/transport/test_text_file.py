@@ -1,4 +1,5 @@
-"""Text files of users are read in every form that shows itself; others are refused by name."""
+"""Text files are read in every encoding that can be detected. Others are refused with an
+explanation."""
 
 from __future__ import annotations
 
@@ -21,7 +22,9 @@ def test_text_is_the_same_in_every_form(tmp_path: Path, form: str) -> None:
     assert read_text(path) == TEXT
 
 
-def test_legacy_encoding_is_named_with_its_line_and_the_way_out(tmp_path: Path) -> None:
+def test_legacy_encoding_is_refused_with_its_line_and_a_command_to_convert_it(
+    tmp_path: Path,
+) -> None:
     path = tmp_path / "my drill.yaml"
     path.write_bytes(TEXT.replace("name", "\nname").encode("cp1252"))
 

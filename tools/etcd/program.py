@@ -167,7 +167,7 @@ def run_member(listeners: Listeners, journal: Journal) -> End:
         Refused, OSError: its data directory or its cluster cannot be used.
     """
     # Imported here, so that --help and --version start fast.
-    from conclave.node.__main__ import ProcessContext, live
+    from conclave.node.__main__ import ProcessContext, run_until_end
     from conclave.node.api.server import ListeningSocket
     from conclave.node.kernel import name_process
     from conclave.tools.etcd.bootstrap import bootstrap, node_config
@@ -192,7 +192,7 @@ def run_member(listeners: Listeners, journal: Journal) -> End:
         )
         for each in listeners.clients
     )
-    return live(
+    return run_until_end(
         node_config(settings, data_dir, record),
         ProcessContext(journal, listening_sockets=listening_sockets),
     )

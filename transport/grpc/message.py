@@ -90,7 +90,7 @@ class MessageReader:
         position = 0
         while len(pending) - position >= PREFIX_BYTES:
             compressed, size = PREFIX.unpack_from(pending, position)
-            self._require(compressed, size)
+            self._check_prefix(compressed, size)
             start = position + PREFIX_BYTES
             if start + size > len(pending):
                 break
@@ -100,7 +100,7 @@ class MessageReader:
         del pending[:position]
         return messages
 
-    def _require(self, compressed: int, size: int) -> None:
+    def _check_prefix(self, compressed: int, size: int) -> None:
         if compressed and not self._gzip:
             text = "grpc: compressed flag set with identity or empty encoding"
             raise MessageRefused(Status.INTERNAL, text)

@@ -288,22 +288,22 @@ class GrpcServer:
         if call is None:
             return
         try:
-            for message in self._cut(call.reader, data):
+            for message in self._split_messages(call.reader, data):
                 self._take_message(call_id, call, message)
         except MessageRefused as refused:
             self._refuse(call_id, call, refused)
 
-    def _cut(self, reader: MessageReader, data: bytes) -> list[bytes]:
+    def _split_messages(self, reader: MessageReader, data: bytes) -> list[bytes]:
         held = reader.held
         try:
             messages = reader.add(data)
         except MessageRefused:
             self._partial_bytes += reader.held - held
             raise
-        self._hold(reader.held - held)
+        self._count_partial_bytes(reader.held - held)
         return messages
 
-    def _hold(self, size: int) -> None:
+    def _count_partial_bytes(self, size: int) -> None:
         self._partial_bytes += size
         if self._partial_bytes > self._limits.partial_bytes_max:
             text = "too many bytes in incomplete requests"
@@ -316,7 +316,7 @@ class GrpcServer:
             self._events.append(MessageReceived(call_id, message))
         elif call.message is None:
             call.message = message
-            self._hold(len(message))  # counts until the client ends the request
+            self._count_partial_bytes(len(message))  # counts until the client ends the request
         else:
             raise MessageRefused(Status.INTERNAL, "a unary request with several messages")
 

@@ -46,9 +46,9 @@ class Http2Connection:
         self._streams = StreamTable(client, self._limits, self._sender)
         self._receiver = Receiver(client, self._limits, self._sender, self._streams)
         self._closed = False
-        self._greet()
+        self._send_initial_settings()
 
-    def _greet(self) -> None:
+    def _send_initial_settings(self) -> None:
         limits = self._limits
         values = {
             Setting.INITIAL_WINDOW_SIZE: limits.stream_window_bytes,

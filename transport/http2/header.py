@@ -59,7 +59,7 @@ class HeaderDecoder:
         self._list_bytes_max = list_bytes_max
         self._bomb_bytes = _BOMB_FACTOR * list_bytes_max
         self._string_bytes_max = max(list_bytes_max, 4 * _TABLE_BYTES)
-        self._touched = False
+        self._table_changed = False
         self._cache: dict[bytes, Headers] = {}
         self.heads: dict[bytes, Headers] = {}
         """Blocks that are well-formed as the first block of a stream. Valid until the next
@@ -77,12 +77,12 @@ class HeaderDecoder:
         headers = self._cache.get(block)
         if headers is not None:
             return headers
-        self._touched = False
+        self._table_changed = False
         try:
-            headers = self._walk(block)
+            headers = self._decode_fields(block)
         except (HPACKError, IndexError) as error:
             raise ConnectionViolation(ErrorCode.COMPRESSION_ERROR, "not HPACK") from error
-        self._remember(block, headers)
+        self._update_cache(block, headers)
         return headers
 
     def admit_head(self, block: bytes) -> None:
@@ -95,15 +95,15 @@ class HeaderDecoder:
         if block in self._cache:
             self.tails[block] = self._cache[block]
 
-    def _remember(self, block: bytes, headers: Headers | None) -> None:
-        if self._touched or len(self._cache) >= _CACHED_BLOCKS_MAX:
+    def _update_cache(self, block: bytes, headers: Headers | None) -> None:
+        if self._table_changed or len(self._cache) >= _CACHED_BLOCKS_MAX:
             self._cache.clear()
             self.heads.clear()
             self.tails.clear()
-        if headers and not self._touched and len(block) <= _CACHED_BLOCK_BYTES_MAX:
+        if headers and not self._table_changed and len(block) <= _CACHED_BLOCK_BYTES_MAX:
             self._cache[block] = headers
 
-    def _walk(self, block: bytes) -> Headers | None:
+    def _decode_fields(self, block: bytes) -> Headers | None:
         fields: list[tuple[bytes, bytes]] = []
         position, size, end = 0, 0, len(block)
         left = self._list_bytes_max // _FIELD_OVERHEAD_BYTES
@@ -119,7 +119,7 @@ class HeaderDecoder:
             elif octet & 0x40:
                 field, position = self._literal(block, position, 0x3F)
                 table.add(*field)
-                self._touched = True
+                self._table_changed = True
             elif octet & 0x20:
                 position = self._resize(block, position, bool(fields))
                 continue
@@ -163,7 +163,7 @@ class HeaderDecoder:
         if late or size > _TABLE_BYTES:
             raise HPACKError
         self._table.maxsize = size
-        self._touched = True
+        self._table_changed = True
         return position
 
 
@@ -220,9 +220,9 @@ class HeaderEncoder:
         return block
 
 
-def fault_of_request(headers: Headers) -> str:
+def request_error(headers: Headers) -> str:
     """Return why the header list of a request is malformed; "" if it is not."""
-    fault = _fault_of_fields(headers, _REQUEST_PSEUDO)
+    fault = _fields_error(headers, _REQUEST_PSEUDO)
     if fault:
         return fault
     pseudo = {name: value for name, value in headers if name.startswith(b":")}
@@ -231,18 +231,18 @@ def fault_of_request(headers: Headers) -> str:
     return ""
 
 
-def fault_of_response(headers: Headers) -> str:
+def response_error(headers: Headers) -> str:
     """Return why the header list of a response is malformed; "" if it is not."""
-    fault = _fault_of_fields(headers, frozenset((b":status",)))
+    fault = _fields_error(headers, frozenset((b":status",)))
     if fault:
         return fault
     status = headers[0][1] if headers and headers[0][0] == b":status" else b""
     return "" if len(status) == 3 and status.isdigit() else ":status is missing"
 
 
-def fault_of_trailers(headers: Headers) -> str:
+def trailers_error(headers: Headers) -> str:
     """Return why trailers are malformed; "" if they are not."""
-    return _fault_of_fields(headers, frozenset())
+    return _fields_error(headers, frozenset())
 
 
 @lru_cache(_REMEMBERED_FIELDS_MAX)
@@ -252,7 +252,7 @@ def _is_clean(name: bytes, value: bytes) -> bool:
     return bool(_NAME.fullmatch(name)) and not _BAD_VALUE.search(value)
 
 
-def _fault_of_fields(headers: Headers, pseudo_allowed: frozenset[bytes]) -> str:
+def _fields_error(headers: Headers, pseudo_allowed: frozenset[bytes]) -> str:
     seen: set[bytes] = set()
     regular = False
     for name, value in headers:

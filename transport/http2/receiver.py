@@ -3,8 +3,8 @@
 There is one method per kind of frame. For an error of the peer, it raises ConnectionViolation,
 which ends `receive`, or StreamViolation, which becomes RST_STREAM here.
 
-`_shortcut` is the fast path for unary calls. It turns headers that are directly followed by the
-rest of a request into one event, and also those of a response if they were seen before.
+`_unary_fast_path` is the fast path for unary calls. It turns headers that are directly followed by
+the rest of a request into one event, and also those of a response if they were seen before.
 """
 
 from __future__ import annotations
@@ -49,9 +49,9 @@ from conclave.transport.http2.frame import (
 from conclave.transport.http2.header import (
     Block,
     HeaderDecoder,
-    fault_of_request,
-    fault_of_response,
-    fault_of_trailers,
+    request_error,
+    response_error,
+    trailers_error,
 )
 from conclave.transport.http2.limits import Limits, TokenBucket
 from conclave.transport.http2.sender import Sender
@@ -124,7 +124,7 @@ class Receiver:
             position = stop
             try:
                 if kind == HEADERS and flags == END_HEADERS:
-                    position = self._shortcut(buffer, stop, stream_id, payload) or stop
+                    position = self._unary_fast_path(buffer, stop, stream_id, payload) or stop
                 if position == stop:
                     self._dispatch(kind, flags, stream_id & STREAM_MASK, payload)
             except StreamViolation as violation:
@@ -144,7 +144,7 @@ class Receiver:
         self._preface_left = expected[size:]
         return buffer[size:]
 
-    def _shortcut(self, buffer: bytes, position: int, stream_id: int, block: bytes) -> int:
+    def _unary_fast_path(self, buffer: bytes, position: int, stream_id: int, block: bytes) -> int:
         """Process the frames that complete a unary call. Returns the position after them.
 
         Returns 0 if the frames have another form or something is unusual. Then nothing was changed,
@@ -162,7 +162,7 @@ class Receiver:
         if self._client:
             if flags:
                 return 0
-            return self._short_response(buffer, start, stop, stream_id, block)
+            return self._response_fast_path(buffer, start, stop, stream_id, block)
         if flags != END_STREAM or not self._streams.may_add(stream_id) or not self._settings_seen:
             return 0
         stream = self._streams.add(stream_id)
@@ -176,7 +176,7 @@ class Receiver:
         self._events.append(RequestReceived(stream_id, headers, buffer[start:stop]))
         return stop
 
-    def _short_response(
+    def _response_fast_path(
         self, buffer: bytes, start: int, stop: int, stream_id: int, block: bytes
     ) -> int:
         stream = self._streams.open.get(stream_id)
@@ -206,11 +206,11 @@ class Receiver:
             raise ConnectionViolation(ErrorCode.PROTOCOL_ERROR, "the first frame is not SETTINGS")
         handler = _HANDLERS.get(kind)
         if handler is None:
-            self._spend(self._idle, "too many frames of unknown kinds")
+            self._limit_rate(self._idle, "too many frames of unknown kinds")
         else:
             handler(self, flags, stream_id, payload)
 
-    def _spend(self, bucket: TokenBucket, reason: str) -> None:
+    def _limit_rate(self, bucket: TokenBucket, reason: str) -> None:
         if not bucket.take(self._now):
             raise ConnectionViolation(ErrorCode.ENHANCE_YOUR_CALM, reason)
 
@@ -243,7 +243,7 @@ class Receiver:
         if stream is None:
             stream = self._streams.add_by_peer(block.stream_id)
             if stream is None:
-                self._spend(self._idle, "too many frames on closed streams")
+                self._limit_rate(self._idle, "too many frames on closed streams")
                 return
             stream.opened_at = self._now
         if headers is None:
@@ -251,7 +251,7 @@ class Receiver:
         if stream.remote_closed:
             raise StreamViolation(stream.id, ErrorCode.STREAM_CLOSED, "headers after the end")
         if stream.head_seen:
-            self._take_tail(stream, block.end_stream, compressed, headers)
+            self._take_trailers(stream, block.end_stream, compressed, headers)
         else:
             self._take_head(stream, compressed, headers)
         self._events.append(HeadersReceived(stream.id, headers, block.end_stream))
@@ -265,7 +265,7 @@ class Receiver:
         return headers
 
     def _take_head(self, stream: Stream, raw: bytes, headers: Headers) -> None:
-        fault = fault_of_response(headers) if self._client else fault_of_request(headers)
+        fault = response_error(headers) if self._client else request_error(headers)
         if fault:
             raise StreamViolation(stream.id, ErrorCode.PROTOCOL_ERROR, fault)
         if self._client and headers[0][1].startswith(b"1"):
@@ -273,8 +273,10 @@ class Receiver:
         stream.head_seen = True
         self._decoder.admit_head(raw)
 
-    def _take_tail(self, stream: Stream, end_stream: bool, raw: bytes, headers: Headers) -> None:
-        fault = fault_of_trailers(headers)
+    def _take_trailers(
+        self, stream: Stream, end_stream: bool, raw: bytes, headers: Headers
+    ) -> None:
+        fault = trailers_error(headers)
         if fault or not end_stream:
             reason = fault or "trailers that do not end the stream"
             raise StreamViolation(stream.id, ErrorCode.PROTOCOL_ERROR, reason)
@@ -287,14 +289,14 @@ class Receiver:
         self._use_window(len(payload))
         stream = self._streams.open.get(stream_id)
         if stream is None:
-            self._spend(self._idle, "too many frames on closed streams")
+            self._limit_rate(self._idle, "too many frames on closed streams")
             return
         if stream.remote_closed or not stream.head_seen:
             raise StreamViolation(stream_id, ErrorCode.STREAM_CLOSED, "data outside of the body")
         data = frame.strip_padding(payload, flags) if flags & frame.PADDED else payload
         end_stream = bool(flags & END_STREAM)
         if not data and not end_stream:
-            self._spend(self._idle, "too many empty frames")
+            self._limit_rate(self._idle, "too many empty frames")
         self._streams.use_window(stream, len(payload), refill=not end_stream)
         self._events.append(DataReceived(stream_id, data, end_stream))
         if end_stream:
@@ -308,16 +310,16 @@ class Receiver:
     def _on_window_update(self, flags: int, stream_id: int, payload: bytes) -> None:
         increment = frame.decode_word(payload, "WINDOW_UPDATE") & STREAM_MASK
         if stream_id == 0:
-            self._drained(self._sender.widen(increment))
+            self._report_drained(self._sender.grow_window(increment))
             return
         self._streams.require_known(stream_id)
         stream = self._streams.open.get(stream_id)
         if stream is None:
-            self._spend(self._idle, "too many frames on closed streams")
+            self._limit_rate(self._idle, "too many frames on closed streams")
         else:
-            self._drained(self._sender.widen_stream(stream, increment))
+            self._report_drained(self._sender.grow_stream_window(stream, increment))
 
-    def _drained(self, streams: list[Stream]) -> None:
+    def _report_drained(self, streams: list[Stream]) -> None:
         for stream in streams:
             self._events.append(StreamDrained(stream.id))
             if stream.local_closed:
@@ -330,12 +332,12 @@ class Receiver:
         if flags & ACK:
             frame.require_size(not payload, "SETTINGS acknowledgement")
             return
-        self._spend(self._settings, "too many SETTINGS")
+        self._limit_rate(self._settings, "too many SETTINGS")
         values = frame.decode_settings(payload)
         self._settings_seen = True
         # Acknowledge first: until then, grpcio counts DATA against the old window.
         self._sender.control(frame.encode(SETTINGS, ACK, 0))
-        self._drained(self._sender.apply_settings(values, self._streams.open))
+        self._report_drained(self._sender.apply_settings(values, self._streams.open))
 
     def _on_ping(self, flags: int, stream_id: int, payload: bytes) -> None:
         self._require_connection(stream_id)
@@ -343,7 +345,7 @@ class Receiver:
         if not flags & ACK:
             provoked, self._sender.sent_since_ping = self._sender.sent_since_ping, False
             if not provoked:
-                self._spend(self._pings, "too many PING")
+                self._limit_rate(self._pings, "too many PING")
             self._sender.control(frame.encode(PING, ACK, 0, payload))
             self._events.append(PingReceived(payload, provoked))
 
@@ -363,7 +365,7 @@ class Receiver:
     def _on_priority(self, flags: int, stream_id: int, payload: bytes) -> None:
         self._require_stream(stream_id)
         frame.require_size(len(payload) == 5, "PRIORITY")
-        self._spend(self._idle, "too many PRIORITY")
+        self._limit_rate(self._idle, "too many PRIORITY")
 
     def _on_push_promise(self, flags: int, stream_id: int, payload: bytes) -> None:
         raise ConnectionViolation(ErrorCode.PROTOCOL_ERROR, "PUSH_PROMISE is disabled")
@@ -375,18 +377,18 @@ class Receiver:
         self._streams.require_known(stream_id)
         stream = self._streams.open.get(stream_id)
         if stream is None:
-            self._spend(self._idle, "too many frames on closed streams")
+            self._limit_rate(self._idle, "too many frames on closed streams")
             return
         if not self._client and self._now - stream.opened_at < LASTING_S:
             # Resetting an answered stream is normal: clientv3 does it after each KeepAliveOnce.
             bucket = self._idle if stream.answered else self._resets
-            self._spend(bucket, "too many streams reset")
+            self._limit_rate(bucket, "too many streams reset")
         self._streams.drop(stream)
         self._events.append(StreamReset(stream_id, code, "reset by the peer"))
 
     def _fail_stream(self, violation: StreamViolation) -> None:
         """Reset a stream after a protocol error. Too many of them end the connection."""
-        self._spend(self._resets, "too many streams failed")
+        self._limit_rate(self._resets, "too many streams failed")
         stream_id = violation.stream_id
         stream = self._streams.open.get(stream_id)
         self._streams.reset(stream_id, violation.code)

@@ -155,9 +155,9 @@ class Sender:
             if stream.send_window > WINDOW_MAX:
                 raise ConnectionViolation(ErrorCode.FLOW_CONTROL_ERROR, "stream window overflow")
             self._enqueue(stream)
-        return self._pump()
+        return self._send_ready_streams()
 
-    def widen(self, increment: int) -> list[Stream]:
+    def grow_window(self, increment: int) -> list[Stream]:
         """Apply a WINDOW_UPDATE of the connection. Returns the streams that have no more queued
         bytes.
 
@@ -169,9 +169,9 @@ class Sender:
         self.window += increment
         if self.window > WINDOW_MAX:
             raise ConnectionViolation(ErrorCode.FLOW_CONTROL_ERROR, "connection window overflow")
-        return self._pump()
+        return self._send_ready_streams()
 
-    def widen_stream(self, stream: Stream, increment: int) -> list[Stream]:
+    def grow_stream_window(self, stream: Stream, increment: int) -> list[Stream]:
         """Apply a WINDOW_UPDATE of one stream. Returns the streams that have no more queued bytes.
 
         Raises:
@@ -187,14 +187,14 @@ class Sender:
 
     def _advance(self, stream: Stream) -> list[Stream]:
         self._enqueue(stream)
-        return self._pump()
+        return self._send_ready_streams()
 
     def _enqueue(self, stream: Stream) -> None:
         outbox = stream.outbox
         if outbox is not None and (stream.send_window > 0 or outbox.size == 0):
             self._ready[stream.id] = stream
 
-    def _pump(self) -> list[Stream]:
+    def _send_ready_streams(self) -> list[Stream]:
         """Send from the ready streams in turn until the connection's window is used up."""
         drained: list[Stream] = []
         ready = self._ready
@@ -207,7 +207,7 @@ class Sender:
             del ready[stream_id]
             if outbox is None or (outbox.size and stream.send_window <= 0):
                 continue  # reset, or its window was reduced since it was queued
-            self._send_turn(stream, outbox)
+            self._send_next_frame(stream, outbox)
             if outbox.size == 0:
                 self._close_outbox(stream, outbox)
                 drained.append(stream)
@@ -215,7 +215,7 @@ class Sender:
                 ready[stream_id] = stream
         return drained
 
-    def _send_turn(self, stream: Stream, outbox: Outbox) -> None:
+    def _send_next_frame(self, stream: Stream, outbox: Outbox) -> None:
         room = min(self.window, stream.send_window, self.frame_bytes_max)
         chunk = outbox.take(room) if outbox.size else memoryview(b"")
         size = len(chunk)

@@ -114,7 +114,7 @@ class FaultMesh:
         self._clock_ns = clock_ns
         self._chance = chance
         self._repeatable = repeatable
-        self._ways: ActiveImpairments = {}
+        self._faults_by_peer: ActiveImpairments = {}
         self._held: list[tuple[int, int, _Held]] = []  # heap of (due, order, payload)
         self._held_bytes = 0
         self._order = 0
@@ -123,8 +123,8 @@ class FaultMesh:
 
     def impair(self, ways: ActiveImpairments) -> None:
         """Replace all faults."""
-        healed = self._ways.keys() - ways.keys()
-        self._ways = ways
+        healed = self._faults_by_peer.keys() - ways.keys()
+        self._faults_by_peer = ways
         if healed and self._held:
             self._release_early(healed)
 
@@ -133,10 +133,10 @@ class FaultMesh:
     def send(self, to: int, channel: Channel, payload: bytes) -> bool:
         """Send a payload without blocking. A payload that a fault removes counts as sent."""
         self._look()
-        if not self._ways and not self._held:
+        if not self._faults_by_peer and not self._held:
             return self._mesh.send(to, channel, payload)
         now_ns = self._clock_ns()
-        self._release(now_ns)
+        self._send_due(now_ns)
         effect = self._effect(to, channel, payload, now_ns)
         if effect.lost:
             return True
@@ -144,10 +144,10 @@ class FaultMesh:
         if not effect.overtaken_ns and due_ns > now_ns:
             self._last_due[to, channel] = due_ns
         due_ns += effect.overtaken_ns
-        sent = self._post(to, channel, payload, due_ns, now_ns, corrupt=effect.corrupt)
+        sent = self._send_or_hold(to, channel, payload, due_ns, now_ns, corrupt=effect.corrupt)
         if sent and effect.again_ns:
             again_ns = due_ns + effect.again_ns
-            self._post(to, channel, payload, again_ns, now_ns, corrupt=effect.corrupt)
+            self._send_or_hold(to, channel, payload, again_ns, now_ns, corrupt=effect.corrupt)
         return sent
 
     def send_damaged(self, to: int, channel: Channel, payload: bytes, bit: int) -> bool:
@@ -155,18 +155,18 @@ class FaultMesh:
         return self._mesh.send_damaged(to, channel, payload, bit)
 
     def _effect(self, to: int, channel: Channel, payload: bytes, now_ns: int) -> Effect:
-        whole = NOTHING
-        faults = self._ways.get(to)
+        combined = NOTHING
+        faults = self._faults_by_peer.get(to)
         if faults:
             size, repeatable = len(payload) + HEADER_BYTES, self._repeatable(channel, payload)
             for fault in faults:
                 effect = fault.effect(size, now_ns, self._chance, repeatable=repeatable)
                 if effect != NOTHING:
                     self._hit(fault.number)
-                    whole = whole.and_then(effect)
-        return whole
+                    combined = combined.and_then(effect)
+        return combined
 
-    def _post(
+    def _send_or_hold(
         self, to: int, channel: Channel, payload: bytes, due_ns: int, now_ns: int, *, corrupt: bool
     ) -> bool:
         held = _Held(to, self._mesh.incarnation_of(to), channel, payload, corrupt)
@@ -188,7 +188,7 @@ class FaultMesh:
 
     # ------------------------------------------------------------------ held payloads
 
-    def _release(self, now_ns: int) -> None:
+    def _send_due(self, now_ns: int) -> None:
         """Send the payloads that are due, and schedule a wake-up for the others."""
         while self._held and self._held[0][0] <= now_ns + SLACK_NS:
             _, _, held = heapq.heappop(self._held)
@@ -224,7 +224,7 @@ class FaultMesh:
     def receive(self, frames_max: int) -> list[Received]:
         """Return up to `frames_max` received payloads, control first."""
         if self._held:
-            self._release(self._clock_ns())
+            self._send_due(self._clock_ns())
         return self._mesh.receive(frames_max)
 
     def take_lost(self) -> Mapping[int, int]:

@@ -19,7 +19,7 @@ from conclave.transport.mesh.frame import HEADER_BYTES, Channel, Rejection
 from conclave.transport.mesh.mesh import Counters, MeshConfig, PeerCounters, Received, Unsent
 
 
-class Letter(msgspec.Struct, frozen=True, gc=False):
+class Packet(msgspec.Struct, frozen=True, gc=False):
     """A frame in transit."""
 
     sender: int
@@ -30,12 +30,12 @@ class Letter(msgspec.Struct, frozen=True, gc=False):
     payload: bytes
 
 
-LetterDelays = Callable[[Letter], Sequence[int]]
-"""Returns the delay in steps of each copy of a letter. () loses it, (0,) delivers it at once."""
+LetterDelays = Callable[[Packet], Sequence[int]]
+"""Returns the delay in steps of each copy of a packet. () loses it, (0,) delivers it at once."""
 
 
 class MemoryNetwork:
-    """Connects members. Letters without delay arrive within `send`."""
+    """Connects members. Packets without delay arrive within `send`."""
 
     def __init__(self, *, notify: Callable[[int], None] | None = None) -> None:
         """Create an empty network. `notify(member)` is called when something has arrived there."""
@@ -43,7 +43,7 @@ class MemoryNetwork:
         self._notify = notify
         self._members: dict[int, MemoryMesh] = {}
         self._cuts: set[tuple[int, int]] = set()
-        self._delayed: list[tuple[int, int, Letter]] = []  # heap of (due step, order, letter)
+        self._delayed: list[tuple[int, int, Packet]] = []  # heap of (due step, order, packet)
         self._step = 0
         self._order = 0
 
@@ -57,7 +57,7 @@ class MemoryNetwork:
         return mesh
 
     def cut(self, sender: int, to: int) -> None:
-        """Lose all letters in this direction from now on, without telling the sender."""
+        """Lose all packets in this direction from now on, without telling the sender."""
         self._cuts.add((sender, to))
 
     def partition(self, *groups: Sequence[int]) -> None:
@@ -76,14 +76,14 @@ class MemoryNetwork:
         self._cuts.clear()
 
     def advance(self, steps: int = 1) -> None:
-        """Advance the time and deliver letters that are due, by due time, then by order of
+        """Advance the time and deliver packets that are due, by due time, then by order of
         sending."""
         self._step += steps
         while self._delayed and self._delayed[0][0] <= self._step:
             self._deliver(heapq.heappop(self._delayed)[2])
 
     def in_flight(self) -> int:
-        """Return the number of delayed letters."""
+        """Return the number of delayed packets."""
         return len(self._delayed)
 
     # ------------------------------------------------------------------ for MemoryMesh
@@ -106,21 +106,21 @@ class MemoryNetwork:
         """Return the newest incarnation of a member, closed or not."""
         return self._members.get(member)
 
-    def post(self, letter: Letter) -> None:
-        """Accept a letter and decide about its copies."""
-        if (letter.sender, letter.to) in self._cuts:
+    def post(self, packet: Packet) -> None:
+        """Accept a packet and decide about its copies."""
+        if (packet.sender, packet.to) in self._cuts:
             return
-        for delay in (0,) if self.fate is None else self.fate(letter):
+        for delay in (0,) if self.fate is None else self.fate(packet):
             if delay <= 0:
-                self._deliver(letter)
+                self._deliver(packet)
                 continue
             self._order += 1
-            heapq.heappush(self._delayed, (self._step + delay, self._order, letter))
+            heapq.heappush(self._delayed, (self._step + delay, self._order, packet))
 
-    def _deliver(self, letter: Letter) -> None:
-        mesh = self._members.get(letter.to)
-        if mesh is not None and mesh.take_in(letter) and self._notify is not None:
-            self._notify(letter.to)
+    def _deliver(self, packet: Packet) -> None:
+        mesh = self._members.get(packet.to)
+        if mesh is not None and mesh.take_in(packet) and self._notify is not None:
+            self._notify(packet.to)
 
 
 class MemoryMesh:
@@ -199,7 +199,7 @@ class MemoryMesh:
         self._counters.peers[to].sent_bytes += len(payload)
         incarnation = target.config.incarnation
         self._network.post(
-            Letter(config.member_id, config.incarnation, to, incarnation, channel, payload)
+            Packet(config.member_id, config.incarnation, to, incarnation, channel, payload)
         )
         return True
 
@@ -254,24 +254,24 @@ class MemoryMesh:
         inbox = self._inboxes[channel]
         return len(inbox) < bound or sum(held.sender == sender for held in inbox) < bound
 
-    def take_in(self, letter: Letter) -> bool:
-        """Check an arrived letter as the real mesh does; False = dropped and counted."""
-        sender = self._network.newest_of(letter.sender)
+    def take_in(self, packet: Packet) -> bool:
+        """Check an arrived packet as the real mesh does; False = dropped and counted."""
+        sender = self._network.newest_of(packet.sender)
         rejection: Rejection | None = None
-        if letter.sender not in self._peers:
+        if packet.sender not in self._peers:
             rejection = Rejection.SENDER
-        elif sender is None or sender.config.incarnation != letter.incarnation:
+        elif sender is None or sender.config.incarnation != packet.incarnation:
             rejection = Rejection.INCARNATION
-        elif letter.to_incarnation != self.config.incarnation:
+        elif packet.to_incarnation != self.config.incarnation:
             rejection = Rejection.PREDECESSOR
         if rejection is not None:
             self._counters.rejected[rejection] += 1
             return False
         self._counters.received += 1
-        self._counters.received_bytes += len(letter.payload)
-        self._counters.peers[letter.sender].received_bytes += len(letter.payload)
-        self._inboxes[letter.channel].append(
-            Received(letter.sender, letter.incarnation, letter.channel, letter.payload)
+        self._counters.received_bytes += len(packet.payload)
+        self._counters.peers[packet.sender].received_bytes += len(packet.payload)
+        self._inboxes[packet.channel].append(
+            Received(packet.sender, packet.incarnation, packet.channel, packet.payload)
         )
         return True
 

@@ -134,7 +134,10 @@ class Mesh:
         self._sockets = Sockets(message_bytes_max=config.frame_bytes_max)
         undo.callback(self._sockets.close)
         self._listeners = [
-            (channel, self._sockets.listen(address, queue_messages_max=self._queue(channel)))
+            (
+                channel,
+                self._sockets.listen(address, queue_messages_max=self._queue_frames_max(channel)),
+            )
             for channel, address in self._routes.own()
         ]
         self._rings: IncomingRings | None = None
@@ -166,8 +169,8 @@ class Mesh:
             return self._sockets.dial(
                 address,
                 identity.encode(),
-                queue_messages_max=self._queue(channel),
-                lost=partial(self._lose, peer, channel),
+                queue_messages_max=self._queue_frames_max(channel),
+                lost=partial(self._on_disconnect, peer, channel),
             )
 
         self._dialled[peer] = self._routes.to(peer, Channel.CONTROL)
@@ -186,7 +189,7 @@ class Mesh:
             del self._counters.peers[peer]
             del self._dialled[peer]
             if connection.peer_identity is not None:
-                self._note_stranger(connection.peer_identity)
+                self._note_unknown_peer(connection.peer_identity)
             connection.close()
 
     def peers(self) -> list[int]:
@@ -217,9 +220,9 @@ class Mesh:
         """Reconnect to disconnected peers whose address has changed. Live connections are kept."""
         for peer, connection in self._connections.items():
             if not connection.connected:
-                self._follow(peer, connection)
+                self._redial_if_moved(peer, connection)
 
-    def _follow(self, peer: int, connection: PeerConnection) -> None:
+    def _redial_if_moved(self, peer: int, connection: PeerConnection) -> None:
         address = self._routes.to(peer, Channel.CONTROL)
         if address and address != self._dialled[peer]:
             self._dialled[peer] = address
@@ -239,14 +242,14 @@ class Mesh:
     def _send(self, to: int, channel: Channel, payload: bytes, flipped_bit: int | None) -> bool:
         connection = self._connections.get(to)
         if connection is None or not connection.incarnation:
-            return self._unsent(to, Unsent.STRANGER if connection is None else Unsent.SILENT)
+            return self._count_unsent(to, Unsent.STRANGER if connection is None else Unsent.SILENT)
         self._sequence += 1
         frame = connection.encode(channel, payload, self._sequence)
         if flipped_bit is not None:
             frame = flip_bit(frame, flipped_bit)
         via = connection.send(channel, frame)
         if via is None:
-            return self._unsent(to, Unsent.BLOCKED)
+            return self._count_unsent(to, Unsent.BLOCKED)
         counters = self._counters
         counters.sent += 1
         counters.sent_via[via] += 1
@@ -383,7 +386,7 @@ class Mesh:
             self._routes.heard(identity.member, identity.address)
         connection = self._connections.get(identity.member)
         if connection is None:
-            self._note_stranger(identity)
+            self._note_unknown_peer(identity)
             self._unknown_peers &= self._strangers.keys()  # limited like `_strangers`
             self._unknown_peers.add(identity.member)
         else:
@@ -391,29 +394,29 @@ class Mesh:
             connection.update_peer(identity)
             if identity.address:
                 # Even if connected: another member may use the old address now.
-                self._follow(identity.member, connection)
+                self._redial_if_moved(identity.member, connection)
             if former and connection.incarnation != former:
                 self._lost[identity.member] = former
 
-    def _note_stranger(self, identity: Identity) -> None:
+    def _note_unknown_peer(self, identity: Identity) -> None:
         strangers = self._strangers
         known = strangers.pop(identity.member, identity)
         strangers[identity.member] = max(known, identity, key=lambda each: each.born_ns)
         if len(strangers) > STRANGERS_MAX:
             del strangers[next(iter(strangers))]
 
-    def _unsent(self, to: int, reason: Unsent) -> bool:
+    def _count_unsent(self, to: int, reason: Unsent) -> bool:
         self._counters.unsent[reason] += 1
         if to in self._counters.peers:
             self._counters.peers[to].unsent += 1
         return False
 
-    def _lose(self, peer: int, channel: Channel) -> None:
+    def _on_disconnect(self, peer: int, channel: Channel) -> None:
         connection = self._connections.get(peer)
         if channel is Channel.CONTROL and connection is not None:  # the other channels end with it
             self._lost[peer] = connection.incarnation
 
-    def _queue(self, channel: Channel | None) -> int:
+    def _queue_frames_max(self, channel: Channel | None) -> int:
         config = self._config
         bulk = channel is Channel.BULK
         return config.bulk_queue_frames_max if bulk else config.queue_frames_max

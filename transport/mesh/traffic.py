@@ -9,7 +9,7 @@ from conclave.transport.mesh.frame import Rejection
 
 
 class Via(StrEnum):
-    """The two ways that a frame can take. Label of their counter."""
+    """The transport that carries a frame. Label of its counter."""
 
     ZEROMQ = "zeromq"
     SHARED_MEMORY = "shared_memory"

@@ -155,11 +155,9 @@ class Unreachable(Dialer):
         """There is no socket."""
 
     def connected(self) -> bool:
-        """Return False."""
         return False
 
     def send(self, message: bytes) -> bool:
-        """Return False."""
         return False
 
 
@@ -329,7 +327,7 @@ def _context() -> zmq.Context[zmq.Socket[bytes]]:
 
 
 def _takes_policy(policy: int | None) -> bool:
-    """Whether this thread may set a policy; None = its present one."""
+    """Whether this thread may set a scheduling policy; None = its current one."""
     try:
         present, parameters = os.sched_getscheduler(0), os.sched_getparam(0)
         if policy is None:

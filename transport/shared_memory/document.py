@@ -25,8 +25,8 @@ READ_ATTEMPTS: Final = 8
 
 _NEWEST: Final = Layout("<Q")
 _HEAD: Final = Layout("<QII")
-_PLACE_BYTES: Final = (REGION_BYTES - _NEWEST.size) // 2
-DOCUMENT_BYTES_MAX: Final = _PLACE_BYTES - _HEAD.size
+_SLOT_BYTES: Final = (REGION_BYTES - _NEWEST.size) // 2
+DOCUMENT_BYTES_MAX: Final = _SLOT_BYTES - _HEAD.size
 
 
 def create_document(file: str | int) -> None:
@@ -54,7 +54,7 @@ class DocumentWriter:
         """Replace the document. It has at most `DOCUMENT_BYTES_MAX` bytes."""
         check(len(document) <= DOCUMENT_BYTES_MAX, "the document fits into its region")
         self._number += 1
-        place = _place(self._number)
+        place = _slot_offset(self._number)
         start = place + _HEAD.size
         self._map[start : start + len(document)] = document
         _HEAD.pack_into(self._map, place, self._number, len(document), crc32(document))
@@ -88,7 +88,7 @@ class DocumentReader:
         `changed` stays true."""
         for _ in range(READ_ATTEMPTS):
             number = self._newest[0]
-            place = _place(number)
+            place = _slot_offset(number)
             found, length, crc = _HEAD.unpack_from(self._map, place)
             start = place + _HEAD.size
             document = self._map[start : start + min(length, DOCUMENT_BYTES_MAX)]
@@ -103,5 +103,5 @@ class DocumentReader:
         self._map.close()
 
 
-def _place(number: int) -> int:
-    return _NEWEST.size + (number & 1) * _PLACE_BYTES
+def _slot_offset(number: int) -> int:
+    return _NEWEST.size + (number & 1) * _SLOT_BYTES

@@ -77,9 +77,11 @@ class PageWriter:
             RegionUnusable: there is no page of this size.
         """
         self._map = map_region(path, shape.size(), writable=True)
-        self._places = _places(shape)
+        self._section_bounds = _section_bounds(shape)
         self._layouts = [Layout(f"<{fields + 1}Q") for fields in shape.sections]
-        self._sequences = [_newest(_copies(self._map, place))[0] for place in self._places]
+        self._sequences = [
+            _newest(_copies(self._map, bounds))[0] for bounds in self._section_bounds
+        ]
 
     def update(self, section: int, fields: Sequence[int]) -> None:
         """Replace all fields of a section.
@@ -88,7 +90,7 @@ class PageWriter:
             struct.error: wrong number of fields, or a value is not an unsigned 64-bit number.
         """
         sequence = self._sequences[section] + 1
-        offset, copy_bytes = self._places[section]
+        offset, copy_bytes = self._section_bounds[section]
         start = offset + (sequence & 1) * copy_bytes
         body = self._layouts[section].pack(sequence, *fields)
         self._map[start : start + copy_bytes] = body + _WORD.pack(crc32(body))
@@ -109,23 +111,23 @@ class PageReader:
             RegionUnusable: there is no page of this size.
         """
         self._map = map_region(path, shape.size(), writable=False)
-        self._places = _places(shape)
+        self._section_bounds = _section_bounds(shape)
         self._layouts = [Layout(f"<{fields}Q") for fields in shape.sections]
         self._words = memoryview(self._map).cast("Q")
 
     def read(self, section: int) -> Image | None:
         """Return the newest finished update, or None if there is none."""
         for _ in range(READ_ATTEMPTS):
-            copies = _copies(self._map, self._places[section])
+            copies = _copies(self._map, self._section_bounds[section])
             sequence, body = _newest(copies)
             if body:
-                torn = any(not _whole(copy) and any(copy) for copy in copies)
+                torn = any(not _is_complete(copy) and any(copy) for copy in copies)
                 return Image(sequence, self._layouts[section].unpack_from(body, WORD), torn)
         return None
 
     def is_blank(self, section: int) -> bool:
         """Return whether the first field is 0 in both copies. Much cheaper than `read`."""
-        offset, size = self._places[section]
+        offset, size = self._section_bounds[section]
         return not (self._words[offset // WORD + 1] or self._words[(offset + size) // WORD + 1])
 
     def close(self) -> None:
@@ -134,7 +136,7 @@ class PageReader:
         self._map.close()
 
 
-def _places(shape: Shape) -> list[tuple[int, int]]:
+def _section_bounds(shape: Shape) -> list[tuple[int, int]]:
     """Return the offset and the size of one copy of each section."""
     return [
         (shape.offset(section), _copy_bytes(fields))
@@ -146,12 +148,12 @@ def _copy_bytes(fields: int) -> int:
     return (fields + 2) * WORD
 
 
-def _copies(region: mmap, place: tuple[int, int]) -> tuple[bytes, bytes]:
-    offset, size = place
+def _copies(region: mmap, bounds: tuple[int, int]) -> tuple[bytes, bytes]:
+    offset, size = bounds
     return region[offset : offset + size], region[offset + size : offset + 2 * size]
 
 
-def _whole(copy: bytes) -> bool:
+def _is_complete(copy: bytes) -> bool:
     """Return whether this copy is a finished update. The zeros of a new page are not."""
     (sequence,) = _WORD.unpack_from(copy)
     (crc,) = _WORD.unpack_from(copy, len(copy) - WORD)
@@ -160,5 +162,5 @@ def _whole(copy: bytes) -> bool:
 
 def _newest(copies: tuple[bytes, bytes]) -> tuple[int, bytes]:
     """Return the sequence and the bytes of the newest valid copy, or (0, b"")."""
-    whole = [(_WORD.unpack_from(copy)[0], copy) for copy in copies if _whole(copy)]
+    whole = [(_WORD.unpack_from(copy)[0], copy) for copy in copies if _is_complete(copy)]
     return max(whole, default=(0, b""))

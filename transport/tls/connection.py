@@ -9,7 +9,7 @@ socket's buffer, whose limits apply as without TLS. While that buffer is full, n
 otherwise a client could cause endless answers within TLS (key updates) without reading them.
 
     handshake ──success──► open ──close_notify of either side──► closing ──► lost
-        └──refused, not TLS, timeout──► lost, and `Pace.failed` gets the reason
+        └──refused, not TLS, timeout──► lost, and `HandshakeScheduler.failed` gets the reason
 
 `connection_made` of the protocol is called before the handshake, because the protocol counts
 clients and disconnects silent ones.
@@ -51,16 +51,16 @@ _CAUSES: Final = {
 }
 
 
-class Pace(Protocol):
+class HandshakeScheduler(Protocol):
     """Schedules handshakes and receives their results."""
 
-    def admit(self, go_on: Callable[[], None], *, begun: bool) -> None:
-        """Call `go_on` now or in a later pass of the event loop.
+    def admit(self, callback: Callable[[], None], *, begun: bool) -> None:
+        """Call `callback` now or in a later pass of the event loop.
 
         `begun` says that this handshake has already used processor time.
         """
 
-    def agreed(self) -> None:
+    def succeeded(self) -> None:
         """A handshake has succeeded."""
 
     def failed(self, connection: TlsConnection, cause: str, detail: str) -> None:
@@ -75,7 +75,7 @@ class TlsConnection(asyncio.Protocol, asyncio.Transport):
         self,
         context: ssl.SSLContext,
         above: asyncio.Protocol,
-        pace: Pace,
+        scheduler: HandshakeScheduler,
         refusal: Callable[[ssl.SSLObject], str] | None = None,
     ) -> None:
         """`above` is the protocol for the decrypted data.
@@ -87,7 +87,7 @@ class TlsConnection(asyncio.Protocol, asyncio.Transport):
         self._outgoing = ssl.MemoryBIO()
         self._tls = context.wrap_bio(self._incoming, self._outgoing, server_side=True)
         self._above = above
-        self._pace = pace
+        self._scheduler = scheduler
         self._refusal = refusal
         self._below: asyncio.Transport | None = None
         self._begun = False
@@ -127,8 +127,8 @@ class TlsConnection(asyncio.Protocol, asyncio.Transport):
                 self._read()
             elif not self._waits:
                 self._waits = True
-                self._pace.admit(self._go_on, begun=self._begun)
-        self._regulate()
+                self._scheduler.admit(self._continue_handshake, begun=self._begun)
+        self._apply_backpressure()
 
     def eof_received(self) -> bool:
         """End the connection, unless close_notify came first: without it, anyone could have cut
@@ -147,13 +147,13 @@ class TlsConnection(asyncio.Protocol, asyncio.Transport):
     def pause_writing(self) -> None:
         """Stop reading and writing, because the socket's buffer is full."""
         self._full = True
-        self._regulate()
+        self._apply_backpressure()
         self._above.pause_writing()
 
     def resume_writing(self) -> None:
         """Continue, because the client has read."""
         self._full = False
-        self._regulate()
+        self._apply_backpressure()
         self._above.resume_writing()
 
     # The transport for the protocol.
@@ -171,7 +171,7 @@ class TlsConnection(asyncio.Protocol, asyncio.Transport):
         except ssl.SSLError:
             self.abort()  # the client disconnected; the reading side reports it
             return
-        self._pass_down(b"".join(sealed))
+        self._write_encrypted(b"".join(sealed))
 
     def close(self) -> None:
         """Send close_notify and the data written before, then close without waiting for the
@@ -182,7 +182,7 @@ class TlsConnection(asyncio.Protocol, asyncio.Transport):
         if self._established:
             with suppress(ssl.SSLError):  # raised because the client has not sent close_notify
                 self._tls.unwrap()
-        self._pass_down(self._outgoing.read())
+        self._write_encrypted(self._outgoing.read())
         if self._below is not None:
             self._below.close()
 
@@ -199,15 +199,13 @@ class TlsConnection(asyncio.Protocol, asyncio.Transport):
     def pause_reading(self) -> None:
         """Stop reading. Data that has already arrived is still passed on."""
         self._held = True
-        self._regulate()
+        self._apply_backpressure()
 
     def resume_reading(self) -> None:
-        """Continue reading."""
         self._held = False
-        self._regulate()
+        self._apply_backpressure()
 
     def set_protocol(self, protocol: asyncio.BaseProtocol) -> None:
-        """Replace the protocol."""
         self._above = cast(asyncio.Protocol, protocol)
 
     def set_write_buffer_limits(self, high: int | None = None, low: int | None = None) -> None:
@@ -236,7 +234,7 @@ class TlsConnection(asyncio.Protocol, asyncio.Transport):
             self._refuse(TIMED_OUT, "no handshake in time")
         self.abort()
 
-    def _go_on(self) -> None:
+    def _continue_handshake(self) -> None:
         self._waits = False
         if self._refused or self._closing:
             return
@@ -244,21 +242,21 @@ class TlsConnection(asyncio.Protocol, asyncio.Transport):
         try:
             self._tls.do_handshake()
         except ssl.SSLWantReadError:
-            self._pass_down(self._outgoing.read())
+            self._write_encrypted(self._outgoing.read())
         except ssl.SSLError as error:
-            self._pass_down(self._outgoing.read())  # the alert for the client
+            self._write_encrypted(self._outgoing.read())  # the alert for the client
             self._refuse(_cause_of(error), reason_of(error))
             self.close()
         else:
-            self._pass_down(self._outgoing.read())
+            self._write_encrypted(self._outgoing.read())
             try:
-                self._agree()
+                self._finish_handshake()
             except BaseException:
                 self.abort()  # a scheduled step has no caller that would close the socket
                 raise
-        self._regulate()
+        self._apply_backpressure()
 
-    def _agree(self) -> None:
+    def _finish_handshake(self) -> None:
         """The handshake is over: admit the client, or disconnect it before it is read."""
         reason = self._refusal(self._tls) if self._refusal is not None else ""
         if reason:
@@ -266,18 +264,18 @@ class TlsConnection(asyncio.Protocol, asyncio.Transport):
             self.close()
             return
         self._established = True
-        self._pace.agreed()
+        self._scheduler.succeeded()
         self._read()
 
     def _refuse(self, cause: str, detail: str) -> None:
         if not self._refused:
             self._refused = True
-            self._pace.failed(self, cause, detail)
+            self._scheduler.failed(self, cause, detail)
 
     # Bytes.
 
     def _read(self) -> None:
-        opened: list[bytes] = []
+        decrypted: list[bytes] = []
         ended = broken = False
         try:
             while self._incoming.pending or self._tls.pending():
@@ -285,14 +283,14 @@ class TlsConnection(asyncio.Protocol, asyncio.Transport):
                 if not data:
                     ended = True
                     break
-                opened.append(data)
+                decrypted.append(data)
         except ssl.SSLWantReadError:
             pass  # the rest of a record is still to come
         except ssl.SSLError:
             broken = True
-        self._pass_down(self._outgoing.read())
-        if opened:
-            self._above.data_received(opened[0] if len(opened) == 1 else b"".join(opened))
+        self._write_encrypted(self._outgoing.read())
+        if decrypted:
+            self._above.data_received(decrypted[0] if len(decrypted) == 1 else b"".join(decrypted))
         if broken:
             self.close()
         elif ended and not self._closing:
@@ -300,11 +298,11 @@ class TlsConnection(asyncio.Protocol, asyncio.Transport):
             if not self._half_closed:
                 self.close()
 
-    def _pass_down(self, sealed: bytes) -> None:
+    def _write_encrypted(self, sealed: bytes) -> None:
         if sealed and self._below is not None and not self._below.is_closing():
             self._below.write(sealed)
 
-    def _regulate(self) -> None:
+    def _apply_backpressure(self) -> None:
         """Pause or resume reading from the socket."""
         wanted = not (self._waits or self._full or self._held)
         below = self._below

@@ -35,7 +35,7 @@ def client(served: ServedMember) -> Iterator[ApiClient]:
 
 @pytest.fixture
 def guarded(client: ApiClient) -> ApiClient:
-    """A client of a member that knows root, alice and bob, and judges requests."""
+    """A client of a member with authentication enabled and the users root, alice and bob."""
     make_users(client)
     enable(client)
     return client

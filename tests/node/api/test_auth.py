@@ -32,7 +32,7 @@ FAILED = "etcdserver: authentication failed, invalid user ID or password"
 # Who a client is.
 
 
-def test_crowd_that_comes_at_once_gets_in(served: ServedMember, guarded: ApiClient) -> None:
+def test_burst_of_logins_succeeds(served: ServedMember, guarded: ApiClient) -> None:
     """There are more logins than the password thread handles at a time, and one is cancelled while
     it waits."""
     log_in = guarded.channel.unary_unary(
@@ -67,7 +67,7 @@ def test_user_without_a_password_cannot_authenticate(guarded: ApiClient) -> None
     )
 
 
-def test_status_of_authentication_is_told_to_anyone(guarded: ApiClient) -> None:
+def test_auth_status_needs_no_user(guarded: ApiClient) -> None:
     """Since etcd 3.7, so that a client finds out whether it needs a user."""
     status = guarded.call(f"{AUTH}/AuthStatus", rpc.AuthStatusRequest(), rpc.AuthStatusResponse)
     by_alice = log_in(guarded, "alice").call(
@@ -106,7 +106,7 @@ def test_long_password_of_an_imported_user_counts_by_its_first_72_bytes(
     assert authenticate(guarded, "imported", "e" + long) == Failed(Status.INVALID_ARGUMENT, FAILED)
 
 
-def test_hash_of_the_clients_own_counts_only_in_place_of_a_password(guarded: ApiClient) -> None:
+def test_hash_from_the_client_counts_only_without_a_password(guarded: ApiClient) -> None:
     """As in etcd: a user is added with the password that is given, even with an empty one."""
     root = log_in(guarded, "root")
     add = rpc.AuthUserAddRequest(name="eve", hashedPassword="bm90aGluZw==")
@@ -121,8 +121,8 @@ def test_hash_of_the_clients_own_counts_only_in_place_of_a_password(guarded: Api
     assert "no password user" in root.refused(f"{AUTH}/UserChangePassword", change)
 
 
-def test_passwords_are_not_written_down(served: ServedMember, client: ApiClient) -> None:
-    """Neither what enters the log nor the state holds one, only hashes."""
+def test_passwords_are_never_stored(served: ServedMember, client: ApiClient) -> None:
+    """The log and the state contain only hashes."""
     seen: list[bytes] = []
     propose = served.member.propose
 
@@ -145,7 +145,7 @@ def test_passwords_are_not_written_down(served: ServedMember, client: ApiClient)
     assert user.password.startswith(b"$2a$04$")
 
 
-def test_token_lives_on_while_it_is_used(served: ServedMember, guarded: ApiClient) -> None:
+def test_token_does_not_expire_while_it_is_used(served: ServedMember, guarded: ApiClient) -> None:
     alice, idle = log_in(guarded, "alice"), log_in(guarded, "alice")
     for _ in range(3):
         served.call(lambda: served.member.jump(TOKEN_SECONDS * 0.6))
@@ -191,7 +191,7 @@ def test_users_and_roles_stop_to_count_when_authentication_is_disabled(guarded: 
 
 @pytest.mark.parametrize("token", ["x", "x.", ".1", "x.1", "x.y", "x.99999999999999999999999"])
 def test_unknown_token_is_refused(guarded: ApiClient, token: str) -> None:
-    """Also one that says to come from an entry of the future: that is waited for in vain."""
+    """Also a token that names a future entry, after a read has shown that there is none."""
     stranger = AuthClient(guarded, token)
 
     for answer in (stranger.put(b"a/1"), stranger.get(b"a/1", serializable=True)):
@@ -226,7 +226,9 @@ def test_token_that_is_not_known_here_yet_is_waited_for(
 
 @pytest.mark.parametrize("prefix", ["", "Bearer "])
 @pytest.mark.parametrize("name", ["token", "authorization"])
-def test_token_travels_by_either_name(guarded: ApiClient, name: str, prefix: str) -> None:
+def test_token_is_accepted_under_both_metadata_keys(
+    guarded: ApiClient, name: str, prefix: str
+) -> None:
     token = log_in(guarded, "alice").token
 
     alice = AuthClient(guarded, prefix + token, name=name)
@@ -254,8 +256,8 @@ def test_gateway_takes_its_token_from_a_header(served: ServedMember, guarded: Ap
     assert post("auth/user/get", {"name": "alice"}, Authorization=token)[1]["roles"] == ["a"]
 
 
-def test_name_in_a_certificate_is_a_user(served: ServedMember, guarded: ApiClient) -> None:
-    """What the connection has verified; a token counts more."""
+def test_common_name_identifies_a_user(served: ServedMember, guarded: ApiClient) -> None:
+    """A token takes precedence over the certificate."""
     for connection in served.client_port._grpc_connections:
         connection.common_name = "alice"
     certified = AuthClient(guarded)

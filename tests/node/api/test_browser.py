@@ -149,7 +149,7 @@ def test_listed_hosts_are_those_of_etcd(tmp_path: Path) -> None:
 
 
 def test_cluster_of_an_older_release_refuses_foreign_pages(tmp_path: Path) -> None:
-    """Format 1 noted the defaults of then."""
+    """Format 1 stored the defaults of that release."""
     path = tmp_path / "cluster.json"
     config = ClusterConfig(cors="*", max_concurrent_streams=10_000, max_txn_ops=7)
     save(path, config, Identity.draw(config.names))

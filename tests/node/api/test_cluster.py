@@ -21,7 +21,7 @@ def add(client: ApiClient, *, learner: bool = False, url: str = URL) -> rpc.Memb
     return client.call(ADD, request, rpc.MemberAddResponse)
 
 
-def test_add_tells_the_new_member_and_all_of_them(client: ApiClient) -> None:
+def test_add_returns_the_new_member_and_the_member_list(client: ApiClient) -> None:
     response = add(client, learner=True)
 
     added = response.member
@@ -77,5 +77,5 @@ def test_refusals_read_as_those_of_etcd(client: ApiClient) -> None:
         (["http://host:1", ""], False),
     ],
 )
-def test_urls_that_etcd_takes(urls: list[str], good: bool) -> None:
+def test_peer_urls_are_validated_as_in_etcd(urls: list[str], good: bool) -> None:
     assert are_valid_urls(urls) is good

@@ -35,7 +35,7 @@ FRESH_READ = rpc.RangeRequest(key=b"k").SerializeToString()
 
 
 def statuses(events: list[ClientEvent]) -> list[int]:
-    """How the calls ended that are over."""
+    """The statuses of the calls that have ended."""
     return [
         event.status if isinstance(event, CallEnded) else 0
         for event in events
@@ -44,7 +44,7 @@ def statuses(events: list[ClientEvent]) -> list[int]:
 
 
 class SlowMember(ApiMember):
-    """Each look at the clock finds a millisecond gone, as if each read had taken it."""
+    """Its clock advances by a millisecond at each call, as if each read took that long."""
 
     def now(self) -> float:
         self.jump(0.001)
@@ -97,7 +97,7 @@ def test_burst_of_one_client_does_not_hold_up_another() -> None:
         assert machine.read.index(b"other") < 50
 
 
-def test_reads_that_were_put_off_are_answered_before_the_end() -> None:
+def test_deferred_reads_are_answered_before_the_connection_closes() -> None:
     member = SlowMember()
     with ServedMember(member) as served, RawClient(served.port) as client:
         member.hold = True
@@ -115,7 +115,7 @@ def test_reads_that_were_put_off_are_answered_before_the_end() -> None:
 
 
 @pytest.mark.parametrize("secure", [False, True], ids=["plain", "tls"])
-def test_connection_is_let_go_with_its_client(secure: bool, tmp_path: Path) -> None:
+def test_connection_is_freed_when_its_client_disconnects(secure: bool, tmp_path: Path) -> None:
     """The garbage collector runs rarely in a member, so no reference cycle may keep a connection's
     buffers."""
     create = rpc.WatchCreateRequest(key=b"k")
@@ -177,7 +177,7 @@ def backlogged() -> Iterator[tuple[ServedMember, RawClient]]:
         yield served, slow
 
 
-def test_cancelled_reads_of_a_client_that_does_not_read_are_let_go(
+def test_cancelled_reads_of_a_client_that_does_not_read_are_freed(
     backlogged: tuple[ServedMember, RawClient],
 ) -> None:
     served, slow = backlogged
@@ -192,7 +192,7 @@ def test_cancelled_reads_of_a_client_that_does_not_read_are_let_go(
     assert statuses(events) == [0, 0, 0, 0]
 
 
-def test_reads_that_ran_out_of_time_are_let_go(
+def test_timed_out_reads_are_freed(
     backlogged: tuple[ServedMember, RawClient],
 ) -> None:
     """Deferred reads of a client that does not read end with their deadline."""
@@ -210,10 +210,10 @@ def test_reads_that_ran_out_of_time_are_let_go(
     assert len(connection._deferred) < 50
 
 
-def test_reads_of_a_client_that_has_left_are_let_go(
+def test_reads_of_a_disconnected_client_are_freed(
     backlogged: tuple[ServedMember, RawClient],
 ) -> None:
-    """Until their deadline they held the connection, with all that it had to send."""
+    """They must not keep the connection and its buffers in memory until their deadline."""
     served, slow = backlogged
     for _ in range(10):
         slow.grpc.unary(RANGE, READ, timeout=3600.0)

@@ -66,7 +66,7 @@ def test_unknown_action_is_refused(client: ApiClient) -> None:
     assert client.raw(DOWNGRADE, b"\x08\x07") == Failed(2, "etcdserver: unknown method")
 
 
-def test_judgement_needs_a_quorum() -> None:
+def test_validation_needs_a_quorum() -> None:
     with (
         ServedMember(ApiMember(timeout_seconds=0.05)) as served,
         ApiClient(served.address) as client,

@@ -48,7 +48,7 @@ def test_malformed_message_tells_its_reason() -> None:
 
 
 @pytest.mark.parametrize("refusal", list(REFUSALS))
-def test_texts_are_apart(refusal: type[Refusal]) -> None:
+def test_error_texts_are_distinct(refusal: type[Refusal]) -> None:
     """Go clients distinguish errors by text alone, so no two refusals may have the same."""
     same = [
         other for other, grpc_error in REFUSALS.items() if grpc_error.text == REFUSALS[refusal].text

@@ -46,7 +46,7 @@ def ask(address: str, path: str, body: str, method: str = "POST", timeout: str =
 
 
 def without_ids(found: Any) -> Any:
-    """What may differ between two correct servers is blanked."""
+    """Blank the values that may differ between two correct servers."""
     if isinstance(found, list):
         return [without_ids(each) for each in found]
     if not isinstance(found, dict):
@@ -105,7 +105,7 @@ SCRIPT: list[tuple[str, Any]] = [
 ]
 
 
-def test_conversation_is_that_of_etcd(served: ServedMember, etcd: EtcdProcess) -> None:
+def test_answers_equal_etcds(served: ServedMember, etcd: EtcdProcess) -> None:
     for path, document in SCRIPT:
         body = json.dumps(document)
         ours, theirs = (
@@ -175,7 +175,7 @@ def test_only_post_is_mapped(served: ServedMember, method: str) -> None:
         assert ask(served.address, path, "", method) == (501, refusal), path
 
 
-def test_without_leader(served: ServedMember) -> None:
+def test_request_without_a_leader_fails(served: ServedMember) -> None:
     served.call(served.member.lose_leader)
     connection = http.client.HTTPConnection("127.0.0.1", served.port, timeout=10)
     connection.request("POST", "/v3/kv/put", "{}", {"Grpc-Metadata-hasleader": "true"})
@@ -239,8 +239,8 @@ def test_long_answer_is_like_a_short_one(served: ServedMember) -> None:
     assert [kv["value"] for kv in found["kvs"]] == [value] * 30
 
 
-def test_long_answer_is_let_go(served: ServedMember) -> None:
-    """Each stayed until the garbage collector came, which it seldom does in a member."""
+def test_long_answer_is_freed_without_the_garbage_collector(served: ServedMember) -> None:
+    """The garbage collector runs rarely in a member."""
     ask(served.address, "/v3/kv/put", json.dumps({"key": b64("k"), "value": b64("v" * 100_000)}))
     gc.collect()
     gc.disable()
@@ -285,7 +285,7 @@ def waiting_in(served: ServedMember, prefix: str) -> list[bytes]:
     [("election/observe", {"name": b64("nobody")}), ("watch", {})],
     ids=["observe", "watch"],
 )
-def test_stream_that_has_said_nothing_yet_ends_with_its_client(
+def test_silent_stream_ends_when_its_client_disconnects(
     served: ServedMember, path: str, body: dict[str, Any]
 ) -> None:
     """The connection, its descriptor and its watcher are released."""
@@ -321,7 +321,7 @@ def test_stream_may_have_a_deadline(served: ServedMember) -> None:
     assert end["error"]["code"] == 4
 
 
-def test_timeout_that_is_none_is_refused(served: ServedMember) -> None:
+def test_malformed_timeout_is_refused(served: ServedMember) -> None:
     for text in ("soon", "5", "1234567890S", "-1S"):
         status, found = ask(served.address, "/v3/kv/range", "{}", timeout=text)
 
@@ -394,7 +394,7 @@ def test_watch_of_a_client_that_does_not_read_is_paused(served: ServedMember) ->
 # The dialect itself.
 
 
-def test_documents_follow_each_other() -> None:
+def test_body_may_contain_several_json_documents() -> None:
     assert list(documents(b' {"a":1}{"b":2}\n[3] ')) == [{"a": 1}, {"b": 2}, [3]]
     assert list(documents(b"")) == []
 
@@ -412,7 +412,7 @@ def test_zero_is_left_out_and_set_messages_are_not() -> None:
     assert document_of(message) == {"responses": [{"response_put": {}}]}
 
 
-def test_nesting_has_a_bound() -> None:
+def test_nesting_depth_is_limited() -> None:
     document: Any = {}
     for _ in range(DEPTH_MAX):
         document = {"success": [{"request_txn": document}]}

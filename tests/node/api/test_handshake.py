@@ -1,4 +1,4 @@
-"""The pace of TLS handshakes, changed certificates, and the log of refused clients."""
+"""The time budget of TLS handshakes, the reload of certificates, and the log of refused clients."""
 
 from __future__ import annotations
 
@@ -152,7 +152,7 @@ def test_certificates_that_become_unusable_change_nothing(time: Time, tmp_path: 
     assert [event for event, _ in time.said] == ["tls.unchanged"]  # once for each change
 
 
-def test_certificates_that_are_no_use_are_refused_at_once(time: Time, tmp_path: Path) -> None:
+def test_unusable_certificates_are_refused_at_once(time: Time, tmp_path: Path) -> None:
     missing = ServerFiles(cert_file=str(tmp_path / "no.crt"), key_file=str(tmp_path / "no.key"))
 
     with pytest.raises(BadCertificate, match=r"no\.crt"):

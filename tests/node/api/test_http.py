@@ -20,7 +20,7 @@ from tests.support.etcd_process import EtcdProcess
 
 @dataclass(frozen=True)
 class Page:
-    """What came back."""
+    """An HTTP response."""
 
     status: int
     body: str
@@ -39,7 +39,7 @@ def get(served: ServedMember, target: str, method: str = "GET") -> Page:
         connection.close()
 
 
-def test_health_of_a_sound_member(served: ServedMember) -> None:
+def test_health_of_a_healthy_member(served: ServedMember) -> None:
     page = get(served, "/health")
 
     assert (page.status, page.content_type) == (200, "application/json")
@@ -78,7 +78,7 @@ def test_health_tells_why_its_read_failed() -> None:
 
 
 @pytest.mark.parametrize("target", ["/livez", "/readyz", "/readyz/linearizable_read"])
-def test_probes_of_a_sound_member(served: ServedMember, target: str) -> None:
+def test_probes_of_a_healthy_member(served: ServedMember, target: str) -> None:
     page = get(served, target)
 
     assert (page.status, page.body) == (200, "ok\n")
@@ -131,7 +131,7 @@ def test_probe_with_an_alarm_fails_for_corruption_only(served: ServedMember, kin
     assert get(served, "/livez").status == 200
 
 
-def test_probe_takes_no_notice_of_an_unknown_exclusion(served: ServedMember) -> None:
+def test_probe_ignores_an_unknown_exclusion(served: ServedMember) -> None:
     page = get(served, "/livez?verbose&exclude=sunshine")
 
     assert (page.status, page.body) == (200, "[+]serializable_read ok\nok\n")
@@ -170,7 +170,7 @@ def samples(served: ServedMember) -> dict[tuple[str, tuple[tuple[str, str], ...]
     }
 
 
-def test_variables_tell_of_raft_and_the_process(served: ServedMember, client: ApiClient) -> None:
+def test_debug_vars_show_raft_and_the_process(served: ServedMember, client: ApiClient) -> None:
     client.put(b"k")
 
     page = get(served, "/debug/vars")
@@ -206,7 +206,7 @@ ORIGINS: list[tuple[tuple[str, ...], str, str | None]] = [
 
 @pytest.mark.parametrize(("origins", "asking", "allowed"), ORIGINS)
 @pytest.mark.parametrize(("method", "target"), [("GET", "/health"), ("OPTIONS", "/v3/kv/put")])
-def test_pages_may_read_if_their_origin_may(
+def test_cors_headers_are_sent_to_allowed_origins(
     origins: tuple[str, ...], asking: str, allowed: str | None, method: str, target: str
 ) -> None:
     with ServedMember(ApiMember(Limits(cors=",".join(origins)))) as served:

@@ -38,7 +38,7 @@ def connect(served: ServedMember) -> socket.socket:
 
 
 def context(certificates: ServerCertificates) -> ssl.SSLContext:
-    """What a client makes of the certificates."""
+    """The TLS context of a client that trusts these certificates."""
     made = ssl.create_default_context(cafile=str(certificates.ca))
     made.check_hostname = False
     return made
@@ -54,7 +54,7 @@ def put(key: bytes, value: bytes) -> bytes:
 
 
 def answers(client: socket.socket, count: int) -> bytes:
-    """What comes until so many requests are answered."""
+    """Read until this many requests are answered."""
     content = b""
     while content.count(b"HTTP/1.1 ") < count:
         more = client.recv(65_536)
@@ -113,7 +113,9 @@ def test_load_that_fails_is_tried_again(monkeypatch: pytest.MonkeyPatch) -> None
             assert answers(client, 1).startswith(b"HTTP/1.1 200")
 
 
-def test_clients_that_leave_meanwhile_leave_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_clients_that_disconnect_during_the_load_are_forgotten(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     with ServedMember(ApiMember()) as served:
         with closing(connect(served)) as first, closing(connect(served)) as second:
             for client in (first, second):

@@ -112,13 +112,13 @@ def test_request_of_which_a_part_would_be_dropped_is_refused(
         read(message(), text)
 
 
-def test_null_member_of_a_oneof_and_unknown_names_count_for_nothing() -> None:
+def test_null_member_of_a_oneof_and_unknown_names_are_ignored() -> None:
     text = '{"request_put": null, "request_range": {"key": "a2V5"}, "x": 1, "x": 2, "é": 1.5e999}'
 
     assert read(rpc.RequestOp(), text).request_range.key == b"key"
 
 
-def test_fields_have_two_names_and_no_third() -> None:
+def test_field_is_found_by_its_proto_and_json_name_only() -> None:
     request = read(rpc.LeaseGrantRequest(), '{"iD": 5, "tTL": 60, "ID": 6}')
 
     assert (request.ID, request.TTL) == (6, 0)

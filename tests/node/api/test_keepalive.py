@@ -63,7 +63,7 @@ def test_client_that_answers_no_ping_is_cut_off() -> None:
         assert PING in ping
 
 
-def test_client_that_pings_too_often_is_sent_away(served: ServedMember) -> None:
+def test_client_that_pings_too_often_is_disconnected(served: ServedMember) -> None:
     with RawClient(served.port) as client:
         client.grpc.start(WATCH)
         client.flush()

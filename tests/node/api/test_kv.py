@@ -17,7 +17,7 @@ COMPACT = "/etcdserverpb.KV/Compact"
 
 
 def refusal(name: str) -> Failed:
-    """What a client reads when it is refused by that name."""
+    """The failure that a client sees for the etcd error with this name."""
     grpc_error = ETCD_ERRORS[name]
     return Failed(int(grpc_error.status), grpc_error.text)
 

@@ -64,8 +64,8 @@ def test_client_may_have_any_number_of_streams(served: ServedMember) -> None:
         served.wait(lambda: served.open_calls == many)
 
 
-def test_all_streams_may_be_given_up_at_once() -> None:
-    """There may be more than a flood of resets has."""
+def test_all_streams_may_be_cancelled_at_once() -> None:
+    """The limit against a flood of resets must not end the connection."""
     peer = Peer(Http2Limits(streams_max=ANY_STREAMS))
     ids = range(1, 60_001, 2)
     peer.feed(b"".join(peer.head(number) for number in ids))
@@ -113,7 +113,7 @@ def test_headers_that_are_too_large_end_their_call_only(served: ServedMember) ->
         assert client.grpc._connection.is_open(other)
 
 
-def test_headers_have_to_come_to_an_end(served: ServedMember) -> None:
+def test_headers_without_an_end_close_the_connection(served: ServedMember) -> None:
     def gone_in_time() -> bool:
         served.member.jump(1.0)
         return served.client_port.connections == 0

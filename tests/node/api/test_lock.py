@@ -36,7 +36,7 @@ def api(
 
 
 class Conversation:
-    """Calls with two leases, and what keys there are."""
+    """A client with two leases, for calls to the lock and election services."""
 
     def __init__(self, client: ApiClient) -> None:
         self.client = client
@@ -184,7 +184,7 @@ def test_lock_without_a_lease_gets_one(api: Conversation) -> None:
     api.revoke(lease)
 
 
-def test_lock_with_a_lease_that_is_not_there(api: Conversation) -> None:
+def test_lock_with_an_unknown_lease_is_refused(api: Conversation) -> None:
     request = lock.LockRequest(name=b"seven", lease=0xDEAD)
 
     assert api.client.refused(LOCK, request) == Failed(2, "etcdserver: requested lease not found")
@@ -222,7 +222,7 @@ def test_election_from_candidate_to_resignation(api: Conversation) -> None:
     assert leader_of(api, name).value == b"second"
 
 
-def test_candidate_may_change_its_mind(api: Conversation) -> None:
+def test_candidate_may_change_its_value(api: Conversation) -> None:
     name = b"mind"
     first = api.call(CAMPAIGN, campaign(name, A, b"1"), election.CampaignResponse).leader
 

@@ -123,7 +123,7 @@ def test_txn_reads_in_steps(served: ServedMember) -> None:
     assert [len(one.response_range.kvs) for one in answer.responses] == [KEYS, KEYS]
 
 
-def test_client_that_goes_leaves_nothing_behind(served: ServedMember, client: ApiClient) -> None:
+def test_disconnect_ends_the_read_and_frees_it(served: ServedMember, client: ApiClient) -> None:
     request = rpc.RangeRequest(key=b"k", range_end=b"l", limit=2)
     with RawClient(served.port) as raw:
         raw.unary(RANGE, request.SerializeToString())

@@ -114,7 +114,9 @@ def test_health_check_of_an_unknown_service(client: ApiClient) -> None:
     assert client.refused(CHECK, request) == Failed(5, "unknown service")
 
 
-def test_health_watch_tells_now_and_when_it_stops(served: ServedMember, client: ApiClient) -> None:
+def test_health_watch_sends_the_status_at_once_and_at_shutdown(
+    served: ServedMember, client: ApiClient
+) -> None:
     request = health.HealthCheckRequest().SerializeToString()
     call = client.channel.unary_stream(WATCH)(request, timeout=10)
     serving = health.HealthCheckResponse.FromString(next(call))

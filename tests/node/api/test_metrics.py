@@ -25,7 +25,7 @@ WATCH = "/etcdserverpb.Watch/Watch"
 
 
 @pytest.mark.parametrize("name", sorted(set(MIXIN) - {"etcd_network_peer_sent_failures"}))
-def test_what_the_mixin_reads_is_here_as_in_etcd(
+def test_metrics_of_etcds_dashboards_exist(
     served: ServedMember, etcd: EtcdProcess, name: str
 ) -> None:
     served.member.peers = (
@@ -172,7 +172,7 @@ NOT_COUNTED = ("etcd_mvcc_db", "etcd_mvcc_hash")
 
 
 def counted(samples: Samples) -> Samples:
-    """Those that the same requests move by the same amount."""
+    """The counters that the same requests increase by the same amount in both servers."""
     return {
         key: value
         for key, value in samples.items()
@@ -181,7 +181,7 @@ def counted(samples: Samples) -> Samples:
 
 
 def growth(before: Samples, after: Samples) -> Samples:
-    """What has changed, and by how much."""
+    """The increase of each counter that has changed."""
     found = {key: value - before.get(key, 0.0) for key, value in after.items()}
     return {key: value for key, value in found.items() if value}
 

@@ -48,7 +48,7 @@ def merged(parts: list[rpc.RangeResponse]) -> rpc.RangeResponse:
 
 
 def refused(client: ApiClient, request: rpc.RangeRequest) -> Failed:
-    """How a stream ends that is not begun."""
+    """The error of a stream that is refused before its first message."""
     with pytest.raises(grpc.RpcError) as caught:
         chunks(client, request)
     return failure(caught.value)
@@ -148,7 +148,7 @@ def test_compacted_revision_is_refused(client: ApiClient) -> None:
 
 
 @pytest.mark.parametrize("serializable", [False, True])
-def test_without_vote_nothing_is_streamed(
+def test_learner_refuses_a_range_stream(
     served: ServedMember, client: ApiClient, serializable: bool
 ) -> None:
     served.member.is_learner = True
@@ -159,7 +159,7 @@ def test_without_vote_nothing_is_streamed(
 
 
 def slow(served: ServedMember) -> RawClient:
-    """A client that lets little through before it reads."""
+    """A client with a small flow control window."""
     return RawClient(served.port, Limits(stream_window_bytes=64_000), receive_buffer=4096)
 
 
@@ -183,7 +183,7 @@ MANY = 200
 """Twenty megabytes: far more than a connection may hold."""
 
 
-def test_client_that_does_not_read_holds_up_nothing_but_itself(
+def test_client_that_does_not_read_delays_no_other_client(
     served: ServedMember, client: ApiClient
 ) -> None:
     fill(served, client, MANY, VALUE)
@@ -208,7 +208,7 @@ def test_client_that_does_not_read_holds_up_nothing_but_itself(
     assert all(one.key < two.key for one, two in pairwise(whole.kvs))
 
 
-def test_compaction_above_the_pages_ends_the_stream_behind_what_was_sent(
+def test_compaction_during_a_stream_ends_it_after_the_pages_sent(
     served: ServedMember, client: ApiClient
 ) -> None:
     fill(served, client, MANY, VALUE)

@@ -156,7 +156,7 @@ def test_request_that_asks_nothing_ends_the_stream(client: ApiClient) -> None:
 
 
 @pytest.mark.parametrize("state", ["learner", "leaderless", "corrupt"])
-def test_answers_whatever_the_member_is(
+def test_reflection_works_in_every_state_of_the_member(
     served: ServedMember, client: ApiClient, state: str
 ) -> None:
     if state == "learner":
@@ -173,20 +173,24 @@ def test_answers_whatever_the_member_is(
 
 
 @pytest.fixture
-def deaf(served: ServedMember) -> Iterator[RawClient]:
+def small_window_client(served: ServedMember) -> Iterator[RawClient]:
     """A client with a window smaller than most answers."""
     with RawClient(served.port, Limits(stream_window_bytes=1000)) as client:
         yield client
 
 
-def test_client_that_asks_without_end_and_does_not_read_is_ended(deaf: RawClient) -> None:
+def test_client_that_asks_without_end_and_does_not_read_is_ended(
+    small_window_client: RawClient,
+) -> None:
     question = Request(file_by_filename=RPC).SerializeToString()
-    call_id = deaf.grpc.start(V1)
+    call_id = small_window_client.grpc.start(V1)
     for _ in range(3 * WAITING_MAX):
-        deaf.grpc.send(call_id, question)
-    deaf.flush()
+        small_window_client.grpc.send(call_id, question)
+    small_window_client.flush()
 
-    events = deaf.wait(lambda events: any(isinstance(event, CallEnded) for event in events))
+    events = small_window_client.wait(
+        lambda events: any(isinstance(event, CallEnded) for event in events)
+    )
 
     (end,) = (event for event in events if isinstance(event, CallEnded))
     assert (end.status, end.text) == (8, "too many reflection requests unanswered")

@@ -109,7 +109,9 @@ def test_root_and_the_supervisor_may_do_everything(
     assert isinstance(client.put(b"anything"), bytes)
 
 
-def test_supervisors_token_is_nothing_by_itself(served: ServedMember, guarded: ApiClient) -> None:
+def test_token_that_nearly_equals_the_supervisors_is_refused(
+    served: ServedMember, guarded: ApiClient
+) -> None:
     assert AuthClient(guarded, OWN_TOKEN[:-1]).put(b"a/1") == BAD_TOKEN
     assert AuthClient(guarded, OWN_TOKEN + "x").put(b"a/1") == BAD_TOKEN
 
@@ -140,7 +142,7 @@ def test_keys_are_judged_by_what_a_request_touches(guarded: ApiClient) -> None:
     assert isinstance(alice.raw(f"{KV}/Txn", both), bytes)
 
 
-def test_lease_with_anothers_key_is_anothers(guarded: ApiClient) -> None:
+def test_lease_with_a_forbidden_key_is_forbidden(guarded: ApiClient) -> None:
     alice, bob, root = (log_in(guarded, name) for name in ("alice", "bob", "root"))
     grant = rpc.LeaseGrantRequest(ID=5, TTL=60)
     bob.call(f"{LEASE}/LeaseGrant", grant, rpc.LeaseGrantResponse)
@@ -179,7 +181,7 @@ def test_lease_ends_for_all_users_when_its_time_is_over(
     served.wait(lambda: not served.member.machine.leases())
 
 
-def test_watcher_of_anothers_keys_is_refused_and_the_stream_goes_on(guarded: ApiClient) -> None:
+def test_watcher_of_forbidden_keys_is_refused_and_the_stream_continues(guarded: ApiClient) -> None:
     alice = log_in(guarded, "alice")
     creates = [
         rpc.WatchCreateRequest(key=b"b", watch_id=1),
@@ -231,7 +233,7 @@ def test_snapshot_is_for_root(guarded: ApiClient) -> None:
     assert first(guarded, AuthClient(guarded), path, request, rpc.SnapshotResponse) == NOBODY
 
 
-def test_range_stream_is_judged_as_a_range(guarded: ApiClient) -> None:
+def test_range_stream_needs_the_permissions_of_a_range(guarded: ApiClient) -> None:
     alice = log_in(guarded, "alice")
     path = f"{KV}/RangeStream"
     own = rpc.RangeRequest(key=ALICES[0], range_end=ALICES[1])
@@ -242,7 +244,7 @@ def test_range_stream_is_judged_as_a_range(guarded: ApiClient) -> None:
     assert first(guarded, alice, path, all_keys, rpc.RangeStreamResponse) == DENIED
 
 
-def test_locks_and_elections_are_keys_too(guarded: ApiClient) -> None:
+def test_locks_and_elections_need_permissions_for_their_keys(guarded: ApiClient) -> None:
     alice, bob = log_in(guarded, "alice"), log_in(guarded, "bob")
 
     held = alice.call(f"{LOCK}/Lock", lock.LockRequest(name=b"a/lock"), lock.LockResponse)

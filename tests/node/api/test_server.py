@@ -86,7 +86,7 @@ def test_unknown_method_is_unimplemented(client: ApiClient, path: str, text: str
     assert client.raw(path, b"") == Failed(12, text)
 
 
-def test_path_that_is_none_is_unimplemented(served: ServedMember) -> None:
+def test_malformed_path_is_unimplemented(served: ServedMember) -> None:
     with RawClient(served.port) as client:
         client.unary("/nothing", b"")
         events = client.wait(lambda events: bool(ended(events)))
@@ -123,7 +123,7 @@ def test_half_a_preface_and_then_garbage_is_closed(served: ServedMember, client:
     assert client.put(b"k").header.revision == 2
 
 
-def test_silent_client_is_sent_away(served: ServedMember) -> None:
+def test_silent_client_is_disconnected(served: ServedMember) -> None:
     with socket.create_connection(("127.0.0.1", served.port), timeout=10) as connection:
         served.wait(lambda: served.client_port.connections == 1)
         served.call(lambda: served.member.jump(11.0))
@@ -148,7 +148,7 @@ def test_http_client_may_be_silent_for_ever(served: ServedMember) -> None:
             sleep(0.3)
 
 
-def test_http_client_that_takes_no_answer_is_sent_away(served: ServedMember) -> None:
+def test_http_client_that_does_not_read_is_disconnected(served: ServedMember) -> None:
     with ApiClient(served.address) as client:
         for number in range(20):
             client.put(b"%d" % number, bytes(1 << 20))
@@ -165,8 +165,8 @@ def test_http_client_that_takes_no_answer_is_sent_away(served: ServedMember) -> 
     connection.close()
 
 
-def test_idle_http_clients_make_room() -> None:
-    """The one that has been silent for longest goes first, and none that waits for an answer."""
+def test_idle_http_clients_are_evicted_for_new_ones() -> None:
+    """The longest idle one goes first. A client that waits for an answer stays."""
     with ServedMember(ApiMember(Limits(connections_max=3))) as served, ExitStack() as open_ones:
         clients = []
         for path in ("/v3/watch", "/health", "/health"):
@@ -222,7 +222,7 @@ def test_connections_are_bounded() -> None:
 # How calls end.
 
 
-def test_answer_after_the_deadline_falls_to_the_ground(served: ServedMember) -> None:
+def test_answer_after_the_deadline_is_dropped(served: ServedMember) -> None:
     served.member.hold = True
     with RawClient(served.port) as client:
         client.unary(RANGE, rpc.RangeRequest(key=b"k").SerializeToString(), timeout=0.05)
@@ -248,7 +248,7 @@ def test_write_without_a_waiting_client_is_not_proposed(served: ServedMember) ->
     assert served.call(lambda: served.member.index) == 1
 
 
-def test_cancelled_call_leaves_the_connection_sound(served: ServedMember) -> None:
+def test_cancelled_call_leaves_the_connection_usable(served: ServedMember) -> None:
     served.member.hold = True
     with RawClient(served.port) as client:
         first = client.unary(PUT, put(b"k"))
@@ -439,7 +439,7 @@ def test_close_lets_plain_requests_end(served: ServedMember) -> None:
     idle.close()
 
 
-def test_close_cuts_what_outlasts_its_grace(served: ServedMember) -> None:
+def test_close_aborts_calls_after_the_grace_period(served: ServedMember) -> None:
     served.member.hold = True
     with RawClient(served.port) as client:
         client.unary(PUT, put(b"k"))

@@ -21,12 +21,12 @@ from tests.support.certificates import ServerCertificates
 from tests.support.etcd_process import BINARY, START_SECONDS_MAX
 
 GET = b"GET /version HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n"
-Client = Callable[["Cast"], ssl.SSLContext | None]
+Client = Callable[["CertificateSet"], ssl.SSLContext | None]
 
 
 @dataclass(frozen=True)
-class Cast:
-    """All certificates that play a part."""
+class CertificateSet:
+    """All certificates of these tests."""
 
     good: ServerCertificates
     other: ServerCertificates
@@ -34,16 +34,16 @@ class Cast:
 
 
 @pytest.fixture(scope="module")
-def cast(tmp_path_factory: pytest.TempPathFactory) -> Cast:
+def cast(tmp_path_factory: pytest.TempPathFactory) -> CertificateSet:
     directory = tmp_path_factory.mktemp("certificates")
-    return Cast(
+    return CertificateSet(
         ServerCertificates(directory / "good"),
         ServerCertificates(directory / "other"),
         ServerCertificates(directory / "expired", expired=True),
     )
 
 
-def shows(trusted: Path, cert: Path | None = None, key: Path | None = None) -> ssl.SSLContext:
+def client_with(trusted: Path, cert: Path | None = None, key: Path | None = None) -> ssl.SSLContext:
     """A client of HTTP/1.1 with these certificates."""
     files = ClientFiles(
         cacert=str(trusted), cert=str(cert) if cert else "", key=str(key) if key else ""
@@ -53,35 +53,37 @@ def shows(trusted: Path, cert: Path | None = None, key: Path | None = None) -> s
     return context
 
 
-def at_most_1_1(cast: Cast) -> ssl.SSLContext:
+def at_most_1_1(cast: CertificateSet) -> ssl.SSLContext:
     """A client from before TLS 1.2."""
-    context = shows(cast.good.ca, cast.good.client_cert, cast.good.client_key)
+    context = client_with(cast.good.ca, cast.good.client_cert, cast.good.client_key)
     context.minimum_version = ssl.TLSVersion.TLSv1
     context.maximum_version = ssl.TLSVersion.TLSv1_1
     context.set_ciphers("ALL:@SECLEVEL=0")
     return context
 
 
-def at_most_1_2(cast: Cast) -> ssl.SSLContext:
-    context = shows(cast.good.ca, cast.good.client_cert, cast.good.client_key)
+def at_most_1_2(cast: CertificateSet) -> ssl.SSLContext:
+    context = client_with(cast.good.ca, cast.good.client_cert, cast.good.client_key)
     context.maximum_version = ssl.TLSVersion.TLSv1_2
     return context
 
 
 CLIENTS: dict[str, Client] = {
     "plain": lambda cast: None,
-    "shows nothing": lambda cast: shows(cast.good.ca),
-    "shows its own": lambda c: shows(c.good.ca, c.good.client_cert, c.good.client_key),
-    "shows another's": lambda c: shows(c.good.ca, c.other.client_cert, c.other.client_key),
-    "shows an old one": lambda c: shows(c.good.ca, c.expired.client_cert, c.expired.client_key),
-    "shows the server's": lambda c: shows(c.good.ca, c.good.cert, c.good.key),
-    "trusts another": lambda c: shows(c.other.ca, c.good.client_cert, c.good.client_key),
+    "shows nothing": lambda cast: client_with(cast.good.ca),
+    "shows its own": lambda c: client_with(c.good.ca, c.good.client_cert, c.good.client_key),
+    "shows another's": lambda c: client_with(c.good.ca, c.other.client_cert, c.other.client_key),
+    "shows an old one": lambda c: client_with(
+        c.good.ca, c.expired.client_cert, c.expired.client_key
+    ),
+    "shows the server's": lambda c: client_with(c.good.ca, c.good.cert, c.good.key),
+    "trusts another": lambda c: client_with(c.other.ca, c.good.client_cert, c.good.client_key),
     "speaks TLS 1.2": at_most_1_2,
     "speaks TLS 1.1": at_most_1_1,
 }
 
 
-def server_files(cast: Cast, kind: str) -> ServerFiles | None:
+def server_files(cast: CertificateSet, kind: str) -> ServerFiles | None:
     """The certificate files of a kind of server."""
     if kind == "plain":
         return None
@@ -93,7 +95,7 @@ def server_files(cast: Cast, kind: str) -> ServerFiles | None:
     )
 
 
-def let_in(port: int, context: ssl.SSLContext | None) -> bool:
+def is_admitted(port: int, context: ssl.SSLContext | None) -> bool:
     """Whether a client gets an answer."""
     said = b""
     with (
@@ -140,16 +142,16 @@ def secure_etcd(directory: Path, files: ServerFiles | None) -> Iterator[int]:
 @pytest.mark.filterwarnings("ignore:ssl.TLSVersion:DeprecationWarning")
 @pytest.mark.parametrize("kind", ["plain", "TLS", "trusted-ca-file", "client-cert-auth"])
 @pytest.mark.e2e
-def test_the_same_clients_are_let_in(cast: Cast, kind: str, tmp_path: Path) -> None:
+def test_the_same_clients_are_admitted(cast: CertificateSet, kind: str, tmp_path: Path) -> None:
     files = server_files(cast, kind)
     new_protocol = CLIENTS["plain" if kind == "plain" else "shows its own"]
     with ServedMember(ApiMember(), tls=files) as served:
-        ours = {name: let_in(served.port, make(cast)) for name, make in CLIENTS.items()}
+        ours = {name: is_admitted(served.port, make(cast)) for name, make in CLIENTS.items()}
     with secure_etcd(tmp_path, files) as port:
         deadline = time.monotonic() + START_SECONDS_MAX
-        while not let_in(port, new_protocol(cast)):
+        while not is_admitted(port, new_protocol(cast)):
             assert time.monotonic() < deadline, "etcd does not serve"
-        theirs = {name: let_in(port, make(cast)) for name, make in CLIENTS.items()}
+        theirs = {name: is_admitted(port, make(cast)) for name, make in CLIENTS.items()}
 
     assert ours == theirs
     assert {True, False} == set(ours.values())

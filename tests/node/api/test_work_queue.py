@@ -1,4 +1,4 @@
-"""Queued work: its part of each pass, and its order."""
+"""`WorkQueue` runs steps in order, within a time budget for each pass of the event loop."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ SHARE = 5.0
 
 
 class Passes:
-    """An event loop that turns when the test says so, and a clock that only work moves."""
+    """An event loop that the test steps, with a clock that only work advances."""
 
     def __init__(self) -> None:
         self.now = 100.0
@@ -26,7 +26,7 @@ class Passes:
         self.line = WorkQueue(SHARE, lambda: self.now, self._soon.append)
 
     def work(self, name: str, steps: int, seconds: float) -> Callable[[], None]:
-        """Work in so many steps, each of which takes so long and lines up again."""
+        """Queue work of several steps. Each step advances the clock and queues the next one."""
 
         def step() -> None:
             nonlocal steps
@@ -39,7 +39,7 @@ class Passes:
         return step
 
     def turn(self) -> list[str]:
-        """One pass; what was done in it."""
+        """Run one pass and return the steps that ran."""
         soon, self._soon[:] = list(self._soon), []
         before = len(self.done)
         for call in soon:
@@ -56,7 +56,7 @@ class Passes:
         (0.1, [["a", "b", "c", "a", "b", "c"], []]),
     ],
 )
-def test_all_have_their_share_of_a_pass_together(seconds: float, passes: list[list[str]]) -> None:
+def test_all_work_shares_one_budget_per_pass(seconds: float, passes: list[list[str]]) -> None:
     loop = Passes()
 
     for name in "abc":
@@ -76,7 +76,7 @@ RANGE = rpc.RangeRequest(key=b"k", range_end=b"l", serializable=True).SerializeT
 def test_many_streams_of_keys_do_not_hold_up_others(
     served: ServedMember, client: ApiClient
 ) -> None:
-    """Each gave others their turn, but all had a page in each pass: a leader lost its office."""
+    """One page for each stream in each pass would delay heartbeats until the leader is replaced."""
     client.put(b"k", b"v")
     with RawClient(served.port) as raw:
         for _ in range(STREAMS):

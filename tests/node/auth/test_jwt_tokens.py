@@ -68,7 +68,7 @@ def option(folder: Path, method: str, *, private: bool = True, public: bool = Fa
 
 
 class Day:
-    """The time of day, as it is set."""
+    """A wall clock that the test sets."""
 
     def __init__(self) -> None:
         self.now = 1_000_000.0
@@ -98,7 +98,7 @@ def test_public_key_alone_verifies_and_does_not_sign(folder: Path, method: str) 
         verifier.sign(*ALICE)
 
 
-def test_token_ends_also_when_it_was_verified_before(folder: Path) -> None:
+def test_cached_token_expires(folder: Path) -> None:
     day = Day()
     tokens = made(option(folder, "ES256") + ",ttl=10s", day)
     token = tokens.sign(*ALICE)
@@ -111,7 +111,7 @@ def test_token_ends_also_when_it_was_verified_before(folder: Path) -> None:
 
 
 def test_claims_are_etcds(folder: Path) -> None:
-    """So that other programs that read them do, and those of an etcd are read here."""
+    """So tokens can be exchanged with etcd and with programs that read its claims."""
     token = made(option(folder, "HS256")).sign(*ALICE)
 
     claims = json.loads(urlsafe_b64decode(token.split(".")[1] + "=="))
@@ -152,14 +152,14 @@ def unsigned(claims: dict[str, object]) -> str:
         {"username": "alice", "revision": 7, "nbf": 99_999_999_999},
     ],
 )
-def test_claims_that_make_no_user_are_not_believed(folder: Path, claims: dict[str, object]) -> None:
+def test_claims_without_a_valid_user_are_refused(folder: Path, claims: dict[str, object]) -> None:
     signed = jwt.encode(claims, SECRET, "HS256")
 
     assert made(option(folder, "HS256")).find(signed, 7) is None
 
 
-def test_what_another_key_signed_is_not_believed(folder: Path) -> None:
-    """Nor what is not signed at all, nor what the public key was taken for a secret for."""
+def test_token_signed_by_another_key_is_refused(folder: Path) -> None:
+    """Also an unsigned token, and one that uses the public key as an HMAC secret."""
     claims: dict[str, object] = {"username": "root", "revision": 7}
     tokens = made(option(folder, "ES256", public=True))
     public = urlsafe_b64encode(folder.joinpath("ES256.pub").read_bytes()).decode()

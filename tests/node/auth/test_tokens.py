@@ -38,7 +38,7 @@ def test_token_lives_from_its_last_use() -> None:
     assert tokens.find("a.1", 8) is None
 
 
-def test_silent_tokens_are_forgotten() -> None:
+def test_unused_tokens_expire() -> None:
     clock = Clock()
     tokens = SimpleTokens(TTL, clock)
     tokens.note([assigned("a.1"), assigned("a.2"), assigned("a.3")])

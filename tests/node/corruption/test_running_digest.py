@@ -123,7 +123,8 @@ def test_checkpoints_are_few_and_the_newest_ones() -> None:
 
 
 def test_check_remembers_the_old_chain_and_begins_a_new_one() -> None:
-    """What lay behind the check can still be compared, and members that began elsewhere join."""
+    """Entries before the check can still be compared. Members whose digests began at different
+    indexes can be compared after it."""
     old, joined = filled(10), RunningDigest(b"", 9)
     joined.absorb(10, 1, b"data")
     before = old.current

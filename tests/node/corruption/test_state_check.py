@@ -21,7 +21,7 @@ from conclave.store import record
 from conclave.store.engine import Operation
 from conclave.store.installer import Installer
 from conclave.transport.mesh.frame import Channel
-from conclave.transport.mesh.memory import Letter
+from conclave.transport.mesh.memory import Packet
 from tests.support.member_cluster import MemberCluster, Node
 
 RARELY = Limits(corrupt_check_time_ms=3_600_000)
@@ -42,7 +42,7 @@ def quarantined(cluster: MemberCluster, *members: int) -> Callable[[], bool]:
 
 
 def damage(node: Node, table: bytes = CURRENT) -> None:
-    """One record of a member that is down changes, with all checksums of the engine right."""
+    """Change one record of a stopped member, and keep the engine's checksums valid."""
     generation = record.decode_generation(node.engine.get(record.GENERATION) or b"")
     prefix = record.state_prefix(generation) + table
     key, value = next(node.engine.scan(prefix, record.after_prefix(prefix)))
@@ -63,7 +63,7 @@ def stop_with_data(cluster: MemberCluster) -> None:
 
 
 def misapply(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
-    """From now on this member's machine makes something else of a put of the key `odd`."""
+    """Make this member apply puts of the key `odd` wrongly from now on."""
     machine = node.machine
     put = machine._put
 
@@ -148,8 +148,8 @@ def test_different_answer_without_a_different_record_is_found_as_well(
 def test_returning_leader_is_not_compared_with_old_answers(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """Answers about an older checkpoint were taken for answers about the one that the leader
-    between had asked about, and the returning leader was accused by a majority."""
+    """Answers about an older checkpoint must not count for the checkpoint of a later leader, or a
+    majority accuses the returning leader."""
     monkeypatch.setattr(running_digest, "CHECKPOINT_ENTRIES", 8)
     cluster = MemberCluster(5, limits=RARELY)
     first = cluster.elect()
@@ -191,8 +191,7 @@ def test_lagging_follower_is_not_quarantined(monkeypatch: pytest.MonkeyPatch) ->
 
 
 def test_member_that_starts_has_its_verdict_within_a_tenth_of_a_second() -> None:
-    """It took two: answer and verdict each waited for the next heartbeat, and the leader judged ten
-    times a second."""
+    """Answer and verdict must not wait for the next heartbeat."""
     cluster = MemberCluster(3, limits=RARELY)
     cluster.elect()
     cluster.put(5)
@@ -220,9 +219,9 @@ def test_restart_with_a_large_state_takes_one_check(
     node.kill()
     node.start()
     cluster.tick(150)
-    beats: list[Letter] = []
+    beats: list[Packet] = []
 
-    def seen(letter: Letter) -> tuple[int, ...]:
+    def seen(letter: Packet) -> tuple[int, ...]:
         if (letter.to, letter.channel) == (node.id, Channel.CONTROL):
             beats.append(letter)
         return (0,)
@@ -400,7 +399,7 @@ def test_disarmed_alarm_comes_back_as_long_as_the_state_differs() -> None:
     cluster.until(lambda: node.journal.count("node.corrupt") == 2, seconds=3)
 
 
-def test_replaced_member_takes_its_alarm_along() -> None:
+def test_removal_of_a_member_clears_its_alarm() -> None:
     cluster = MemberCluster(3, limits=OFTEN, spares=1)
     cluster.put(5)
     for member in (1, 2, 3):

@@ -1,4 +1,4 @@
-"""Whose connection it is, with real sockets and processes."""
+"""Finding the process that owns a client connection, with real sockets and processes."""
 
 from __future__ import annotations
 

@@ -23,7 +23,7 @@ def leading(every: float = EVERY, extra: float = 0.0) -> LeaseExpiry:
 
 
 def apply(expiry: LeaseExpiry, found: list[tuple[int, int]], now: float) -> None:
-    """What was found has gone through the log."""
+    """Apply the checkpoints, as if they had gone through the log."""
     kind = LeaseChangeKind.CHECKPOINTED
     expiry.note([LeaseChange(kind, lease, left) for lease, left in found], now)
 
@@ -196,8 +196,7 @@ steps = st.lists(
 def test_leases_never_end_before_the_promised_time(
     todo: list[tuple[str, int, float]],
 ) -> None:
-    """Whatever becomes of what is under way when a leader ends: applied from the front on, or
-    lost."""
+    """Proposals in flight at a leader change are applied as a prefix, and the rest is lost."""
     now = 0.0
     promised = dict.fromkeys((1, 2, 3), float(TTL))
     state = dict.fromkeys(promised, 0)
@@ -248,7 +247,7 @@ def granted(node: Node, ttl: int) -> float:
 
 
 def left_at(node: Node) -> int:
-    """What is noted of lease 7 there."""
+    """The checkpoint of lease 7 on this member."""
     return sum(lease.remaining for lease in node.machine.leases())
 
 

@@ -46,7 +46,7 @@ def test_due_is_limited_oldest_first() -> None:
     assert second == [3]
 
 
-def test_time_in_which_nothing_ran_does_not_count_but_for_the_overdue() -> None:
+def test_pause_extends_only_leases_that_had_not_expired() -> None:
     expiry = leading()
     expiry.granted(1, 10, 0.0)
     expiry.granted(2, 30, 0.0)
@@ -254,7 +254,7 @@ def test_lease_is_not_ended_by_a_deposed_leader() -> None:
     assert [lease.id for lease in old.machine.leases()] == [7]
 
 
-def test_leases_many_at_once_end_in_slices() -> None:
+def test_many_leases_expire_in_slices() -> None:
     cluster = MemberCluster()
     leader = cluster.elect()
     for lease in range(1, 301):

@@ -1,4 +1,5 @@
-"""What a member offers to its client port."""
+"""`MemberFacade`: leader transfer, limits, headers, status and watches, as the client port uses
+them."""
 
 from __future__ import annotations
 

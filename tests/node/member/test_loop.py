@@ -18,7 +18,7 @@ from conclave.node.raft.message import Entry
 from conclave.node.raft.ready import Role
 from conclave.store.config import StoreConfig
 from conclave.transport.mesh.frame import Channel
-from conclave.transport.mesh.memory import Letter
+from conclave.transport.mesh.memory import Packet
 from tests.support.member_cluster import TICKS, Call, MemberCluster
 
 MIB = 1 << 20
@@ -167,7 +167,7 @@ def heartbeats_to(cluster: MemberCluster, member: int) -> list[float]:
     """Return a list that gets the time of each heartbeat to this member from now on."""
     beats: list[float] = []
 
-    def seen(letter: Letter) -> tuple[int, ...]:
+    def seen(letter: Packet) -> tuple[int, ...]:
         if (letter.to, letter.channel) == (member, Channel.CONTROL):
             beats.append(cluster.now)
         return (0,)
@@ -354,7 +354,7 @@ def test_lost_forward_ends_with_a_timeout() -> None:
     cluster.elect()
     follower = cluster.followers()[0]
 
-    def fate(letter: Letter) -> tuple[int, ...]:
+    def fate(letter: Packet) -> tuple[int, ...]:
         lost = letter.channel is Channel.APPEND and letter.sender == follower.id
         return () if lost else (0,)
 

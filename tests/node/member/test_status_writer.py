@@ -1,4 +1,4 @@
-"""The name of a member is published once, its status page often."""
+"""`StatusWriter` proposes a member's name once, and rewrites its status page periodically."""
 
 from __future__ import annotations
 

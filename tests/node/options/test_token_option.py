@@ -1,4 +1,4 @@
-"""What --auth-token may say."""
+"""Parsing of the option --auth-token."""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
-"""The checked-in message classes are those of the .proto files, and keep to themselves."""
+"""The checked-in protobuf modules match the .proto files, and do not clash with those of other etcd
+clients."""
 
 from __future__ import annotations
 

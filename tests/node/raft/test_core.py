@@ -84,7 +84,7 @@ def test_step_misdirected_is_ignored_with_a_note(message: Message) -> None:
     assert member.core.status().term == 1
 
 
-def test_step_answer_of_a_stranger_is_ignored() -> None:
+def test_step_answer_of_a_non_member_is_ignored() -> None:
     member = lead()
 
     member.core.step(AppendReply(9, 1, 2, 2))
@@ -208,7 +208,7 @@ def test_persisted_of_what_was_never_handed_out_is_fatal() -> None:
         member.core.persisted(PersistToken(99, 2, 2, 2))
 
 
-def test_applied_beyond_the_hand_out_is_fatal() -> None:
+def test_applying_an_entry_that_was_not_handed_out_is_fatal() -> None:
     member = lead()
 
     with pytest.raises(InvariantViolated, match="handed out"):
@@ -252,7 +252,7 @@ def test_forward_that_arrives_again_is_taken_once() -> None:
     assert entries_after(member, second) == []
 
 
-def test_forward_of_another_life_is_another_one() -> None:
+def test_forward_of_another_incarnation_is_no_duplicate() -> None:
     member = lead()
 
     taken = entries_after(member, forwarded(b"a"), forwarded(b"b", incarnation=8), forwarded(b"a"))
@@ -279,7 +279,7 @@ def test_forward_that_was_dropped_is_not_taken_later() -> None:
     assert entries_after(member, forwarded(b"y" * 90)) == []
 
 
-def test_forward_that_was_dropped_is_told_to_its_sender() -> None:
+def test_dropped_forward_is_reported_to_its_sender() -> None:
     member = lead(uncommitted_bytes_max=100)
     member.core.propose([b"x" * 90])
 
@@ -289,7 +289,7 @@ def test_forward_that_was_dropped_is_told_to_its_sender() -> None:
     assert told == [ProposeDropped(1, 2, 2, 7, 3)]
 
 
-def test_forward_that_was_taken_and_comes_again_is_not_called_dropped() -> None:
+def test_duplicate_of_an_accepted_forward_is_not_reported_as_dropped() -> None:
     member = lead()
 
     member.core.step(forwarded(b"a"))

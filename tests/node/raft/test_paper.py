@@ -1,6 +1,6 @@
 """One test per rule of the Raft paper and thesis, with the section in its docstring.
 
-`Hand` drives a single member: it sends messages and plays the disk and the peers.
+`Driver` drives a single member: it sends messages and plays the disk and the peers.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ THREE = ConfState((1, 2, 3))
 FIVE = ConfState((1, 2, 3, 4, 5))
 
 
-class Hand:
+class Driver:
     """Member 1 of `conf`. Its log has entries with these terms from index 2 on."""
 
     def __init__(
@@ -128,7 +128,7 @@ def of_kind(messages: Sequence[Message], kind: type[Message]) -> list[Message]:
 @pytest.mark.parametrize("role", ["follower", "candidate", "leader"])
 def test_higher_term_makes_a_follower(role: str) -> None:
     """§5.1: a member that learns of a larger term adopts it and becomes a follower."""
-    hand = Hand()
+    hand = Driver()
     if role == "candidate":
         hand.campaign()
     elif role == "leader":
@@ -142,7 +142,7 @@ def test_higher_term_makes_a_follower(role: str) -> None:
 
 def test_stale_append_is_refused_with_the_current_term() -> None:
     """§5.1: a request with a stale term is rejected, and the sender learns the current one."""
-    hand = Hand(term=5)
+    hand = Driver(term=5)
 
     sent = hand.step(Append(2, 1, 4, 1, 1, 1, entries_of([4])))
 
@@ -155,7 +155,7 @@ def test_stale_append_is_refused_with_the_current_term() -> None:
 
 def test_silence_leads_to_an_election() -> None:
     """§5.2: a follower that hears nothing over an election timeout begins an election."""
-    hand = Hand()
+    hand = Driver()
 
     sent = hand.tick(2 * ELECTION_TICKS)
 
@@ -165,7 +165,7 @@ def test_silence_leads_to_an_election() -> None:
 
 def test_heartbeats_keep_a_follower() -> None:
     """§5.2: a follower remains one as long as it hears a leader."""
-    hand = Hand()
+    hand = Driver()
     for _ in range(10):
         hand.step(Heartbeat(2, 1, 2, 1))
         hand.tick(ELECTION_TICKS - 1)
@@ -175,7 +175,7 @@ def test_heartbeats_keep_a_follower() -> None:
 
 def test_candidate_votes_for_itself_and_asks_all() -> None:
     """§5.2: it increments its term, votes for itself and asks the others in parallel."""
-    hand = Hand()
+    hand = Driver()
 
     sent = hand.campaign()
 
@@ -201,7 +201,7 @@ def test_majority_of_the_whole_cluster_elects(
     granted: list[int], refused: list[int], role: Role
 ) -> None:
     """§5.2: a candidate wins with the votes of a majority of the full cluster."""
-    hand = Hand(FIVE)
+    hand = Driver(FIVE)
     hand.campaign()
 
     hand.step(*[VoteReply(voter, 1, 2, granted=True) for voter in granted])
@@ -212,7 +212,7 @@ def test_majority_of_the_whole_cluster_elects(
 
 def test_one_vote_per_term() -> None:
     """§5.2: at most one candidate per term gets the vote, first come first served."""
-    hand = Hand()
+    hand = Driver()
 
     first = hand.step(Vote(2, 1, 2, 1, 1))
     second = hand.step(Vote(3, 1, 2, 9, 1))
@@ -224,7 +224,7 @@ def test_one_vote_per_term() -> None:
 
 def test_vote_survives_a_restart() -> None:
     """§5.2, figure 2: the vote is persistent state."""
-    hand = Hand(term=2, vote=2)
+    hand = Driver(term=2, vote=2)
 
     sent = hand.step(Vote(3, 1, 2, 9, 1))
 
@@ -233,7 +233,7 @@ def test_vote_survives_a_restart() -> None:
 
 def test_candidate_yields_to_a_leader_of_its_term() -> None:
     """§5.2: hearing from a leader of the same term, a candidate returns to being a follower."""
-    hand = Hand()
+    hand = Driver()
     hand.campaign()
 
     hand.step(Append(3, 1, 2, 1, 1, 1, []))
@@ -244,7 +244,7 @@ def test_candidate_yields_to_a_leader_of_its_term() -> None:
 
 def test_split_vote_starts_over_after_a_timeout() -> None:
     """§5.2: when no one wins, each candidate times out and begins anew."""
-    hand = Hand()
+    hand = Driver()
     hand.campaign()
 
     sent = hand.tick(2 * ELECTION_TICKS)
@@ -256,7 +256,7 @@ def test_election_timeouts_are_spread() -> None:
     """§5.2: timeouts are drawn from [T, 2T), and anew for every attempt."""
     drawn = set()
     for seed in range(200):
-        hand = Hand(seed=seed)
+        hand = Driver(seed=seed)
         ticks = 0
         while hand.role is Role.FOLLOWER:
             hand.tick(1)
@@ -268,7 +268,7 @@ def test_election_timeouts_are_spread() -> None:
 
 def test_leader_sends_heartbeats() -> None:
     """§5.2: leaders send periodic heartbeats to keep their authority."""
-    hand = Hand()
+    hand = Driver()
     hand.lead()
 
     sent = hand.tick(2)
@@ -281,7 +281,7 @@ def test_leader_sends_heartbeats() -> None:
 
 def test_proposal_goes_to_all_in_parallel() -> None:
     """§5.3: the leader appends a command and sends it to each of the others."""
-    hand = Hand()
+    hand = Driver()
     hand.lead()
     hand.step(AppendReply(2, 1, 2, 2), AppendReply(3, 1, 2, 2))
 
@@ -295,7 +295,7 @@ def test_proposal_goes_to_all_in_parallel() -> None:
 
 def test_entry_on_a_majority_commits_and_applies() -> None:
     """§5.3: an entry is committed once a majority has it; the leader then applies it."""
-    hand = Hand(FIVE)
+    hand = Driver(FIVE)
     hand.lead()
 
     hand.step(AppendReply(2, 1, 2, 2))
@@ -308,7 +308,7 @@ def test_entry_on_a_majority_commits_and_applies() -> None:
 
 def test_commit_takes_all_before_with_it() -> None:
     """§5.3: committing an entry commits all preceding ones, also of earlier leaders, in order."""
-    hand = Hand(term=3, terms=[2, 3, 3])
+    hand = Driver(term=3, terms=[2, 3, 3])
     hand.lead()
 
     hand.step(AppendReply(2, 1, 4, 5))
@@ -318,7 +318,7 @@ def test_commit_takes_all_before_with_it() -> None:
 
 def test_follower_applies_what_the_leader_calls_committed() -> None:
     """§5.3: a follower learns of commits from the leader and applies in log order."""
-    hand = Hand()
+    hand = Driver()
 
     hand.step(Append(2, 1, 2, 1, 1, 3, entries_of([2, 2, 2])))
 
@@ -341,7 +341,7 @@ def test_consistency_check(
 ) -> None:
     """§5.3: entries are taken only after a matching (index, term); conflicting ones and all that
     follow are replaced; matching ones stay."""
-    hand = Hand(term=2, terms=[2, 2])
+    hand = Driver(term=2, terms=[2, 2])
 
     [reply] = hand.step(Append(2, 1, 3, *previous, 1, [*entries_of(terms, first=previous[0] + 1)]))
 
@@ -355,7 +355,7 @@ def test_consistency_check(
 
 def test_repeated_append_changes_nothing() -> None:
     """§5.3, §5.5: requests are idempotent; an old one must not truncate what came later."""
-    hand = Hand(term=2, terms=[2, 2, 2])
+    hand = Driver(term=2, terms=[2, 2, 2])
 
     [reply] = hand.step(Append(2, 1, 2, 1, 1, 1, entries_of([2])))
 
@@ -379,7 +379,10 @@ FIGURE_7 = {
 def test_leader_brings_every_log_into_agreement(case: str) -> None:
     """§5.3, figure 7: whatever a follower's log looks like, it ends up equal to the leader's, and
     with hints from both sides it takes at most one probe per term."""
-    leader, follower = Hand(term=7, terms=LEADER_OF_FIGURE_7), Hand(term=7, terms=FIGURE_7[case])
+    leader, follower = (
+        Driver(term=7, terms=LEADER_OF_FIGURE_7),
+        Driver(term=7, terms=FIGURE_7[case]),
+    )
     wire = [message for message in leader.lead() if message.to == 2]
     refusals = 0
     while wire:
@@ -416,7 +419,7 @@ def test_vote_only_for_logs_at_least_as_complete(
     last_term: int, last_index: int, granted: bool
 ) -> None:
     """§5.4.1: the log with the later last term is more complete; with equal terms, the longer."""
-    hand = Hand(term=2, terms=[2, 2])
+    hand = Driver(term=2, terms=[2, 2])
 
     sent = hand.step(Vote(2, 1, 3, last_index, last_term))
 
@@ -425,7 +428,7 @@ def test_vote_only_for_logs_at_least_as_complete(
 
 def test_entries_of_earlier_terms_do_not_commit_by_counting() -> None:
     """§5.4.2, figure 8: only entries of the leader's own term commit by counting replicas."""
-    hand = Hand(term=3, terms=[2])
+    hand = Driver(term=3, terms=[2])
     hand.lead()
 
     hand.step(AppendReply(2, 1, 4, 2), AppendReply(3, 1, 4, 2))
@@ -437,7 +440,7 @@ def test_entries_of_earlier_terms_do_not_commit_by_counting() -> None:
 
 def test_leader_never_overwrites_its_own_log() -> None:
     """§5.4, figure 3 "leader append-only": a new leader keeps what it has and appends."""
-    hand = Hand(term=3, terms=[2, 3])
+    hand = Driver(term=3, terms=[2, 3])
 
     hand.lead()
 
@@ -446,7 +449,7 @@ def test_leader_never_overwrites_its_own_log() -> None:
 
 def test_append_before_the_commit_changes_nothing() -> None:
     """§5.4.3: whatever an old message says about committed entries, they stay."""
-    hand = Hand(term=2, terms=[2, 2])
+    hand = Driver(term=2, terms=[2, 2])
     hand.step(Heartbeat(2, 1, 2, 3))
 
     [reply] = hand.step(Append(3, 1, 4, 1, 1, 1, entries_of([4])))
@@ -457,7 +460,7 @@ def test_append_before_the_commit_changes_nothing() -> None:
 
 def test_truncating_committed_entries_is_fatal() -> None:
     """§5.4.3: a committed entry is never replaced."""
-    log = RaftLog(Hand(term=2, terms=[2, 2]).storage, commit=3, applied=1)
+    log = RaftLog(Driver(term=2, terms=[2, 2]).storage, commit=3, applied=1)
 
     with pytest.raises(InvariantViolated, match="conflicts with committed"):
         log.maybe_append(1, 1, entries_of([4]))
@@ -465,7 +468,7 @@ def test_truncating_committed_entries_is_fatal() -> None:
 
 def test_two_leaders_in_one_term_are_fatal() -> None:
     """§5.2, figure 3 "election safety"."""
-    hand = Hand()
+    hand = Driver()
     hand.step(Heartbeat(2, 1, 2, 1))
 
     with pytest.raises(InvariantViolated, match="two leaders"):
@@ -477,7 +480,7 @@ def test_two_leaders_in_one_term_are_fatal() -> None:
 
 def test_nothing_is_promised_before_it_is_on_disk() -> None:
     """Figure 2: persistent state is updated on stable storage before responding."""
-    hand = Hand()
+    hand = Driver()
     hand.core.step(Vote(2, 1, 2, 1, 1))
     vote = hand.core.ready()
     hand.core.step(Append(2, 1, 2, 1, 1, 1, entries_of([2])))
@@ -493,7 +496,7 @@ def test_nothing_is_promised_before_it_is_on_disk() -> None:
 
 def test_lone_voter_waits_for_its_own_disk() -> None:
     """Figure 2: no shortcut for a cluster of one; its own vote and entries count when synced."""
-    hand = Hand(ConfState((1,)))
+    hand = Driver(ConfState((1,)))
     hand.core.campaign()
     ready = hand.core.ready()
     before = hand.role
@@ -512,7 +515,7 @@ def test_lone_voter_waits_for_its_own_disk() -> None:
 
 def test_snapshot_replaces_the_log() -> None:
     """§7: a snapshot beyond the log discards it all and becomes the applied state."""
-    hand = Hand(term=2, terms=[2, 2])
+    hand = Driver(term=2, terms=[2, 2])
 
     sent = hand.step(InstallSnapshot(2, 1, 2, SnapshotMeta(9, 2, THREE)))
 
@@ -523,7 +526,7 @@ def test_snapshot_replaces_the_log() -> None:
 
 def test_snapshot_of_a_known_prefix_keeps_what_follows() -> None:
     """§7: if the log holds the snapshot's last entry, the entries after it are retained."""
-    hand = Hand(term=2, terms=[2, 2, 2])
+    hand = Driver(term=2, terms=[2, 2, 2])
 
     hand.step(InstallSnapshot(2, 1, 2, SnapshotMeta(3, 2, THREE)))
 
@@ -533,7 +536,7 @@ def test_snapshot_of_a_known_prefix_keeps_what_follows() -> None:
 
 def test_append_matches_right_after_a_compaction() -> None:
     """§7: the term of the last compacted entry is kept for the consistency check."""
-    hand = Hand(term=2, terms=[2, 2])
+    hand = Driver(term=2, terms=[2, 2])
     hand.step(Heartbeat(2, 1, 2, 3))
     hand.storage.compact(3, THREE)
 
@@ -547,7 +550,7 @@ def test_append_matches_right_after_a_compaction() -> None:
 
 def test_new_leader_opens_its_term_with_a_no_op() -> None:
     """§8: a leader commits a blank entry at the start of its term to learn what is committed."""
-    hand = Hand(term=2, terms=[2])
+    hand = Driver(term=2, terms=[2])
 
     sent = hand.lead()
 
@@ -557,7 +560,7 @@ def test_new_leader_opens_its_term_with_a_no_op() -> None:
 
 def test_read_waits_for_a_round_that_began_after_it() -> None:
     """§8, thesis §6.4: before answering a read the leader hears from a majority."""
-    hand = Hand()
+    hand = Driver()
     hand.lead()
     hand.step(AppendReply(2, 1, 2, 2))
     hand.tick(2)
@@ -574,7 +577,7 @@ def test_read_waits_for_a_round_that_began_after_it() -> None:
 
 def test_voter_that_hears_a_leader_ignores_candidates() -> None:
     """Thesis §4.2.3: a request for votes within the minimum election timeout is not answered."""
-    hand = Hand()
+    hand = Driver()
     hand.step(Heartbeat(2, 1, 2, 1))
 
     sent = hand.step(Vote(3, 1, 9, 9, 9), PreVote(3, 1, 9, 9, 9))
@@ -585,7 +588,7 @@ def test_voter_that_hears_a_leader_ignores_candidates() -> None:
 
 def test_transfer_overrides_stickiness() -> None:
     """Thesis §3.10, §4.2.3: a campaign on the leader's behalf is answered."""
-    hand = Hand()
+    hand = Driver()
     hand.step(Heartbeat(2, 1, 2, 1))
 
     sent = hand.step(Vote(3, 1, 3, 9, 2, force=True))
@@ -595,7 +598,7 @@ def test_transfer_overrides_stickiness() -> None:
 
 def test_timeout_now_campaigns_without_pre_vote() -> None:
     """Thesis §3.10: the target starts an election at once."""
-    hand = Hand()
+    hand = Driver()
     hand.step(Heartbeat(2, 1, 2, 1))
 
     sent = hand.step(TimeoutNow(2, 1, 2))
@@ -605,7 +608,7 @@ def test_timeout_now_campaigns_without_pre_vote() -> None:
 
 def test_pre_vote_changes_nothing_at_the_voter() -> None:
     """Thesis §9.6: a granted pre-vote raises no term and uses up no vote."""
-    hand = Hand()
+    hand = Driver()
 
     sent = hand.step(PreVote(2, 1, 5, 1, 1), PreVote(3, 1, 5, 1, 1))
 
@@ -615,7 +618,7 @@ def test_pre_vote_changes_nothing_at_the_voter() -> None:
 
 def test_leader_without_a_quorum_steps_down() -> None:
     """Thesis §6.2: a leader that hears no majority for an election timeout gives up."""
-    hand = Hand()
+    hand = Driver()
     hand.lead()
 
     hand.tick(2 * ELECTION_TICKS)
@@ -626,7 +629,7 @@ def test_leader_without_a_quorum_steps_down() -> None:
 
 def test_leader_counts_itself_only_when_synced() -> None:
     """Thesis §10.2.1: writing in parallel, followers alone may commit, the leader may not."""
-    hand = Hand()
+    hand = Driver()
     hand.lead()
     hand.step(AppendReply(2, 1, 2, 2))
     hand.core.propose([b"x"])

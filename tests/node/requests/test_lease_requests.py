@@ -15,8 +15,8 @@ Answer = tuple[int, int] | Refusal
 ME, LEADER = 1, 2
 
 
-class Desk:
-    """One member's calls with everything around them in the test's hand."""
+class Harness:
+    """The `LeaseRequests` of one member. The test plays the read barrier and the peers."""
 
     def __init__(self) -> None:
         self.now = 100.0
@@ -43,7 +43,7 @@ class Desk:
 
 
 def test_at_the_leader_the_barrier_comes_before_the_clock() -> None:
-    desk = Desk()
+    desk = Harness()
     desk.clock.promote([(7, 30, 0)], desk.now)
     call = desk.ask()
     desk.calls.send_waiting(ME, ME)
@@ -56,8 +56,8 @@ def test_at_the_leader_the_barrier_comes_before_the_clock() -> None:
     assert desk.sent == []
 
 
-def test_questions_of_one_turn_share_a_barrier_and_a_frame() -> None:
-    desk = Desk()
+def test_requests_of_one_turn_share_a_barrier_and_a_frame() -> None:
+    desk = Harness()
     for _ in range(5):
         desk.ask()
 
@@ -68,8 +68,8 @@ def test_questions_of_one_turn_share_a_barrier_and_a_frame() -> None:
     assert len(calls) == 5
 
 
-def test_without_a_leader_questions_wait() -> None:
-    desk = Desk()
+def test_requests_wait_for_a_leader() -> None:
+    desk = Harness()
     desk.ask()
     desk.calls.send_waiting(0, ME)
     before = list(desk.sent)
@@ -81,7 +81,7 @@ def test_without_a_leader_questions_wait() -> None:
 
 
 def test_reply_answers_once() -> None:
-    desk = Desk()
+    desk = Harness()
     call = desk.ask()
     desk.calls.send_waiting(LEADER, ME)
 
@@ -92,7 +92,7 @@ def test_reply_answers_once() -> None:
 
 
 def test_refused_reply_is_asked_again() -> None:
-    desk = Desk()
+    desk = Harness()
     call = desk.ask()
     desk.calls.send_waiting(LEADER, ME)
     desk.calls.take(LEADER, [LeaseReply(1, 0, 0, True)])
@@ -105,8 +105,8 @@ def test_refused_reply_is_asked_again() -> None:
     assert desk.sent[-1] == (3, [LeaseAsk(1, 7, True)])
 
 
-def test_lost_question_is_asked_again_until_its_time_is_over() -> None:
-    desk = Desk()
+def test_lost_request_is_repeated_until_it_times_out() -> None:
+    desk = Harness()
     call = desk.ask()
     for _ in range(11):
         desk.calls.send_waiting(LEADER, ME)
@@ -119,9 +119,9 @@ def test_lost_question_is_asked_again_until_its_time_is_over() -> None:
     assert len(desk.sent) == 10
 
 
-def test_late_reply_to_a_question_that_is_to_be_asked_again_answers_it() -> None:
-    """The reply comes between the housekeeping that gave it up and the turn's end."""
-    desk = Desk()
+def test_late_reply_answers_a_request_that_is_due_for_a_retry() -> None:
+    """The reply arrives after housekeeping has queued the retry, in the same turn."""
+    desk = Harness()
     call = desk.ask()
     desk.calls.send_waiting(LEADER, ME)
     desk.now += RETRY_SECONDS
@@ -135,7 +135,7 @@ def test_late_reply_to_a_question_that_is_to_be_asked_again_answers_it() -> None
 
 
 def test_asked_by_another_member_is_answered_after_the_barrier() -> None:
-    desk = Desk()
+    desk = Harness()
     desk.clock.promote([(7, 30, 0)], desk.now)
     desk.now += 10
 
@@ -148,7 +148,7 @@ def test_asked_by_another_member_is_answered_after_the_barrier() -> None:
 
 
 def test_leader_without_a_read_barrier_refuses() -> None:
-    desk = Desk()
+    desk = Harness()
     desk.clock.promote([(7, 30, 0)], desk.now)
 
     desk.calls.take(3, [LeaseAsk(5, 7, True)])
@@ -158,7 +158,7 @@ def test_leader_without_a_read_barrier_refuses() -> None:
 
 
 def test_deposed_leader_refuses() -> None:
-    desk = Desk()
+    desk = Harness()
     desk.clock.promote([(7, 30, 0)], desk.now)
 
     desk.calls.take(3, [LeaseAsk(5, 7, True)])
@@ -169,7 +169,7 @@ def test_deposed_leader_refuses() -> None:
 
 
 def test_overdue_lease_is_neither_alive_nor_gone_until_its_revocation_is_applied() -> None:
-    desk = Desk()
+    desk = Harness()
     desk.clock.promote([(7, 30, 0)], desk.now)
     desk.now += 30
     desk.calls.take(3, [LeaseAsk(5, 7, True)])

@@ -136,7 +136,7 @@ def test_joiner_starts_with_a_snapshot_and_cannot_be_elected_before() -> None:
     assert cluster[4].parts.is_learner
 
 
-def test_member_that_missed_its_leaders_arrival_is_led_again() -> None:
+def test_member_that_missed_the_addition_of_the_leader_follows_it() -> None:
     """Its configuration does not contain the new leader, and the other members ignore its
     pre-votes."""
     cluster = MemberCluster(3, spares=1)
@@ -159,7 +159,7 @@ def test_member_that_missed_its_leaders_arrival_is_led_again() -> None:
 
 
 @pytest.mark.parametrize("victim", ["leader", "follower"])
-def test_removed_member_hears_of_it(victim: str) -> None:
+def test_removed_member_is_notified(victim: str) -> None:
     cluster = MemberCluster(3)
     leader = cluster.elect()
     named(cluster)
@@ -231,8 +231,8 @@ def test_learner_is_not_promoted_before_it_has_caught_up() -> None:
     assert ask(cluster, leader, PROMOTE, leader.id) == errors.MemberNotLearner()
 
 
-def test_change_that_another_one_forestalled_is_refused_when_it_is_applied() -> None:
-    """Both were judged before either was applied; only the first may take effect."""
+def test_conflicting_change_is_refused_when_it_is_applied() -> None:
+    """Both were accepted before either was applied. Only the first may take effect."""
     cluster = MemberCluster(3, spares=2)
     leader = cluster.elect()
     named(cluster)
@@ -281,7 +281,7 @@ def test_change_that_a_deposed_leader_had_taken_happens_once() -> None:
     assert leader.journal.count("member.added") == 1
 
 
-def test_change_is_refused_by_the_clock_without_a_leader() -> None:
+def test_change_times_out_without_a_leader() -> None:
     cluster = MemberCluster(3)
     leader = cluster.elect()
     for node in cluster.followers():
@@ -317,7 +317,7 @@ def test_voter_that_was_away_while_all_others_were_replaced_comes_back(another_d
     cluster.until(lambda: bool(cluster[1].loop.leader), 60)
 
 
-def test_nonsense_of_a_peer_gets_nowhere() -> None:
+def test_malformed_change_of_a_peer_is_ignored() -> None:
     cluster = MemberCluster(3)
     leader, last = cluster.elect(), cluster.elect().parts.core.status().last_index
     good = rpc.Member(ID=leader.id).SerializeToString()
@@ -336,6 +336,6 @@ def test_nonsense_of_a_peer_gets_nowhere() -> None:
     assert leader.parts.core.status().last_index == last
 
 
-def test_every_verdict_travels() -> None:
+def test_every_verdict_survives_encoding() -> None:
     assert all(isinstance(refusal, Refusal) for refusal in VERDICTS.values())
     assert {type(refusal).__name__ for refusal in VERDICTS.values()} == set(VERDICTS)

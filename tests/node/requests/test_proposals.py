@@ -63,14 +63,14 @@ def add(
 
 
 def propose(proposals: Proposals, term: int) -> list[int]:
-    """Hand everything that waits to Raft; the sequences."""
+    """Hand all waiting requests to Raft, and return their sequence numbers."""
     batch = proposals.take(ALL)
     proposals.proposed(batch, term)
     return [unpack(proposal.envelope).sequence for proposal in batch]
 
 
 def requests(proposals: Proposals) -> list[bytes]:
-    """Take everything that waits; what it asks for."""
+    """Take all waiting requests, and return their payloads."""
     return [unpack(proposal.envelope).request for proposal in proposals.take(ALL)]
 
 
@@ -105,7 +105,7 @@ def test_sequences_are_never_used_twice() -> None:
     assert {*sequences, unpack(revocation).sequence} == {1_001, 1_002, 1_003}
 
 
-def test_complete_answers_the_one_that_asked() -> None:
+def test_complete_answers_the_caller() -> None:
     proposals = make()
     first, second = add(proposals), add(proposals)
     sequences = propose(proposals, 1)
@@ -118,7 +118,7 @@ def test_complete_answers_the_one_that_asked() -> None:
     assert proposals.pending == 1
 
 
-def test_complete_of_another_member_is_not_ours() -> None:
+def test_complete_ignores_requests_of_other_members() -> None:
     proposals = make()
     call = add(proposals)
     [sequence] = propose(proposals, 1)
@@ -128,7 +128,7 @@ def test_complete_of_another_member_is_not_ours() -> None:
     assert not call.done
 
 
-def test_bounds_refuse_at_once() -> None:
+def test_full_queue_refuses_at_once() -> None:
     proposals = make(pending_max=1)
     large = add(proposals, request=bytes(101))
     add(proposals)
@@ -139,7 +139,7 @@ def test_bounds_refuse_at_once() -> None:
     assert len(proposals.take(ALL)) == 1
 
 
-def test_bytes_of_what_has_no_answer_are_bounded() -> None:
+def test_bytes_of_pending_requests_are_limited() -> None:
     proposals = make()
     size = OVERHEAD_BYTES + 100
     calls = [add(proposals, request=bytes(100)) for _ in range(1_000 // size + 1)]
@@ -190,7 +190,7 @@ def with_second_forward_dropped() -> Proposals:
     return proposals
 
 
-def test_dropped_waits_a_moment_and_what_came_later_with_it() -> None:
+def test_dropped_request_and_later_ones_wait_for_a_retry() -> None:
     proposals = with_second_forward_dropped()
     add(proposals, request=b"c")
 
@@ -255,7 +255,7 @@ def test_expire_refuses_requests_that_timed_out() -> None:
     assert proposals.failed == 1
 
 
-def test_expire_takes_back_what_was_not_proposed() -> None:
+def test_expire_withdraws_requests_that_were_not_proposed() -> None:
     """A request that was refused with a timeout should not be applied afterwards."""
     proposals = make()
     add(proposals, 0.0, b"old")
@@ -266,7 +266,7 @@ def test_expire_takes_back_what_was_not_proposed() -> None:
     assert requests(proposals) == [b"new"]
 
 
-def test_expire_takes_back_what_its_client_has_given_up() -> None:
+def test_expire_withdraws_abandoned_requests() -> None:
     proposals = make()
     gone, stays = Client(), Client()
     add(proposals, request=b"gone", client=gone)
@@ -279,7 +279,7 @@ def test_expire_takes_back_what_its_client_has_given_up() -> None:
     assert proposals.pending == 1
 
 
-def test_term_applied_repeats_what_older_leaders_took_along() -> None:
+def test_term_applied_repeats_requests_lost_with_older_leaders() -> None:
     proposals = make()
     lost = [add(proposals, request=b"a"), add(proposals, request=b"b")]
     old = propose(proposals, 5)
@@ -367,7 +367,7 @@ def test_term_applied_repeats_again_when_the_next_leader_dies_too() -> None:
     assert proposals.repeated == 2
 
 
-def test_term_applied_leaves_what_waits() -> None:
+def test_term_applied_keeps_waiting_requests() -> None:
     proposals = make()
     add(proposals, request=b"proposed")
     propose(proposals, 5)
@@ -408,7 +408,7 @@ def test_repeated_keeps_its_deadline() -> None:
     assert not proposals.waiting()
 
 
-def test_snapshot_that_may_contain_it_leaves_it_unknown() -> None:
+def test_snapshot_that_may_contain_a_request_makes_its_outcome_unknown() -> None:
     proposals = make()
     older, same = add(proposals), add(proposals)
     [first, second] = proposals.take(ALL)
@@ -438,7 +438,7 @@ def test_snapshot_of_the_same_term_may_be_followed_by_the_answer() -> None:
     assert call.answer == OK
 
 
-def test_snapshot_does_not_concern_what_waits() -> None:
+def test_snapshot_does_not_affect_waiting_requests() -> None:
     proposals = make()
     add(proposals)
 
@@ -447,7 +447,7 @@ def test_snapshot_does_not_concern_what_waits() -> None:
     assert len(proposals.take(ALL)) == 1
 
 
-def test_answer_may_ask_again() -> None:
+def test_callback_may_add_another_request() -> None:
     proposals = make()
     again: list[Outcome] = []
 

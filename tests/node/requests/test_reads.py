@@ -137,7 +137,7 @@ def test_expired_readers_do_not_block_later_ones() -> None:
     assert later.answer is None
 
 
-def test_answer_twice_is_one() -> None:
+def test_duplicate_answer_is_ignored() -> None:
     reads = make()
     call = reader(reads)
     context = reads.start(0.0)
@@ -184,7 +184,7 @@ def test_leader_change_does_not_extend_deadlines() -> None:
     assert not later.done
 
 
-def test_full_refuses_at_once() -> None:
+def test_full_queue_refuses_at_once() -> None:
     reads = make(pending_max=2)
     calls = [reader(reads) for _ in range(3)]
 
@@ -192,7 +192,7 @@ def test_full_refuses_at_once() -> None:
     assert calls[2].answer == TooManyRequests()
 
 
-def test_full_has_room_again_after_answers() -> None:
+def test_full_queue_has_room_again_after_answers() -> None:
     reads = make(pending_max=1)
     reader(reads)
     reads.confirmed(reads.start(0.0), 7)
@@ -201,7 +201,7 @@ def test_full_has_room_again_after_answers() -> None:
     assert not reader(reads).done
 
 
-def test_expired_in_every_state_is_refused_one_time() -> None:
+def test_expired_reader_is_refused_once_in_every_state() -> None:
     reads = make()
     confirmed = reader(reads)
     reads.confirmed(reads.start(0.0), 7)

@@ -9,7 +9,7 @@ from tests.support.member_cluster import Call
 Moved = Call[Refusal | None]
 
 
-def wish(transfers: Transfers, transferee: int, now: float = 0.0) -> Moved:
+def request_transfer(transfers: Transfers, transferee: int, now: float = 0.0) -> Moved:
     call: Moved = Call()
     transfers.add(transferee, call, now)
     return call
@@ -17,7 +17,7 @@ def wish(transfers: Transfers, transferee: int, now: float = 0.0) -> Moved:
 
 def test_leader_is_answers_the_requests_for_this_leader() -> None:
     transfers = Transfers(1.0)
-    first, second = wish(transfers, 2), wish(transfers, 3)
+    first, second = request_transfer(transfers, 2), request_transfer(transfers, 3)
 
     transfers.leader_is(0)
     nobody = (first.done, second.done)
@@ -29,9 +29,9 @@ def test_leader_is_answers_the_requests_for_this_leader() -> None:
     assert second.answer is None
 
 
-def test_expire_settles_the_rest() -> None:
+def test_expire_refuses_requests_that_timed_out() -> None:
     transfers = Transfers(1.0)
-    call = wish(transfers, 2)
+    call = request_transfer(transfers, 2)
 
     transfers.expire(0.9)
     before = call.done

@@ -14,7 +14,7 @@ from conclave.store import record
 from conclave.store.config import StoreConfig
 from conclave.store.log import DurableLog
 from conclave.transport.mesh.frame import Channel
-from conclave.transport.mesh.memory import Letter
+from conclave.transport.mesh.memory import Packet
 from tests.support.member_cluster import MemberCluster, Node
 
 LIMITS = Limits(snapshot_count=20, log_entries_kept=5, snapshot_chunk_bytes=200)
@@ -39,11 +39,11 @@ def lagging(
     return leader, late
 
 
-def bulk_letters(cluster: MemberCluster) -> list[Letter]:
+def bulk_letters(cluster: MemberCluster) -> list[Packet]:
     """A list that fills with the bulk frames that are sent from now on, while none is lost."""
-    letters: list[Letter] = []
+    letters: list[Packet] = []
 
-    def fate(letter: Letter) -> tuple[int, ...]:
+    def fate(letter: Packet) -> tuple[int, ...]:
         if letter.channel is Channel.BULK:
             letters.append(letter)
         return (0,)
@@ -117,7 +117,7 @@ def test_lost_chunks_are_sent_again() -> None:
     _, late = lagging(cluster)
     seen = 0
 
-    def fate(letter: Letter) -> tuple[int, ...]:
+    def fate(letter: Packet) -> tuple[int, ...]:
         nonlocal seen
         seen += letter.channel is Channel.BULK
         return () if letter.channel is Channel.BULK and seen % 3 == 0 else (0,)
@@ -135,7 +135,7 @@ def stream_partly(cluster: MemberCluster) -> tuple[Node, Node]:
     leader, late = lagging(cluster)
     passed = 0
 
-    def fate(letter: Letter) -> tuple[int, ...]:
+    def fate(letter: Packet) -> tuple[int, ...]:
         nonlocal passed
         if letter.channel is not Channel.BULK:
             return (0,)

@@ -1,4 +1,4 @@
-"""bbolt files: what is written is read again, by us and by etcd's own tool, and damage is told."""
+"""bbolt files are read back by `BoltReader` and by etcdutl, and damage is detected."""
 
 from __future__ import annotations
 
@@ -86,7 +86,7 @@ def test_etcdutl_counts_the_same_keys(tmp_path: Path) -> None:
         [("begin", b"a"), ("add", b"1", b""), ("add", b"1", b"")],
     ],
 )
-def test_disorder_is_refused(calls: list[tuple[str, bytes]]) -> None:
+def test_unsorted_keys_are_refused(calls: list[tuple[str, bytes]]) -> None:
     writer = BoltWriter(BytesIO())
     *before, (last, *arguments) = calls
     for name, *parts in before:
@@ -96,7 +96,7 @@ def test_disorder_is_refused(calls: list[tuple[str, bytes]]) -> None:
         getattr(writer, last)(*arguments)
 
 
-def test_newer_meta_page_counts_and_the_older_one_stands_in() -> None:
+def test_newer_meta_page_is_used_and_the_older_one_is_the_fallback() -> None:
     content = bytearray(written(many(3)))
     newer = decode_meta(bytes(content[PAGE : 2 * PAGE]))
     assert newer is not None
@@ -129,8 +129,8 @@ def test_file_that_was_cut_off_is_refused(keep: int) -> None:
         BoltReader(written(many(500))[:keep])
 
 
-def test_page_that_leads_in_circles_is_damage() -> None:
-    """The only branch of the tree is made to name itself."""
+def test_cycle_of_pages_is_damage() -> None:
+    """The only branch page points to itself."""
     content = bytearray(written(many(500)))
     branch = next(at for at in range(2 * PAGE, len(content), PAGE) if content[at + 8] == 1)
     content[branch + 16 + 8 : branch + 16 + 16] = (branch // PAGE).to_bytes(8, "little")
@@ -140,8 +140,9 @@ def test_page_that_leads_in_circles_is_damage() -> None:
 
 
 @given(st.data())
-def test_damage_is_told_or_gives_items_in_order(data: st.DataObject) -> None:
-    """Pages have no checksum, so a changed value cannot be noticed; but nothing goes wrong."""
+def test_damage_is_detected_or_items_stay_in_order(data: st.DataObject) -> None:
+    """Pages have no checksum, so a changed value goes unnoticed. The reader must not crash or
+    loop."""
     content = bytearray(written({b"a": {b"1": b"x"}, **many(300)}))
     for _ in range(data.draw(st.integers(1, 8))):
         at = data.draw(st.integers(0, len(content) - 1))

@@ -1,4 +1,4 @@
-"""A process with a store in it, which does a script and says what it has acknowledged.
+"""A child process that runs a script of writes on a store, and reports each acknowledged batch.
 
     python -m tests.store.crash.child DIRECTORY SEED STEPS REPORTS [POINT COUNT]
 
@@ -65,7 +65,7 @@ def main(path: Path, seed: int, steps: int, reports: Path) -> None:
 
 
 def finish_chores(writer: Writer) -> None:
-    """What its threads do when there is nothing else to do."""
+    """Do the work that the store's threads do when they are idle."""
     while writer.compacting:
         sleep(0.001)
     committer = writer._committer
@@ -76,7 +76,7 @@ def finish_chores(writer: Writer) -> None:
 
 
 def note_marks(root: Path, descriptor: int) -> None:
-    """Tell the shim what a map does to a file."""
+    """Report writes to the memory-mapped mark, which the shim cannot see."""
     open_mark, update = Mark.__init__, Mark.update
     names: dict[int, str] = {}
 

@@ -1,4 +1,4 @@
-"""Ways in which files of a store go bad, and what becomes of the store.
+"""Damages the files of a store in many ways, and classifies what opening it then does.
 
 The disks come from a recorded child, so that they are what a kill at some moment leaves: with two
 write-ahead logs, in the middle of a compaction, before the first write, and so on.
@@ -39,7 +39,7 @@ class Outcome(Enum):
 
 @dataclass(frozen=True)
 class Moment:
-    """What a kill leaves, and what had been acknowledged by then."""
+    """The files that a kill leaves, and the last batch acknowledged by then."""
 
     files: Files
     acknowledged: int
@@ -208,7 +208,7 @@ def _opened(root: Path, history: History, acknowledged: int) -> Outcome:
 
 
 def _readings(opened: Store, expected: Content) -> Iterator[tuple[Callable[[], object], object]]:
-    """Ways to ask, each with its only right answer; each may fail, but for itself."""
+    """Reads of the store, each with its expected result. Each may fail independently."""
     view, records = opened.view, sorted(expected.state.items())
     yield partial(content_of, opened), expected
     for count in (1, 5, 20, len(records) + 1):

@@ -26,7 +26,7 @@ SNAPSHOT = 40
 
 @dataclass(frozen=True)
 class Content:
-    """All that a reader of a store can see."""
+    """The model of everything that a reader of a store can see."""
 
     write_seq: int = 1
     hard_state: HardState = field(default_factory=lambda: HardState(0, 0, 0))
@@ -81,7 +81,7 @@ def script(seed: int, content: Content) -> Iterator[tuple[Step, Content]]:
 
 
 def after(content: Content, step: Step) -> Content:
-    """What the store holds once the batch of this step is in it."""
+    """The content of the store after this step."""
     batch = step.batch
     new = replace(content, write_seq=content.write_seq + 1)
     if batch.hard_state is not None:

@@ -1,4 +1,5 @@
-"""What a process did to its files, and which disks a crash at any moment may leave.
+"""Replays the recorded file operations of a process, and builds the disks that a crash at any
+moment may leave.
 
 `shim.c` records the calls; `Disk` plays them again and knows what of them is certain:
 
@@ -10,7 +11,7 @@
   and LevelDB counts on it: it hands the manifest to the kernel before it syncs the directory.
 - A kill, as against a power cut, loses nothing that was called.
 
-Memory maps are not seen by the shim: who writes to one adds a note (`note_map`).
+Memory maps are not seen by the shim: their writer adds a note (`note_map`).
 
 Source: Pillai et al., All File Systems Are Not Created Equal (OSDI 2014), for the method.
 """

@@ -1,4 +1,5 @@
-"""Runs children under the shim or a kill point, and judges what they leave."""
+"""Runs a store in a child process, with its file operations recorded or with a kill point, and
+checks the files that it leaves."""
 
 from __future__ import annotations
 
@@ -59,7 +60,7 @@ def run_child(
 
 
 def record(shim: Path, folder: Path, seed: int, steps: int, files: Files) -> list[Call]:
-    """All that an undisturbed child does, which finds these files."""
+    """Record all file operations of a child that starts with these files and is not killed."""
     root = folder / "root"
     root.mkdir(parents=True)
     lay_out(files, root)
@@ -94,7 +95,7 @@ def reported(root: Path) -> list[dict[str, object]]:
 
 @dataclass(frozen=True)
 class History:
-    """What a store may hold: its content after each batch, by number."""
+    """The expected content of a store after each batch, by batch number."""
 
     contents: dict[int, Content]
 

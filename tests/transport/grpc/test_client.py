@@ -1,4 +1,4 @@
-"""The client codec judged by grpcio's own server."""
+"""The gRPC client codec, tested against grpcio's server."""
 
 from __future__ import annotations
 
@@ -138,7 +138,7 @@ def test_unknown_method(caller: Caller) -> None:
     assert end.status == Status.UNIMPLEMENTED
 
 
-def test_metadata_and_timeout_travel(caller: Caller) -> None:
+def test_metadata_and_timeout_reach_the_server(caller: Caller) -> None:
     call_id = caller.client.unary(
         "/test.Echo/Metadata", b"", ((b"token", b"a.1"),), timeout=DEADLINE
     )

@@ -1,4 +1,4 @@
-"""Heads of calls: timeouts, metadata, status texts."""
+"""The headers of gRPC calls: timeouts, metadata and status texts."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ def test_timeout_parsed(raw: bytes, seconds: float | None) -> None:
 
 @given(seconds=st.floats(1e-6, 1e9))
 @settings(deadline=None, max_examples=200)
-def test_timeout_written_is_what_was_meant(seconds: float) -> None:
+def test_timeout_round_trip(seconds: float) -> None:
     raw = encode_timeout(seconds)
 
     read = parse_timeout(raw)
@@ -58,7 +58,7 @@ def test_timeout_written_is_what_was_meant(seconds: float) -> None:
     assert read == pytest.approx(min(seconds, 99_999_999), rel=0.02, abs=2e-6)
 
 
-def test_metadata_is_what_is_left() -> None:
+def test_metadata_is_all_headers_that_are_not_reserved() -> None:
     extra = ((b"token", b"a"), (b"token", b"b"), (b"grpc-timeout", b"1S"), (b"user-agent", b"x"))
 
     plain, timeout = split_timeout(BASE + extra)

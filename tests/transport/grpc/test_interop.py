@@ -1,4 +1,4 @@
-"""The server codec judged by grpcio, an independent and strict client."""
+"""The gRPC server codec, tested against grpcio, an independent and strict client."""
 
 from __future__ import annotations
 
@@ -118,7 +118,7 @@ def test_compressed_requests_are_taken(channel: grpc.Channel) -> None:
     assert 'grpc-encoding "deflate"' in raised.value.details()
 
 
-def test_compressed_message_is_bounded_as_it_is_meant(channel: grpc.Channel) -> None:
+def test_size_limit_applies_to_the_decompressed_message(channel: grpc.Channel) -> None:
     with pytest.raises(grpc.RpcError) as raised:
         unary(channel, ECHO, bytes((8 << 20) + 1), compression=grpc.Compression.Gzip)
 

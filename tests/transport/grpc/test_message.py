@@ -1,4 +1,4 @@
-"""Cutting bytes into messages."""
+"""Splitting the bytes of a stream into gRPC messages."""
 
 from __future__ import annotations
 

@@ -53,7 +53,7 @@ class Pair:
             self.at_client += self.client.receive(down, 1.0)
 
 
-def test_unary_call_short_and_long_way_look_the_same() -> None:
+def test_unary_call_is_the_same_on_the_fast_and_the_slow_path() -> None:
     pair = Pair()
 
     for number in range(1, 5):
@@ -134,7 +134,7 @@ def test_refusal_without_an_answer_is_headers_only() -> None:
     assert sent[1] == END_HEADERS | END_STREAM
 
 
-def test_verbs_on_a_call_that_is_gone_do_nothing() -> None:
+def test_answering_a_call_that_has_ended_does_nothing() -> None:
     pair = Pair()
     call_id = pair.client.start(STREAM)
     pair.run()
@@ -174,7 +174,7 @@ def test_message_above_the_limit_is_refused_at_its_prefix() -> None:
 
 
 def test_unary_requests_that_are_never_ended_are_bounded() -> None:
-    """Their message is whole, but the client has not said that there is no more."""
+    """Each has sent its whole message, but has not ended its stream."""
     peer = Peer()
     server = GrpcServer(
         unary=frozenset((UNARY,)),
@@ -290,7 +290,7 @@ def test_pings_too_often_end_the_connection() -> None:
     assert server.closed
 
 
-def test_pings_every_five_seconds_are_welcome_while_a_call_is_open() -> None:
+def test_pings_every_five_seconds_are_allowed_while_a_call_is_open() -> None:
     server = GrpcServer(unary=frozenset(), message_bytes_max=1 << 20)
     server.receive(HELLO + Peer().head(1), 100.0)
 

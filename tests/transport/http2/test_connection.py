@@ -1,4 +1,4 @@
-"""Both roles against each other, and bytes that no peer should send."""
+"""An HTTP/2 client and server against each other, and against invalid bytes."""
 
 from __future__ import annotations
 
@@ -296,7 +296,7 @@ def test_large_header_block_travels_in_continuation_frames() -> None:
     assert pair.at_server == [HeadersReceived(stream_id, REQUEST + large, True)]
 
 
-def test_client_takes_an_interim_response_for_no_head() -> None:
+def test_client_does_not_take_an_interim_response_for_the_final_one() -> None:
     pair = Pair()
     stream_id = pair.client.open_stream(REQUEST, end_stream=True)
     pair.run()
@@ -387,7 +387,7 @@ def merged(events: list[Event]) -> list[Event]:
     sizes=st.lists(st.integers(0, 300), min_size=1, max_size=8),
 )
 @settings(deadline=None, max_examples=100)
-def test_cuts_between_bytes_do_not_show(cuts: list[int], sizes: list[int]) -> None:
+def test_events_do_not_depend_on_how_bytes_are_split(cuts: list[int], sizes: list[int]) -> None:
     peer = Peer(greet=False)
     stream = HELLO + b"".join(
         peer.request(2 * number + 1, b"b" * size) for number, size in enumerate(sizes)

@@ -1,4 +1,4 @@
-"""What waits on a stream, and what the peer may send."""
+"""HTTP/2 flow control: the outbox of a stream, and the receive window."""
 
 from __future__ import annotations
 

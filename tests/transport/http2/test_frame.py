@@ -1,4 +1,4 @@
-"""Octets of frames that have a shape of their own."""
+"""Encoding and decoding of HTTP/2 frames."""
 
 from __future__ import annotations
 

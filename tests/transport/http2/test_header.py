@@ -1,4 +1,4 @@
-"""Header blocks against `hpack`'s own codec, and the caches that must never change a meaning."""
+"""HPACK, compared with the `hpack` library. The caches must never change the result."""
 
 from __future__ import annotations
 
@@ -12,9 +12,9 @@ from conclave.transport.http2.event import Headers
 from conclave.transport.http2.header import (
     HeaderDecoder,
     HeaderEncoder,
-    fault_of_request,
-    fault_of_response,
-    fault_of_trailers,
+    request_error,
+    response_error,
+    trailers_error,
 )
 
 NAMES = st.sampled_from([b":path", b"te", b"token", b"grpc-timeout", b"x" * 200, b"user-agent"])
@@ -139,8 +139,8 @@ REQUEST = ((b":method", b"POST"), (b":scheme", b"http"), (b":path", b"/"))
         ((*REQUEST, (b"upgrade", b"h2c")), True),
     ],
 )
-def test_fault_of_request(headers: Headers, malformed: bool) -> None:
-    assert bool(fault_of_request(headers)) is malformed
+def test_request_error(headers: Headers, malformed: bool) -> None:
+    assert bool(request_error(headers)) is malformed
 
 
 @pytest.mark.parametrize(
@@ -152,10 +152,10 @@ def test_fault_of_request(headers: Headers, malformed: bool) -> None:
         (((b":path", b"/"),), True),
     ],
 )
-def test_fault_of_response(headers: Headers, malformed: bool) -> None:
-    assert bool(fault_of_response(headers)) is malformed
+def test_response_error(headers: Headers, malformed: bool) -> None:
+    assert bool(response_error(headers)) is malformed
 
 
-def test_fault_of_trailers() -> None:
-    assert fault_of_trailers(((b"grpc-status", b"0"),)) == ""
-    assert fault_of_trailers(((b":status", b"200"),)) != ""
+def test_trailers_error() -> None:
+    assert trailers_error(((b"grpc-status", b"0"),)) == ""
+    assert trailers_error(((b":status", b"200"),)) != ""

@@ -1,4 +1,5 @@
-"""What a hostile or broken client gets: the right error code, and no growth of ours."""
+"""A hostile or broken HTTP/2 client gets the right error code, and cannot make the server's memory
+grow."""
 
 from __future__ import annotations
 
@@ -357,7 +358,7 @@ def test_flood_ends_the_connection(name: str) -> None:
 
 
 @pytest.mark.parametrize("name", FLOODS)
-def test_same_frames_at_a_calm_rate_are_taken(name: str) -> None:
+def test_same_frames_at_a_low_rate_are_accepted(name: str) -> None:
     peer = Peer(Limits(resets_burst=50, settings_burst=50, pings_burst=50, idle_frames_burst=50))
     flood = FLOODS[name]
 
@@ -463,7 +464,7 @@ def test_token_bucket_refills_by_the_clock_it_is_given() -> None:
     assert taken == [True, True, False, False, True, False, True]
 
 
-def test_hello_is_answered_by_settings_window_and_acknowledgement() -> None:
+def test_preface_is_answered_by_settings_window_and_acknowledgement() -> None:
     peer = Peer(greet=False)
 
     assert peer.feed(HELLO) == []

@@ -1,4 +1,4 @@
-"""What becomes of one payload, by impairment, chance and time."""
+"""The effect of an impairment on one payload, for given random numbers and times."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def test_effect_follows_from_impairment_and_chance(
     assert effect(impairment, repeat(draw).__next__) == expected
 
 
-def test_effect_spares_the_order_of_what_relies_on_it() -> None:
+def test_effect_keeps_the_order_of_payloads_that_rely_on_it() -> None:
     worst = Impairment(reorder=1.0, duplicate=1.0, delay_ms=1)
 
     assert effect(worst, repeat(0.5).__next__, repeatable=False) == Effect(delay_ns=MS)
@@ -59,7 +59,7 @@ def test_effect_spares_the_order_of_what_relies_on_it() -> None:
         (3, BACKLOG_NS_MAX + 1, LOST),
     ],
 )
-def test_effect_of_a_slow_way_is_to_wait_for_a_second_at_most(
+def test_rate_limit_delays_a_payload_by_a_second_at_most(
     transmission_ns: int, backlog_ns: int, expected: Effect
 ) -> None:
     slow = Impairment(rate_bytes=1)

@@ -1,4 +1,5 @@
-"""Impaired ways between members, with time and chance in the test's hand."""
+"""`FaultMesh`: impaired links between members. The test controls the clock and the random
+numbers."""
 
 from __future__ import annotations
 
@@ -14,7 +15,7 @@ APPEND, BULK, CONTROL = Channel.APPEND, Channel.BULK, Channel.CONTROL
 
 
 class Pair:
-    """Member 1, whose way to member 2 is impaired."""
+    """Members 1 and 2. The link from 1 to 2 is impaired."""
 
     def __init__(self, *draws: float) -> None:
         self.time = Time()
@@ -40,7 +41,7 @@ class Pair:
         return [received.payload for received in self.two.receive(1_000)]
 
     def after(self, milliseconds: float) -> list[bytes]:
-        """What has arrived so much later."""
+        """Advance the clock and return the payloads that have arrived."""
         self.time.pass_ms(milliseconds)
         return self.arrived()
 
@@ -54,7 +55,7 @@ def pair() -> Pair:
     return Pair()
 
 
-def test_blocked_way_loses_all_and_its_sender_does_not_know(pair: Pair) -> None:
+def test_blocked_link_loses_everything_silently(pair: Pair) -> None:
     pair.one.impair({2: [fault(blocked=True)]})
     pair.send(b"a", b"b")
     pair.one.impair({})
@@ -64,7 +65,7 @@ def test_blocked_way_loses_all_and_its_sender_does_not_know(pair: Pair) -> None:
     assert pair.hits == [1, 1]
 
 
-def test_fault_of_one_way_leaves_the_others_alone(pair: Pair) -> None:
+def test_fault_of_one_link_leaves_the_others_alone(pair: Pair) -> None:
     pair.one.impair({3: [fault(blocked=True)]})
     pair.send(b"a")
 
@@ -121,7 +122,7 @@ def test_repeated_payload_arrives_twice(pair: Pair) -> None:
 
 
 @pytest.mark.parametrize(("channel", "payload"), [(BULK, b"chunk"), (CONTROL, b"!call")])
-def test_what_relies_on_the_mesh_is_neither_repeated_nor_overtaken(
+def test_unrepeatable_payload_is_neither_repeated_nor_reordered(
     channel: Channel, payload: bytes
 ) -> None:
     pair = Pair(0.9, 0.1, 0.5)
@@ -132,7 +133,7 @@ def test_what_relies_on_the_mesh_is_neither_repeated_nor_overtaken(
     assert pair.after(100) == wanted
 
 
-def test_several_faults_of_a_way_all_apply(pair: Pair) -> None:
+def test_several_faults_of_a_link_all_apply(pair: Pair) -> None:
     pair.one.impair({2: [fault(1, delay_ms=10), fault(2, delay_ms=20), fault(3, loss=0.1)]})
     pair.send(b"a")
 
@@ -141,7 +142,7 @@ def test_several_faults_of_a_way_all_apply(pair: Pair) -> None:
     assert pair.hits == [1, 2]
 
 
-def test_slow_way_takes_its_time_and_loses_what_it_cannot_hold(pair: Pair) -> None:
+def test_rate_limited_link_delays_payloads_and_drops_the_excess(pair: Pair) -> None:
     frame = 80 + 920  # header and payload: a tenth of a second each
     pair.one.impair({2: [fault(rate_bytes=10 * frame)]})
     pair.send(*(b"%02d" % number + bytes(918) for number in range(20)))
@@ -169,7 +170,7 @@ def test_damaged_payload_is_refused_by_its_receiver(pair: Pair) -> None:
     assert pair.two.counters.rejected[Rejection.CHECKSUM] == 1
 
 
-def test_healed_way_delivers_at_once_what_it_held_in_order() -> None:
+def test_healed_link_delivers_held_payloads_at_once_and_in_order() -> None:
     pair = Pair(0.9, 0.1)
     pair.one.impair({2: [fault(delay_ms=5_000, jitter_ms=50)]})
     pair.send(b"a", b"b", b"c")
@@ -179,7 +180,7 @@ def test_healed_way_delivers_at_once_what_it_held_in_order() -> None:
     assert pair.arrived() == [b"a", b"b", b"c", b"d"]
 
 
-def test_payload_for_a_life_that_is_over_does_not_reach_the_next(pair: Pair) -> None:
+def test_payload_for_an_ended_incarnation_does_not_reach_the_next(pair: Pair) -> None:
     pair.one.impair({2: [fault(delay_ms=30)]})
     pair.send(b"to the former life")
     pair.two = pair.join(2, 22)
@@ -188,7 +189,7 @@ def test_payload_for_a_life_that_is_over_does_not_reach_the_next(pair: Pair) -> 
     assert pair.after(30) == [b"to the present one"]
 
 
-def test_what_is_held_is_bounded_and_more_is_refused(pair: Pair) -> None:
+def test_held_payloads_are_limited(pair: Pair) -> None:
     pair.one.impair({2: [fault(delay_ms=1_000)]})
     for _ in range(HELD_MAX):
         assert pair.one.send(2, APPEND, b"")
@@ -196,7 +197,7 @@ def test_what_is_held_is_bounded_and_more_is_refused(pair: Pair) -> None:
     assert not pair.one.send(2, APPEND, b"")
 
 
-def test_removed_peer_gets_nothing_of_what_was_held(pair: Pair) -> None:
+def test_removed_peer_gets_no_held_payloads(pair: Pair) -> None:
     pair.one.impair({2: [fault(delay_ms=10)]})
     pair.send(b"a")
     pair.one.remove_peer(2)

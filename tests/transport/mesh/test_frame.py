@@ -1,4 +1,4 @@
-"""Frames and identities: what goes in comes out, and nothing else is taken for one."""
+"""Frames and identities survive encoding, and all other bytes are rejected."""
 
 from __future__ import annotations
 

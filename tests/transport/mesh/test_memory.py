@@ -1,16 +1,16 @@
-"""The memory network's faults: what a test decides is what happens."""
+"""`MemoryNetwork` loses, delays and repeats packets exactly as a test tells it to."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 
 from conclave.transport.mesh.frame import Rejection
-from conclave.transport.mesh.memory import Letter, MemoryMesh, MemoryNetwork
+from conclave.transport.mesh.memory import MemoryMesh, MemoryNetwork, Packet
 from conclave.transport.mesh.mesh import Channel, MeshConfig, Unsent
 
 
 def join(network: MemoryNetwork, member: int, incarnation: int = 0) -> MemoryMesh:
-    """Let a member live that knows members 1 to 3."""
+    """Start a member whose peers are members 1 to 3."""
     mesh = network.join(
         MeshConfig(
             cluster_id=7,
@@ -30,7 +30,7 @@ def payloads(mesh: MemoryMesh) -> list[bytes]:
     return [received.payload for received in mesh.receive(100)]
 
 
-def test_letter_without_delay_arrives_within_send() -> None:
+def test_packet_without_delay_arrives_within_send() -> None:
     network = MemoryNetwork()
     one, two = join(network, 1), join(network, 2)
 
@@ -39,8 +39,8 @@ def test_letter_without_delay_arrives_within_send() -> None:
 
 
 def test_fate_loses_delays_and_repeats() -> None:
-    def fate(letter: Letter) -> Sequence[int]:
-        return {b"lost": (), b"late": (3,), b"twice": (0, 2)}[letter.payload]
+    def fate(packet: Packet) -> Sequence[int]:
+        return {b"lost": (), b"late": (3,), b"twice": (0, 2)}[packet.payload]
 
     network = MemoryNetwork()
     one, two = join(network, 1), join(network, 2)
@@ -57,7 +57,7 @@ def test_fate_loses_delays_and_repeats() -> None:
     assert network.in_flight() == 0
 
 
-def test_delayed_letters_arrive_by_due_time_then_in_order_of_sending() -> None:
+def test_delayed_packets_arrive_by_due_time_then_in_order_of_sending() -> None:
     delays = iter([(2,), (1,), (2,), (1,)])
     network = MemoryNetwork()
     one, two = join(network, 1), join(network, 2)
@@ -94,7 +94,7 @@ def test_cut_has_one_direction() -> None:
     assert payloads(one) == [b"back"]
 
 
-def test_letter_for_a_former_life_is_refused() -> None:
+def test_packet_for_a_former_incarnation_is_refused() -> None:
     network = MemoryNetwork()
     one, _ = join(network, 1), join(network, 2, incarnation=20)
     network.fate = lambda _: (1,)
@@ -106,7 +106,7 @@ def test_letter_for_a_former_life_is_refused() -> None:
     assert successor.counters.rejected[Rejection.PREDECESSOR] == 1
 
 
-def test_letter_from_a_former_life_is_refused() -> None:
+def test_packet_from_a_former_incarnation_is_refused() -> None:
     network = MemoryNetwork()
     one, two = join(network, 1), join(network, 2, incarnation=20)
     network.fate = lambda _: (1,)
@@ -118,7 +118,7 @@ def test_letter_from_a_former_life_is_refused() -> None:
     assert one.counters.rejected[Rejection.INCARNATION] == 1
 
 
-def test_life_that_was_replaced_is_over() -> None:
+def test_replaced_incarnation_is_closed() -> None:
     network = MemoryNetwork()
     join(network, 1)
     former = join(network, 2, incarnation=20)

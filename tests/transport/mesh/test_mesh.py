@@ -1,4 +1,4 @@
-"""The mesh among real processes: kill -9, SIGSTOP, strangers, garbage, rings."""
+"""The mesh between real processes: kill -9, SIGSTOP, unknown peers, invalid bytes, and rings."""
 
 from __future__ import annotations
 
@@ -90,7 +90,7 @@ def test_killed_peer_is_reported_unreachable(mesh: Mesh, tmp_path: Path) -> None
 def test_restarted_peer_is_reached_and_gets_nothing_of_its_predecessors(
     mesh: Mesh, tmp_path: Path
 ) -> None:
-    """Frames pile up for a stopped life, in its ring; then it is killed."""
+    """Frames pile up in the ring of a stopped process, which is then killed."""
     with child(config(tmp_path, PEER, 21), mesh, ME) as former:
         echo(mesh, b"alive", Channel.APPEND)
         former.stop()
@@ -107,16 +107,16 @@ def test_restarted_peer_is_reached_and_gets_nothing_of_its_predecessors(
 
 
 def test_peer_that_was_away_for_long_is_reached_at_its_start(mesh: Mesh, tmp_path: Path) -> None:
-    """Each life is dialled anew, or the grown reconnect interval would have to pass first."""
+    """Each incarnation gets a new connection. The old one has a long reconnect interval by then."""
     for incarnation in range(21, 25):
         with child(config(tmp_path, PEER, incarnation), mesh, ME):
             assert echo(mesh, b"life %d" % incarnation).incarnation == incarnation
 
 
-def test_frames_of_a_former_life_are_refused_after_its_successor_was_heard(
+def test_frames_of_a_former_incarnation_are_refused_after_its_successor_was_heard(
     mesh: Mesh, tmp_path: Path
 ) -> None:
-    """Both lives wait in our socket when we look; the younger one counts, whichever comes first."""
+    """Frames of both wait in the socket. The newer incarnation counts, whichever is read first."""
     sockets = Sockets(message_bytes_max=1 << 20)
     lives = [Identity(CLUSTER, PEER, 21, 1_000), Identity(CLUSTER, PEER, 22, 2_000)]
     for life in reversed(lives):
@@ -127,8 +127,11 @@ def test_frames_of_a_former_life_are_refused_after_its_successor_was_heard(
     assert [r.incarnation for r in received] == [22]
 
 
-def test_no_two_connections_of_a_life_share_a_routing_id(mesh: Mesh, tmp_path: Path) -> None:
-    """A link that dialled again at the wrong moment was connected for ever and delivered nothing.
+def test_connections_of_an_incarnation_have_distinct_routing_ids(
+    mesh: Mesh, tmp_path: Path
+) -> None:
+    """With equal IDs, a link that reconnects at the wrong moment looks connected and delivers
+    nothing.
 
     The listener had not yet looked at either connection, and took the closing one for the newer.
     """
@@ -162,7 +165,7 @@ def test_frame_meant_for_our_predecessor_is_refused(mesh: Mesh, tmp_path: Path) 
     refused_as(mesh, tmp_path, frame_to(mesh, to_incarnation=10), Rejection.PREDECESSOR)
 
 
-def test_second_life_beside_a_living_one_is_refused(mesh: Mesh, tmp_path: Path) -> None:
+def test_second_process_of_a_running_member_is_refused(mesh: Mesh, tmp_path: Path) -> None:
     with pytest.raises(Claimed):
         Mesh(config(tmp_path, ME, 12))
 
@@ -269,7 +272,7 @@ def test_repeated_frame_is_refused(mesh: Mesh, tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("incarnation", [31, 32])
-def test_connection_of_a_foreign_cluster_teaches_nothing(
+def test_connection_of_a_foreign_cluster_is_ignored(
     mesh: Mesh, tmp_path: Path, incarnation: int
 ) -> None:
     sockets = Sockets(message_bytes_max=1 << 20)
@@ -334,7 +337,7 @@ def test_raw_bytes_on_every_socket_do_no_harm(mesh: Mesh, tmp_path: Path) -> Non
 
 
 def meet(one: Mesh, two: Mesh) -> None:
-    """Let two meshes of this process learn of each other."""
+    """Connect two meshes of this process to each other."""
     one.add_peer(PEER)
     two.add_peer(ME)
     receive_until(one, lambda _: not two.receive(9) and one.connected(PEER) and two.connected(ME))

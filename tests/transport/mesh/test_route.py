@@ -1,4 +1,5 @@
-"""Members that have one port each: who is found where, moves, and asks before it is a member."""
+"""Members with one TCP port each: finding peers, address changes, and asking for the member
+list."""
 
 from __future__ import annotations
 
@@ -18,7 +19,7 @@ from conclave.transport.mesh.zeromq import CannotListen, ask
 DEADLINE_S = 30.0
 
 
-class Town:
+class Members:
     """Members and their known addresses."""
 
     def __init__(self, stack: ExitStack) -> None:
@@ -27,7 +28,8 @@ class Town:
         self._lives = 0
 
     def settle(self, member: int, *, tell: bool = True) -> Mesh:
-        """A new life of a member, at a free address, which the others learn with `tell`."""
+        """Start a new incarnation of a member at a free address. `tell` announces it to the
+        others."""
         address = f"127.0.0.1:{free_ports(1)[0]}"
         if tell:
             self.addresses[member] = address
@@ -42,13 +44,13 @@ class Town:
 
 
 @pytest.fixture
-def town() -> Iterator[Town]:
+def members() -> Iterator[Members]:
     with ExitStack() as stack:
-        yield Town(stack)
+        yield Members(stack)
 
 
-def talk(one: Mesh, two: Mesh, to: int, payload: bytes) -> None:
-    """Send until it arrives, since what is sent to a former life is lost; both keep looking."""
+def send_until_received(one: Mesh, two: Mesh, to: int, payload: bytes) -> None:
+    """Send until the payload arrives. Payloads for a former incarnation are lost."""
     deadline = time.monotonic() + DEADLINE_S
     while True:
         assert time.monotonic() < deadline
@@ -58,23 +60,23 @@ def talk(one: Mesh, two: Mesh, to: int, payload: bytes) -> None:
             return
 
 
-def test_peer_that_moves_is_found_at_its_new_address(town: Town) -> None:
-    one, two = town.settle(1), town.settle(2)
+def test_peer_that_moves_is_found_at_its_new_address(members: Members) -> None:
+    one, two = members.settle(1), members.settle(2)
     one.add_peer(2)
     two.add_peer(1)
-    talk(one, two, 2, b"before")
+    send_until_received(one, two, 2, b"before")
     two.close()
 
-    moved = town.settle(2)
+    moved = members.settle(2)
     moved.add_peer(1)
     one.refresh()
 
-    talk(one, moved, 2, b"after")
-    talk(moved, one, 1, b"back")
+    send_until_received(one, moved, 2, b"after")
+    send_until_received(moved, one, 1, b"back")
 
 
-def test_peer_without_an_address_is_heard_and_answered_once_it_has_one(town: Town) -> None:
-    one, two = town.settle(1), town.settle(2, tell=False)
+def test_peer_without_an_address_is_heard_and_answered_once_it_has_one(members: Members) -> None:
+    one, two = members.settle(1), members.settle(2, tell=False)
     one.add_peer(2)
     two.add_peer(1)
     deadline = time.monotonic() + DEADLINE_S
@@ -84,17 +86,17 @@ def test_peer_without_an_address_is_heard_and_answered_once_it_has_one(town: Tow
         one.receive(10)
         assert not one.send(2, Channel.CONTROL, b"x")
 
-    town.addresses[2] = two._routes.own()[0][1].removeprefix("tcp://")
+    members.addresses[2] = two._routes.own()[0][1].removeprefix("tcp://")
     one.refresh()
 
-    talk(one, two, 2, b"now")
+    send_until_received(one, two, 2, b"now")
 
 
-def test_refresh_keeps_peers_that_have_not_moved(town: Town) -> None:
-    one, two = town.settle(1), town.settle(2)
+def test_refresh_keeps_peers_that_have_not_moved(members: Members) -> None:
+    one, two = members.settle(1), members.settle(2)
     one.add_peer(2)
     two.add_peer(1)
-    talk(one, two, 2, b"before")
+    send_until_received(one, two, 2, b"before")
     dials = one._dials
 
     one.refresh()
@@ -102,18 +104,18 @@ def test_refresh_keeps_peers_that_have_not_moved(town: Town) -> None:
     assert one._dials == dials
 
 
-def test_taken_port_is_an_error_at_start(town: Town) -> None:
-    one = town.settle(1)
+def test_taken_port_is_an_error_at_start(members: Members) -> None:
+    one = members.settle(1)
     address = one._routes.own()[0][1].removeprefix("tcp://")
 
     with pytest.raises(CannotListen, match="Address already in use"):
         Mesh(MeshConfig(cluster_id=7, member_id=2, incarnation=9), TcpRoutes(address, lambda _: ""))
 
 
-def test_stranger_gets_the_member_list(town: Town) -> None:
-    one = town.settle(1)
+def test_non_member_gets_the_member_list(members: Members) -> None:
+    one = members.settle(1)
     answers: list[bytes | None] = []
-    address = town.addresses[1]
+    address = members.addresses[1]
     asker = threading.Thread(
         target=lambda: answers.append(ask(f"tcp://{address}", MEMBER_LIST_QUERY, DEADLINE_S))
     )

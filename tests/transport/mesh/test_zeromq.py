@@ -1,4 +1,4 @@
-"""The ZeroMQ settings: each prevents an accident, shown here on real sockets."""
+"""The ZeroMQ settings, each with the failure that it prevents, on real sockets."""
 
 from __future__ import annotations
 
@@ -74,7 +74,7 @@ def test_nothing_is_taken_without_a_listener(sockets: Sockets, tmp_path: Path) -
 
 
 def test_invalid_address_takes_nothing(sockets: Sockets) -> None:
-    """A member's address comes from the log: what ends one member by it ends all of them."""
+    """Addresses come from the log, so an exception here would end all members."""
     dialer = sockets.dial("tcp://[::1%a b]:2380", b"me", queue_messages_max=10)
 
     assert not dialer.send(b"hello")
@@ -124,7 +124,7 @@ def test_oversize_message_ends_its_connection_only(sockets: Sockets, tmp_path: P
     assert b"rude" in announced
 
 
-def test_message_of_several_parts_is_nothing_and_the_next_one_is_whole(
+def test_multipart_message_is_dropped_and_the_next_one_arrives(
     sockets: Sockets, tmp_path: Path
 ) -> None:
     listener = listen(sockets, tmp_path)

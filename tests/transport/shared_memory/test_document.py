@@ -1,4 +1,4 @@
-"""Board: readers notice a new document, and find one whatever its writer is doing."""
+"""Readers notice a new document in shared memory, and always get a complete one."""
 
 from __future__ import annotations
 
@@ -36,14 +36,14 @@ def path(tmp_path: Path) -> str:
     return path
 
 
-def test_empty_board_has_no_document_and_no_news(path: str) -> None:
+def test_empty_region_has_no_document(path: str) -> None:
     reader = DocumentReader(path)
 
     assert not reader.changed()
     assert reader.read() is None
 
 
-def test_document_is_news_until_it_is_read(path: str) -> None:
+def test_document_counts_as_changed_until_it_is_read(path: str) -> None:
     writer, reader = DocumentWriter(path), DocumentReader(path)
     writer.post(b"one")
     writer.post(b"two")
@@ -114,7 +114,7 @@ def test_document_that_does_not_fit_is_refused(path: str) -> None:
         writer.post(bytes(DOCUMENT_BYTES_MAX + 1))
 
 
-def test_file_that_is_no_board_is_refused(tmp_path: Path) -> None:
+def test_file_of_another_kind_is_refused(tmp_path: Path) -> None:
     (tmp_path / "short").write_bytes(b"short")
 
     with pytest.raises(RegionUnusable):

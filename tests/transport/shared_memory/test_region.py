@@ -1,4 +1,4 @@
-"""Region: a file of fixed size that is really there."""
+"""A region is a file of fixed size whose bytes are all allocated."""
 
 from __future__ import annotations
 

@@ -19,7 +19,7 @@ from conclave.transport.tls.context import BadCertificate, client_context, serve
 from conclave.transport.tls.files import ServerFiles
 from tests.support.certificates import ServerCertificates
 from tests.support.tls_client import Socket, TlsClient
-from tests.transport.tls.test_connection import Above, Pace
+from tests.transport.tls.test_connection import RecordingProtocol, Scheduler
 
 
 @pytest.fixture(scope="module")
@@ -44,11 +44,11 @@ def revoke(
 
 def serve(
     certificates: ServerCertificates, *, cert: Path | None = None, newest: str = "", **rules: object
-) -> tuple[Pace, Above]:
+) -> tuple[Scheduler, RecordingProtocol]:
     """Let a client in that sends one word."""
     files = msgspec.structs.replace(certificates.server_files(client_cert_auth=True), **rules)
-    above, pace, socket = Above(), Pace(), Socket()
-    connection = TlsConnection(server_context(files), above, pace, Admission(files).refusal)
+    above, scheduler, socket = RecordingProtocol(), Scheduler(), Socket()
+    connection = TlsConnection(server_context(files), above, scheduler, Admission(files).refusal)
     connection.connection_made(socket)
     shown = certificates.client_files()
     if cert is not None:
@@ -60,7 +60,7 @@ def serve(
     client.handshake()
     if not socket.closed:
         client.say(b"word")
-    return pace, above
+    return scheduler, above
 
 
 @pytest.mark.parametrize("form", [Encoding.DER, Encoding.PEM])

@@ -1,4 +1,4 @@
-"""The server's end of TLS: what a client may say in which pieces, and what becomes of nonsense."""
+"""The server side of TLS: handshakes and records split in any way, and invalid input."""
 
 from __future__ import annotations
 
@@ -27,8 +27,8 @@ from tests.support.certificates import ServerCertificates
 from tests.support.tls_client import Socket, TlsClient
 
 
-class Above(asyncio.Protocol):
-    """Remembers what it was told."""
+class RecordingProtocol(asyncio.Protocol):
+    """The plain protocol above TLS. Records its callbacks."""
 
     def __init__(self) -> None:
         self.heard = b""
@@ -58,7 +58,7 @@ class Above(asyncio.Protocol):
         self.calls.append("resume")
 
 
-class Pace:
+class Scheduler:
     """Resumes callers at once, or later when `line` is a list."""
 
     def __init__(self) -> None:
@@ -74,7 +74,7 @@ class Pace:
         else:
             self.line.append(go_on)
 
-    def agreed(self) -> None:
+    def succeeded(self) -> None:
         self.done += 1
 
     def failed(self, connection: TlsConnection, cause: str, detail: str) -> None:
@@ -82,15 +82,15 @@ class Pace:
         self.causes.append(cause)
 
 
-class Scene:
-    """One connection with a client before it."""
+class Harness:
+    """One `TlsConnection` and its client."""
 
     def __init__(
         self, certificates: ServerCertificates, client: ssl.SSLContext, *, strict: bool = False
     ) -> None:
-        self.above, self.pace, self.socket = Above(), Pace(), Socket()
+        self.above, self.scheduler, self.socket = RecordingProtocol(), Scheduler(), Socket()
         context = server_context(certificates.server_files(client_cert_auth=strict))
-        self.connection = TlsConnection(context, self.above, self.pace)
+        self.connection = TlsConnection(context, self.above, self.scheduler)
         self.connection.connection_made(self.socket)
         self.client = TlsClient(client, self.connection, self.socket)
 
@@ -107,8 +107,8 @@ def trusting(certificates: ServerCertificates) -> ssl.SSLContext:
 
 
 @pytest.fixture
-def scene(certificates: ServerCertificates, trusting: ssl.SSLContext) -> Scene:
-    return Scene(certificates, trusting)
+def scene(certificates: ServerCertificates, trusting: ssl.SSLContext) -> Harness:
+    return Harness(certificates, trusting)
 
 
 def older(context: ssl.SSLContext) -> ssl.SSLContext:
@@ -122,17 +122,21 @@ def older(context: ssl.SSLContext) -> ssl.SSLContext:
 
 @pytest.mark.parametrize("strict", [False, True])
 @pytest.mark.parametrize("version", ["TLSv1.2", "TLSv1.3"])
-def test_client_and_server_agree(
-    certificates: ServerCertificates, version: str, strict: bool
-) -> None:
+def test_handshake_succeeds(certificates: ServerCertificates, version: str, strict: bool) -> None:
     context = client_context(certificates.client_files())
-    scene = Scene(certificates, older(context) if version == "TLSv1.2" else context, strict=strict)
+    scene = Harness(
+        certificates, older(context) if version == "TLSv1.2" else context, strict=strict
+    )
 
     assert scene.client.handshake()
     assert scene.client.tls.version() == version
     assert scene.client.tls.selected_alpn_protocol() == "h2"
-    assert (scene.connection.established, scene.pace.done, scene.pace.causes) == (True, 1, [])
-    assert scene.pace.steps == [False, True]
+    assert (scene.connection.established, scene.scheduler.done, scene.scheduler.causes) == (
+        True,
+        1,
+        [],
+    )
+    assert scene.scheduler.steps == [False, True]
     name = common_name_of(scene.connection.get_extra_info("peercert"))
     assert name == ("alice" if strict else "")
 
@@ -152,7 +156,7 @@ def test_client_that_offers_both_versions_gets_plain_http(
 ) -> None:
     context = client_context(certificates.client_files())
     context.set_alpn_protocols(offered)
-    scene = Scene(certificates, context)
+    scene = Harness(certificates, context)
 
     assert scene.client.handshake()
     assert scene.client.tls.selected_alpn_protocol() == chosen
@@ -174,7 +178,7 @@ def test_bytes_arrive_whole_however_they_are_cut(
     pieces: int,
     strict: bool,
 ) -> None:
-    scene = Scene(certificates, trusting, strict=strict)
+    scene = Harness(certificates, trusting, strict=strict)
     assert scene.client.handshake(pieces)
     for text in texts:
         scene.client.say(text, pieces)
@@ -184,7 +188,7 @@ def test_bytes_arrive_whole_however_they_are_cut(
     assert scene.client.hear() == b"".join(texts)
 
 
-def test_what_comes_with_the_end_of_the_handshake_is_heard(scene: Scene) -> None:
+def test_data_that_arrives_with_the_end_of_the_handshake_is_delivered(scene: Harness) -> None:
     client = scene.client
     while not client._step():
         client.give(client.outgoing.read())
@@ -194,15 +198,15 @@ def test_what_comes_with_the_end_of_the_handshake_is_heard(scene: Scene) -> None
     assert scene.above.heard == b"at once"
 
 
-def test_handshake_that_is_put_off_reads_no_more(scene: Scene) -> None:
+def test_deferred_handshake_reads_no_more(scene: Harness) -> None:
     line: list[Callable[[], None]] = []
-    scene.pace.line = line
+    scene.scheduler.line = line
     scene.client._step()
     scene.client.give(scene.client.outgoing.read())
 
     assert (scene.socket.reading, scene.socket.sent, len(line)) == (False, b"", 1)
 
-    scene.pace.line = None
+    scene.scheduler.line = None
     line[0]()
     scene.client.incoming.write(scene.socket.take())
 
@@ -210,13 +214,13 @@ def test_handshake_that_is_put_off_reads_no_more(scene: Scene) -> None:
     assert scene.client.handshake()
 
 
-def test_error_above_ends_a_connection_whose_handshake_was_put_off(scene: Scene) -> None:
+def test_protocol_error_ends_a_connection_whose_handshake_was_deferred(scene: Harness) -> None:
     client = scene.client
     line: list[Callable[[], None]] = []
     while not client._step():
         client.give(client.outgoing.read())
         client.incoming.write(scene.socket.take())
-    scene.pace.line = line
+    scene.scheduler.line = line
     client.say(b"a request")
 
     def fail(data: bytes) -> None:
@@ -242,40 +246,40 @@ def test_error_above_ends_a_connection_whose_handshake_was_put_off(scene: Scene)
         (b"\x16\x03\x01", CUT_OFF),
     ],
 )
-def test_client_that_speaks_no_tls_is_sent_away(scene: Scene, said: bytes, cause: str) -> None:
+def test_client_that_speaks_no_tls_is_disconnected(scene: Harness, said: bytes, cause: str) -> None:
     scene.connection.data_received(said)
     closed = scene.socket.closed
     scene.connection.connection_lost(None)
 
     assert closed is (cause == NOT_TLS)
-    assert scene.pace.causes == [cause]
+    assert scene.scheduler.causes == [cause]
     assert scene.above.calls == ["made", "lost"]
     assert scene.above.heard == b""
 
 
-def test_silent_client_is_cut_off(scene: Scene) -> None:
+def test_silent_client_is_cut_off(scene: Harness) -> None:
     scene.connection.expire()
     scene.connection.connection_lost(None)
 
     assert scene.socket.aborted
-    assert scene.pace.causes == [TIMED_OUT]
+    assert scene.scheduler.causes == [TIMED_OUT]
 
 
-def test_client_cut_off_by_us_is_no_failure_of_its_own(scene: Scene) -> None:
+def test_abort_by_the_server_is_no_failed_handshake(scene: Harness) -> None:
     scene.connection.abort()
     scene.connection.connection_lost(None)
 
-    assert scene.pace.causes == []
+    assert scene.scheduler.causes == []
 
 
 def test_client_without_a_certificate_is_refused_where_one_is_required(
     certificates: ServerCertificates,
 ) -> None:
     context = client_context(certificates.client_files(shown=False))
-    scene = Scene(certificates, context, strict=True)
+    scene = Harness(certificates, context, strict=True)
     scene.client.handshake()
 
-    assert (scene.pace.causes, scene.socket.closed) == ([NO_CERTIFICATE], True)
+    assert (scene.scheduler.causes, scene.socket.closed) == ([NO_CERTIFICATE], True)
 
 
 def test_client_of_another_authority_is_refused(
@@ -285,31 +289,31 @@ def test_client_of_another_authority_is_refused(
     files = ClientFiles(
         cacert=str(certificates.ca), cert=str(other.client_cert), key=str(other.client_key)
     )
-    scene = Scene(certificates, client_context(files), strict=True)
+    scene = Harness(certificates, client_context(files), strict=True)
     scene.client.handshake()
 
-    assert (scene.pace.causes, scene.socket.closed) == ([BAD_CERTIFICATE], True)
+    assert (scene.scheduler.causes, scene.socket.closed) == ([BAD_CERTIFICATE], True)
 
 
 def test_server_certificate_is_no_client_certificate(certificates: ServerCertificates) -> None:
     files = ClientFiles(
         cacert=str(certificates.ca), cert=str(certificates.cert), key=str(certificates.key)
     )
-    scene = Scene(certificates, client_context(files), strict=True)
+    scene = Harness(certificates, client_context(files), strict=True)
     scene.client.handshake()
 
-    assert scene.pace.causes == [BAD_CERTIFICATE]
+    assert scene.scheduler.causes == [BAD_CERTIFICATE]
 
 
 def test_client_that_does_not_trust_us_says_so(
     certificates: ServerCertificates, tmp_path: Path
 ) -> None:
     context = client_context(ServerCertificates(tmp_path / "other").client_files())
-    scene = Scene(certificates, context)
+    scene = Harness(certificates, context)
     scene.client.handshake()
 
     assert scene.client.reasons == ["CERTIFICATE_VERIFY_FAILED"]
-    assert scene.pace.causes == [SERVER_REFUSED]
+    assert scene.scheduler.causes == [SERVER_REFUSED]
 
 
 @pytest.mark.filterwarnings("ignore:ssl.TLSVersion:DeprecationWarning")
@@ -318,16 +322,16 @@ def test_client_of_an_older_tls_is_refused(certificates: ServerCertificates) -> 
     context.minimum_version = ssl.TLSVersion.TLSv1
     context.maximum_version = ssl.TLSVersion.TLSv1_1
     context.set_ciphers("ALL:@SECLEVEL=0")
-    scene = Scene(certificates, context)
+    scene = Harness(certificates, context)
     scene.client.handshake()
 
-    assert (scene.pace.causes, scene.pace.done) == ([NO_AGREEMENT], 0)
+    assert (scene.scheduler.causes, scene.scheduler.done) == ([NO_AGREEMENT], 0)
 
 
 # Afterwards.
 
 
-def test_close_notify_is_answered_by_closing(scene: Scene) -> None:
+def test_close_notify_is_answered_by_closing(scene: Harness) -> None:
     scene.client.handshake()
     with pytest.raises(ssl.SSLWantReadError):
         scene.client.tls.unwrap()
@@ -336,7 +340,7 @@ def test_close_notify_is_answered_by_closing(scene: Scene) -> None:
     assert (scene.above.calls, scene.socket.closed) == (["made", "eof"], True)
 
 
-def test_client_that_sent_close_notify_still_hears_what_it_waits_for(scene: Scene) -> None:
+def test_client_that_sent_close_notify_still_gets_its_answer(scene: Harness) -> None:
     scene.client.handshake()
     scene.client.hear()
     scene.above.stays = True
@@ -353,14 +357,14 @@ def test_client_that_sent_close_notify_still_hears_what_it_waits_for(scene: Scen
     assert len(scene.socket.sent) > len(b"late")
 
 
-def test_end_without_close_notify_ends_the_connection(scene: Scene) -> None:
+def test_end_without_close_notify_ends_the_connection(scene: Harness) -> None:
     scene.client.handshake()
 
     assert not scene.connection.eof_received()
     assert scene.above.calls == ["made"]
 
 
-def test_close_sends_close_notify_after_what_was_written(scene: Scene) -> None:
+def test_close_sends_close_notify_after_what_was_written(scene: Harness) -> None:
     scene.client.handshake()
     scene.connection.write(b"last words")
     scene.connection.close()
@@ -372,7 +376,7 @@ def test_close_sends_close_notify_after_what_was_written(scene: Scene) -> None:
 
 
 @pytest.mark.parametrize("position", [0, 5, 20, -1])
-def test_record_that_was_tampered_with_ends_the_connection(scene: Scene, position: int) -> None:
+def test_record_that_was_tampered_with_ends_the_connection(scene: Harness, position: int) -> None:
     scene.client.handshake()
     scene.client.tls.write(b"a request")
     sealed = bytearray(scene.client.outgoing.read())
@@ -381,13 +385,13 @@ def test_record_that_was_tampered_with_ends_the_connection(scene: Scene, positio
 
     assert scene.above.heard == b""
     assert scene.socket.closed
-    assert scene.pace.causes == []  # the handshake was well
+    assert scene.scheduler.causes == []  # the handshake was well
 
 
 # Back pressure.
 
 
-def test_nothing_is_read_while_nothing_can_be_written(scene: Scene) -> None:
+def test_nothing_is_read_while_nothing_can_be_written(scene: Harness) -> None:
     scene.client.handshake()
     scene.connection.pause_writing()
     paused = not scene.socket.reading
@@ -399,7 +403,7 @@ def test_nothing_is_read_while_nothing_can_be_written(scene: Scene) -> None:
     assert scene.above.calls == ["made", "pause", "resume"]
 
 
-def test_protocol_may_stop_the_reading(scene: Scene) -> None:
+def test_protocol_may_stop_the_reading(scene: Harness) -> None:
     scene.client.handshake()
     scene.connection.pause_reading()
     scene.connection.pause_reading()
@@ -409,13 +413,13 @@ def test_protocol_may_stop_the_reading(scene: Scene) -> None:
     assert (paused, scene.socket.reading) == (True, True)
 
 
-def test_limits_are_those_of_the_socket(scene: Scene) -> None:
+def test_limits_are_those_of_the_socket(scene: Harness) -> None:
     scene.connection.set_write_buffer_limits(high=8 << 20)
 
     assert scene.socket.limits == (8 << 20, None)
 
 
-def test_large_write_leaves_no_large_buffer(scene: Scene) -> None:
+def test_large_write_leaves_no_large_buffer(scene: Harness) -> None:
     scene.client.handshake()
     text = bytes(5 << 20)
     scene.connection.write(text)

@@ -59,7 +59,7 @@ SPOILS: list[tuple[Callable[[ServerCertificates], object], str]] = [
 
 
 @pytest.mark.parametrize(("spoil", "text"), SPOILS)
-def test_file_that_is_no_use_is_named(
+def test_unusable_file_is_named(
     certificates: ServerCertificates, spoil: Callable[[ServerCertificates], object], text: str
 ) -> None:
     spoil(certificates)
@@ -69,7 +69,7 @@ def test_file_that_is_no_use_is_named(
 
 
 @pytest.mark.parametrize("which", ["cert", "key", "ca"])
-def test_file_that_goes_while_it_is_read_is_named(
+def test_file_that_vanishes_while_it_is_read_is_named(
     certificates: ServerCertificates, which: str
 ) -> None:
     """Certificates are replaced while members run, and not always by a rename."""
@@ -91,7 +91,9 @@ def test_file_that_goes_while_it_is_read_is_named(
 
 
 @pytest.mark.parametrize("field", ["cert", "key"])
-def test_half_a_client_is_refused(certificates: ServerCertificates, field: str) -> None:
+def test_client_certificate_or_key_alone_is_refused(
+    certificates: ServerCertificates, field: str
+) -> None:
     half = ClientFiles(cacert=str(certificates.ca), **{field: str(certificates.client_cert)})
 
     with pytest.raises(BadCertificate, match="was given without its"):
