@@ -163,25 +163,25 @@ class Wire:
         """Unary calls are never cancelled here."""
         return not call.over
 
-    def later(self, seconds: float, go_on: Callable[[], None]) -> None:
+    def later(self, seconds: float, callback: Callable[[], None]) -> None:
         """Run with the next flush."""
-        self._unsent.append(go_on)
+        self._unsent.append(callback)
 
-    def schedule(self, go_on: Callable[[], None]) -> None:
+    def schedule(self, callback: Callable[[], None]) -> None:
         """See `later`."""
-        self.later(0.0, go_on)
+        self.later(0.0, callback)
 
-    def when_writable(self, call: Call, go_on: Callable[[], None]) -> None:
+    def when_writable(self, call: Call, callback: Callable[[], None]) -> None:
         """There is always room."""
-        go_on()
+        callback()
 
-    def touch(self) -> None:
+    def request_flush(self) -> None:
         """Nothing is written."""
 
-    def sent(self, call: StreamCall) -> None:
+    def apply_backpressure(self, call: StreamCall) -> None:
         """There is always room."""
 
-    def ended(self, call: StreamCall) -> None:
+    def forget_stream(self, call: StreamCall) -> None:
         """Nothing to clean up."""
 
     @property

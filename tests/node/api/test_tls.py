@@ -69,7 +69,7 @@ def curl(
 
 def refusal_counts(served: ServedMember) -> dict[str, int]:
     """The number of refused clients by cause."""
-    return served.call(lambda: dict(served.client_port.refusals.refusal_counts))
+    return served.call(lambda: dict(served.client_port.refusals.causes))
 
 
 def read_until_closed(connection: socket.socket) -> bytes:
