@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from conclave.cluster.engine.own import Engine, OwnEngine
 from conclave.cluster.process.child_main import enter
-from conclave.cluster.process.zygote import Target
+from conclave.cluster.process.zygote import EntryPoint
 from conclave.cluster.resources.ports import Reservation
 from conclave.cluster.settings.config import ClusterConfig, ClusterPaths
 from conclave.transport.tls import ClientFiles
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 class Program:
     """A program that writes reports (`cluster.process.child_main`) and status pages."""
 
-    enter: Target
+    enter: EntryPoint
     engine: Callable[[ClusterConfig, ClusterPaths, Reservation, ClientFiles | None], Engine]
     """Create the engine of one cluster.
 

@@ -18,7 +18,7 @@ from conclave.cluster.host.installation import HINT, OWN
 from conclave.cluster.host.refusal import with_limit
 from conclave.cluster.model.errors import StartFailed
 from conclave.cluster.process.child import wait_exit
-from conclave.cluster.process.zygote import ForkedChild, Target, Zygote
+from conclave.cluster.process.zygote import EntryPoint, ForkedChild, Zygote
 
 ANSWER_TIMEOUT_S = 10.0
 """For a zygote that has loaded."""
@@ -35,9 +35,9 @@ OnEvent = Callable[[str, int | None], None]
 class Forker:
     """One zygote, and the thread that talks to it."""
 
-    def __init__(self, zygote: Zygote, target: Target, on_event: OnEvent) -> None:
+    def __init__(self, zygote: Zygote, enter: EntryPoint, on_event: OnEvent) -> None:
         self._zygote = zygote
-        self._target = target
+        self._enter = enter
         self._on_event = on_event
         self._thread = ThreadPoolExecutor(1, "zygote")
         self._warm_pid: int | None = None
@@ -53,8 +53,8 @@ class Forker:
         """Whether the zygote's process exists."""
         return self._zygote.pid is not None and os.path.exists(f"/proc/{self._zygote.pid}")
 
-    async def fork(self, name: str, payload: bytes, target: Target | None = None) -> ForkedChild:
-        """Fork a process that runs `target`, by default a node, and send it the payload.
+    async def fork(self, name: str, payload: bytes, enter: EntryPoint | None = None) -> ForkedChild:
+        """Fork a process that runs `enter`, by default a node, and send it the payload.
 
         Raises:
             StartFailed: the fork failed, also with a new zygote.
@@ -62,7 +62,7 @@ class Forker:
         reason = "the zygote does not answer"
         for _ in range(ATTEMPTS):
             request = asyncio.get_running_loop().run_in_executor(
-                self._thread, self._zygote.fork, name, target or self._target, payload
+                self._thread, self._zygote.fork, name, enter or self._enter, payload
             )
             answered, _ = await asyncio.wait([request], timeout=self._timeout_s())
             if not answered:

@@ -38,7 +38,7 @@ from conclave.start import python_command
 
 KEY_BYTES: int = getattr(forkserver, "_AUTHKEY_LEN", 0)
 """Since Python 3.14, the forkserver and its clients authenticate with a key."""
-Target = Callable[..., Any]
+EntryPoint = Callable[..., Any]
 
 
 class Forked(Protocol):
@@ -104,11 +104,11 @@ class Zygote:
         if resource_tracker._resource_tracker._fd is None:
             resource_tracker._resource_tracker._fd = os.open(os.devnull, os.O_WRONLY | os.O_CLOEXEC)
 
-    def fork(self, name: str, target: Target, payload: bytes) -> ForkedChild:
-        """Fork a child that runs `target(payload, lifeline, report)`; blocks until it has a pid.
+    def fork(self, name: str, enter: EntryPoint, payload: bytes) -> ForkedChild:
+        """Fork a child that runs `enter(payload, lifeline, report)`; blocks until it has a pid.
 
         Args:
-            target: an importable function; it is passed by name.
+            enter: an importable function; it is passed by name.
 
         Raises:
             OSError, EOFError: the zygote has ended. Call `start` and try again.
@@ -119,7 +119,7 @@ class Zygote:
         lifeline_reader, lifeline_writer = self._context.Pipe(duplex=False)
         report_reader, report_writer = self._context.Pipe(duplex=False)
         arguments = (payload, lifeline_reader, report_writer)
-        child = self._context.Process(target=target, args=arguments, name=name, daemon=False)
+        child = self._context.Process(target=enter, args=arguments, name=name, daemon=False)
         try:
             child.start()
             # Otherwise the package would poll the status at every later start and wait for all

@@ -50,7 +50,7 @@ from conclave.cluster.process.restart_policy import Decision, decide
 from conclave.cluster.process.runner import ServiceOrder, enter
 from conclave.cluster.process.throttle import Throttle
 from conclave.cluster.process.usage import Usage
-from conclave.cluster.process.zygote import ForkedChild, Target
+from conclave.cluster.process.zygote import EntryPoint, ForkedChild
 from conclave.cluster.resources.ports import PortClaims, reserve_port
 from conclave.cluster.services.container import commands_of, find_container, present_port
 from conclave.cluster.services.group import Group, Surroundings
@@ -82,7 +82,7 @@ NOT_PROBED: Mapping[str, Any] = {
     "outages": [],
 }
 RUNNER_KILLED = "its runner was killed"
-Fork = Callable[[str, bytes, Target], Awaitable[ForkedChild]]
+Fork = Callable[[str, bytes, EntryPoint], Awaitable[ForkedChild]]
 Variables = Callable[[], Mapping[str, str]]
 
 

@@ -23,11 +23,11 @@ import pytest
 from msgspec.structs import replace
 
 from conclave.tools.drill.judge.judge import Run
-from conclave.tools.drill.library.weakness import Target
+from conclave.tools.drill.library.weakness import Subject
 from conclave.tools.drill.report.archive import load_report
 from conclave.tools.drill.report.document import Outcome, Report
 from conclave.tools.drill.run.rejudge import RUN
-from conclave.tools.drill.run.weakness import lock_is_free, target_of
+from conclave.tools.drill.run.weakness import lock_is_free, subject_of
 from tests.support.live_cluster import LiveCluster, running_cluster
 from tests.support.outside_loop import LIMIT_S, OutsideLoop
 
@@ -84,7 +84,7 @@ class Recorded(msgspec.Struct, frozen=True):
     """One drill of a service."""
 
     run: Run
-    target: Target
+    subject: Subject = msgspec.field(name="target")
     lock_is_free: bool
     outside: dict[str, float]
     """What the loop saw, by the names of the report's figures."""
@@ -119,16 +119,16 @@ def drill(cluster: LiveCluster, case: Case, allowed_s: float = 5.0) -> Drilled:
         assert "weaknesses" in out, out + err
         (row,) = json.JSONDecoder().raw_decode(out)[0]["weaknesses"]
         assert row["report"], row
-        target = target_of(cluster.client, "web", 1e3 * allowed_s)
+        subject = subject_of(cluster.client, "web", 1e3 * allowed_s)
         free = lock_is_free(cluster.client)
     finally:
         home("service", "rm", "web")
     folder = cluster.data / "drills" / row["report"]
     report, run = load_report(folder), msgspec.json.decode((folder / RUN).read_bytes(), type=Run)
-    target = target._replace(keys=sorted(target.keys), snapshot="")
+    subject = subject._replace(keys=sorted(subject.keys), snapshot="")
     outside = {figure: measure(loop, report)} if report.injections else {}
     return Drilled(
-        process.returncode, row, report, Recorded(run, target, free, outside, loop.late_ms)
+        process.returncode, row, report, Recorded(run, subject, free, outside, loop.late_ms)
     )
 
 

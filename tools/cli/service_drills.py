@@ -17,7 +17,7 @@ from conclave.tools.drill.judge.weakness import Finding, not_testable
 from conclave.tools.drill.library.weakness import USUAL, WEAKNESSES, service_drill
 from conclave.tools.drill.run.batch import with_seed
 from conclave.tools.drill.run.target import lock_cluster
-from conclave.tools.drill.run.weakness import find_weaknesses, target_of
+from conclave.tools.drill.run.weakness import find_weaknesses, subject_of
 from conclave.tools.drill.view.word import short
 from conclave.tools.progress_bar import ProgressBar
 from conclave.tools.quantity import format_measured
@@ -45,12 +45,12 @@ def drill_service(
         BadRequest: the service has no probe.
         Failure: a weakness was found, or a drill could not decide.
     """
-    target, faults = target_of(client, service, options["allowed"]), named or USUAL
+    subject, faults = subject_of(client, service, options["allowed"]), named or USUAL
     found = {
-        fault: why for fault in faults if (why := not_testable(fault, target, named=bool(named)))
+        fault: why for fault in faults if (why := not_testable(fault, subject, named=bool(named)))
     }
     drills = {
-        fault: with_seed(service_drill(fault, target), options["seed"])
+        fault: with_seed(service_drill(fault, subject), options["seed"])
         for fault in faults
         if fault not in found
     }
@@ -59,7 +59,9 @@ def drill_service(
         return
     with lock_cluster(client) as usual, ProgressBar(service, shown=session.draws) as gauge:
         root: Path = options["report_dir"] or usual
-        for fault, each in find_weaknesses(client, target, drills, root, announcer(session, gauge)):
+        for fault, each in find_weaknesses(
+            client, subject, drills, root, announcer(session, gauge)
+        ):
             found[fault] = each
             gauge.move(len(found), len(faults))
     print_findings(session, service, {fault: found[fault] for fault in faults})

@@ -25,8 +25,8 @@ from conclave.cluster.process.child import ChildProcess, readable
 from conclave.cluster.process.child_main import Descriptor, leave_parents
 from conclave.cluster.process.forker import Forker
 from conclave.cluster.process.zygote import (
+    EntryPoint,
     ForkedChild,
-    Target,
     Zygote,
     become_subreaper,
 )
@@ -121,9 +121,9 @@ class LateZygote(Zygote):
         assert self._forked.wait(PATIENCE_S)
         return super().pid
 
-    def fork(self, name: str, target: Target, payload: bytes) -> ForkedChild:
+    def fork(self, name: str, enter: EntryPoint, payload: bytes) -> ForkedChild:
         """As ever."""
-        birth = super().fork(name, target, payload)
+        birth = super().fork(name, enter, payload)
         self._forked.set()
         return birth
 

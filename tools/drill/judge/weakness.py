@@ -13,7 +13,7 @@ from typing import Final
 import msgspec
 
 from conclave.tools.drill.judge.budget import TWO_LEADERS_MS
-from conclave.tools.drill.library.weakness import ALLOWED_MS, WEAKNESSES, Target
+from conclave.tools.drill.library.weakness import ALLOWED_MS, WEAKNESSES, Subject
 from conclave.tools.drill.report.document import Outcome, Report, ServiceOutage, ServiceSpan
 
 FAILED_MAX: Final = 0.1
@@ -54,45 +54,45 @@ class Finding(msgspec.Struct, frozen=True, kw_only=True):
     """What `conclave drill report` takes."""
 
 
-def not_testable(fault: str, target: Target, *, named: bool) -> Finding | None:
+def not_testable(fault: str, subject: Subject, *, named: bool) -> Finding | None:
     """Return why a drill is not worth running; None = it is.
 
     Args:
         named: the user has asked for this drill.
     """
-    missing = WEAKNESSES[fault].missing(target.keys)
+    missing = WEAKNESSES[fault].missing(subject.keys)
     if missing and fault in ("leader-cut", "restore"):
         return Finding(needs=missing, reason=f"it needs '{missing}'")
-    if fault in HAND_OVERS and not target.lease_ms:
+    if fault in HAND_OVERS and not subject.lease_ms:
         return Finding(reason="it holds no lease")
-    if fault in HAND_OVERS and target.lease_ms > LEASE_MS_MAX and not named:
-        return Finding(reason=f"a lease lasts {target.lease_ms / 1e3:g} s: --faults {fault}")
-    if fault == "restore" and not target.snapshot:
+    if fault in HAND_OVERS and subject.lease_ms > LEASE_MS_MAX and not named:
+        return Finding(reason=f"a lease lasts {subject.lease_ms / 1e3:g} s: --faults {fault}")
+    if fault == "restore" and not subject.snapshot:
         return Finding(reason="a real etcd cannot be restored while it runs")
-    if fault == "isolate" and len(target.nodes) < ISOLATE_NODES_MIN:
+    if fault == "isolate" and len(subject.nodes) < ISOLATE_NODES_MIN:
         return Finding(reason=f"it needs {ISOLATE_NODES_MIN} members")
     return None
 
 
-def verdict(fault: str, target: Target, report: Report, *, lock_is_free: bool = False) -> Finding:
+def verdict(fault: str, subject: Subject, report: Report, *, lock_is_free: bool = False) -> Finding:
     """Return the result of a row: what the drill has found, as far as the service could show it.
 
     Args:
         lock_is_free: after the drill, no key had a lease.
     """
-    weakness, keys = WEAKNESSES[fault], target.keys
+    weakness, keys = WEAKNESSES[fault], subject.keys
     elects = "leads" in keys and "replicas" in keys
     # A replica that has stepped down waits until its own old lease has ended.
-    grace_ms = target.lease_ms if "leads" in keys and weakness.lasting else 0.0
+    grace_ms = subject.lease_ms if "leads" in keys and weakness.lasting else 0.0
     found = finding(
         report,
-        target.service,
+        subject.service,
         lasting=weakness.lasting,
-        allowed_ms=target.allowed_ms,
+        allowed_ms=subject.allowed_ms,
         grace_ms=grace_ms,
         keeps_writes=fault != "restore",
     )
-    (result,) = (each for each in report.services if each.name == target.service)
+    (result,) = (each for each in report.services if each.name == subject.service)
     # Alone, a holder that has handed over to another program looks like one that is down.
     handed_over = fault in HAND_OVERS and not (elects or lock_is_free or result.outcome == "died")
     missing = weakness.missing(keys)

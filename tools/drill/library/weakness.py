@@ -41,8 +41,8 @@ STEADY: Final = Steady(for_ms=1_000.0, operations_min=10.0, patience_ms=60_000.0
 CONVERGED: Final = Wait(until="converged", timeout_ms=60_000.0)
 
 
-class Target(NamedTuple):
-    """What the steps of a drill depend on."""
+class Subject(NamedTuple):
+    """The service under test, and what else the steps of a drill depend on."""
 
     service: str
     nodes: Sequence[str]
@@ -75,7 +75,7 @@ class Weakness(NamedTuple):
     """What usually mends it."""
     fault: str
     """Completes "…: ", for the title of the drill."""
-    steps: Callable[[Target], Iterator[Step]]
+    steps: Callable[[Subject], Iterator[Step]]
     lasting: bool = False
     """Outages count only after the fault, because no client could avoid them before."""
     needs: tuple[tuple[str, ...], ...] = (("probe", "fresh", "writes", "leads"),)
@@ -86,60 +86,62 @@ class Weakness(NamedTuple):
         return next((group[0] for group in self.needs if not {*group} & {*keys}), "")
 
 
-def _in_turn(step: Callable[[Target, str], Step], end: Step) -> Callable[[Target], Iterator[Step]]:
+def _in_turn(
+    step: Callable[[Subject, str], Step], end: Step
+) -> Callable[[Subject], Iterator[Step]]:
     """Return the steps of a fault that each member has for a time, one after the other. So a client
     with one endpoint is found every time."""
 
-    def steps(target: Target) -> Iterator[Step]:
-        for node in target.nodes:
-            yield from (step(target, node), target.fault, end, CONVERGED, target.rest)
+    def steps(subject: Subject) -> Iterator[Step]:
+        for node in subject.nodes:
+            yield from (step(subject, node), subject.fault, end, CONVERGED, subject.rest)
 
     return steps
 
 
-def _cut(target: Target, node: str) -> Step:
-    return Link(ways=(f"{target.service}-{node}",), blocked=True)
+def _cut(subject: Subject, node: str) -> Step:
+    return Link(ways=(f"{subject.service}-{node}",), blocked=True)
 
 
-def _slow(target: Target, node: str) -> Step:
-    return Link(ways=(f"{target.service}-{node}",), delay_ms=0.4 * target.allowed_ms)
+def _slow(subject: Subject, node: str) -> Step:
+    return Link(ways=(f"{subject.service}-{node}",), delay_ms=0.4 * subject.allowed_ms)
 
 
-def _quorum(target: Target) -> Iterator[Step]:
-    yield from (Kill(nodes=("majority",)), target.fault, Start(), CONVERGED, target.fault)
+def _quorum(subject: Subject) -> Iterator[Step]:
+    yield from (Kill(nodes=("majority",)), subject.fault, Start(), CONVERGED, subject.fault)
 
 
-def _compaction(target: Target) -> Iterator[Step]:
+def _compaction(subject: Subject) -> Iterator[Step]:
     """The members restart one by one while the service is cut off, so its streams end. Its watches
     can only go on from a revision that is compacted."""
-    yield from (_cut(target, "all"), Kill(nodes=("all",), rolling=True), CONVERGED, target.rest)
-    yield from (Compact(), Heal(), target.fault)
+    yield from (_cut(subject, "all"), Kill(nodes=("all",), rolling=True), CONVERGED, subject.rest)
+    yield from (Compact(), Heal(), subject.fault)
 
 
-def _lease(target: Target) -> Iterator[Step]:
-    holder = f"{target.service}.leader" if "leads" in target.keys else target.service
-    yield from (Pause(nodes=(holder,)), Sleep(for_ms=target.lease_ms + LEASE_MARGIN_MS))
-    yield from (Resume(), target.fault)
+def _lease(subject: Subject) -> Iterator[Step]:
+    holder = f"{subject.service}.leader" if "leads" in subject.keys else subject.service
+    yield from (Pause(nodes=(holder,)), Sleep(for_ms=subject.lease_ms + LEASE_MARGIN_MS))
+    yield from (Resume(), subject.fault)
 
 
-def _leader_cut(target: Target) -> Iterator[Step]:
-    yield Link(ways=(f"{target.service}.leader-all",), blocked=True)
-    yield from (Sleep(for_ms=target.lease_ms + LEASE_MARGIN_MS), Heal(), target.fault)
+def _leader_cut(subject: Subject) -> Iterator[Step]:
+    yield Link(ways=(f"{subject.service}.leader-all",), blocked=True)
+    yield from (Sleep(for_ms=subject.lease_ms + LEASE_MARGIN_MS), Heal(), subject.fault)
 
 
-def _answer(target: Target) -> Iterator[Step]:
+def _answer(subject: Subject) -> Iterator[Step]:
     for _ in range(LOST_ANSWERS):
-        yield Link(ways=(f"{target.service}-all",), answer="lost", count=1)
-        yield from (Sleep(for_ms=0.6 * target.allowed_ms), Heal())
-    yield target.rest
+        yield Link(ways=(f"{subject.service}-all",), answer="lost", count=1)
+        yield from (Sleep(for_ms=0.6 * subject.allowed_ms), Heal())
+    yield subject.rest
 
 
-def _restore(target: Target) -> Iterator[Step]:
+def _restore(subject: Subject) -> Iterator[Step]:
     """A watch waits for its next revision. That takes as long as the time since the snapshot."""
-    file = quote(target.snapshot)
-    yield from (Exec(command=f"conclave snapshot save {file}"), target.fault, target.fault)
+    file = quote(subject.snapshot)
+    yield from (Exec(command=f"conclave snapshot save {file}"), subject.fault, subject.fault)
     yield Exec(command=f"conclave snapshot restore {file} --yes && rm {file}")
-    yield from (CONVERGED, target.fault)
+    yield from (CONVERGED, subject.fault)
 
 
 WEAKNESSES: Final[Mapping[str, Weakness]] = {
@@ -225,7 +227,7 @@ USUAL: Final = tuple(fault for fault in WEAKNESSES if fault != "restore")
 """A restore takes the user's writes back, so it runs only on request."""
 
 
-def service_drill(fault: str, target: Target) -> Drill:
+def service_drill(fault: str, subject: Subject) -> Drill:
     """Return the drill that finds a weakness."""
     weakness = WEAKNESSES[fault]
     return Drill(
@@ -233,6 +235,6 @@ def service_drill(fault: str, target: Target) -> Drill:
         title=f"Finds a client that {weakness.title}: {weakness.fault}",
         workload=WORKLOAD,
         steady=STEADY,
-        services={target.service: ServicePlan()},
-        steps=tuple(weakness.steps(target)),
+        services={subject.service: ServicePlan()},
+        steps=tuple(weakness.steps(subject)),
     )

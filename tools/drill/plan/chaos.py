@@ -30,7 +30,7 @@ from conclave.tools.drill.plan.step import (
 MAJORITY_LOST: Final = 0.15
 """Share of rounds that may take the majority away."""
 BY_ROLE: Final = 0.4
-"""Share of rounds with one target that select it by role instead of by name."""
+"""Share of rounds with one victim that select it by role instead of by name."""
 HOLD_MS: Final = (500, 4_000)
 RECOVERY_MS: Final = 30_000.0
 TICK_MS: Final = 10
@@ -44,7 +44,7 @@ class Round:
     random: Random
     names: tuple[str, ...]
     hold_ms: int
-    targets: tuple[str, ...]
+    victims: tuple[str, ...]
     """Selectors without duplicates."""
     keeps_majority: bool
     """Whether the other nodes form a majority."""
@@ -110,10 +110,10 @@ def _round(random: Random, names: tuple[str, ...]) -> Round:
     spare = (len(names) - 1) // 2
     keeps_majority = random.random() >= MAJORITY_LOST and spare > 0
     count = random.randint(1, spare) if keeps_majority else random.randint(spare + 1, len(names))
-    targets = tuple(sorted(random.sample(names, count)))
+    victims = tuple(sorted(random.sample(names, count)))
     if count == 1 < len(names) and random.random() < BY_ROLE:
-        targets = (random.choice(("leader", "any-follower")),)
-    return Round(random, names, _duration(random, *HOLD_MS), targets, keeps_majority)
+        victims = (random.choice(("leader", "any-follower")),)
+    return Round(random, names, _duration(random, *HOLD_MS), victims, keeps_majority)
 
 
 def _duration(random: Random, lo: float, hi: float) -> int:
@@ -126,19 +126,19 @@ Steps = tuple[Step, ...]
 
 
 def _kill(drawn: Round) -> Steps:
-    return (Kill(nodes=drawn.targets),)
+    return (Kill(nodes=drawn.victims),)
 
 
 def _power_loss(drawn: Round) -> Steps:
-    return (Kill(nodes=drawn.targets, power_loss=True),)
+    return (Kill(nodes=drawn.victims, power_loss=True),)
 
 
 def _pause(drawn: Round) -> Steps:
-    return (Pause(nodes=drawn.targets, for_ms=drawn.hold_ms),)
+    return (Pause(nodes=drawn.victims, for_ms=drawn.hold_ms),)
 
 
 def _restart(drawn: Round) -> Steps:
-    return (Restart(nodes=drawn.targets),)
+    return (Restart(nodes=drawn.victims),)
 
 
 def _transfer(_: Round) -> Steps:
@@ -150,7 +150,7 @@ def _replace(drawn: Round) -> Steps:
 
 
 def _partition(drawn: Round) -> Steps:
-    """Isolate the targets, in one or both directions, or form a ring or bridge."""
+    """Isolate the victims, in one or both directions, or form a ring or bridge."""
     hold_ms = drawn.hold_ms
     if len(drawn.names) == 1:  # it has no links
         return _pause(drawn)
@@ -158,7 +158,7 @@ def _partition(drawn: Round) -> Steps:
         return (Partition(shape=drawn.random.choice(("ring", "bridge")), for_ms=hold_ms),)
     if drawn.keeps_majority:
         one_way = drawn.random.random() < 0.3
-        return (Partition(groups=(drawn.targets,), one_way=one_way, for_ms=hold_ms),)
+        return (Partition(groups=(drawn.victims,), one_way=one_way, for_ms=hold_ms),)
     each = tuple((name,) for name in drawn.names)
     return (Partition(groups=each, majority_lost=True, for_ms=hold_ms),)
 
@@ -174,18 +174,18 @@ def _loss(drawn: Round) -> Steps:
 
 
 def _cpu(drawn: Round) -> Steps:
-    return (Slow(nodes=drawn.targets, cpu=0.2, for_ms=drawn.hold_ms),)
+    return (Slow(nodes=drawn.victims, cpu=0.2, for_ms=drawn.hold_ms),)
 
 
 def _disk(drawn: Round) -> Steps:
     fsync_ms = _duration(drawn.random, 10, 200)
-    return (Slow(nodes=drawn.targets, fsync_ms=fsync_ms, for_ms=drawn.hold_ms),)
+    return (Slow(nodes=drawn.victims, fsync_ms=fsync_ms, for_ms=drawn.hold_ms),)
 
 
 def _clock(drawn: Round) -> Steps:
     clock_ms = _duration(drawn.random, -60_000, 60_000) or TICK_MS
     rate = drawn.random.choice((0.9, 1.0, 1.1))
-    return (Slow(nodes=drawn.targets, clock_ms=clock_ms, clock_rate=rate, for_ms=drawn.hold_ms),)
+    return (Slow(nodes=drawn.victims, clock_ms=clock_ms, clock_rate=rate, for_ms=drawn.hold_ms),)
 
 
 KINDS: Final[Mapping[str, Callable[[Round], Steps]]] = {

@@ -19,7 +19,7 @@ from conclave.node.client.etcd_client import ClientError, EtcdClient
 from conclave.node.proto import rpc
 from conclave.tools.drill.errors import NotSteady
 from conclave.tools.drill.judge.weakness import Finding, verdict
-from conclave.tools.drill.library.weakness import Target
+from conclave.tools.drill.library.weakness import Subject
 from conclave.tools.drill.plan.drill import Drill
 from conclave.tools.drill.plan.step import Link
 from conclave.tools.drill.report.archive import handle
@@ -34,7 +34,7 @@ CUT_MAX_MS: Final = 15_000
 POLL_S: Final = 0.1
 
 
-def target_of(client: ClusterClient, service: str, allowed_ms: float) -> Target:
+def subject_of(client: ClusterClient, service: str, allowed_ms: float) -> Subject:
     """Return what the drills have to know about a service.
 
     Raises:
@@ -56,19 +56,19 @@ def target_of(client: ClusterClient, service: str, allowed_ms: float) -> Target:
     lease_ms = 1e3 * max((lease.grantedTTL for lease in _leases(client)), default=0)
     names = [node["name"] for node in status["nodes"]]
     snapshot = "" if status["engine"] == "etcd" else f"{status['directory']}/before-restore.db"
-    return Target(service, names, lease_ms, keys, allowed_ms, snapshot)
+    return Subject(service, names, lease_ms, keys, allowed_ms, snapshot)
 
 
 def find_weaknesses(
     client: ClusterClient,
-    target: Target,
+    subject: Subject,
     drills: Mapping[str, Drill],
     root: Path,
     begin: Callable[[Drill], OnProgress],
 ) -> Iterator[tuple[str, Finding]]:
     """Run the drills, by the names of their faults, and yield the result of each."""
-    promises = {"leads", "writes", "fresh"} & {*target.keys}
-    blind = bool(drills) and not promises and _probes_are_blind(client, target.service)
+    promises = {"leads", "writes", "fresh"} & {*subject.keys}
+    blind = bool(drills) and not promises and _probes_are_blind(client, subject.service)
     broken = False
     for fault, drill in drills.items():
         if refusal := _refusal(client, drill):
@@ -76,10 +76,10 @@ def find_weaknesses(
             continue
         if broken:  # else the next drill would find the same, or never begin
             with suppress(ClusterError):
-                client.restart([target.service])
+                client.restart([subject.service])
         for folder, report in run_drills([drill], client, root, begin):
             free = fault == "lease" and lock_is_free(client)
-            found = verdict(fault, target, report, lock_is_free=free)
+            found = verdict(fault, subject, report, lock_is_free=free)
             if blind and found.found is False:
                 reason = "its probe is answered without etcd; it needs 'fresh', 'writes' or 'leads'"
                 found = replace(found, found=None, needs="fresh", reason=reason)

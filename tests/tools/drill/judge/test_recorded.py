@@ -38,7 +38,7 @@ def ms_without_newer_value(recorded: Recorded) -> float:
 def test_weakness_is_found_unless_it_is_mended(name: str) -> None:
     recorded, report = measured(name)
 
-    found = verdict(CASES[name].fault, recorded.target, report, lock_is_free=recorded.lock_is_free)
+    found = verdict(CASES[name].fault, recorded.subject, report, lock_is_free=recorded.lock_is_free)
 
     assert found.found is CASES[name].found, found
     assert bool(found.needs) == (found.found is None)
@@ -60,7 +60,7 @@ def test_report_tells_what_a_loop_outside_of_conclave_saw(name: str) -> None:
 def test_holder_that_has_handed_over_to_another_program_is_not_found() -> None:
     recorded, report = measured("lease")
 
-    found = verdict("lease", recorded.target, report, lock_is_free=False)
+    found = verdict("lease", recorded.subject, report, lock_is_free=False)
 
     assert (found.found, found.needs) == (None, "leads")
 

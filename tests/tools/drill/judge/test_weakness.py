@@ -6,7 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from conclave.tools.drill.judge.weakness import finding
-from conclave.tools.drill.library.weakness import WEAKNESSES, Target, service_drill
+from conclave.tools.drill.library.weakness import WEAKNESSES, Subject, service_drill
 from conclave.tools.drill.plan.file import read_drill, write_drill
 from conclave.tools.drill.plan.validate import validate_drill
 from conclave.tools.drill.report.document import Outcome, Report, ServiceOutage, ServiceResult
@@ -68,7 +68,7 @@ def test_void_drill_decides_nothing() -> None:
 
 @pytest.mark.parametrize("fault", WEAKNESSES)
 def test_ready_made_drill_is_valid_and_can_be_repeated(fault: str) -> None:
-    drill = service_drill(fault, Target("web", NODES, 5_000.0))
+    drill = service_drill(fault, Subject("web", NODES, 5_000.0))
 
     validate_drill(drill, NODES)
 
