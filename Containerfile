@@ -20,7 +20,7 @@ FROM ${BASE}
 COPY --from=without-pip /opt/conclave /opt/conclave
 # One program with the names that it has in the images of etcd and of Bitnami: see tools/image.
 RUN mkdir -p /opt/conclave/image /opt/bitnami/etcd/bin /opt/bitnami/scripts/etcd \
- && printf '%s\n' '#!/opt/conclave/bin/python' 'from conclave.programs import prepare' 'prepare()' \
+ && printf '%s\n' '#!/opt/conclave/bin/python' 'from conclave.tools.prepare import prepare' 'prepare()' \
       'from conclave.tools.image.start import main' 'main()' > /opt/conclave/image/start \
  && chmod 755 /opt/conclave/image/start \
  && for name in /opt/conclave/image/conclave /opt/conclave/image/conclave-etcd /opt/conclave/image/health \
