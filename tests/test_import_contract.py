@@ -1,11 +1,11 @@
-"""`make check` finds folders that import each other."""
+"""`make check` finds folders and modules that import each other."""
 
 from __future__ import annotations
 
 import pytest
 from grimp import ImportGraph
 
-from tests.support.import_contract import FoldersContract
+from tests.support.import_contract import CirclesContract, FoldersContract
 
 
 @pytest.mark.parametrize(
@@ -27,3 +27,14 @@ def test_folders_that_import_each_other(imports: list[tuple[str, str]], kept: bo
     contract = FoldersContract("folders", {}, {})
 
     assert contract.check(graph, verbose=False).kept is kept
+
+
+def test_circle_of_three_modules_is_named() -> None:
+    graph, contract = ImportGraph(), CirclesContract("circles", {}, {})
+    graph.add_import(importer="a", imported="b")
+    graph.add_import(importer="b", imported="c")
+    assert contract.check(graph, verbose=False).kept
+
+    graph.add_import(importer="c", imported="a")
+
+    assert "a b c" in " ".join(contract.check(graph, verbose=False).metadata["circle"][1:] * 2)

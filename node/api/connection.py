@@ -21,7 +21,6 @@ import asyncio
 from collections import OrderedDict, deque
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import TYPE_CHECKING
 
 from google.protobuf.message import DecodeError
 
@@ -42,6 +41,7 @@ from conclave.node.api.errors import (
     malformed_message,
 )
 from conclave.node.api.identity import admit
+from conclave.node.api.port import Port
 from conclave.node.machine.body import Part, flat
 from conclave.transport.grpc import (
     CallCancelled,
@@ -56,9 +56,6 @@ from conclave.transport.grpc import (
     UnaryCall,
 )
 from conclave.transport.http2.limits import Limits as Http2Limits
-
-if TYPE_CHECKING:
-    from conclave.node.api.server import ClientPort
 
 HEADERS_BYTES_MAX = 512 * 1024
 """Headers of one call. etcd accepts 16 MiB, but decompressing blocks the event loop for a quarter
@@ -104,9 +101,7 @@ class LongAnswer:
 class GrpcConnection(asyncio.Protocol):
     """A client that speaks HTTP/2."""
 
-    def __init__(
-        self, port: ClientPort, transport: asyncio.Transport, common_name: str = ""
-    ) -> None:
+    def __init__(self, port: Port, transport: asyncio.Transport, common_name: str = "") -> None:
         """Take over an open transport whose first bytes are an HTTP/2 preface.
 
         `common_name` is the verified name in the client's certificate; "" = none.
@@ -250,7 +245,7 @@ class GrpcConnection(asyncio.Protocol):
         """Request a flush at the end of the turn."""
         if not self._flush_requested:
             self._flush_requested = True
-            self._port.queue_flush(self)
+            self._port.queue_flush(self.flush)
 
     def flush(self) -> None:
         """Write all pending bytes, resume deferred reads, and close the connection if it is

@@ -21,7 +21,7 @@ from functools import partial
 from html import escape
 from posixpath import normpath
 from shlex import quote
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import msgspec
 
@@ -30,6 +30,7 @@ from conclave.node.api.browser import PageRules, host_of
 from conclave.node.api.gateway import PREFIX, Gateway
 from conclave.node.api.identity import token_of
 from conclave.node.api.metrics import CONTENT_TYPE, KeyTotal, Metrics
+from conclave.node.api.port import Port
 from conclave.node.api.probe import JSON, TEXT, Endpoint, Probes
 from conclave.node.config import minor_version
 from conclave.node.options.settings import items_of
@@ -43,9 +44,6 @@ from conclave.transport.http1 import (
     split_target,
 )
 from conclave.transport.request_memory import RequestMemory
-
-if TYPE_CHECKING:
-    from conclave.node.api.server import ClientPort
 
 ANY_ORIGIN: Final = "*"
 ANY_HOST: Final = "*"
@@ -121,7 +119,7 @@ class HttpConnection(Http1Protocol):
 class HttpEndpoints:
     """Answers HTTP/1.1 requests about one member."""
 
-    def __init__(self, port: ClientPort) -> None:
+    def __init__(self, port: Port) -> None:
         member = self._member = port.member
         probes = Probes(member)
         self._metrics = Metrics(member, port.services.methods, port, probes, KeyTotal(member, port))

@@ -16,7 +16,6 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from functools import partial
 from itertools import accumulate
-from typing import TYPE_CHECKING
 
 from prometheus_client import CollectorRegistry, ProcessCollector, generate_latest
 from prometheus_client.core import (
@@ -30,6 +29,7 @@ from prometheus_client.registry import Collector
 from conclave.node.api.call import Method
 from conclave.node.api.call_metrics import render_calls
 from conclave.node.api.member import Member
+from conclave.node.api.port import Port
 from conclave.node.api.probe import Probes
 from conclave.node.api.steps import Scheduler, run_in_steps
 from conclave.node.config import minor_version
@@ -37,9 +37,6 @@ from conclave.node.machine.key_count import KeyCount
 from conclave.node.metrics.status import Durations, Identity, MemberStatus, PeerFigures
 from conclave.node.raft.ready import Role
 from conclave.node.release import FEATURES
-
-if TYPE_CHECKING:
-    from conclave.node.api.server import ClientPort
 
 CONTENT_TYPE = "text/plain; version=0.0.4; charset=utf-8"
 
@@ -74,7 +71,7 @@ class Metrics(Collector):
         self,
         member: Member,
         methods: Callable[[], list[Method]],
-        port: ClientPort,
+        port: Port,
         probes: Probes,
         keys: KeyTotal,
     ) -> None:
@@ -265,7 +262,7 @@ def _bytes(methods: list[Method]) -> Iterator[Metric]:
     yield _counter("etcd_network_client_grpc_sent_bytes", "Of messages.", sent)
 
 
-def _clients(port: ClientPort) -> Iterator[Metric]:
+def _clients(port: Port) -> Iterator[Metric]:
     yield _gauge("conclave_client_connections", "Open connections.", port.connections)
     yield _gauge("conclave_client_open_calls", "Calls that have not ended.", port.open_calls)
     yield _counter("conclave_client_connections_refused", "Clients cut off.", port.refused)

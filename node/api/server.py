@@ -152,7 +152,7 @@ class ClientPort:
         self._grpc_connections: set[GrpcConnection] = set()
         self._http_connections: set[HttpConnection] = set()
         self._sniffing: dict[asyncio.Transport, float] = {}
-        self._to_flush: list[GrpcConnection] = []
+        self._to_flush: list[Callable[[], None]] = []
         self._flush_due = False
         self._reads_end = 0.0
         self._keep_alive_at = 0.0
@@ -207,9 +207,9 @@ class ClientPort:
 
     def flush(self) -> None:
         """Write the answers of this turn, with one write for each connection."""
-        dirty, self._to_flush = self._to_flush, []
-        for connection in dirty:
-            connection.flush()
+        queued, self._to_flush = self._to_flush, []
+        for flush in queued:
+            flush()
 
     async def close(self, grace: float) -> None:
         """Stop: refuse new clients and calls, wait up to `grace` seconds for open calls, then
@@ -351,9 +351,9 @@ class ClientPort:
         self.refusals.note(transport, TLS_IN_PLAIN, "this port speaks plain text")
         transport.close()
 
-    def queue_flush(self, connection: GrpcConnection) -> None:
-        """Note that a connection has bytes to write, and make sure that a flush follows."""
-        self._to_flush.append(connection)
+    def queue_flush(self, flush: Callable[[], None]) -> None:
+        """Call the `flush` of a connection that has bytes to write, at the end of this turn."""
+        self._to_flush.append(flush)
         if not self._flush_due and self._loop is not None:
             self._flush_due = True
             self._loop.call_soon(self._flush_now)
@@ -377,18 +377,14 @@ class ClientPort:
             self._reads_end = now + READ_SECONDS
         return now < self._reads_end
 
-    def forget_client(
-        self, transport: asyncio.Transport, connection: GrpcConnection | HttpConnection | None
-    ) -> None:
+    def forget_client(self, transport: asyncio.Transport, connection: object) -> None:
         """Forget a client that has disconnected."""
         self._transports.discard(transport)
         self._metrics_clients.discard(transport)
         self._remote.discard(transport)
         self._sniffing.pop(transport, None)
-        if isinstance(connection, GrpcConnection):
-            self._grpc_connections.discard(connection)
-        elif connection is not None:
-            self._http_connections.discard(connection)
+        self._grpc_connections.discard(connection)
+        self._http_connections.discard(connection)
         if self._closing and not self._transports:
             self._all_disconnected.set()
 

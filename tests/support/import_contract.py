@@ -1,10 +1,12 @@
-"""A contract for import-linter: no two folders import each other.
+"""Contracts for import-linter: no two folders import each other, and no modules form a circle.
 
-`setup.cfg` names it, so `make check` reports violations. A folder and the folders inside it are one
-topic, so they may.
+`setup.cfg` names them, so `make check` reports violations. A folder and the folders inside it are
+one topic, so they may import each other.
 """
 
 from __future__ import annotations
+
+from graphlib import CycleError, TopologicalSorter
 
 from grimp import ImportGraph
 from importlinter import Contract, ContractCheck, output
@@ -36,6 +38,24 @@ class FoldersContract(Contract):
             output.print_error("\n".join(pair))
             output.new_line()
         output.print("Move what both need to a third module, or let their caller join them.")
+
+
+class CirclesContract(Contract):
+    """Finds modules that import each other, also through others, in functions or for types."""
+
+    type_name = "circles"
+
+    def check(self, graph: ImportGraph, verbose: bool) -> ContractCheck:
+        imports = {name: graph.find_modules_directly_imported_by(name) for name in graph.modules}
+        try:
+            TopologicalSorter(imports).prepare()
+        except CycleError as error:
+            return ContractCheck(kept=False, metadata={"circle": error.args[1][::-1]})
+        return ContractCheck(kept=True)
+
+    def render_broken_contract(self, check: ContractCheck) -> None:
+        output.print_error(" -> ".join(check.metadata["circle"]))
+        output.print("Move what they share to a module of its own.")
 
 
 def folder_of(graph: ImportGraph, module: str) -> str:
