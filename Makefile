@@ -3,7 +3,7 @@ PYTHON ?= python3
 BIN := .venv/bin
 # In the order of their names: tests of whole clusters come first, and short ones fill up the end.
 PYTEST = $(BIN)/pytest --dist loadfile --no-loadscope-reorder $(SKIPS:%=--allowed-skips=%)
-JOBS ?= 3
+JOBS ?= 4
 # Otherwise each process of a test run would compile the tests again.
 unexport PYTHONDONTWRITEBYTECODE
 
@@ -15,8 +15,8 @@ compile: .venv/installed ; $(BIN)/python -m compileall -q conclave conclave/*/
 # Each test is in `test` or in `test-rest`. docs/test-suites.md explains the marks.
 test: check compile ; $(PYTEST) -n 3 -m "smoke or not (e2e or slow)"
 test-rest: compile
-	$(PYTEST) -n $(JOBS) -m "(e2e or slow) and not (smoke or quiet)"
-	$(PYTEST) -m quiet
+	$(PYTEST) -n $(JOBS) -m "(e2e or slow) and not (smoke or quiet)"; parallel=$$?; \
+	$(PYTEST) -m quiet && exit $$parallel
 test-all: test test-rest
 test-fast: compile ; $(PYTEST) -n 2 -m "not (e2e or slow)"
 install-check: .venv/installed ; $(BIN)/python -m tests.install
