@@ -33,7 +33,8 @@ import time
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import closing
 from functools import partial
-from itertools import chain
+from itertools import chain, takewhile
+from operator import gt
 from pathlib import Path
 from typing import Any, Final, Self
 
@@ -310,15 +311,17 @@ def _scan(
     """Iterate over a range. A plyvel iterator shows the database as of its creation, as `scan`
     promises.
 
-    An empty range (`lo >= hi`) is answered here, because LevelDB does not accept it. In reverse
-    order, plyvel 1.5 skips a record at `start` if it is the first one found, so `_down_to` checks
-    the bound. In key order, `seek` sets the bound: only an iterator without `start` can report how
-    it ended.
+    An empty range (`lo >= hi`) is answered here, because LevelDB does not accept it. plyvel gets as
+    few bounds as possible. In reverse order, version 1.5 skips a record at `start` if it is the
+    first one found. In key order, a record behind `hi` shows that plyvel has checked for errors,
+    which saves a second pass over the deleted records before it.
     """
     if hi and lo >= hi:
         return iter(())
-    found = reader.iterator(stop=hi or None, reverse=reverse, verify_checksums=True)
-    if not reverse:
+    if reverse:
+        found = reader.iterator(stop=hi or None, reverse=True, verify_checksums=True)
+    else:
+        found = reader.iterator(verify_checksums=True)
         found.seek(lo)
     first = next(found, None)
     if first is None:
@@ -326,20 +329,21 @@ def _scan(
         with closing(again):
             again.seek(prefix + lo)  # the same blocks, to get the same error
         return iter(())
-    records = chain((first,), found, _end_error(found))
-    return _down_to(lo, records) if reverse and lo else records
+    records = chain((first,), found, _end_error(found, first[0]))
+    if reverse:
+        return _down_to(lo, records) if lo else records
+    return takewhile(partial(gt, (hi,)), records) if hi else records  # compares keys, in C
 
 
-def _end_error(found: Any) -> Iterator[tuple[bytes, bytes]]:
+def _end_error(found: Any, seen: bytes) -> Iterator[tuple[bytes, bytes]]:
     """Yield no records, but raise the error that may have ended the scan `found`.
 
-    LevelDB skips a block that it cannot read, and remembers the error. plyvel checks for it before
-    it returns a record, but not at the end. Without this check, a scan would miss the last blocks
-    and look complete. Stepping back to the last record makes plyvel check. `_scan` handles an empty
-    result differently, because stepping back from there could pass over many deleted records and
-    take seconds.
+    LevelDB skips a block that it cannot read, and remembers the error. plyvel checks for it when it
+    has found a record, but not at the end. Without this check, a scan would miss the last blocks
+    and look complete. Seeking a key that was `seen` makes plyvel check. A step back would pass over
+    all deleted records again.
     """
-    found.prev()
+    found.seek(seen)
     yield from ()
 
 

@@ -90,6 +90,26 @@ def test_damaged_block_ends_a_scan_with_an_error(table: Path) -> None:
     assert min(failed.values()) > len(RECORDS) // 10
 
 
+def test_scan_of_one_damaged_record_is_not_empty(table: Path) -> None:
+    failed = 0
+    for _ in damaged_in_turn(table):
+        try:
+            engine = LevelDBEngine(table, SMALL)
+        except LevelDBEngine.failures:
+            continue
+        readers = engine.prefixed(PREFIX), _Shifted(engine)
+        for reader, reverse, (key, value) in product(readers, (False, True), RECORDS):
+            try:
+                got = list(reader.scan(key, key + b"\0", reverse=reverse))
+            except engine.failures:
+                failed += 1
+            else:
+                assert got == [(key, value)]
+        engine.close()
+
+    assert failed > len(RECORDS)
+
+
 class _Shifted:
     """The whole database, shown as the part below the prefix is."""
 

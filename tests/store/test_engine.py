@@ -1,6 +1,10 @@
 """The contract of `store.engine.Engine`, run over both implementations."""
 
-from collections.abc import Iterator
+import statistics
+import time
+import timeit
+from collections.abc import Callable, Iterator
+from operator import truediv
 from pathlib import Path
 
 import pytest
@@ -250,3 +254,23 @@ def test_both_engines_agree_with_a_dict(
 )
 def test_writes_make_way_for_compactions(size: int, tables: int, seconds: float) -> None:
     assert pause_after(size, tables) == pytest.approx(seconds, rel=0.03)
+
+
+def processor_seconds(work: Callable[[], object]) -> float:
+    return timeit.timeit(work, timer=time.thread_time, number=1)
+
+
+@pytest.mark.parametrize(("lo", "hi"), [(b"a", b"b"), (b"k", b"l")], ids=["before", "inside"])
+def test_scan_passes_over_deleted_records_only_once(tmp_path: Path, lo: bytes, hi: bytes) -> None:
+    """The loop cannot interrupt a pass. A second one would double the time."""
+    engine = LevelDBEngine(tmp_path / "db", StoreConfig(), create=True)
+    engine.write([(b"sa", b""), *((b"sk%06d" % n, None) for n in range(30_000)), (b"sz", b"")])
+    records = engine.prefixed(b"s")
+
+    scans, passes = [], []
+    for _ in range(60):
+        scans.append(processor_seconds(lambda: list(records.scan(lo, hi))))
+        passes.append(processor_seconds(lambda: next(records.scan(b"k", b""))))
+    engine.close()
+
+    assert statistics.median(map(truediv, scans, passes)) < 1.5
