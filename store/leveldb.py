@@ -31,7 +31,7 @@ import os
 import re
 import time
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import closing
+from contextlib import closing, suppress
 from functools import partial
 from itertools import chain, takewhile
 from operator import gt
@@ -66,6 +66,9 @@ _SLOWDOWN_BYTES_PER_SECOND: Final = 32 << 20
 _SLOWDOWN_WRITE_BYTES: Final = 4 << 10
 """Smaller writes are not slowed down here: LevelDB's own millisecond is longer than their pause."""
 _PAUSE_SECONDS_MAX: Final = 0.25
+_FLUSH_LOOK_SECONDS: Final = 0.01
+_FLUSH_SECONDS_MAX: Final = 120.0
+"""After a failed flush, the log stays."""
 
 
 def describe_failure(error: BaseException) -> str:
@@ -181,6 +184,7 @@ class LevelDBEngine:
         return self._bytes_of_files(".log")
 
     def compact(self, lo: bytes, hi: bytes) -> None:
+        self._await_flush()
         self._db.compact_range(start=lo, stop=hi or None)
 
     def rewrite(self, lo: bytes, hi: bytes) -> None:
@@ -199,7 +203,7 @@ class LevelDBEngine:
             with self._db.write_batch(sync=True) as ends:
                 ends.delete(lo)
                 ends.delete(_before(hi))
-            self._db.compact_range(start=lo, stop=hi)
+            self.compact(lo, hi)
         if armed:
             failpoint("defragmentation.after-rewrite")
 
@@ -208,6 +212,18 @@ class LevelDBEngine:
             self._background.close()
             self._db.close()
             os.close(self._directory)
+
+    def _await_flush(self) -> None:
+        """Wait while LevelDB turns a full write buffer into a table, and then deletes its log.
+
+        A compaction would wait for this at the head of LevelDB's queue of writes. After a long
+        change, that blocks the Raft log for seconds, and a leader loses its office.
+        """
+        deadline = time.monotonic() + _FLUSH_SECONDS_MAX
+        with suppress(OSError):  # for example, no descriptor is free
+            full = sorted(self._path.glob("[0-9]*.log"), key=lambda log: (len(log.name), log))[:-1]
+            while any(map(Path.exists, full)) and time.monotonic() < deadline:
+                time.sleep(_FLUSH_LOOK_SECONDS)
 
     def _open_tables(self) -> None:
         """Open the existing tables. LevelDB opens new tables itself when it checks them.

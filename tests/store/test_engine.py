@@ -274,3 +274,29 @@ def test_scan_passes_over_deleted_records_only_once(tmp_path: Path, lo: bytes, h
     engine.close()
 
     assert statistics.median(map(truediv, scans, passes)) < 1.5
+
+
+@pytest.mark.parametrize("method", ["compact", "rewrite"])
+def test_compaction_begins_after_a_full_write_buffer_has_become_a_table(
+    tmp_path: Path, method: str
+) -> None:
+    """LevelDB would wait for that table at the head of its queue of writes."""
+    path = tmp_path / "db"
+    engine = LevelDBEngine(path, StoreConfig(write_buffer_bytes=4 << 20), create=True)
+    database, logs = engine._db, []
+
+    class Observed:
+        write_batch = database.write_batch
+
+        def compact_range(self, start: bytes, stop: bytes) -> None:
+            logs.append(len(list(path.glob("*.log"))))
+            database.compact_range(start=start, stop=stop)
+
+    engine.write((b"k%06d" % n, bytes(100)) for n in range(200_000))
+    engine.write([(b"next", b"")])  # LevelDB begins the table, and a second log
+    engine._db = Observed()
+    getattr(engine, method)(b"a", b"b")
+    engine._db = database
+    engine.close()
+
+    assert set(logs) == {1}
