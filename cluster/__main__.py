@@ -178,7 +178,7 @@ def run(content: int, progress: int, launched_at: float) -> int:
     with open(content, "rb") as file:
         file.seek(0)
         request = json.load(file)
-    take_over(request["environment"], request["limits"])
+    adopt_launcher_environment(request["environment"], request["limits"])
     # A pidfd, so that a later process with the same pid is not mistaken for the owner.
     owner = None if request["owner"] is None else syscalls.pidfd_open(request["owner"])
     real = request["config"]["engine"] == "etcd"
@@ -205,7 +205,9 @@ def run(content: int, progress: int, launched_at: float) -> int:
         zygote.stop(at_once=True)
 
 
-def take_over(environment: dict[str, str], limits: dict[str, tuple[int, int]]) -> None:
+def adopt_launcher_environment(
+    environment: dict[str, str], limits: dict[str, tuple[int, int]]
+) -> None:
     """Use the environment variables and resource limits of the launcher."""
     import random
     import resource

@@ -38,7 +38,7 @@ _NUMBERS: Final = {
 _libc: Final = ctypes.CDLL(None, use_errno=True)
 
 
-def _call(name: str, *arguments: int | bytes) -> int:
+def _syscall(name: str, *arguments: int | bytes) -> int:
     machine = os.uname().machine
     # A 32-bit Python on a 64-bit kernel has other numbers than the machine's name suggests.
     if machine not in _NUMBERS or sys.maxsize < 2**32:
@@ -55,19 +55,19 @@ def _call(name: str, *arguments: int | bytes) -> int:
 
 
 def _pidfd_open(pid: int) -> int:
-    return _call("pidfd_open", pid, 0)
+    return _syscall("pidfd_open", pid, 0)
 
 
 def _pidfd_send_signal(pidfd: int, number: int) -> None:
-    _call("pidfd_send_signal", pidfd, number, 0, 0)
+    _syscall("pidfd_send_signal", pidfd, number, 0, 0)
 
 
 def _memfd_create(name: str, flags: int = MFD_CLOEXEC) -> int:
-    return _call("memfd_create", os.fsencode(name), flags)
+    return _syscall("memfd_create", os.fsencode(name), flags)
 
 
 def _eventfd(initial: int, flags: int = EFD_CLOEXEC) -> int:
-    return _call("eventfd2", initial, flags)
+    return _syscall("eventfd2", initial, flags)
 
 
 def _eventfd_read(descriptor: int) -> int:

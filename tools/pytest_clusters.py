@@ -56,14 +56,14 @@ class Pool:
         key = repr(sorted(settings.items()))
         cluster = self._clusters.get(key)
         if cluster is not None:
-            if restored(cluster, settings.get("nodes", NODES)):
+            if try_reset(cluster, settings.get("nodes", NODES)):
                 return cluster
             cluster.down()
         self._clusters[key] = new_cluster(settings)
         return self._clusters[key]
 
 
-def restored(cluster: DrillCluster, nodes: int) -> bool:
+def try_reset(cluster: DrillCluster, nodes: int) -> bool:
     """Reset a cluster; False = it is down, or has other members."""
     try:
         return len(cluster.reset().status()["nodes"]) == nodes

@@ -14,7 +14,7 @@ STREAMS = ("stdin", "stdout", "stderr")
 
 
 def complete() -> None:
-    """Connect closed standard streams to /dev/null. Call this first."""
+    """Connect closed standard streams to /dev/null. Call this before anything opens a file."""
     for number, name in enumerate(STREAMS):
         try:
             os.fstat(number)

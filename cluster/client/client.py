@@ -80,12 +80,12 @@ class ClusterClient:
         self, name: str = "default", *, socket: Path | None = None, timeout_ms: int = 30_000
     ) -> None:
         self.name = name
-        self._given = socket
+        self._given_socket = socket
         self.timeout_ms = timeout_ms
 
     def status(self) -> StatusDocument:
         """The status of the whole cluster, never cached."""
-        return _complete(self._get("/v1/status"))
+        return _with_new_fields(self._get("/v1/status"))
 
     def health(self) -> HealthDocument:
         """Whether all is well, with the reasons if not."""
@@ -118,7 +118,7 @@ class ClusterClient:
     def trend(self, *, since_ms: int = 0) -> list[Sample]:
         """One sample per second of the last 15 minutes, or those after `since_ms`."""
         target = f"/v1/trend?since_ms={since_ms}"
-        answer = checked(self._ask(target, self.timeout_ms / 1e3))
+        answer = checked(self._open_get(target, self.timeout_ms / 1e3))
         return [json.loads(line) for line in answer.body().splitlines()]
 
     def events(
@@ -134,16 +134,16 @@ class ClusterClient:
         if status_ms:
             target += f"&status_ms={status_ms}"
         timeout_s = None if follow else self.timeout_ms / 1e3
-        answer = checked(self._ask(target, timeout_s))
+        answer = checked(self._open_get(target, timeout_s))
         for line in answer.lines():
             event = json.loads(line)
             if event["type"] == "snapshot":
-                event["status"] = _complete(event["status"])
+                event["status"] = _with_new_fields(event["status"])
             yield event
 
     def metrics(self) -> str:
         """Prometheus text about the supervisor and all nodes."""
-        return checked(self._ask("/metrics", self.timeout_ms / 1e3)).body().decode()
+        return checked(self._open_get("/metrics", self.timeout_ms / 1e3)).body().decode()
 
     def start(self, selectors: Sequence[str], *, wait: bool = True) -> Affected:
         """Start nodes; by default, return when they serve clients."""
@@ -433,7 +433,9 @@ class ClusterClient:
         Raises:
             NotRunning: no supervisor answers.
         """
-        return SupervisorProcess(*connect(self._socket, self.timeout_ms / 1e3, self._found))
+        return SupervisorProcess(
+            *connect(self._socket, self.timeout_ms / 1e3, self._socket_from_data_directory)
+        )
 
     def call(self, method: str, *, deadline_ms: int = 0, **params: Any) -> dict[str, Any]:
         """Call any management command. Parameters that are None keep the supervisor's defaults.
@@ -448,10 +450,12 @@ class ClusterClient:
         deadline_ms = max(deadline_ms, own_ms, self.timeout_ms)
         body = {"id": 1, "method": method, "params": given, "deadline_ms": deadline_ms}
         patience_s = (deadline_ms + GRACE_MS) / 1e3
-        content = json.dumps(body, default=_refuse).encode()
+        content = json.dumps(body, default=_reject_json_value).encode()
         post = (self._socket, "POST", "/v1/rpc", content)
         try:
-            document = request_json(*post, timeout_s=patience_s, otherwise=self._found)
+            document = request_json(
+                *post, timeout_s=patience_s, otherwise=self._socket_from_data_directory
+            )
         except BadRequest as error:
             if method in error.data.get("verbs", [method]):
                 raise
@@ -471,20 +475,32 @@ class ClusterClient:
 
     def _get(self, target: str) -> Mapping[str, Any]:
         timeout_s = self.timeout_ms / 1e3
-        return request_json(self._socket, "GET", target, timeout_s=timeout_s, otherwise=self._found)
+        return request_json(
+            self._socket,
+            "GET",
+            target,
+            timeout_s=timeout_s,
+            otherwise=self._socket_from_data_directory,
+        )
 
-    def _ask(self, target: str, timeout_s: float | None) -> HttpAnswer:
-        return request(self._socket, "GET", target, timeout_s=timeout_s, otherwise=self._found)
+    def _open_get(self, target: str, timeout_s: float | None) -> HttpAnswer:
+        return request(
+            self._socket,
+            "GET",
+            target,
+            timeout_s=timeout_s,
+            otherwise=self._socket_from_data_directory,
+        )
 
     @property
     def _socket(self) -> Path:
-        return self._given or usual_socket(self.name)
+        return self._given_socket or usual_socket(self.name)
 
-    def _found(self) -> Path:
+    def _socket_from_data_directory(self) -> Path:
         """The socket that is found through the data directory. The usual one may have been deleted,
         or belong to a shell with another XDG_RUNTIME_DIR."""
-        if self._given:
-            return self._given
+        if self._given_socket:
+            return self._given_socket
         known = describe(self.name)
         if known.state == "running" and not os.path.exists(known.socket):
             raise Unreachable(
@@ -495,10 +511,10 @@ class ClusterClient:
         return known.socket
 
 
-def _complete(status: Mapping[str, Any]) -> StatusDocument:
+def _with_new_fields(status: Mapping[str, Any]) -> StatusDocument:
     """Add the fields that the supervisor of an earlier version does not send."""
     return cast("StatusDocument", {**status, "services": status.get("services", [])})
 
 
-def _refuse(value: object) -> NoReturn:
+def _reject_json_value(value: object) -> NoReturn:
     raise BadRequest(f"{value!r} is neither text nor a number", hint="for a node, use its name")

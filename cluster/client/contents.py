@@ -32,7 +32,7 @@ def compare(status: StatusDocument, timeout_s: float, token: str = "") -> int:
         WaitTimeout: the voters had no common revision in time.
     """
     deadline = time.monotonic() + timeout_s
-    voters = [node for node in status["nodes"] if _votes(node)]
+    voters = [node for node in status["nodes"] if _is_running_voter(node)]
     reason = "no voter runs"
     while time.monotonic() <= deadline and voters:
         try:
@@ -43,7 +43,7 @@ def compare(status: StatusDocument, timeout_s: float, token: str = "") -> int:
             time.sleep(PAUSE_S)
             continue
         if len({compacted for _, compacted in answers.values()}) == 1:
-            return _judge(revision, {name: sum_ for name, (sum_, _) in answers.items()})
+            return _check_equal(revision, {name: sum_ for name, (sum_, _) in answers.items()})
     raise WaitTimeout(f"the keys could not be compared in time: {reason}")
 
 
@@ -94,7 +94,7 @@ def _revoke(client: EtcdClient, lease: int) -> None:
             raise
 
 
-def _votes(node: NodeDocument) -> bool:
+def _is_running_voter(node: NodeDocument) -> bool:
     return node["state"] == "running" and node["role"] != "learner"
 
 
@@ -110,7 +110,7 @@ def _hash(status: StatusDocument, node: NodeDocument, revision: int, token: str)
     return answer.hash, answer.compact_revision
 
 
-def _judge(revision: int, hashes: dict[str, int]) -> int:
+def _check_equal(revision: int, hashes: dict[str, int]) -> int:
     if len(set(hashes.values())) > 1:
         text = ", ".join(f"{name} {value:08x}" for name, value in hashes.items())
         raise Inconsistent(

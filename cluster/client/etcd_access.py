@@ -82,10 +82,10 @@ def cluster_errors(what: str, *, writes: bool = False) -> Iterator[None]:
     try:
         yield
     except ClientError as error:
-        raise _translated(what, error, writes) from error
+        raise _to_cluster_error(what, error, writes) from error
 
 
-def _translated(what: str, error: ClientError, writes: bool) -> ClusterError:
+def _to_cluster_error(what: str, error: ClientError, writes: bool) -> ClusterError:
     text = f"{what}: {error}"
     if isinstance(error, CallFailed) and error.status not in UNANSWERED:
         data = {"grpc_status": int(error.status)}

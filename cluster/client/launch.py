@@ -78,7 +78,7 @@ def launch(
     from conclave.cluster.client import fork_server
     from conclave.cluster.settings.config import paths_of
 
-    config = located(config)
+    config = with_absolute_directory(config)
     paths = paths_of(config)
     deadline = time.monotonic() + timeout_s
     while (running := _already_up(config, paths, deadline)) is None:
@@ -119,7 +119,7 @@ def _launch(
     daemon: int | None = None
     ready = False
     try:
-        for line in _lines(reader, deadline):
+        for line in _read_progress(reader, deadline):
             if "pid" in line:
                 with suppress(ProcessLookupError):  # it has ended at once; the next lines say why
                     daemon = syscalls.pidfd_open(line["pid"])
@@ -138,7 +138,7 @@ def _launch(
     finally:
         if not (ready or retain):
             daemon = _await_pid(reader) if daemon is None else daemon
-            _undo(daemon)
+            _stop_supervisor(daemon)
             if config.ephemeral and holder(paths.lock) is None:
                 # The supervisor was killed before it locked the directory, which holds only its
                 # log.
@@ -150,7 +150,7 @@ def _launch(
         fork_server.settle()
 
 
-def located(config: ClusterConfig) -> ClusterConfig:
+def with_absolute_directory(config: ClusterConfig) -> ClusterConfig:
     """The configuration with an absolute data directory, because the supervisor runs in another
     directory."""
     directory = config.directory or (None if config.ephemeral else custom_directory(config.name))
@@ -298,7 +298,7 @@ def _spawn(config: ClusterConfig, paths: ClusterPaths, owner: int | None) -> int
         os.close(log)
 
 
-def _lines(reader: int, deadline: float) -> Iterator[dict[str, Any]]:
+def _read_progress(reader: int, deadline: float) -> Iterator[dict[str, Any]]:
     rest = b""
     while True:
         if not readable(reader, timeout_s=deadline - time.monotonic()):
@@ -314,13 +314,13 @@ def _lines(reader: int, deadline: float) -> Iterator[dict[str, Any]]:
 def _await_pid(reader: int) -> int | None:
     """The pidfd of a supervisor that has not sent its pid yet when the launcher gives up."""
     with suppress(WaitTimeout, ProcessLookupError):
-        for line in _lines(reader, time.monotonic() + UNDO_TIMEOUT_S):
+        for line in _read_progress(reader, time.monotonic() + UNDO_TIMEOUT_S):
             if "pid" in line:
                 return syscalls.pidfd_open(line["pid"])
     return None
 
 
-def _undo(daemon: int | None) -> None:
+def _stop_supervisor(daemon: int | None) -> None:
     """Stop a supervisor that this launcher started. By pidfd, because its pid may have been
     reused."""
     if daemon is None:

@@ -65,7 +65,7 @@ class ClaimedDirectories:
         if reason := exit_message.take(paths.runtime):
             sys.stderr.write(f"the previous supervisor ended: {reason}\n")
         sweep(paths.runtime.parent)
-        _empty(paths.runtime, keep=paths.pid.name)
+        _delete_files(paths.runtime, keep=paths.pid.name)
         if config.ephemeral:  # data of a killed ephemeral cluster
             remove_data(paths.data, keep=(paths.lock.name, paths.supervisor_log.name))
         post = (
@@ -183,7 +183,7 @@ def _claim(path: Path, directory: Path) -> Claim:
         ) from error
 
 
-def _empty(directory: Path, keep: str) -> None:
+def _delete_files(directory: Path, keep: str) -> None:
     for path in directory.iterdir():
         if path.name != keep:
             path.unlink()

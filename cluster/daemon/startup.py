@@ -79,7 +79,7 @@ class Startup:
         self._progress = progress
         self._log_path = log_path
         self._launched_at = launched_at
-        self._mark = launched_at
+        self._phase_began = launched_at
 
     async def run(self, status: Callable[[], StatusDocument]) -> None:
         """Start all nodes and wait until a write is committed.
@@ -98,12 +98,12 @@ class Startup:
             )
         finally:
             reporting.cancel()
-        self._phase("leader", node=leadership.leader, term=leadership.term)
+        self._report_phase("leader", node=leadership.leader, term=leadership.term)
         await self._supervisor.until(
             lambda: self._supervisor.readiness.ready, TIMEOUT_MS, "first write"
         )
         await self._await_contact()
-        self._phase("write")
+        self._report_phase("write")
         ms = (time.monotonic() - self._launched_at) * 1e3
         self._progress.report("ready", ms, status=status())
 
@@ -135,12 +135,12 @@ class Startup:
             TIMEOUT_MS,
             "zygote",
         )
-        self._phase("zygote")
+        self._report_phase("zygote")
         await asyncio.gather(*starting)
         serving = self._supervisor.nodes.voters_up
         if serving < self._supervisor.nodes.quorum_needed:
             raise self._failure(nodes, serving)
-        self._phase("nodes")
+        self._report_phase("nodes")
 
     async def _start_node(self, node: Node) -> None:
         try:
@@ -159,10 +159,10 @@ class Startup:
         else:
             self._progress.report("node", ms, node=node.name)
 
-    def _phase(self, name: str, **facts: Any) -> None:
+    def _report_phase(self, name: str, **facts: Any) -> None:
         now = time.monotonic()
-        self._progress.report(name, (now - self._mark) * 1e3, **facts)
-        self._mark = now
+        self._progress.report(name, (now - self._phase_began) * 1e3, **facts)
+        self._phase_began = now
 
     def _failure(self, nodes: list[Node], serving: int) -> StartFailed:
         failed = [node for node in nodes if node.state in DOWN]

@@ -85,7 +85,7 @@ class Drills:
                 case "GET", "/drills":
                     send_json(response, 200, await self._document())
                 case "POST", "/drills":
-                    await self._begin(request.body)
+                    await self._start_drill(request.body)
                     send_json(response, 200, await self._document())
                 case "POST", "/drills/stop":
                     self._stop_drill()
@@ -113,7 +113,7 @@ class Drills:
         reports = await asyncio.to_thread(self._reports.newest)
         return {"drills": drills, "running": running, "reports": reports}
 
-    async def _begin(self, body: bytes) -> None:
+    async def _start_drill(self, body: bytes) -> None:
         """Start a drill.
 
         Raises:
@@ -144,9 +144,9 @@ class Drills:
                 )
         self._name, self._exit_code = wanted.name, None
         self._lines.clear()
-        self._spawn(self._follow(self._process))
+        self._spawn(self._read_output(self._process))
 
-    async def _follow(self, process: asyncio.subprocess.Process) -> None:
+    async def _read_output(self, process: asyncio.subprocess.Process) -> None:
         assert process.stdout is not None
         while True:
             try:

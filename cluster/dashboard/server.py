@@ -92,7 +92,9 @@ class Dashboard:
         self._handlers = handlers
         self._connections: set[BrowserConnection] = set()
         self._limits = Limits(body_bytes_max=body_bytes_max)
-        self._places = RequestMemory(max(ARRIVING_BYTES_MAX, 2 * self._limits.request_bytes_max))
+        self._request_memory = RequestMemory(
+            max(ARRIVING_BYTES_MAX, 2 * self._limits.request_bytes_max)
+        )
         self._files: dict[str, File] = {}
         self._server: asyncio.Server | None = None
         self._auth: BrowserAuth
@@ -139,9 +141,9 @@ class Dashboard:
             nonce = request.query.get("nonce", [""])[-1][:NONCE_CHARS_MAX]
             send_json(response, 200, {"proof": self._auth.prove(nonce)})
         elif request.path == "/session" and request.method == "POST":
-            self._admit(request, response)
+            self._log_in(request, response)
         elif request.path.startswith("/ticket/"):
-            self._show(request, response)
+            self._serve_ticket(request, response)
         elif request.path in OPEN:
             self._forward(request, response)
         elif not self._auth.has_key(request):
@@ -149,7 +151,7 @@ class Dashboard:
         elif request.path == "/session":
             self._send_key(response)
         elif request.path == "/ticket":
-            self._issue(request, response)
+            self._issue_ticket(request, response)
         else:
             self._forward(request, response)
 
@@ -157,7 +159,7 @@ class Dashboard:
         first = request.path.partition("/")[2].partition("/")[0]
         self._handlers.get(first, self._handlers[""])(request, response)
 
-    def _admit(self, request: Request, response: Responder) -> None:
+    def _log_in(self, request: Request, response: Responder) -> None:
         token = read(request, response, Token)
         if token is None:
             return
@@ -169,12 +171,12 @@ class Dashboard:
     def _send_key(self, response: Responder) -> None:
         send_json(response, 200, {"key": self._auth.key, "secret": self._auth.secret})
 
-    def _issue(self, request: Request, response: Responder) -> None:
+    def _issue_ticket(self, request: Request, response: Responder) -> None:
         wanted = read(request, response, Path)
         if wanted is not None:
             send_json(response, 200, {"path": f"/ticket/{self._auth.issue(wanted.path)}"})
 
-    def _show(self, request: Request, response: Responder) -> None:
+    def _serve_ticket(self, request: Request, response: Responder) -> None:
         path = self._auth.redeem(request.path.removeprefix("/ticket/"))
         response.always = [*ALWAYS, ("content-security-policy", SANDBOX)]
         if path is None or request.method != "GET":
@@ -183,7 +185,7 @@ class Dashboard:
             self._forward(msgspec.structs.replace(request, path=path, target=path), response)
 
     def _accept(self) -> BrowserConnection:
-        return BrowserConnection(self.handle, self._connections, self._limits, self._places)
+        return BrowserConnection(self.handle, self._connections, self._limits, self._request_memory)
 
 
 class BrowserConnection(Http1Protocol):
@@ -210,7 +212,7 @@ class BrowserConnection(Http1Protocol):
                 return
             min(idle, key=lambda connection: connection.heard_at).leave()
         self._present.add(self)
-        self._look()
+        self._close_if_idle()
 
     def data_received(self, data: bytes) -> None:
         """Note the time, and read the data."""
@@ -230,12 +232,12 @@ class BrowserConnection(Http1Protocol):
         self._present.discard(self)
         self._transport.abort()
 
-    def _look(self) -> None:
+    def _close_if_idle(self) -> None:
         """Close the connection if nothing has arrived since the last check."""
         if self._timer is not None and self._quiet and not self.busy:
             self._transport.close()
         self._quiet = True
-        self._timer = asyncio.get_running_loop().call_later(IDLE_S, self._look)
+        self._timer = asyncio.get_running_loop().call_later(IDLE_S, self._close_if_idle)
 
 
 def read(request: Request, response: Responder, kind: type[T]) -> T | None:

@@ -51,7 +51,7 @@ def enter(payload: bytes, lifeline: Descriptor, report: Descriptor) -> NoReturn:
         match order:
             case MemberOrder():
                 leave_parents(f"etcd-{order.name}", order.log_path, lifeline, report)
-                _become(order)
+                _exec_etcd(order)
             case RelayOrder():
                 from conclave.cluster.engine.relay import run
 
@@ -63,7 +63,7 @@ def enter(payload: bytes, lifeline: Descriptor, report: Descriptor) -> NoReturn:
     os._exit(CRASHED)
 
 
-def _become(order: MemberOrder) -> NoReturn:
+def _exec_etcd(order: MemberOrder) -> NoReturn:
     """Replace this process by etcd. The pipes close by themselves, as multiprocess marks them."""
     parent = os.getppid()
     syscalls.die_with_parent()

@@ -1,7 +1,7 @@
-"""Keeps faults off a cluster that others need and that is not well. Pure.
+"""Refuses a fault on a target (an etcd that others run) while it is not healthy. Pure.
 
-A member may be hit while all members are healthy that conclave has not hit itself, no alarm is
-raised, and a majority stays.
+A fault is allowed if three things hold: every member without a fault of conclave is healthy, no
+alarm is raised, and a majority remains.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ def check_hit(
         Unsafe: they may not.
     """
     for node in nodes:
-        if trouble := "" if is_hit(node) or node.name in cut else _trouble(node, now_ns):
+        if trouble := "" if is_hit(node) or node.name in cut else _unhealthy_reason(node, now_ns):
             raise Unsafe(f"no fault now: {node.name} {trouble}", hint=HINT)
     away = {*hit, *cut}
     left = [node for node in nodes.serving if not node.learner and node.name not in away]
@@ -52,7 +52,7 @@ def is_hit(node: Node) -> bool:
     return node.state in (State.PAUSED, State.STOPPED, State.STOPPING)
 
 
-def _trouble(node: Node, now_ns: int) -> str:
+def _unhealthy_reason(node: Node, now_ns: int) -> str:
     """Why a member is not healthy; "" = it is."""
     if node.state is not State.RUNNING:
         return f"is {node.state.value}"

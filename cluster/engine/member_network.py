@@ -1,4 +1,4 @@
-"""Cuts members off that others run.
+"""Cuts the network of members of a target (an etcd that others run), and restores it.
 
 The network of a member is an outside process, too: to pause it is to cut it, and to resume it is to
 restore it. So it has an attendant and a remedy, like the member itself.

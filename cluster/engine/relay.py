@@ -133,7 +133,7 @@ class Relay:
         peers = bool(route.socket)
         faults_of = partial(self._peer_faults if peers else self._client_faults, route.member)
         connection = RelayedConnection(faults_of, named=peers)
-        connection.dialler.on_connected = partial(self._begin, connection, route)
+        connection.dialler.on_connected = partial(self._on_connected, connection, route)
         connection.dialler.on_closed = partial(self._open.pop, connection, None)
         return connection.dialler
 
@@ -149,7 +149,7 @@ class Relay:
         (faults,) = self._clients[member].faults_of([connection.dialler.transport])
         return faults
 
-    def _begin(self, connection: RelayedConnection, route: Route) -> None:
+    def _on_connected(self, connection: RelayedConnection, route: Route) -> None:
         self._open[connection] = route.member
         connection.impair(new=True)
         task = asyncio.get_running_loop().create_task(self._dial(connection, route))

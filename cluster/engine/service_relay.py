@@ -72,11 +72,11 @@ class ServiceRelay:
 
     def _accept(self, name: str, port: int) -> End:
         connection = RelayedConnection(partial(self._faults_of, name), named=False)
-        connection.dialler.on_connected = partial(self._begin, connection, name, port)
+        connection.dialler.on_connected = partial(self._on_connected, connection, name, port)
         connection.dialler.on_closed = partial(self._open.pop, connection, None)
         return connection.dialler
 
-    def _begin(self, connection: RelayedConnection, name: str, port: int) -> None:
+    def _on_connected(self, connection: RelayedConnection, name: str, port: int) -> None:
         self._open[connection] = name
         self._sockets = {}
         connection.impair(new=True)

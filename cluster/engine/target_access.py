@@ -1,6 +1,7 @@
-"""Requests to a target as a whole: the login of its user, and the right to drill there.
+"""Requests to a target as a whole: the login of its user, and the lock that allows one drill at a
+time.
 
-The right is a key with a lease. One transaction takes it if it does not exist, so two drills never
+The lock is a key with a lease. One transaction takes it if it does not exist, so two drills never
 hold it. It ends with its lease if conclave dies.
 """
 
@@ -79,7 +80,7 @@ class TargetAccess:
 
 
 class DrillLock:
-    """The right to drill on one target. All methods block.
+    """The lock that allows one drill at a time on a target. All methods block.
 
     Args:
         name: tells other drills which one this is.
@@ -94,7 +95,7 @@ class DrillLock:
         """The drill that holds the right instead of this one; "" = none."""
 
     def take(self) -> None:
-        """Take the right.
+        """Acquire the lock.
 
         Raises:
             Unsafe: another drill holds it.
@@ -112,7 +113,7 @@ class DrillLock:
             raise Unsafe(another_drill(self.rival), hint="wait until it has ended")
 
     def renew(self) -> None:
-        """Keep the right. If its lease has ended during a fault, take it again."""
+        """Renew the lock's lease. If it has expired during a fault, acquire the lock again."""
 
         def keep(client: EtcdClient) -> None:
             if client.lease_keep_alive(self._lease) <= 0:
@@ -123,7 +124,7 @@ class DrillLock:
             self._access.ask(keep)
 
     def release(self) -> None:
-        """Give the right up, and remove what the code of the drill has written."""
+        """Release the lock, and delete the keys that the drill's code has written."""
         with suppress(ClientError):
             if not self.rival:
                 self._access.ask(delete_own_keys)

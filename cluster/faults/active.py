@@ -138,7 +138,7 @@ class ActiveFaults:
                 f"at most {FAULTS_MAX} can be",
                 hint="conclave heal, or name fewer nodes or links",
             )
-        made = self._enter(wanted, for_ms)
+        made = self._register(wanted, for_ms)
         self._publish()
         if for_ms is not None:
             # One timer for all, so that a partition ends as a whole.
@@ -161,7 +161,7 @@ class ActiveFaults:
             return []
         self._publish()
         for entry in over:
-            self._leave(entry)
+            self._report_end(entry)
         documents = self._documents(over)
         self._past_hits += sum(fault["hits"] for fault in documents)
         return documents
@@ -197,7 +197,7 @@ class ActiveFaults:
             member: ID of the node's member; `CLIENTS` for a service.
         """
         self.resumed(target)
-        (entry,) = self._enter([(target, PauseFault(id=UNNUMBERED, member=member))], for_ms)
+        (entry,) = self._register([(target, PauseFault(id=UNNUMBERED, member=member))], for_ms)
         self._append_event("fault.set", entry, for_ms=for_ms)
 
     def resumed(self, target: str) -> None:
@@ -233,7 +233,7 @@ class ActiveFaults:
 
     # Internals.
 
-    def _enter(self, wanted: Sequence[NewFault], for_ms: int | None) -> list[ActiveFault]:
+    def _register(self, wanted: Sequence[NewFault], for_ms: int | None) -> list[ActiveFault]:
         """Number faults and set their common end."""
         since_ms, ends_ms, ends_ns = self._events.now_ms(), None, 0
         if for_ms is not None:
@@ -252,7 +252,7 @@ class ActiveFaults:
         counted = {**self._counted(), **self._own_hits} if entries else {}
         return [entry.document(counted.get(entry.fault.id, 0)) for entry in entries]
 
-    def _leave(self, entry: ActiveFault) -> None:
+    def _report_end(self, entry: ActiveFault) -> None:
         due = entry.ends_ms is not None and entry.ends_ms <= self._events.now_ms() + EARLY_MS
         self._append_event("fault.expired" if due else "fault.cleared", entry)
 

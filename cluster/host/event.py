@@ -92,7 +92,7 @@ class EventLog:
         """Write the events of this run again if the file was deleted, moved or truncated."""
         with suppress(OSError):  # a later event tries again
             if not self._in_place():
-                self._take(_open(self._path))
+                self._switch_to(_open(self._path))
                 self._write(b"".join(map(_line, self._recent)))
 
     def close(self) -> None:
@@ -109,7 +109,7 @@ class EventLog:
 
     def _write(self, line: bytes) -> None:
         try:
-            os.write(self._file, line if self._is_whole() else b"\n" + line)
+            os.write(self._file, line if self._ends_with_newline() else b"\n" + line)
             self._size = os.fstat(self._file).st_size
             if self._size > FILE_BYTES_MAX:
                 self._rotate()
@@ -118,7 +118,7 @@ class EventLog:
             # `seq` shows the gap in the file.
             return
 
-    def _is_whole(self) -> bool:
+    def _ends_with_newline(self) -> bool:
         """Whether the last line ends with a newline. On a full disk it may not, and the next event
         would be appended to it."""
         size = os.fstat(self._file).st_size
@@ -130,9 +130,9 @@ class EventLog:
         successor = _open(place)
         os.replace(self._path, predecessor(self._path))
         os.replace(place, self._path)
-        self._take(successor)
+        self._switch_to(successor)
 
-    def _take(self, successor: int) -> None:
+    def _switch_to(self, successor: int) -> None:
         os.close(self._file)
         self._file, self._size = successor, os.fstat(successor).st_size
 

@@ -19,14 +19,14 @@ def leave(runtime: Path, reason: str) -> None:
     """Write the exit message of the supervisor with this runtime directory, if possible."""
     with suppress(OSError):
         flags = os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_NOFOLLOW | os.O_CLOEXEC
-        with open(os.open(_place(runtime), flags, 0o600), "w", encoding="utf-8") as file:
+        with open(os.open(_path_of(runtime), flags, 0o600), "w", encoding="utf-8") as file:
             file.write(reason[:TEXT_BYTES_MAX])
 
 
 def read(runtime: Path) -> str:
     """The exit message; "" = none."""
     try:
-        descriptor = os.open(_place(runtime), os.O_RDONLY | os.O_NOFOLLOW | os.O_CLOEXEC)
+        descriptor = os.open(_path_of(runtime), os.O_RDONLY | os.O_NOFOLLOW | os.O_CLOEXEC)
         with open(descriptor, encoding="utf-8", errors="replace") as file:
             return file.read(TEXT_BYTES_MAX).strip()
     except OSError:
@@ -37,9 +37,9 @@ def take(runtime: Path) -> str:
     """Read and delete the exit message, when the next supervisor starts."""
     reason = read(runtime)
     with suppress(OSError):
-        _place(runtime).unlink()
+        _path_of(runtime).unlink()
     return reason
 
 
-def _place(runtime: Path) -> Path:
+def _path_of(runtime: Path) -> Path:
     return runtime.with_name(f"{runtime.name}.ended")

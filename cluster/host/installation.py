@@ -21,20 +21,22 @@ class Installation:
     """Files of the installation, as they were when this object was made."""
 
     def __init__(self, files: Iterable[str | None], folder: str = sys.prefix) -> None:
-        self._files = {path: _version(path) for path in files if path}
+        self._files = {path: _file_stamp(path) for path in files if path}
         self._folder = folder
 
     def change(self) -> str:
         """The cause of failures of new processes; "" = the installation is unchanged."""
-        found = {_version(path) for path, before in self._files.items() if _version(path) != before}
+        found = {
+            _file_stamp(path) for path, before in self._files.items() if _file_stamp(path) != before
+        }
         if not found:
             return ""
         what = "deleted" if None in found else "replaced"
         return f"the installation in {self._folder} was {what} after the cluster had started"
 
 
-def _version(path: str) -> tuple[int, int] | None:
-    """What changes if another version of a file takes its place; None = there is no file."""
+def _file_stamp(path: str) -> tuple[int, int] | None:
+    """A value that changes when the file is replaced; None = there is no file."""
     try:
         found = os.stat(path)
     except OSError:

@@ -188,7 +188,7 @@ def explain(error: OSError, path: Path) -> tuple[str, str]:
     """The likely cause of a system error, and the next command. The cause may be ""."""
     path = Path(os.fsdecode(error.filename)) if isinstance(error.filename, str | bytes) else path
     if error.errno in DENIED:
-        place = barrier(path)
+        place = first_inaccessible(path)
         owner = place.stat().st_uid
         if owner == os.geteuid():
             return f"{place} is closed to its own user", f"chmod u+rwx {quote(str(place))}"
@@ -224,7 +224,7 @@ def advice(place: Path) -> str:
         )
     if is_shared(place.parent):
         return f"mkdir -pm 700 ~/.conclave && export {variable}=~/.conclave"
-    made = top(place)
+    made = topmost_owned(place)
     if os.geteuid() != 0 and is_own(made.parent):
         # `sudo conclave up` has made it in a folder of this user.
         return f"sudo chown -R {os.geteuid()} {quote(str(made))}"
@@ -238,7 +238,7 @@ def is_volume(folder: str) -> bool:
     return os.path.ismount(folder) and any(map(os.path.exists, CONTAINER_MARKS))
 
 
-def top(place: Path) -> Path:
+def topmost_owned(place: Path) -> Path:
     """The topmost folder above a file that belongs to the same user."""
     owner = place.lstat().st_uid
     for folder in place.parents:
@@ -262,7 +262,7 @@ def variable_of(path: Path) -> str:
     return "XDG_DATA_HOME"
 
 
-def barrier(path: Path) -> Path:
+def first_inaccessible(path: Path) -> Path:
     """The first folder above a path that this user may not enter, else the last that exists."""
     found = Path("/")
     for place in [*reversed(path.parents), path]:

@@ -53,7 +53,7 @@ def keep_reports(directory: Path) -> None:
             shutil.rmtree(path)
         elif archive != drills:
             archive.mkdir(mode=0o700, parents=True, exist_ok=True)
-            shutil.move(path, _free(archive / path.name))
+            shutil.move(path, _unused_path(archive / path.name))
     if not any(drills.iterdir()):
         drills.rmdir()
 
@@ -67,7 +67,7 @@ def _name_of(directory: Path) -> str:
     return directory.name
 
 
-def _free(path: Path) -> Path:
+def _unused_path(path: Path) -> Path:
     """The path, or the path with the first unused number."""
     number, free = 1, path
     while free.exists():

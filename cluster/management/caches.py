@@ -1,4 +1,4 @@
-"""Starts the services again that keep a copy of the keys, after `restore` has replaced the keys.
+"""Restarts the services that cache keys, after `restore` has replaced the keys.
 
 A restore also takes revisions back. A watch cannot tell such a program what has changed, so it
 would go on with the old keys. kube-apiserver is one.

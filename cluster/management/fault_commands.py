@@ -123,7 +123,7 @@ class FaultCommands:
                 raise BadRequest(
                     f"a {params.shape} always cuts both directions", hint="leave out --one-way"
                 )
-            return self._cut(params, params.shape, SHAPES[params.shape](nodes, random))
+            return self._block_links(params, params.shape, SHAPES[params.shape](nodes, random))
         groups = [self._with_replicas(group) for group in params.groups]
         sides = part(groups, nodes, random, self._clients)
         links = [
@@ -132,7 +132,7 @@ class FaultCommands:
         links, ways = cut_services(links, self._services, {node.name for node in nodes})
         named = [name for side in sides[: len(params.groups)] for name in side]
         self._commands.check_hit("partition", (n for n in named if n in self._supervisor.nodes))
-        answer = self._cut(params, "/".join(map(" ".join, params.groups)), links, named)
+        answer = self._block_links(params, "/".join(map(" ".join, params.groups)), links, named)
         if ways:
             answer["warning"] = "; ".join(filter(None, [answer.get("warning"), ways]))
         return answer
@@ -142,23 +142,23 @@ class FaultCommands:
         words = [word.strip() for selector in selectors for word in selector.split(",")]
         return [name for word in words for name in self._services.select(word)]
 
-    def _cut(
+    def _block_links(
         self,
         params: Partition,
         selector: str,
         links: Sequence[LinkDirection],
         resolved: Iterable[str] | None = None,
     ) -> FaultsChanged:
-        made = self._faults.set([self._impaired(link, BLOCKED) for link in links], params.for_ms)
-        return self._warned(changed(selector, resolved or self._ends(made), made))
+        made = self._faults.set([self._link_fault(link, BLOCKED) for link in links], params.for_ms)
+        return self._with_quorum_warning(changed(selector, resolved or self._ends(made), made))
 
     def _link(self, params: Link) -> FaultsChanged:
         links = self._resolve_links(params.ways)
-        wanted = [self._impaired(link, impairment_of(params, link)) for link in links]
+        wanted = [self._link_fault(link, impairment_of(params, link)) for link in links]
         if params.answer is not None:
             wanted = wrong_answers(wanted, params.answer)
         made = self._faults.set(wanted, params.for_ms)
-        return self._warned(changed(" ".join(params.ways), self._ends(made), made))
+        return self._with_quorum_warning(changed(" ".join(params.ways), self._ends(made), made))
 
     @property
     def _clients(self) -> list[str]:
@@ -175,7 +175,7 @@ class FaultCommands:
         )
         return list(dict.fromkeys(links))
 
-    def _impaired(self, link: LinkDirection, impairment: Impairment) -> NewFault:
+    def _link_fault(self, link: LinkDirection, impairment: Impairment) -> NewFault:
         nodes = self._supervisor.nodes
         ends = link.sender, link.to
         sender, to = (nodes[end].member_id if end in nodes else CLIENTS for end in ends)
@@ -202,7 +202,7 @@ class FaultCommands:
             name for name in (*self._supervisor.nodes.names, *self._services.names) if name in ends
         ]
 
-    def _warned(self, answer: FaultsChanged) -> FaultsChanged:
+    def _with_quorum_warning(self, answer: FaultsChanged) -> FaultsChanged:
         """Add a warning if, with all active faults, no node could lead."""
         nodes = self._supervisor.nodes
         voters = [node.name for node in nodes.serving if not node.learner]
@@ -246,7 +246,7 @@ class FaultCommands:
     # Healing.
 
     def _heal(self, params: Heal) -> FaultsChanged:
-        over = self._faults.clear(sorted(self._chosen(params)))
+        over = self._faults.clear(sorted(self._faults_to_heal(params)))
         for fault in over:
             if fault["kind"] == "pause":
                 (process,) = self._commands.select([fault["target"]])
@@ -254,7 +254,7 @@ class FaultCommands:
         named = [*params.ways, *params.nodes, *map(str, params.faults)]
         return changed(" ".join(named) or "all", self._ends(over), over)
 
-    def _chosen(self, params: Heal) -> set[int]:
+    def _faults_to_heal(self, params: Heal) -> set[int]:
         """IDs of the faults to end."""
         if not (params.faults or params.ways or params.nodes):
             return {entry.fault.id for entry in self._faults}

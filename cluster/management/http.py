@@ -260,30 +260,30 @@ class Stream:
         """Send a snapshot, then the events after `since` (0 = none), then new events. `every_ms`
         repeats the snapshot (0 = never)."""
         first = encode_line(self._snapshot())  # an error here can still be answered
-        self._response.on_disconnect = self._gone
-        self._response.on_drain = self._drained
+        self._response.on_disconnect = self._on_disconnect
+        self._response.on_drain = self._on_drain
         self._response.start(200, [LINES_TYPE])
         self._send(first)
         if every_ms:
-            self._show_after(max(every_ms, SNAPSHOT_MS_MIN) / 1e3)
+            self._schedule_snapshot(max(every_ms, SNAPSHOT_MS_MIN) / 1e3)
         for event in events.since(since) if since else ():
             self._send(encode_line(event))
         self._unfollow = events.follow(lambda event: self._send(encode_line(event)))
 
     def end(self) -> None:
         """End the stream."""
-        self._gone()
+        self._on_disconnect()
         if not self._blocked:
             self._response.end()
 
-    def _show_after(self, seconds: float) -> None:
+    def _schedule_snapshot(self, seconds: float) -> None:
         loop = asyncio.get_running_loop()
-        self._timer = loop.call_later(seconds, self._show, seconds)
+        self._timer = loop.call_later(seconds, self._send_snapshot, seconds)
 
-    def _show(self, seconds: float) -> None:
+    def _send_snapshot(self, seconds: float) -> None:
         if not self._blocked:  # a slow client needs no more snapshots
             self._send(encode_line(self._snapshot()))
-        self._show_after(seconds)
+        self._schedule_snapshot(seconds)
 
     def _send(self, line: bytes) -> None:
         if not self._blocked:
@@ -292,16 +292,16 @@ class Stream:
             self._backlog.append(line)
         else:
             self._backlog.clear()
-            self._gone()
+            self._on_disconnect()
             self._response.end()  # after what it has not read yet
 
-    def _drained(self) -> None:
+    def _on_drain(self) -> None:
         self._blocked = False
         backlog, self._backlog = self._backlog, []
         if backlog:
             self._blocked = not self._response.write(b"".join(backlog))
 
-    def _gone(self) -> None:
+    def _on_disconnect(self) -> None:
         if self._timer is not None:
             self._timer.cancel()
         self._unfollow()

@@ -41,14 +41,14 @@ SELECTORS = ("nodes", "ways", "groups", "to", "selector")
 
 
 def ignore_case(command: msgspec.Struct) -> None:
-    """Write the selectors of a command in small letters, as all names of nodes and services are."""
+    """Lowercase the selectors of a command. All names of nodes and services are lowercase."""
     for name in SELECTORS:
         if given := getattr(command, name, None):
-            msgspec.structs.force_setattr(command, name, _small(given))
+            msgspec.structs.force_setattr(command, name, _lowercase(given))
 
 
-def _small(given: Any) -> Any:
-    return given.lower() if isinstance(given, str) else tuple(map(_small, given))
+def _lowercase(given: Any) -> Any:
+    return given.lower() if isinstance(given, str) else tuple(map(_lowercase, given))
 
 
 class Params(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):

@@ -31,7 +31,7 @@ UNCHANGED: Final = 204
 
 
 class Service(Protocol):
-    """What is needed of a service."""
+    """The attributes of a service that this module uses."""
 
     @property
     def settings(self) -> ServiceSettings:
@@ -57,7 +57,7 @@ async def call(
     if method == "heal" and not any(params.values()):
         answer = await others(method, params)
         for owner in owners:
-            await _tell(owner, method, "all", 0)
+            await _send_command(owner, method, "all", 0)
         return answer
     if not named:
         return await others(method, params)
@@ -70,7 +70,7 @@ async def call(
         )
     undo_ms = next((int(params[key]) for key in TIMES if params.get(key)), 0)
     found = await asyncio.gather(
-        *(_tell(owner, method, name, undo_ms) for name, owner in named.items())
+        *(_send_command(owner, method, name, undo_ms) for name, owner in named.items())
     )
     changed = [name for name, done in zip(named, found, strict=True) if done]
     if method in {"partition", "heal"}:
@@ -116,7 +116,7 @@ def _owner(name: str, owners: Iterable[Service]) -> Service | None:
     return next((each for each in owners if fnmatchcase(name, each.settings.parts)), None)
 
 
-async def _tell(service: Service, verb: str, name: str, undo_ms: int) -> bool:
+async def _send_command(service: Service, verb: str, name: str, undo_ms: int) -> bool:
     """Send a command to a service; returns whether it has changed something.
 
     Raises:

@@ -82,7 +82,7 @@ class ProcessCommands:
                 await keeper.ready(process)
             return was_down
 
-        return await self._commands.on_each(params, act, self._starting)
+        return await self._commands.on_each(params, act, self._start_waves)
 
     async def _stop(self, params: Stop) -> Result:
         deadline = time.monotonic() + params.timeout_ms / 1e3
@@ -93,7 +93,7 @@ class ProcessCommands:
 
         # Those that come last need time too.
         patience_s = params.timeout_ms / 1e3 / (len(self._services.names) + 1)
-        return await self._commands.on_each(params, act, self._stopping, patience_s, harmful=True)
+        return await self._commands.on_each(params, act, self._stop_waves, patience_s, harmful=True)
 
     async def _restart(self, params: RestartNodes) -> Result:
         nodes = self._supervisor.nodes
@@ -116,7 +116,7 @@ class ProcessCommands:
         if params.rolling:
             each = rolling.in_turn(roll)
             return await self._commands.on_each(params, each, one_by_one, harmful=True)
-        return await self._commands.on_each(params, act, self._starting, harmful=True)
+        return await self._commands.on_each(params, act, self._start_waves, harmful=True)
 
     async def _kill(self, params: Kill) -> Result:
         number = signal_of(params)
@@ -187,7 +187,7 @@ class ProcessCommands:
             raise failure
         return True
 
-    def _starting(self, processes: Sequence[Process]) -> Waves[Process]:
+    def _start_waves(self, processes: Sequence[Process]) -> Waves[Process]:
         """All nodes, then one service after the other, each with all of its replicas."""
         names = {process.name for process in processes}
         waves: Waves[Process] = [
@@ -196,9 +196,9 @@ class ProcessCommands:
         nodes: list[Process] = [each for each in processes if isinstance(each, Node)]
         return [nodes, *filter(None, waves)]
 
-    def _stopping(self, processes: Sequence[Process]) -> Waves[Process]:
-        """The reverse order."""
-        return self._starting(processes)[::-1]
+    def _stop_waves(self, processes: Sequence[Process]) -> Waves[Process]:
+        """The waves of `_start_waves` in reverse order."""
+        return self._start_waves(processes)[::-1]
 
     async def _pause(self, params: Pause) -> Result:
         async def act(process: Process) -> bool:

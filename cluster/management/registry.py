@@ -1,9 +1,9 @@
-"""The nodes of a cluster, and the resources of each.
+"""Allocates and releases the resources of each node: client port, status page, data directory, and
+its entry in cluster.json.
 
-A node has an ID, a client port, shared memory, a directory, and an entry in the files that outlive
-the supervisor. They are created and released here. The order of writes keeps the cluster usable if
-the supervisor is killed between two of them: a port without a node is a spare one, and a member
-without a node is shown by `etcdctl member list` as unstarted.
+The files are written in an order that keeps the cluster usable if the supervisor is killed between
+two writes. A port without a node is a spare one. A member without a node is shown by `etcdctl
+member list` as unstarted.
 """
 
 from __future__ import annotations
@@ -69,21 +69,21 @@ class NodeRegistry:
         self._identity = identity
         self._paths = paths
         self._reservation = reservation
-        self._record = record
+        self._served = record
         self._tls = tls
         self._own_token = own_token
         self._engine = engine or OwnEngine()
         self._reach = reach
         self.restoring = False
         """Nodes that start now have copies of a saved state."""
-        self._pages = SharedMemory()
-        self.faults_path = self._pages.create("cluster", "faults", create_document)
+        self._shared_memory = SharedMemory()
+        self.faults_path = self._shared_memory.create("cluster", "faults", create_document)
         """The shared document with the faults, which the supervisor writes and all nodes read."""
-        self._shared = {name: self._share(name) for name, _ in identity.members}
+        self._resources = {name: self._allocate_resources(name) for name, _ in identity.members}
 
     def rows(self) -> list[Node]:
         """A row of the process table for each node."""
-        return [self._row(name, member_id) for name, member_id in self._identity.members]
+        return [self._make_row(name, member_id) for name, member_id in self._identity.members]
 
     def free_name(self) -> str:
         """The name for a new node.
@@ -119,36 +119,36 @@ class NodeRegistry:
         Raises:
             StartFailed: there is not enough memory.
         """
-        self._shared[name] = self._share(name)
-        self._record.forget(name)
-        self._keep(self._identity.add(name, member_id))
-        return self._row(name, member_id, learner=True)
+        self._resources[name] = self._allocate_resources(name)
+        self._served.forget(name)
+        self._save_identity(self._identity.add(name, member_id))
+        return self._make_row(name, member_id, learner=True)
 
     def remove(self, node: Node) -> None:
-        """Remove a node whose process has ended. Its files are kept aside."""
+        """Remove a node whose process has ended. Its data directory is moved, not deleted."""
         # The files first, because the next node of this name would find them.
-        kept = self._paths.removed(node.name, node.member_id)
-        kept.parent.mkdir(exist_ok=True, mode=0o700)
-        if kept.exists():  # a supervisor that was killed here let the node start again
-            kept = Path(tempfile.mkdtemp(prefix=f"{kept.name}-", dir=kept.parent))
+        archive = self._paths.removed(node.name, node.member_id)
+        archive.parent.mkdir(exist_ok=True, mode=0o700)
+        if archive.exists():  # a supervisor that was killed here let the node start again
+            archive = Path(tempfile.mkdtemp(prefix=f"{archive.name}-", dir=archive.parent))
         with suppress(FileNotFoundError):
-            os.replace(self._paths.database(node.name).parent, kept)
-        self._keep(self._identity.remove(node.name))
-        self._record.forget(node.name)
-        del self._shared[node.name]
-        self._pages.drop(node.name)
+            os.replace(self._paths.database(node.name).parent, archive)
+        self._save_identity(self._identity.remove(node.name))
+        self._served.forget(node.name)
+        del self._resources[node.name]
+        self._shared_memory.drop(node.name)
 
     def payload(self, name: str, *, any_node_serves: bool) -> bytes:
-        """The encoded configuration of a node's process. Its directory exists afterwards."""
+        """The encoded `NodeConfig` for a node's process. Creates the node's directory."""
         inner_folder(self._paths.database(name).parent)
         process_config = self._engine.process_config(
             self.config,
             self._identity,
             self._paths.for_members(),
-            self._shared,
+            self._resources,
             name,
             faults_path=self.faults_path,
-            bootstrap=not self._record.has_served(name),
+            bootstrap=not self._served.has_served(name),
             own_token=self._own_token,
             campaign_first=name == self.config.first_leader and not any_node_serves,
             tls=self._tls,
@@ -158,7 +158,7 @@ class NodeRegistry:
         return msgspec.msgpack.encode(process_config)
 
     def reach_document(self) -> ReachDocument | None:
-        """Where clients elsewhere connect; None = there are none."""
+        """The addresses for clients in containers or on other machines; None = there are none."""
         if not self._reach.host:
             return None
         scheme = "" if self._tls is None else "https://"
@@ -168,38 +168,43 @@ class NodeRegistry:
             "endpoints": [
                 scheme + endpoint
                 for name, _ in self._identity.members
-                if (endpoint := self._reach.endpoint(node_number(name), self._shared[name].port))
+                if (endpoint := self._reach.endpoint(node_number(name), self._resources[name].port))
             ],
             "open_to": open_to(self.config),
         }
 
     def page_path(self, name: str) -> str:
         """The path of a node's status page."""
-        return self._shared[name].page_path
+        return self._resources[name].page_path
 
     def close(self) -> None:
         """Release the shared memory."""
-        self._pages.close()
+        self._shared_memory.close()
 
-    def _keep(self, identity: Identity) -> None:
+    def _save_identity(self, identity: Identity) -> None:
+        """Adopt a changed member list, and write it to cluster.json with the matching settings."""
         self._identity = identity
         size, first = len(identity.members), self.config.first_leader
         first = first if node_number(first) <= size else "n1"
         self.config = replace(self.config, nodes=size, first_leader=first)
         configuration.save(self._paths.config, self.config, identity)
 
-    def _share(self, name: str) -> NodeResources:
+    def _allocate_resources(self, name: str) -> NodeResources:
+        """Return the node's reserved port and a new status page."""
         port = self._reservation.ports[node_number(name) - 1]
-        return NodeResources(port, self._pages.create(name, "page", create_page), self._reach)
+        return NodeResources(
+            port, self._shared_memory.create(name, "page", create_page), self._reach
+        )
 
-    def _row(self, name: str, member_id: int, *, learner: bool = False) -> Node:
-        shared = self._shared[name]
+    def _make_row(self, name: str, member_id: int, *, learner: bool = False) -> Node:
+        resources = self._resources[name]
         scheme = "" if self._tls is None else "https://"
         return Node(
             name=name,
             member_id=member_id,
-            endpoint=self._engine.client_url(name) or f"{scheme}{self.config.host}:{shared.port}",
-            page=StatusPageReader(shared.page_path),
+            endpoint=self._engine.client_url(name)
+            or f"{scheme}{self.config.host}:{resources.port}",
+            page=StatusPageReader(resources.page_path),
             learner=learner,
             outside=bool(self.config.target),
         )

@@ -1,4 +1,4 @@
-"""Takes nodes out one at a time, for `restart --rolling` and `kill --rolling`.
+"""Restarts or kills nodes one at a time, for `restart --rolling` and `kill --rolling`.
 
     check that the others are a healthy quorum ─► restart the node ─► wait until it has caught up
 

@@ -70,7 +70,7 @@ def describe(folder: Path, members: Mapping[str, int], changed_at: int) -> None:
 
 
 def put_in_place(new: Path, place: Path, replaced: Path) -> None:
-    """Give a folder its name. A folder that has this name is deleted afterwards.
+    """Rename a folder to its final name. An earlier folder of that name is deleted afterwards.
 
     Args:
         replaced: where that folder is in the meantime. After a kill, `put_back` finds it there.
@@ -90,7 +90,8 @@ def put_in_place(new: Path, place: Path, replaced: Path) -> None:
 
 
 def put_back(replaced: Path) -> None:
-    """Give a replaced folder its name again if the new one has not got it. Then nothing is left.
+    """Finish an interrupted `put_in_place`: restore the earlier folder if the new one was not
+    renamed, else delete it.
 
     Raises:
         OSError: a folder cannot be moved.
@@ -132,7 +133,7 @@ class SavedStates:
             put_back(self._replaced)
             for left in (self._next, *(file.parent for file in paths.saved.glob(f"*/{IMPORTED}"))):
                 shutil.rmtree(left, ignore_errors=True)
-            self._complete()
+            self._finish_restore()
         commands.register(save=self._run(self._save), restore=self._run(self._restore))
 
     def _run(self, act: Callable[[str], Any]) -> Callable[[SavedState], Any]:
@@ -141,7 +142,7 @@ class SavedStates:
         async def alone(name: str) -> Mapping[str, Any]:
             async with self._lock:
                 began_ms = self._supervisor.events.now_ms()
-                self._check_whole()
+                self._check_all_members()
                 try:
                     await act(name)
                 finally:
@@ -156,7 +157,7 @@ class SavedStates:
 
         return run
 
-    def _check_whole(self) -> None:
+    def _check_all_members(self) -> None:
         """Check that all members can be saved or replaced together.
 
         Raises:
@@ -187,7 +188,7 @@ class SavedStates:
                 node.send(signal.SIGSTOP)
             for node in nodes:
                 await node.suspended()
-            await self._on_files(lambda: self._copy([node.name for node in nodes]))
+            await self._in_thread(lambda: self._copy([node.name for node in nodes]))
         finally:
             for node in nodes:
                 if node.state is not State.PAUSED:  # by a command in the meantime
@@ -203,7 +204,7 @@ class SavedStates:
             describe(self._next, members, changed_at)
             put_in_place(self._next, folder, self._replaced)
 
-        await self._on_files(finish)
+        await self._in_thread(finish)
         self._supervisor.events.append("cluster.saved", name=name)
 
     def _copy(self, names: list[str]) -> None:
@@ -218,9 +219,9 @@ class SavedStates:
     async def _restore(self, name: str) -> None:
         saved = self._find(name)
         nodes = list(self._supervisor.nodes)
-        await self._on_files(self._clear_next)
+        await self._in_thread(self._clear_next)
         links = (partial(self._link, name, node.name) for node in nodes)
-        await asyncio.gather(*map(self._on_files, links))  # together, because syncs wait
+        await asyncio.gather(*map(self._in_thread, links))  # together, because syncs wait
         for node in nodes:
             self._supervisor.stop(node, hand_over=False)
             node.send(signal.SIGKILL)
@@ -229,7 +230,7 @@ class SavedStates:
         )
         try:
             os.rename(self._next, self._committed)
-            self._complete()
+            self._finish_restore()
         except OSError as error:
             # Some nodes may have the new state, and others the old one: start none of them.
             self._supervisor.closing = True
@@ -259,7 +260,7 @@ class SavedStates:
         inner_folder(self._paths.saved)
         shutil.rmtree(self._next, ignore_errors=True)
 
-    def _complete(self) -> None:
+    def _finish_restore(self) -> None:
         """Put the copies of a committed restore in place, if there is one."""
         if not self._committed.exists():
             return
@@ -292,7 +293,7 @@ class SavedStates:
             )
         return saved
 
-    async def _on_files(self, work: Callable[[], None]) -> None:
+    async def _in_thread(self, work: Callable[[], None]) -> None:
         """Work on files in a thread.
 
         Raises:

@@ -48,12 +48,12 @@ def imported(status: StatusDocument, file: Path) -> Iterator[str]:
     paths = ClusterPaths(Path(status["directory"]), Path())
     folder = None
     try:
-        with _refusals(paths.saved):
+        with _as_cluster_errors(paths.saved):
             digest = digest_of(file)
             paths.saved.mkdir(mode=0o700, exist_ok=True)
             folder = Path(tempfile.mkdtemp(prefix="import-", dir=paths.saved))
             (folder / IMPORTED).touch()
-            _fill(folder, paths, status, partial(seed, file, digest))
+            _create_stores(folder, paths, status, partial(seed, file, digest))
             _give_to_owner(paths.data, paths.saved)
         yield folder.name
     finally:
@@ -62,7 +62,7 @@ def imported(status: StatusDocument, file: Path) -> Iterator[str]:
 
 
 @contextmanager
-def _refusals(folder: Path) -> Iterator[None]:
+def _as_cluster_errors(folder: Path) -> Iterator[None]:
     try:
         yield
     except ConfigError as error:
@@ -73,7 +73,9 @@ def _refusals(folder: Path) -> Iterator[None]:
         raise refusal(error, folder) from error
 
 
-def _fill(folder: Path, paths: ClusterPaths, status: StatusDocument, state: FirstState) -> None:
+def _create_stores(
+    folder: Path, paths: ClusterPaths, status: StatusDocument, state: FirstState
+) -> None:
     """Create the store of each member, as at a first start with this state."""
     found = configuration.load(paths.config)
     if found is None:

@@ -158,10 +158,10 @@ def check(condition: bool, message: str) -> None:
         raise InvariantViolated(message)
 
 
-def _tree(root: type[ClusterError]) -> dict[str, type[ClusterError]]:
+def _classes_by_code(root: type[ClusterError]) -> dict[str, type[ClusterError]]:
     found = {root.code: root}
     for child in root.__subclasses__():
-        found.update(_tree(child))
+        found.update(_classes_by_code(child))
     return found
 
 
@@ -170,7 +170,7 @@ def error_from(document: dict[str, Any]) -> ClusterError:
 
     Tracebacks show the log lines of its data.
     """
-    kind = _tree(ClusterError).get(str(document.get("code")), ClusterError)
+    kind = _classes_by_code(ClusterError).get(str(document.get("code")), ClusterError)
     error = kind(
         str(document.get("message", "the supervisor failed")),
         hint=str(document.get("hint", "")),

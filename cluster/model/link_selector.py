@@ -95,7 +95,9 @@ def resolve_links(
         raise BadRequest("name at least one link", hint=FORMS)
     if len(texts) > SELECTORS_MAX:
         raise BadRequest(f"{len(texts)} link selectors are too many", hint="for example: all")
-    return _once(link for text in texts for link in _resolve(text.strip(), nodes, random, clients))
+    return _unique(
+        link for text in texts for link in _resolve(text.strip(), nodes, random, clients)
+    )
 
 
 def _resolve(
@@ -260,5 +262,5 @@ def quorum_left(voters: Collection[str], needed: int, cut: Collection[LinkDirect
     )
 
 
-def _once(links: Iterable[LinkDirection]) -> list[LinkDirection]:
+def _unique(links: Iterable[LinkDirection]) -> list[LinkDirection]:
     return list(dict.fromkeys(links))

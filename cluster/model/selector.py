@@ -63,7 +63,7 @@ def resolve(selector: str, nodes: Nodes, random: Random) -> list[str]:
     parts = [part.strip() for part in selector.split(",", SELECTORS_MAX)]
     if len(parts) > SELECTORS_MAX or any(len(part) > TERM_CHARACTERS_MAX for part in parts):
         raise BadRequest("the selector is too long", hint=f"words: {', '.join(WORDS)}")
-    chosen = {node.name for part in parts for node in _term(part, nodes, random)}
+    chosen = {node.name for part in parts for node in _resolve_term(part, nodes, random)}
     return [node.name for node in nodes if node.name in chosen]
 
 
@@ -81,9 +81,9 @@ def resolve_all(selectors: Sequence[str], nodes: Nodes, random: Random) -> list[
     return [node.name for node in nodes if node.name in chosen]
 
 
-def _term(text: str, nodes: Nodes, random: Random) -> list[Candidate]:
+def _resolve_term(text: str, nodes: Nodes, random: Random) -> list[Candidate]:
     if text.startswith("!"):
-        excluded = {node.name for node in _term(text[1:].strip(), nodes, random)}
+        excluded = {node.name for node in _resolve_term(text[1:].strip(), nodes, random)}
         return [node for node in nodes if node.name not in excluded]
     if counted := COUNT.fullmatch(text):
         return _sample(int(counted[1]), counted[2].strip(), nodes, random)
@@ -96,7 +96,7 @@ def _term(text: str, nodes: Nodes, random: Random) -> list[Candidate]:
 
 
 def _sample(count: int, text: str, nodes: Nodes, random: Random) -> list[Candidate]:
-    population = _term(text, nodes, random)
+    population = _resolve_term(text, nodes, random)
     if count > len(population):
         raise NoSuchNode(
             f"{text!r} matches {len(population)} nodes, not {count}",
@@ -151,7 +151,7 @@ def _majority(nodes: Nodes, random: Random) -> list[Candidate]:
     return ranked[: len(voters) // 2 + 1]
 
 
-def _one(population: Sequence[Candidate], random: Random) -> list[Candidate]:
+def _pick_one(population: Sequence[Candidate], random: Random) -> list[Candidate]:
     return [random.choice(population)] if population else []
 
 
@@ -176,8 +176,8 @@ WORDS: dict[str, Callable[[Nodes, Random], list[Candidate]]] = {
     "running": _in_state(State.RUNNING),
     "paused": _in_state(State.PAUSED),
     "down": _in_state(*DOWN),
-    "any": lambda nodes, random: _one(_alive(nodes), random),
-    "any-follower": lambda nodes, random: _one(_followers(nodes, random), random),
+    "any": lambda nodes, random: _pick_one(_alive(nodes), random),
+    "any-follower": lambda nodes, random: _pick_one(_followers(nodes, random), random),
     "oldest": _oldest,
     "lagging": _lagging,
     "minority": _minority,

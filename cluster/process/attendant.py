@@ -127,14 +127,14 @@ def enter(payload: bytes, lifeline: Descriptor, report: Descriptor) -> NoReturn:
 
 
 class Attendant:
-    """Obeys the supervisor, and reports what becomes of the process."""
+    """Executes the supervisor's orders, and reports the state of the process."""
 
     def __init__(self, order: OutsideOrder, report: int) -> None:
         self._outside = order.outside
         self._shell = Shell(order.outside.shell, order.directory, order.environment)
         self._log = Path(order.log_path)
         self._report = report
-        self._turn = asyncio.Lock()
+        self._lock = asyncio.Lock()
         """Held by each command, except KILL, which does not wait for a slow stop."""
         self._seen = self._runs = self._paused = False
         self._owner_paused = False
@@ -164,33 +164,33 @@ class Attendant:
                 if number == REPLACED:
                     self._replaced.set()
                     continue
-                task = asyncio.create_task(self._obey(number))
+                task = asyncio.create_task(self._handle_order(number))
                 tasks.add(task)
                 task.add_done_callback(tasks.discard)
         await asyncio.gather(*tasks)
         await _cancel(self._life)
         await self._undo()
 
-    async def _obey(self, number: int) -> None:
+    async def _handle_order(self, number: int) -> None:
         error = ""
         try:
             if number == signal.SIGKILL:
                 await self._end(number)
             else:
-                async with self._turn:
-                    await self._act(number)
+                async with self._lock:
+                    await self._execute_order(number)
         except CommandFailed as failure:
             error = str(failure)
         tell(self._report, "obeyed", signal=number, error=error)
 
-    async def _act(self, number: int) -> None:
+    async def _execute_order(self, number: int) -> None:
         match number:
             case signal.SIGSTOP:
                 await self._pause()
             case signal.SIGCONT:
                 await self._resume()
             case _ if number == START:
-                await self._begin()
+                await self._find_or_start()
             case _ if number > ARM:
                 await self._arm(*self._fault_of(number - ARM))
             case _:
@@ -198,22 +198,22 @@ class Attendant:
 
     # The lives of the process.
 
-    async def _begin(self) -> None:
+    async def _find_or_start(self) -> None:
         """Find the process running, or start it."""
         await _cancel(self._life)
         since = time.time()
         try:
-            pid = await self._look()
+            pid = await self._find_pid()
             if pid is None:
                 if not self._seen:
                     raise CommandFailed("it does not run", "start it first")
                 await self._run("start")
-                pid = await self._started()
+                pid = await self._wait_started()
         except CommandFailed as failure:
             status = UNKNOWN_STATUS if failure.code == NO_ANSWER else NO_PROGRAM
             tell(self._report, "ended", status=status, reason=str(failure))
             raise
-        await self._dismiss()
+        await self._dismiss_remedy()
         self._seen = self._runs = True
         self._paused, self._signalled, self._pid = False, 0, pid
         self._look_again.clear()
@@ -221,7 +221,7 @@ class Attendant:
         tell(self._report, "spawned", pid=pid or None)
         self._life = asyncio.create_task(self._follow(since))
 
-    async def _look(self) -> int | None:
+    async def _find_pid(self) -> int | None:
         """None = it does not run, otherwise its pid; 0 = unknown.
 
         Raises:
@@ -235,12 +235,12 @@ class Attendant:
             return None
         return int(answer) if answer.isdecimal() else 0
 
-    async def _started(self) -> int:
+    async def _wait_started(self) -> int:
         """Wait until a started process runs."""
         limit_s, pauses = self._outside.start_timeout_s, _growing_pauses()
         with suppress(TimeoutError):
             async with asyncio.timeout(limit_s):
-                while (pid := await self._look()) is None:
+                while (pid := await self._find_pid()) is None:
                     await asyncio.sleep(next(pauses))
                 return pid
         raise CommandFailed(self._outside.start, f"it does not run after {limit_s:g} s")
@@ -271,7 +271,7 @@ class Attendant:
 
     async def _status(self) -> int:
         """Wait for the end; returns the exit code, or minus the signal that ended the process."""
-        signs = [self._watch(), self._notice_end(), self._replaced.wait()]
+        signs = [self._wait_not_running(), self._notice_end(), self._replaced.wait()]
         tasks = [asyncio.ensure_future(sign) for sign in signs]
         try:
             await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
@@ -283,7 +283,7 @@ class Attendant:
             return -self._signalled or UNKNOWN_STATUS
         return SHELL_SIGNALLED - code if code > SHELL_SIGNALLED else code
 
-    async def _watch(self) -> int | None:
+    async def _wait_not_running(self) -> int | None:
         """Wait until the process does not run; returns its exit code, if `wait` tells it."""
         text = self._outside.wait or WATCH.format(check=self._outside.check)
         while True:
@@ -301,7 +301,7 @@ class Attendant:
             self._look_again.clear()
             for pause_s in islice(_growing_pauses(), 0 if self._outside.wait else END_LOOKS):
                 with suppress(CommandFailed):
-                    pid = await self._look()
+                    pid = await self._find_pid()
                     if pid is None or (pid and self._pid and pid != self._pid):
                         return
                 await asyncio.sleep(pause_s)
@@ -309,7 +309,7 @@ class Attendant:
     async def _is(self, *, running: bool) -> bool:
         """False also if there is no answer."""
         try:
-            return (await self._look() is not None) is running
+            return (await self._find_pid() is not None) is running
         except CommandFailed:
             return False
 
@@ -319,7 +319,7 @@ class Attendant:
             await asyncio.sleep(PAUSE_LOOK_S)
             if self._paused or await self._is_paused() is self._owner_paused:
                 continue
-            async with self._turn:  # the change may have been that of an order
+            async with self._lock:  # the change may have been that of an order
                 if not self._paused and await self._is_paused() is not self._owner_paused:
                     self._owner_paused = not self._owner_paused
                     tell(self._report, "paused" if self._owner_paused else "resumed")
@@ -341,14 +341,14 @@ class Attendant:
 
     async def _pause(self) -> None:
         if self._runs and not self._paused:
-            await self._break(signal.SIGSTOP)
+            await self._inject(signal.SIGSTOP)
             self._paused = True
 
     async def _resume(self) -> None:
         if self._paused or self._owner_paused:
             await self._run("resume")
             self._paused = self._owner_paused = False
-            await self._dismiss()
+            await self._dismiss_remedy()
 
     async def _end(self, number: int) -> None:
         """Stop or kill the process. A paused one is resumed for it."""
@@ -361,7 +361,7 @@ class Attendant:
         self._signalled = number
         self._breaking.add(asyncio.current_task())
         try:
-            await self._break(number)
+            await self._inject(number)
         finally:
             self._breaking.discard(asyncio.current_task())
         self._look_again.set()
@@ -382,13 +382,13 @@ class Attendant:
     async def _arm(self, _: str, undo: str) -> None:
         """Arm the undo of a fault, unless it is armed already."""
         if self._remedy is None or self._remedy.undo != undo:
-            await self._dismiss()
+            await self._dismiss_remedy()
             remedy = Remedy(self._shell, undo)
             await remedy.arm()
             self._remedy = remedy
-            self._keeping = asyncio.create_task(self._keep(remedy))
+            self._keeping = asyncio.create_task(self._prolong(remedy))
 
-    async def _break(self, number: int) -> None:
+    async def _inject(self, number: int) -> None:
         """Run the command for a signal that causes a fault, after its undo has been armed."""
         action, undo = self._fault_of(number)
         await self._arm(action, undo)
@@ -396,15 +396,17 @@ class Attendant:
             await self._run(action, number)
         except CommandFailed as failure:
             if action == "pause" and failure.code and await self._is_paused():
-                await self._dismiss()  # the owner was first, and the undo would end that pause
+                await (
+                    self._dismiss_remedy()
+                )  # the owner was first, and the undo would end that pause
                 raise
             if action != "pause" and await self._is(running=False):
                 return  # it ended before the command, or in spite of its failure
             # It may have an effect later.
-            await self._release()
+            await self._release_remedy()
             raise
 
-    async def _keep(self, remedy: Remedy) -> None:
+    async def _prolong(self, remedy: Remedy) -> None:
         """Prolong a fault. The remedy ends it after a lost connection."""
         await remedy.keep()
         self._remedy = self._keeping = None
@@ -419,21 +421,21 @@ class Attendant:
         try:
             if self._paused:
                 await self._run("resume")
-            elif await self._look() is None:
+            elif await self._find_pid() is None:
                 await self._run("start")
         except CommandFailed as failure:
             os.write(2, f"{failure}\n".encode())
-            await self._release()
+            await self._release_remedy()
         else:
-            await self._dismiss()
+            await self._dismiss_remedy()
 
-    async def _dismiss(self) -> None:
+    async def _dismiss_remedy(self) -> None:
         await _cancel(self._keeping)
         if self._remedy is not None:
             remedy, self._remedy = self._remedy, None
             await remedy.dismiss()
 
-    async def _release(self) -> None:
+    async def _release_remedy(self) -> None:
         await _cancel(self._keeping)
         if self._remedy is not None:
             self._remedy.release()

@@ -1,4 +1,5 @@
-"""Removes ended processes that this one has adopted: what a check of a service left behind."""
+"""Reaps adopted child processes that have ended, such as those that a service's check left
+behind."""
 
 from __future__ import annotations
 
@@ -16,8 +17,8 @@ class Orphans:
         self._seen: set[int] = set()
 
     def reap(self, awaited: Iterable[int | None]) -> None:
-        """Remove those that had ended at the previous call too. Until then, the code that started a
-        process may read its status.
+        """Reap the children that had already ended at the previous call. The delay lets the code
+        that started a process read its exit status.
 
         Args:
             awaited: processes that are left alone.

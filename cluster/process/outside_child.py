@@ -1,7 +1,7 @@
-"""An outside process, as the supervisor sees it: its attendant, and its present life.
+"""The supervisor's handle for an outside process, one that another program runs.
 
-The attendant (`cluster.process.attendant`) outlives the process. So the same object serves one life
-after the other: `begin`, signals, `ended`, `begin`, … , `leave`.
+An attendant (`cluster.process.attendant`) controls the process and outlives it. So one handle
+serves one incarnation after the other: `begin`, signals, `ended`, `begin`, … , `leave`.
 """
 
 from __future__ import annotations
@@ -49,13 +49,13 @@ class OutsideChild(ChildProcess):
         return not self._reading.done()
 
     def begin(self) -> None:
-        """Begin the next life: find the process running, or start it."""
+        """Begin the next incarnation: find the process running, or start it."""
         self._reports.clear()
         self._over = self._future()
         self.forward(START)
 
     def forward(self, number: int) -> bool:
-        """Order what a signal stands for; False = the attendant has ended."""
+        """Send the attendant the order for a signal; False = the attendant has ended."""
         self._last_order = self._future()
         self._orders[number].append(self._last_order)
         return super().forward(number)
@@ -63,7 +63,7 @@ class OutsideChild(ChildProcess):
     signal = forward
 
     def replaced(self) -> None:
-        """End the present life, because another process has taken the place of this one."""
+        """End the current incarnation, because another process has replaced it."""
         super().forward(REPLACED)
 
     def notify(self) -> None:
@@ -101,7 +101,8 @@ class OutsideChild(ChildProcess):
         await asyncio.shield(self._over)
 
     async def status(self) -> int:
-        """That of the attendant; 0 = it still runs, and has reported that of the process."""
+        """The attendant's exit status; 0 = it still runs, and has reported the status of the
+        process."""
         return 0 if self.alive else await super().status()
 
     async def report_ready(self) -> None:
@@ -115,7 +116,7 @@ class OutsideChild(ChildProcess):
         return found
 
     def close(self) -> None:
-        """Keep an attendant that still runs for the next life."""
+        """Keep an attendant that still runs for the next incarnation."""
         if not self.alive:
             super().close()
 
@@ -135,22 +136,22 @@ class OutsideChild(ChildProcess):
             if reports is None:
                 break
             for report in reports:
-                self._take(report)
+                self._handle_report(report)
         for order in (order for orders in self._orders.values() for order in orders):
-            _settle(order, NO_ATTENDANT)
-        _settle(self._over, NO_ATTENDANT)
+            _resolve(order, NO_ATTENDANT)
+        _resolve(self._over, NO_ATTENDANT)
 
-    def _take(self, report: dict[str, Any]) -> None:
+    def _handle_report(self, report: dict[str, Any]) -> None:
         match report["event"]:
             case "returned":
                 self._on_return()
                 return
             case "obeyed":
-                _settle(self._orders[report["signal"]].popleft(), report["error"])
+                _resolve(self._orders[report["signal"]].popleft(), report["error"])
                 if not report["error"] or report["signal"] == START:
                     return  # a failed start is an end too
             case "ended":
-                _settle(self._over, "")
+                _resolve(self._over, "")
         self.tell(**report)
 
     @staticmethod
@@ -158,6 +159,6 @@ class OutsideChild(ChildProcess):
         return asyncio.get_running_loop().create_future()
 
 
-def _settle(order: Order, result: str) -> None:
+def _resolve(order: Order, result: str) -> None:
     if not order.done():
         order.set_result(result)

@@ -1,4 +1,4 @@
-"""Undoes a fault if conclave cannot do it any more.
+"""Undoes a fault on an outside process if conclave dies or loses its connection.
 
 A shell waits where the faulty process runs, with its input connected to conclave. It runs the undo
 when the input ends, because conclave has died or the connection is lost, and also when the input is

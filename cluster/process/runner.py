@@ -105,7 +105,7 @@ def run(order: ServiceOrder, lifeline: int, report: int) -> int:
         return NO_PROGRAM
     os.close(stdin)
     tell(report, "spawned", pid=program.pid)
-    orphaned = _attend(program, lifeline, LogFile(order.log_path))
+    orphaned = _forward_signals(program, lifeline, LogFile(order.log_path))
     os.close(kept_open)
     status = program.returncode
     left = bool(descendants())
@@ -119,7 +119,7 @@ def run(order: ServiceOrder, lifeline: int, report: int) -> int:
     return 0
 
 
-def _attend(program: subprocess.Popen[bytes], lifeline: int, log: LogFile) -> bool:
+def _forward_signals(program: subprocess.Popen[bytes], lifeline: int, log: LogFile) -> bool:
     """Pass signals on until the program has ended; True = the supervisor ended first."""
     poller = select.poll()
     poller.register(lifeline, select.POLLIN | select.POLLHUP)

@@ -41,9 +41,9 @@ class LogFile:
                 self._size = size
                 _write(f"{self._path}.times", GROWTH.pack(time.time(), size), os.O_APPEND)
             if size > LOG_BYTES_MAX:
-                self._begin_anew()
+                self._rotate()
 
-    def _begin_anew(self) -> None:
+    def _rotate(self) -> None:
         """Keep the end of the log, and empty it. The program continues to write to it."""
         with open(self._path, "r+b") as log:
             start = log.seek(-LOG_BYTES_KEPT, os.SEEK_END)

@@ -20,7 +20,7 @@ from conclave.cluster.model.state import State
 
 PERIOD_S = 0.1
 """Short compared with an election timeout, long compared with the cost of a signal."""
-HELD = frozenset({State.STARTING, State.RUNNING})
+THROTTLED_STATES = frozenset({State.STARTING, State.RUNNING})
 
 
 class Limited(Protocol):
@@ -56,34 +56,34 @@ class Throttle:
         if event["type"].startswith("fault.") and event.get("kind") == "cpu":
             limited = self._find(event["target"])
             if limited is not None:
-                self._begin(limited)
+                self._restart_cycle(limited)
 
-    def _begin(self, limited: Limited) -> None:
+    def _restart_cycle(self, limited: Limited) -> None:
         if (timer := self._timers.pop(limited.name, None)) is not None:
             timer.cancel()
-            _release(limited)
-        self._hold(limited)
+            _resume(limited)
+        self._suspend(limited)
 
-    def _hold(self, limited: Limited) -> None:
+    def _suspend(self, limited: Limited) -> None:
         share = self._share_of(limited.name)
         if share is None:
             self._timers.pop(limited.name, None)
             return
-        if limited.state in HELD:
+        if limited.state in THROTTLED_STATES:
             limited.send(signal.SIGSTOP)
-        self._schedule(limited, 1 - share, self._end_hold)
+        self._schedule(limited, 1 - share, self._end_suspension)
 
-    def _end_hold(self, limited: Limited) -> None:
-        _release(limited)
+    def _end_suspension(self, limited: Limited) -> None:
+        _resume(limited)
         share = self._share_of(limited.name)
-        self._schedule(limited, 1 if share is None else share, self._hold)
+        self._schedule(limited, 1 if share is None else share, self._suspend)
 
     def _schedule(self, limited: Limited, part: float, act: Callable[[Limited], None]) -> None:
         loop = asyncio.get_running_loop()
         self._timers[limited.name] = loop.call_later(part * PERIOD_S, act, limited)
 
 
-def _release(limited: Limited) -> None:
+def _resume(limited: Limited) -> None:
     """Resume processes, unless a command has paused them."""
     if limited.state is not State.PAUSED:
         limited.send(signal.SIGCONT)

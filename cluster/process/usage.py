@@ -26,7 +26,7 @@ NOTHING = Usage(None, None)
 
 
 @dataclass(frozen=True, slots=True)
-class _Look:
+class _Sample:
     at: float
     busy_s: float
     usage: Usage
@@ -38,7 +38,7 @@ class Meter:
     """Measures processes. A processor share is the mean since the previous measurement."""
 
     def __init__(self) -> None:
-        self._looks: dict[int, _Look] = {}
+        self._looks: dict[int, _Sample] = {}
 
     def sample(self, pid: int, below: Callable[[], Collection[int]] = list) -> Usage:
         """Measure a process and those that `below` returns, unless that was done within LOOK_S."""
@@ -61,7 +61,7 @@ class Meter:
         if before is not None:
             share = round(max(0.0, 100 * (busy_s - before.busy_s) / (now - before.at)), 1)
         usage = Usage(share, rss_bytes)
-        self._looks[pid] = _Look(now, busy_s, usage, processes)
+        self._looks[pid] = _Sample(now, busy_s, usage, processes)
         return usage
 
     def keep(self, pids: Collection[int]) -> None:

@@ -76,7 +76,7 @@ class Reservation:
                 continue
             try:
                 self._sockets += _claim(self._addresses, port)
-            except _Taken:
+            except _PortTaken:
                 continue
             self.ports.append(port)
             return port
@@ -87,7 +87,7 @@ class Reservation:
         _close(self._sockets)
 
 
-class _Taken(Exception):
+class _PortTaken(Exception):
     """Another process uses a port. Which one is looked up only for a message, because that reads
     the descriptors of all processes."""
 
@@ -177,7 +177,7 @@ def reserve(host: str, ports: list[int], addresses: Addresses = ()) -> Reservati
     """
     try:
         return _reserve(host, ports, addresses)
-    except _Taken as taken:
+    except _PortTaken as taken:
         raise _describe_holder(taken.address, taken.port) from taken
 
 
@@ -188,7 +188,7 @@ def _reserve(host: str, ports: list[int], addresses: Addresses = ()) -> Reservat
         for port in ports:
             sockets += (bound := _claim(addresses, port))
             reserved.append(int(bound[0].getsockname()[1]))  # port 0 = any free one
-    except _Taken:
+    except _PortTaken:
         _close(sockets)
         raise
     return Reservation(host, reserved, sockets, addresses)
@@ -201,7 +201,7 @@ def reserve_block(host: str, nodes: int, floor: int, addresses: Addresses = ()) 
         Conflict: there is none.
     """
     for ports in _candidates(nodes, floor):
-        with suppress(_Taken):
+        with suppress(_PortTaken):
             return _reserve(host, ports, addresses)
     raise Conflict(
         f"no {nodes} free ports below {floor} on {host}", hint="conclave up --ports BASE"
@@ -286,7 +286,7 @@ def choose_peer_ports(path: Path, clients: Reservation) -> Reservation:
     for offset in OFFSETS:
         beside = [port + offset for port in clients.ports]
         if set(beside).isdisjoint(clients.ports) and max(beside) <= PORT_MAX:
-            with suppress(_Taken):
+            with suppress(_PortTaken):
                 held = _reserve(clients.host, beside)
                 remember(path, held.ports)
                 return held
@@ -336,7 +336,7 @@ def _bind(address: str, port: int) -> socket.socket:
         held.close()
         if error.errno not in (errno.EADDRINUSE, errno.EACCES):
             raise
-        raise _Taken(address, port) from error
+        raise _PortTaken(address, port) from error
     return held
 
 

@@ -72,14 +72,14 @@ class Authority:
         signer = x509.AuthorityKeyIdentifier.from_issuer_public_key(self.key.public_key())
         builder = (
             x509.CertificateBuilder()
-            .subject_name(_named(name))
-            .issuer_name(_named(self._name))
+            .subject_name(_x509_name(name))
+            .issuer_name(_x509_name(self._name))
             .public_key(key.public_key())
             .serial_number(x509.random_serial_number())
             .not_valid_before(self._since)
             .not_valid_after(self._until)
             .add_extension(x509.BasicConstraints(authority, 0 if authority else None), True)
-            .add_extension(_usage(authority=authority), True)
+            .add_extension(_key_usage(authority=authority), True)
             .add_extension(own, False)
             .add_extension(signer, False)
         )
@@ -151,7 +151,7 @@ def add_hosts(directory: Path, hosts: Iterable[str]) -> None:
     unfinished.unlink(missing_ok=True)
     write_private(unfinished, certificate_pem(builder.sign(key, SHA256())))
     os.replace(unfinished, path)
-    _sync(directory)
+    _sync_directory(directory)
 
 
 def pair_files(name: str, certificate: x509.Certificate, key: bytes) -> dict[str, bytes]:
@@ -171,8 +171,8 @@ def write_folder(directory: Path, files: Mapping[str, bytes]) -> None:
     for name, content in files.items():
         write_private(unfinished / name, content)
     os.replace(unfinished, directory)
-    _sync(directory)
-    _sync(directory.parent)
+    _sync_directory(directory)
+    _sync_directory(directory.parent)
 
 
 def new_key() -> EllipticCurvePrivateKey:
@@ -208,7 +208,7 @@ def write_private(path: Path, content: bytes) -> None:
         os.fsync(file.fileno())
 
 
-def _named(name: str) -> x509.Name:
+def _x509_name(name: str) -> x509.Name:
     from cryptography import x509
 
     return x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, name[:NAME_LENGTH_MAX])])
@@ -223,7 +223,7 @@ def _host_name(host: str) -> x509.GeneralName:
         return x509.DNSName(host)
 
 
-def _usage(*, authority: bool) -> x509.KeyUsage:
+def _key_usage(*, authority: bool) -> x509.KeyUsage:
     from cryptography import x509
 
     return x509.KeyUsage(
@@ -239,7 +239,7 @@ def _usage(*, authority: bool) -> x509.KeyUsage:
     )
 
 
-def _sync(directory: Path) -> None:
+def _sync_directory(directory: Path) -> None:
     descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
         os.fsync(descriptor)

@@ -1,4 +1,4 @@
-"""Default settings of a new cluster, by engine and by the way to lose a leader."""
+"""Default settings of a new cluster, by engine and by the option --leader-loss."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def default_config(name: str, engine: str, leader_loss: str | None = None) -> Cl
 
 
 def leader_loss_settings(engine: str, leader_loss: str) -> dict[str, Any]:
-    """The settings of `ClusterConfig` that a way to lose a leader consists of.
+    """The fields of `ClusterConfig` that a value of --leader-loss sets.
 
     Raises:
         BadRequest: the engine does not have it.

@@ -192,12 +192,16 @@ def examine(tls: ClusterTls, data: Path, host: str) -> Credentials | None:
     from conclave.transport.tls.context import BadCertificate
 
     try:
-        return _own(data / DIRECTORY, tls, host) if tls.own else _given(tls, host)
+        return (
+            _generated_credentials(data / DIRECTORY, tls, host)
+            if tls.own
+            else _given_credentials(tls, host)
+        )
     except BadCertificate as error:
         raise StartFailed(f"TLS: {error}", hint=_hint(tls, data / DIRECTORY, str(error))) from error
 
 
-def _own(directory: Path, tls: ClusterTls, host: str) -> Credentials:
+def _generated_credentials(directory: Path, tls: ClusterTls, host: str) -> Credentials:
     from conclave.transport.tls import ClientFiles, ServerFiles
     from conclave.transport.tls.check import check_handshake
 
@@ -216,7 +220,7 @@ def _own(directory: Path, tls: ClusterTls, host: str) -> Credentials:
     return Credentials(server, client, check_handshake(server, client, host).not_after)
 
 
-def _given(tls: ClusterTls, host: str) -> Credentials:
+def _given_credentials(tls: ClusterTls, host: str) -> Credentials:
     """Credentials from the user's files. Clients trust the named authority if it has signed the
     server's certificate, else the server's certificate itself, because no other authority is
     known."""

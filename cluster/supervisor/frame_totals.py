@@ -1,4 +1,5 @@
-"""Counts the frames that the nodes of a cluster have sent to each other, by their way."""
+"""Counts the frames that the nodes of a cluster have sent to each other, by transport: ZeroMQ or
+shared memory."""
 
 from __future__ import annotations
 

@@ -29,7 +29,7 @@ STILL_SERVING: frozenset[ReasonCode] = frozenset({"late", "behind", "alarm", "un
 
 @dataclass(frozen=True, slots=True)
 class Limits:
-    """The times after which something is a reason. They follow from the election timeout."""
+    """Time limits beyond which a member is not healthy. They follow from the election timeout."""
 
     election_ms: float
 
@@ -143,20 +143,20 @@ def _own_reason(member: MemberFacts, limits: Limits) -> HealthReason | None:
         case None:
             return None
         case State.PAUSED:
-            return _about(member, "paused", "is paused")
+            return _member_reason(member, "paused", "is paused")
         case State.STARTING:
-            return _about(member, "starting", "is starting")
+            return _member_reason(member, "starting", "is starting")
         case State.RUNNING if age_ms is None or age_ms > limits.report_ms:
             if member.refusal:
                 text = f"refuses to report to the supervisor: {member.refusal}"
-                return _about(member, "silent", text)
-            return _about(member, "silent", f"has not reported {_since(age_ms)}")
+                return _member_reason(member, "silent", text)
+            return _member_reason(member, "silent", f"has not reported {_age_text(age_ms)}")
         case State.RUNNING if member.corrupt:
-            return _about(member, "corrupt", "has corrupt data and refuses clients")
+            return _member_reason(member, "corrupt", "has corrupt data and refuses clients")
         case State.RUNNING:
             return None
         case state:
-            return _about(member, "down", f"is down ({state.value})")
+            return _member_reason(member, "down", f"is down ({state.value})")
 
 
 def _contact_reason(member: MemberFacts, leader: str, limits: Limits) -> HealthReason | None:
@@ -164,20 +164,22 @@ def _contact_reason(member: MemberFacts, leader: str, limits: Limits) -> HealthR
         return None
     age_ms = member.contact_age_ms
     if age_ms is None or age_ms > limits.contact_ms:
-        text = f"has not been seen in touch with the leader {leader} {_since(age_ms)}"
-        return _about(member, "out-of-touch", text)
+        text = f"has not been seen in touch with the leader {leader} {_age_text(age_ms)}"
+        return _member_reason(member, "out-of-touch", text)
     if member.process is not None and member.follows != leader:
-        return _about(member, "out-of-touch", f"does not follow the leader {leader}")
+        return _member_reason(member, "out-of-touch", f"does not follow the leader {leader}")
     return None
 
 
 def _delay_reason(member: MemberFacts, stalled_ms: float, limits: Limits) -> HealthReason | None:
     behind_ms = max(member.behind_ms, stalled_ms)
     if behind_ms > limits.behind_ms:
-        return _about(member, "behind", f"is {behind_ms / 1e3:.1f} s behind the leader's log")
+        return _member_reason(
+            member, "behind", f"is {behind_ms / 1e3:.1f} s behind the leader's log"
+        )
     if member.round_trip_ms is not None and member.round_trip_ms > limits.round_trip_ms:
         text = f"is late: a round trip to the leader takes {member.round_trip_ms:.0f} ms"
-        return _about(member, "late", text)
+        return _member_reason(member, "late", text)
     return None
 
 
@@ -186,29 +188,35 @@ def _cluster_reasons(
 ) -> Iterator[HealthReason]:
     serving, needed = len(voters) - voters.count("unavailable"), len(voters) // 2 + 1
     if leader is None:
-        yield _general("no-leader", "no leader serves")
+        yield _cluster_reason("no-leader", "no leader serves")
     elif serving < needed:
-        yield _general("no-quorum", f"{serving} of {len(voters)} voters serve, {needed} are needed")
+        yield _cluster_reason(
+            "no-quorum", f"{serving} of {len(voters)} voters serve, {needed} are needed"
+        )
     elif not cluster.leader_committed:
-        yield _general("no-commit", f"the leader {leader} has not committed a write yet")
+        yield _cluster_reason("no-commit", f"the leader {leader} has not committed a write yet")
     elif cluster.stalled_ms > limits.commit_ms:
-        waited = _since(cluster.stalled_ms)
-        yield _general("no-commit", f"the leader {leader} has not committed a write {waited}")
+        waited = _age_text(cluster.stalled_ms)
+        yield _cluster_reason(
+            "no-commit", f"the leader {leader} has not committed a write {waited}"
+        )
     if any(member.name == leader and member.process is None for member in cluster.members):
-        yield _general("unseen", f"the leader {leader} is an external member and reports nothing")
+        yield _cluster_reason(
+            "unseen", f"the leader {leader} is an external member and reports nothing"
+        )
     running = (member for member in cluster.members if member.process is State.RUNNING)
     for alarm in sorted({alarm for member in running for alarm in member.alarms}):
-        yield _general("alarm", f"the alarm {alarm} is raised")
+        yield _cluster_reason("alarm", f"the alarm {alarm} is raised")
 
 
-def _about(member: MemberFacts, code: ReasonCode, text: str) -> HealthReason:
+def _member_reason(member: MemberFacts, code: ReasonCode, text: str) -> HealthReason:
     subject = member.name if member.process else f"the external member {member.name}"
     return {"member": member.name, "code": code, "text": f"{subject} {text}"}
 
 
-def _general(code: ReasonCode, text: str) -> HealthReason:
+def _cluster_reason(code: ReasonCode, text: str) -> HealthReason:
     return {"member": None, "code": code, "text": text}
 
 
-def _since(age_ms: float | None) -> str:
+def _age_text(age_ms: float | None) -> str:
     return "yet" if age_ms is None else f"for {age_ms / 1e3:.1f} s"

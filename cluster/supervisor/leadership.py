@@ -31,7 +31,7 @@ class Leadership:
         if term < self.term or (term == self.term and self.leader == node):
             return None
         change: Change = "elected" if term > self.term else "regained"
-        self._fill(now_ms)
+        self._end_vacancy(now_ms)
         self.leader, self.term = node, term
         self.elections += change == "elected"
         return change
@@ -49,7 +49,7 @@ class Leadership:
         running = now_ms - self._vacant_since if self._vacant_since is not None else 0.0
         return self._leaderless_ms + running
 
-    def _fill(self, now_ms: float) -> None:
+    def _end_vacancy(self, now_ms: float) -> None:
         if self._vacant_since is not None:
             self._leaderless_ms += now_ms - self._vacant_since
             self._vacant_since = None
@@ -74,12 +74,12 @@ def reigns(events: Iterable[Event]) -> list[Reign]:
         clock_ms = event["t_ms"]
         match event["type"]:
             case "leader.elected" | "leader.regained" if _names_leader(event):
-                _close(rows, event, began)
+                _end_last_reign(rows, event, began)
                 gap = None if ended is None else event["t_ms"] - ended
                 rows.append(_reign(event, gap, reason))
                 began, ended, reason = event["t_ms"], None, "higher term"
             case "leader.lost":
-                _close(rows, event, began)
+                _end_last_reign(rows, event, began)
                 began, ended, reason = None, event["t_ms"], event.get("cause", "unknown")
     return rows
 
@@ -102,7 +102,7 @@ def _reign(event: Event, gap_ms: float | None, reason: str) -> Reign:
     }
 
 
-def _close(rows: list[Reign], event: Event, began_ms: float | None) -> None:
+def _end_last_reign(rows: list[Reign], event: Event, began_ms: float | None) -> None:
     if rows and rows[-1]["until"] is None and began_ms is not None:
         rows[-1]["until"] = event["ts"]
         rows[-1]["duration_ms"] = event["t_ms"] - began_ms

@@ -19,17 +19,17 @@ class MemoryKills:
         """Take the first count."""
         self._vmstat = vmstat
         self._last = 0
-        self._before = self._last = self._count()
+        self._before = self._last = self._read_kill_count()
 
     def look(self) -> None:
         """Take the next count; called about once a second."""
-        self._before, self._last = self._last, self._count()
+        self._before, self._last = self._last, self._read_kill_count()
 
     def ran_out(self) -> bool:
         """Whether a process was killed since the last count but one."""
-        return self._count() > self._before
+        return self._read_kill_count() > self._before
 
-    def _count(self) -> int:
+    def _read_kill_count(self) -> int:
         try:
             _, found, rest = self._vmstat.read_bytes().partition(b"\noom_kill ")
         except OSError:  # missing file, or no free descriptor

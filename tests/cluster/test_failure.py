@@ -1,4 +1,8 @@
-"""Supervisors that fail, or have to end: the cause reaches the user by whatever is asked next."""
+"""When a supervisor fails or has to end, the next request of a client reports the cause.
+
+The cases: a bug in the supervisor, a deleted data directory, and a node directory that cannot be
+used.
+"""
 
 from __future__ import annotations
 
@@ -18,22 +22,20 @@ from conclave.cluster.model.errors import ClusterError, NotRunning
 from tests.support.cluster_daemon import Daemon
 
 
-class Broken:
-    """A supervisor with a defect in everything that it can be asked."""
+class BrokenSupervisor:
+    """A supervisor whose every method raises, as if it had a bug."""
 
     def status(self) -> Any:
-        """Fail."""
         raise KeyError("missing")
 
     history = metrics = status
 
     async def call(self, method: str, params: Mapping[str, Any]) -> Any:
-        """Fail as well."""
         raise KeyError(method)
 
 
 @pytest.mark.parametrize(
-    "ask",
+    "send_request",
     [
         ClusterClient.status,
         ClusterClient.history,
@@ -41,36 +43,38 @@ class Broken:
         lambda client: list(client.events(follow=True)),
         ClusterClient.ping,
     ],
-    ids=["status", "history", "metrics", "events", "verb"],
+    ids=["status", "history", "metrics", "events", "command"],
 )
-def test_defect_of_the_supervisor_is_told_as_one(ask: Callable[[ClusterClient], object]) -> None:
-    async def fail(path: Path) -> object:
-        management = ManagementSocket(cast(Any, Broken()))
+def test_bug_in_the_supervisor_is_reported_as_its_failure(
+    send_request: Callable[[ClusterClient], object],
+) -> None:
+    async def serve_and_request(path: Path) -> object:
+        management = ManagementSocket(cast(Any, BrokenSupervisor()))
         await management.listen(path)
-        asyncio.get_running_loop().set_exception_handler(lambda *_: None)  # the daemon's ends it
+        asyncio.get_running_loop().set_exception_handler(lambda *_: None)  # do not end the test
         try:
-            return await asyncio.to_thread(ask, ClusterClient(socket=path))
+            return await asyncio.to_thread(send_request, ClusterClient(socket=path))
         finally:
             await management.close()
 
     with (
-        TemporaryDirectory(prefix="c", dir="/tmp") as short,
+        TemporaryDirectory(prefix="c", dir="/tmp") as folder,
         pytest.raises(ClusterError, match="the supervisor failed") as failure,
     ):
-        asyncio.run(fail(Path(short, "ctl.sock")))
+        asyncio.run(serve_and_request(Path(folder, "ctl.sock")))
 
     assert not isinstance(failure.value, NotRunning)
 
 
 @pytest.mark.e2e
-def test_deleted_data_directory_ends_the_cluster_and_is_told(tmp_path: Path) -> None:
+def test_deleted_data_directory_ends_the_cluster_with_a_reason(tmp_path: Path) -> None:
     data = tmp_path / "data"
     with Daemon(data, nodes=1) as daemon:
         events = daemon.client.events(follow=True)
         next(events)
 
         shutil.rmtree(data, ignore_errors=True)
-        data.mkdir(exist_ok=True)  # as if an event had come in the middle of it
+        data.mkdir(exist_ok=True)  # as if an event had been written during the deletion
         (data / "events.jsonl").touch()
 
         *_, last = events
@@ -84,7 +88,9 @@ def test_deleted_data_directory_ends_the_cluster_and_is_told(tmp_path: Path) -> 
 
 
 @pytest.mark.e2e
-def test_node_without_a_place_to_start_in_is_told_and_harms_nothing(tmp_path: Path) -> None:
+def test_node_with_an_unusable_directory_fails_to_start_until_it_is_repaired(
+    tmp_path: Path,
+) -> None:
     with Daemon(tmp_path, nodes=1) as daemon:
         daemon.client.kill(["n1"])
         shutil.rmtree(tmp_path / "n1")

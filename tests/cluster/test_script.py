@@ -205,7 +205,7 @@ def test_table_scripts_are_found() -> None:
 
 @pytest.mark.parametrize("state", State)
 def test_state_table_every_live_state_can_die(state: State) -> None:
-    """The kernel asks nobody: a table that forgot a death would kill the supervisor."""
+    """A process can die in any state. A missing transition would end the supervisor."""
     if state in LIVE:
         assert after(state, Trigger.DEATH) in (State.EXITED, State.STOPPED)
     else:

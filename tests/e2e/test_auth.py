@@ -99,7 +99,7 @@ def test_watch_of_a_user_goes_on_when_all_members_were_restarted(guarded: LiveCl
     assert "permission denied" in last.cancel_reason
 
 
-def test_supervisor_works_whatever_users_there_are(guarded: LiveCluster) -> None:
+def test_supervisor_needs_no_user(guarded: LiveCluster) -> None:
     """Readiness, transfer and membership changes need no user. A new member gets the users in its
     snapshot."""
     guarded.home.done("-c", guarded.name, "kill", "leader")
@@ -137,7 +137,7 @@ def test_load_of_a_user_may_do_what_that_user_may(guarded: LiveCluster) -> None:
         guarded.home.done(*bench, *place, "--user", "root:secret")
 
 
-def test_lease_ends_whatever_users_there_are(guarded: LiveCluster) -> None:
+def test_lease_expires_with_authentication_enabled(guarded: LiveCluster) -> None:
     with guarded.api("n2") as api:
         alice = log_in(api, "alice")
         grant = rpc.LeaseGrantRequest(ID=5, TTL=2)
@@ -213,7 +213,7 @@ def test_signed_tokens_are_good_until_users_or_roles_change(
     assert_judges(cluster, "n3")
 
 
-def test_key_that_is_not_there_is_told_before_anything_serves(
+def test_missing_token_key_is_refused_before_the_start(
     fresh: Callable[..., LiveCluster], tmp_path: Path
 ) -> None:
     option = f"jwt,sign-method=ES256,priv-key={tmp_path}/missing.pem"

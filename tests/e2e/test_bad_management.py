@@ -28,7 +28,7 @@ def unharmed(shared: LiveCluster) -> Iterator[LiveCluster]:
         shared.assert_serves(name)
 
 
-def test_followers_of_events_that_never_read_are_borne(unharmed: LiveCluster) -> None:
+def test_event_followers_that_never_read_do_no_harm(unharmed: LiveCluster) -> None:
     with ExitStack() as held:
         for _ in range(20):
             rogue = held.enter_context(socket.socket(socket.AF_UNIX))

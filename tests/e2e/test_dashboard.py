@@ -154,7 +154,9 @@ def test_address_lets_in_one_browser(browser: Browser, cluster: LiveCluster) -> 
         first.page.get_by_text("leads").first.wait_for()
 
 
-def test_seven_nodes_fit_a_telephone(browser: Browser, fresh: Callable[..., LiveCluster]) -> None:
+def test_seven_nodes_fit_a_phone_screen(
+    browser: Browser, fresh: Callable[..., LiveCluster]
+) -> None:
     cluster = fresh(7)
     with visit(browser, viewport={"width": 360, "height": 700}) as guest:
         page = guest.open(cluster)
@@ -166,7 +168,7 @@ def test_seven_nodes_fit_a_telephone(browser: Browser, fresh: Callable[..., Live
             assert page.evaluate("document.documentElement.scrollWidth") <= 360, view
 
 
-def test_actions_are_within_reach_on_a_telephone(browser: Browser, cluster: LiveCluster) -> None:
+def test_actions_are_reachable_on_a_phone_screen(browser: Browser, cluster: LiveCluster) -> None:
     with visit(browser, viewport={"width": 390, "height": 844}) as guest:
         button = guest.open(cluster).get_by_role("button", name="Kill n1").bounding_box()
 
@@ -228,7 +230,7 @@ def test_prefix_is_watched_and_a_key_changed(page: Page, cluster: LiveCluster) -
     assert found.value == b"two"
 
 
-def test_open_page_finds_back_when_the_cluster_was_restarted(
+def test_open_page_reconnects_after_a_restart_of_the_cluster(
     browser: Browser, fresh: Callable[..., LiveCluster]
 ) -> None:
     cluster = fresh(1)

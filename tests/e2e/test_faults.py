@@ -85,9 +85,9 @@ def test_leader_without_clients_is_ready_through_its_followers(cluster: LiveClus
     assert cluster.new_leader(leader) == successor
 
 
-def test_leader_whose_disk_hangs_gives_its_office_away(cluster: LiveCluster) -> None:
-    """Heartbeats do not wait for the disk, so the leader can still transfer its office. An election
-    after missed heartbeats would begin with a pre-vote."""
+def test_leader_whose_disk_hangs_transfers_leadership(cluster: LiveCluster) -> None:
+    """Heartbeats do not wait for the disk, so the leader can still transfer. An election after
+    missed heartbeats would begin with a pre-vote."""
     leader, since = cluster.leader, cluster.last_event()
 
     with Writers(cluster.endpoints, prefix="hangs") as writers:

@@ -78,7 +78,7 @@ def test_process_that_hangs_unasked_is_silent(healthy: LiveCluster) -> None:
 
 
 @on_every_engine
-def test_every_door_shows_a_dead_node(
+def test_every_interface_shows_a_dead_node(
     healthy: LiveCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     node, since = healthy.followers[0], healthy.last_event()

@@ -250,7 +250,7 @@ def test_member_that_an_unanswered_request_has_left_is_taken(cluster: LiveCluste
 
 
 @pytest.mark.parametrize("moved", [True, False], ids=["before its files", "after its files"])
-def test_node_whose_removal_the_supervisor_did_not_survive_is_seen_off(
+def test_node_is_stopped_if_the_supervisor_died_during_its_removal(
     cluster: LiveCluster, moved: bool
 ) -> None:
     """The supervisor's files are restored to their state before the removal."""
@@ -273,7 +273,7 @@ def test_node_whose_removal_the_supervisor_did_not_survive_is_seen_off(
 
 
 @pytest.mark.parametrize("state", ["running", "paused", "down"])
-def test_member_that_etcdctl_removes_is_seen_off(cluster: LiveCluster, state: str) -> None:
+def test_node_is_stopped_when_etcdctl_removes_its_member(cluster: LiveCluster, state: str) -> None:
     victim, other = cluster.followers
     directory = cluster.data / victim
     member_id = cluster.node(victim)["id"]

@@ -79,7 +79,7 @@ steps:
         ),
     ],
 )
-def test_planted_bug_is_convicted(tmp_path: Path, bug: str, drill: str, count: str) -> None:
+def test_planted_bug_is_detected(tmp_path: Path, bug: str, drill: str, count: str) -> None:
     start = tmp_path / "start.py"
     start.write_text(START.format(bug=bug))
     (tmp_path / "drill.yaml").write_text(drill)

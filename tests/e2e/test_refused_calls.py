@@ -58,7 +58,7 @@ def refusing(tmp_path: Path) -> Iterator[RefusingHome]:
 
 
 @pytest.mark.parametrize("error", ["EPERM", "ENOSYS"])
-def test_cluster_runs_where_favours_are_refused(refusing: RefusingHome, error: str) -> None:
+def test_cluster_runs_where_optional_calls_are_refused(refusing: RefusingHome, error: str) -> None:
     refusing.calls, refusing.error = ",".join(FAVOURS), error
 
     refusing.done("up", "-n", "1", "--ports", "auto")

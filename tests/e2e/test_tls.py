@@ -1,4 +1,5 @@
-"""A cluster with TLS."""
+"""A cluster with TLS, used through the printed commands, the environment, conclave's tools and the
+Python API."""
 
 from __future__ import annotations
 
@@ -64,7 +65,7 @@ def test_documents_say_what_clients_need(strict: LiveCluster) -> None:
     assert all(Path(document["status"]["tls"][name]).exists() for name in ("cacert", "cert", "key"))
 
 
-def test_our_own_tools_find_their_way(strict: LiveCluster) -> None:
+def test_conclaves_commands_find_the_certificates(strict: LiveCluster) -> None:
     strict.home.done("kv", "put", "k", "v", "-c", "tls")
 
     assert strict.home.done("kv", "get", "k", "-c", "tls") == "k\nv\n"
@@ -81,7 +82,7 @@ def test_our_own_tools_find_their_way(strict: LiveCluster) -> None:
 # Its life.
 
 
-def test_nodes_come_and_go(strict: LiveCluster) -> None:
+def test_nodes_are_added_and_removed_over_tls(strict: LiveCluster) -> None:
     leader = strict.leader
     strict.home.done("kill", "leader", "-c", "tls")
     strict.new_leader(leader)
@@ -140,7 +141,7 @@ def test_users_own_certificates(fresh: Callable[..., LiveCluster], tmp_path: Pat
     assert "try: " in ran.stderr
 
 
-def test_python_api_tells_whom_to_trust(tmp_path: Path) -> None:
+def test_python_api_names_the_certificate_files(tmp_path: Path) -> None:
     chosen: dict[str, Any] = {"ephemeral": True, "port_base": free_block(1)}
     with at_home(tmp_path) as home, Cluster.up(1, tls=ClusterTls(own=True), **chosen) as cluster:
         tls, variables = cluster.tls, cluster.env()

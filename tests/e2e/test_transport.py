@@ -1,4 +1,4 @@
-"""The two ways between nodes, seen from outside: ZeroMQ and rings in shared memory."""
+"""The two transports between nodes, seen from outside: ZeroMQ and rings in shared memory."""
 
 from __future__ import annotations
 

@@ -53,7 +53,7 @@ class Evidence:
         self._touched: dict[int, set[bytes]] = defaultdict(set)
         self._spans = watch_spans(history.watches)
         for operation in history.operations:
-            self._sort(operation)
+            self._index_operation(operation)
         self._collect_shown(history)
         self.pending.sort(key=lambda each: each.start_ns)
 
@@ -104,11 +104,11 @@ class Evidence:
             for span in self._spans
         )
 
-    def _sort(self, operation: Operation) -> None:
+    def _index_operation(self, operation: Operation) -> None:
         request, response = operation.request, operation.response
         if operation.taken_ns is not None:
             if operation.taken_revision:
-                self._sort_write(operation, operation.taken_revision)
+                self._index_write(operation, operation.taken_revision)
         elif operation.outcome == "unknown" and isinstance(
             request, Put | DeleteRange | Txn | LeaseRevoke
         ):
@@ -120,11 +120,11 @@ class Evidence:
             self.read[response.revision].append(operation)
         elif isinstance(response, PutResponse | DeleteRangeResponse | TxnResponse | RangeResponse):
             if changes_anything(response):
-                self._sort_write(operation, response.revision)
+                self._index_write(operation, response.revision)
             else:
                 self.read[_revision_read(operation, response.revision)].append(operation)
 
-    def _sort_write(self, operation: Operation, revision: int) -> None:
+    def _index_write(self, operation: Operation, revision: int) -> None:
         other = self.written.setdefault(revision, operation)
         if other is not operation:
             text = (
@@ -137,7 +137,7 @@ class Evidence:
         for operation in history.operations:
             if operation.response is None:
                 continue
-            for kv, whole in _shown(operation.request, operation.response):
+            for kv, whole in _keys_in_response(operation.request, operation.response):
                 if whole:
                     self.shown_by_reads[kv.mod_revision].append((kv.key, kv))
                 self._touched[kv.mod_revision].add(kv.key)
@@ -154,7 +154,7 @@ def _revision_read(operation: Operation, revision: int) -> int:
     return asked if 0 < asked <= revision else revision
 
 
-def _shown(request: object, response: Response) -> Iterator[tuple[KeyValue, bool]]:
+def _keys_in_response(request: object, response: Response) -> Iterator[tuple[KeyValue, bool]]:
     """Yield the keys in a response, and whether it includes their values."""
     match response:
         case PutResponse() if response.prev_kv is not None:
@@ -167,6 +167,6 @@ def _shown(request: object, response: Response) -> Iterator[tuple[KeyValue, bool
         case TxnResponse() if isinstance(request, Txn):
             branch = request.success if response.succeeded else request.failure
             for asked, answer in zip(branch, response.responses, strict=False):
-                yield from _shown(asked, answer)
+                yield from _keys_in_response(asked, answer)
         case _:
             return

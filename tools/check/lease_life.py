@@ -72,7 +72,7 @@ def lease_lives(history: History) -> dict[int, LeaseLife]:
     for operation in history.operations:
         lease = _lease_of(operation)
         if lease and operation.outcome != "failed":
-            _note(lives.setdefault(lease, LeaseLife(lease, clocks)), operation)
+            _record_operation(lives.setdefault(lease, LeaseLife(lease, clocks)), operation)
     return lives
 
 
@@ -91,7 +91,7 @@ def _ttl_ns(operation: Operation) -> int:
     return response.ttl * SECOND_NS if isinstance(response, LeaseResponse) else 0
 
 
-def _note(life: LeaseLife, operation: Operation) -> None:
+def _record_operation(life: LeaseLife, operation: Operation) -> None:
     if isinstance(operation.request, LeaseRevoke):
         life.revokes.append(operation)
         return

@@ -128,7 +128,7 @@ class KeySearch:
         seen = {self._first}
         furthest = self._first
         # Generators, because most of the following configurations are never needed.
-        path = [self._followers(self._first)]
+        path = [self._successors(self._first)]
         if not self._required:
             return None
         while path:
@@ -143,19 +143,19 @@ class KeySearch:
                 if self.visited > self._configurations_max:
                     self.exhausted = True
                     return None
-                path.append(self._followers(following))
+                path.append(self._successors(following))
                 furthest = max(furthest, following, key=_progress)
-        return Stuck(furthest.state, tuple(self._required[i] for i in self._open(furthest)))
+        return Stuck(furthest.state, tuple(self._required[i] for i in self._candidates(furthest)))
 
-    def _followers(self, at: Configuration) -> Iterator[Configuration]:
+    def _successors(self, at: Configuration) -> Iterator[Configuration]:
         """Yield the next configurations, the most likely ones first."""
-        candidates = self._open(at)
+        candidates = self._candidates(at)
         for place in candidates:
             if self._looks[place] and at.state in _states(self._required[place], at.state):
-                yield Configuration(*_mark(at.low, at.done, place), at.taken, at.state)
+                yield Configuration(*_mark_done(at.low, at.done, place), at.taken, at.state)
                 return
         for place in sorted(candidates, key=self._likelihood):
-            low, done = _mark(at.low, at.done, place)
+            low, done = _mark_done(at.low, at.done, place)
             for state in _states(self._required[place], at.state):
                 yield Configuration(low, done, at.taken, state)
         limit = min(self._required[place].end_ns for place in candidates)
@@ -170,7 +170,7 @@ class KeySearch:
         call = self._required[place]
         return call.hint, call.end_ns
 
-    def _open(self, at: Configuration) -> list[int]:
+    def _candidates(self, at: Configuration) -> list[int]:
         """Return the indices of the required calls that may be next."""
         places: list[int] = []
         limit, place = _NEVER, at.low
@@ -186,7 +186,7 @@ def _progress(configuration: Configuration) -> int:
     return configuration.low + configuration.done.bit_count()
 
 
-def _mark(low: int, done: int, place: int) -> tuple[int, int]:
+def _mark_done(low: int, done: int, place: int) -> tuple[int, int]:
     done |= 1 << (place - low)
     while done & 1:
         done >>= 1
@@ -213,16 +213,16 @@ def partition(history: History) -> dict[bytes, list[Call]]:
             if put.lease:
                 earliest = attached[put.key].get(put.lease, _NEVER)
                 attached[put.key][put.lease] = min(earliest, operation.start_ns)
-        for key in _touched(operation.request, keys):
+        for key in _touched_keys(operation.request, keys):
             branches = project(operation, key)
             if branches:
                 calls[key].append(_call(operation, branches))
     for key, leases in attached.items():
-        calls[key] += _vanishings(leases, history.operations)
+        calls[key] += _lease_deletions(leases, history.operations)
     return calls
 
 
-def _vanishings(leases: dict[int, int], operations: Sequence[Operation]) -> Iterator[Call]:
+def _lease_deletions(leases: dict[int, int], operations: Sequence[Operation]) -> Iterator[Call]:
     for lease, since_ns in leases.items():
         yield Call(since_ns, _NEVER, ((Delete(lease),),), None)
     for operation in operations:
@@ -269,7 +269,7 @@ def _intervals(request: Request) -> Iterator[tuple[bytes, bytes]]:
                 yield from _intervals(step)
 
 
-def _touched(request: Request, keys: list[bytes]) -> set[bytes]:
+def _touched_keys(request: Request, keys: list[bytes]) -> set[bytes]:
     touched: set[bytes] = set()
     for lo, end in _intervals(request):
         if not end:

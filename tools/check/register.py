@@ -100,7 +100,7 @@ def follow(branch: Branch, state: State) -> tuple[State, ...]:
         elif isinstance(step, Observed):
             if not _matches(step, state):
                 return ()
-            state = _learn(step.kv, state)
+            state = _with_revisions(step.kv, state)
         elif isinstance(step, Presence):
             if (state is not None) != step.exists:
                 return ()
@@ -132,20 +132,20 @@ def _matches(step: Observed, state: State) -> bool:
     )
 
 
-def _learn(kv: KeyValue | None, state: State) -> State:
+def _with_revisions(kv: KeyValue | None, state: State) -> State:
     if kv is None or state is None:
         return state
     return state._replace(created=kv.create_revision, modified=kv.mod_revision)
 
 
 def _result_possible(step: Compared, state: State) -> bool:
-    truths = [_truths(compare, state) for compare in step.compares]
+    truths = [_possible_results(compare, state) for compare in step.compares]
     if step.holds:
         return all(True in truth for truth in truths)
     return any(False in truth for truth in truths)
 
 
-def _truths(compare: Compare, state: State) -> tuple[bool, ...]:
+def _possible_results(compare: Compare, state: State) -> tuple[bool, ...]:
     if state is None:
         return (compare_stored(compare, None),)
     tags = {"create": state.created, "mod": state.modified}
@@ -161,7 +161,7 @@ def project(operation: Operation, key: bytes) -> tuple[Branch, ...]:
     """Return the possible branches of an operation for a key; none = the key is not affected."""
     request, response = operation.request, operation.response
     if response is not None:
-        branch = tuple(_answered(request, response, key, response.revision))
+        branch = tuple(_answered_steps(request, response, key, response.revision))
         return (branch,) if branch else ()
     branches = _unanswered(request, key)
     if isinstance(request, Txn) and operation.taken_branch is not None:
@@ -178,7 +178,9 @@ def _has_effect(branch: Branch) -> bool:
     return any(isinstance(step, Write | Delete) for step in branch)
 
 
-def _answered(request: Request, response: Response, key: bytes, revision: int) -> Iterator[Step]:
+def _answered_steps(
+    request: Request, response: Response, key: bytes, revision: int
+) -> Iterator[Step]:
     match request, response:
         case Put(), PutResponse() if request.key == key:
             if request.prev_kv:
@@ -189,10 +191,10 @@ def _answered(request: Request, response: Response, key: bytes, revision: int) -
         case DeleteRange(), DeleteRangeResponse() if _touches(request, key):
             yield from _answered_delete(request, response, key)
         case Txn(), TxnResponse():
-            yield from _tests(request, key, response.succeeded)
+            yield from _compare_steps(request, key, response.succeeded)
             branch = request.success if response.succeeded else request.failure
             for asked, answer in zip(branch, response.responses, strict=False):
-                inner = _answered(asked, answer, key, revision)
+                inner = _answered_steps(asked, answer, key, revision)
                 # Nested compares see the state before the transaction, not that of their position.
                 yield from (step for step in inner if not _is_nested_test(asked, step))
 
@@ -228,7 +230,7 @@ def _answered_delete(
     yield Delete()
 
 
-def _tests(txn: Txn, key: bytes, succeeded: bool) -> Iterator[Step]:
+def _compare_steps(txn: Txn, key: bytes, succeeded: bool) -> Iterator[Step]:
     mine = tuple(each for each in txn.compare if each.key == key and not each.range_end)
     # If a transaction with several keys failed, it is not known which key was the reason.
     if mine and (succeeded or len(mine) == len(txn.compare)):
@@ -250,7 +252,7 @@ def _unanswered(request: Request, key: bytes) -> tuple[Branch, ...]:
 
 def _unanswered_txn(request: Txn, key: bytes, succeeded: bool) -> tuple[Branch, ...]:
     row = request.success if succeeded else request.failure
-    return tuple(_unanswered_steps(row, key, tuple(_tests(request, key, succeeded))))
+    return tuple(_unanswered_steps(row, key, tuple(_compare_steps(request, key, succeeded))))
 
 
 def _unanswered_steps(requests: tuple[Request, ...], key: bytes, tests: Branch) -> Iterator[Branch]:

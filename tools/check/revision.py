@@ -53,10 +53,10 @@ def check_revisions(history: History, *, steps_max: int = STEPS_MAX) -> Revision
     """Check a history by its revisions."""
     evidence = Evidence(history)
     findings = [
-        *_below_baseline(history),
+        *_check_baseline(history),
         *evidence.clashes,
-        *_real_time(history, evidence.sightings),
-        *_compaction(history),
+        *_check_real_time(history, evidence.sightings),
+        *_check_compactions(history),
     ]
     order = reconstruct(evidence, timely=True, watched=True, steps_max=steps_max)
     undecided = ""
@@ -67,10 +67,10 @@ def check_revisions(history: History, *, steps_max: int = STEPS_MAX) -> Revision
             undecided = f"no order of writes found in {order.steps} steps"
         case Timeline():
             return RevisionReport(judge(CHECK, findings), order)
-    return RevisionReport(judge(CHECK, findings, undecided), _relax(evidence, steps_max))
+    return RevisionReport(judge(CHECK, findings, undecided), _search_relaxed(evidence, steps_max))
 
 
-def _relax(evidence: Evidence, steps_max: int) -> Timeline | None:
+def _search_relaxed(evidence: Evidence, steps_max: int) -> Timeline | None:
     """Search without the promised times of leases first, then also without the watches."""
     for watched in (True, False):
         order = reconstruct(evidence, timely=False, watched=watched, steps_max=steps_max)
@@ -79,7 +79,7 @@ def _relax(evidence: Evidence, steps_max: int) -> Timeline | None:
     return None
 
 
-def _below_baseline(history: History) -> Iterator[Finding]:
+def _check_baseline(history: History) -> Iterator[Finding]:
     lowest = history.baseline.revision
     for operation in history.operations:
         if history.baseline.shared and may_be_old(operation.request):
@@ -89,7 +89,7 @@ def _below_baseline(history: History) -> Iterator[Finding]:
             yield Finding("revision below the first", text, (operation.id,))
 
 
-def _real_time(history: History, sightings: Sightings) -> Iterator[Finding]:
+def _check_real_time(history: History, sightings: Sightings) -> Iterator[Finding]:
     for operation in history.operations:
         response = operation.response
         before = sightings.highest_before(operation.start_ns)
@@ -108,7 +108,7 @@ def _real_time(history: History, sightings: Sightings) -> Iterator[Finding]:
         yield Finding("real-time order", text, tuple(ids))
 
 
-def _compaction(history: History) -> Iterator[Finding]:
+def _check_compactions(history: History) -> Iterator[Finding]:
     shared = history.baseline.shared
     asked = [
         each
@@ -119,7 +119,7 @@ def _compaction(history: History) -> Iterator[Finding]:
         match operation.request:
             case Range(revision=revision) if revision and operation.error == COMPACTED:
                 if not shared and not any(
-                    _target(each) > revision and not _begins_after(each, operation)
+                    _compacted_revision(each) > revision and not _begins_after(each, operation)
                     for each in asked
                 ):
                     text = f"no client had compacted it; {describe_operation(operation)}"
@@ -134,7 +134,7 @@ def _answered_late(
     operation: Operation, revision: int, asked: list[Operation], *, again: bool = False
 ) -> Iterator[Finding]:
     for compact in asked:
-        limit = _target(compact) + again
+        limit = _compacted_revision(compact) + again
         done = isinstance(compact.response, CompactResponse) and _begins_after(operation, compact)
         if done and revision < limit:
             text = f"{describe_operation(compact)}; then {describe_operation(operation)}"
@@ -142,7 +142,7 @@ def _answered_late(
             return
 
 
-def _target(operation: Operation) -> int:
+def _compacted_revision(operation: Operation) -> int:
     return operation.request.revision if isinstance(operation.request, Compact) else 0
 
 

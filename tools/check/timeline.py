@@ -157,17 +157,17 @@ class _Search:
         revision = self._space.revision + 1
         write = self._evidence.written.get(revision)
         if write is not None:
-            yield from self._known(write, revision)
+            yield from self._choices_for_known_write(write, revision)
             return
         explained = False
-        for moment in self._unknown(revision):
+        for moment in self._choices_without_known_write(revision):
             if self._evidence.fits(revision, moment.changes, watched=self._watched):
                 explained = True
                 yield moment
         if not explained:
             self._note_unexplained(revision)
 
-    def _known(self, write: Operation, revision: int) -> Iterator[Moment]:
+    def _choices_for_known_write(self, write: Operation, revision: int) -> Iterator[Moment]:
         if write.response is None:
             changes = self._changes_of(write, revision)
             if changes and self._evidence.fits(revision, changes, watched=self._watched):
@@ -176,14 +176,14 @@ class _Search:
                 self._note_unexplained(revision)
             return
         draft = Draft(self._space, revision)
-        expected = _expect(write, draft)
+        expected = _expected_response(write, draft)
         answered = _comparable(write)
         if expected == answered:
             yield Moment(revision, draft.changes(), write)
         else:
             self._note_mismatch(write, expected, revision)
 
-    def _unknown(self, revision: int) -> Iterator[Moment]:
+    def _choices_without_known_write(self, revision: int) -> Iterator[Moment]:
         if self._evidence.baseline.shared:
             yield Moment(revision, ())  # a write of another program, to other keys
         for operation in self._evidence.pending:
@@ -239,7 +239,7 @@ class _Search:
             if left:
                 self._note_left(read, left[0][0], revision)
             return not left
-        expected = _expect(read, Draft(self._space, revision + 1))
+        expected = _expected_response(read, Draft(self._space, revision + 1))
         if expected == _comparable(read):
             return True
         self._note_mismatch(read, expected, revision)
@@ -250,7 +250,7 @@ class _Search:
             raise InvariantViolated("a search that ends has met something")
         return self._furthest
 
-    def _note(self, revision: int, finding: Finding) -> None:
+    def _note_contradiction(self, revision: int, finding: Finding) -> None:
         if self._furthest is None or revision > self._furthest.revision:
             self._furthest = Contradiction(finding, revision)
 
@@ -259,13 +259,13 @@ class _Search:
         text = (
             f"at revision {revision} the right answer was {right}; {describe_operation(answered)}"
         )
-        maker = self._maker_of(answered)
+        maker = self._expected_writer(answered)
         if maker is not None:
             text += f"; the last change there: {describe_operation(maker)}"
         ids = (answered.id,) if maker is None else (answered.id, maker.id)
-        self._note(revision, Finding("state at revision", text, ids))
+        self._note_contradiction(revision, Finding("state at revision", text, ids))
 
-    def _maker_of(self, answered: Operation) -> Operation | None:
+    def _expected_writer(self, answered: Operation) -> Operation | None:
         """Return the write that the answer should have shown."""
         for moment in reversed(self._path):
             keys = {key for key, _ in moment.changes}
@@ -276,7 +276,7 @@ class _Search:
     def _note_left(self, revoke: Operation, key: bytes, revision: int) -> None:
         kv = describe_kv(self._space.at(key, revision))
         text = f"after {describe_operation(revoke)} its key was still there: {kv}"
-        self._note(revision, Finding("revoke removes keys", text, (revoke.id,)))
+        self._note_contradiction(revision, Finding("revoke removes keys", text, (revoke.id,)))
 
     def _note_unexplained(self, revision: int) -> None:
         first = self._evidence.sightings.earliest_of(revision)
@@ -289,7 +289,7 @@ class _Search:
         ids = tuple(each.id for each in unused[:_PENDING_SHOWN_MAX])
         if first is not None and isinstance(first.source, Operation):
             ids = (first.source.id, *ids)
-        self._note(revision, Finding("explained revision", text, ids))
+        self._note_contradiction(revision, Finding("explained revision", text, ids))
 
 
 def _requested_keys(operation: Operation, space: Keyspace) -> set[bytes]:
@@ -302,7 +302,7 @@ def _requested_keys(operation: Operation, space: Keyspace) -> set[bytes]:
             return set()
 
 
-def _expect(operation: Operation, draft: Draft) -> Response | None:
+def _expected_response(operation: Operation, draft: Draft) -> Response | None:
     match operation.request:
         case Put() | Range() | DeleteRange() | Txn() as request:
             try:

@@ -47,12 +47,16 @@ def check_watches(history: History, timeline: Timeline | None) -> Verdict:
         for each in orphans(history.watches)
     ]
     for span in spans:
-        findings += [*_shape(span), *_marks(span), *_cancellation(span, history)]
-    findings += _resumption(spans)
+        findings += [
+            *_check_order(span),
+            *_check_progress(span),
+            *_check_cancellation(span, history),
+        ]
+    findings += _check_resumption(spans)
     if timeline is None:
         return judge(CHECK, findings, "the order of writes is not known" if spans else "")
     for span in spans:
-        findings += _reliability(span, timeline, history)
+        findings += _check_completeness(span, timeline, history)
     return judge(CHECK, findings)
 
 
@@ -65,7 +69,7 @@ def _finding(span: WatchSpan, rule: str, text: str, *moments: Moment | None) -> 
     return Finding(rule, f"{subject} from revision {span.start}: {text}", ids)
 
 
-def _shape(span: WatchSpan) -> Iterator[Finding]:
+def _check_order(span: WatchSpan) -> Iterator[Finding]:
     """Check the order of the events of one watch."""
     seen: set[tuple[bytes, int]] = set()
     last, canceled = 0, False
@@ -79,14 +83,14 @@ def _shape(span: WatchSpan) -> Iterator[Finding]:
         if first == last:
             yield _finding(span, "atomic", f"revision {last} came in two responses")
         for event in record.events:
-            yield from _event_shape(span, event, last, seen)
+            yield from _check_events(span, event, last, seen)
             last = max(last, event.kv.mod_revision)
         if record.revision < last:
             text = f"header revision {record.revision} below its event of revision {last}"
             yield _finding(span, "ordered", text)
 
 
-def _event_shape(
+def _check_events(
     span: WatchSpan, event: Event, last: int, seen: set[tuple[bytes, int]]
 ) -> Iterator[Finding]:
     revision = event.kv.mod_revision
@@ -101,7 +105,7 @@ def _event_shape(
     seen.add((event.kv.key, revision))
 
 
-def _marks(span: WatchSpan) -> Iterator[Finding]:
+def _check_progress(span: WatchSpan) -> Iterator[Finding]:
     delivered = marked = 0
     for record in span.records:
         if not isinstance(record, WatchResponse):
@@ -118,7 +122,7 @@ def _marks(span: WatchSpan) -> Iterator[Finding]:
         delivered = max([delivered, *revisions])
 
 
-def _cancellation(span: WatchSpan, history: History) -> Iterator[Finding]:
+def _check_cancellation(span: WatchSpan, history: History) -> Iterator[Finding]:
     for record in span.records:
         if not isinstance(record, WatchCanceled) or not record.compact_revision:
             continue
@@ -137,7 +141,7 @@ def _cancellation(span: WatchSpan, history: History) -> Iterator[Finding]:
             yield _finding(span, "compacted", text)
 
 
-def _resumption(spans: list[WatchSpan]) -> Iterator[Finding]:
+def _check_resumption(spans: list[WatchSpan]) -> Iterator[Finding]:
     subscriptions: dict[str, list[WatchSpan]] = defaultdict(list)
     for span in sorted(spans, key=lambda each: each.created.at_ns):
         subscriptions[span.created.subscription].append(span)
@@ -149,7 +153,7 @@ def _resumption(spans: list[WatchSpan]) -> Iterator[Finding]:
                 yield _finding(later, "resumable", text)
 
 
-def _reliability(span: WatchSpan, timeline: Timeline, history: History) -> Iterator[Finding]:
+def _check_completeness(span: WatchSpan, timeline: Timeline, history: History) -> Iterator[Finding]:
     shown: dict[int, list[Event]] = defaultdict(list)
     for event in span.events():
         shown[event.kv.mod_revision].append(event)

@@ -45,13 +45,13 @@ class WatchSpan:
 
         Read it only after all records were added.
         """
-        return max([self.start - 1, *map(_reach, self.records)])
+        return max([self.start - 1, *map(_last_revision_of, self.records)])
 
     @property
     def delivered(self) -> int:
         """The last revision that the client knows to be complete, from events and notifications."""
         responses = (each for each in self.records if isinstance(each, WatchResponse))
-        return max([self.start - 1, *map(_reach, responses)])
+        return max([self.start - 1, *map(_last_revision_of, responses)])
 
     @property
     def compacted(self) -> int:
@@ -79,7 +79,7 @@ class WatchSpan:
         return in_interval(key, self.created.key, self.created.range_end)
 
 
-def _reach(record: Later) -> int:
+def _last_revision_of(record: Later) -> int:
     match record:
         case WatchResponse():
             if record.events:

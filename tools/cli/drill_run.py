@@ -63,7 +63,7 @@ def find_drill(session: Session, name: str, *, found: bool = False) -> Drill:
 
 
 def find_runnable(session: Session, name: str, *, found: bool = False) -> Drill:
-    """The same as `find_drill`, for a drill that will run: a file in Python is executed.
+    """Find a drill that will run. Unlike `find_drill`, it executes a file in Python.
 
     Raises:
         BadDrill: there is no such drill, or its file is wrong.

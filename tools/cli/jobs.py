@@ -1,4 +1,5 @@
-"""Runs commands in place of this process: with its terminal, signals and orphans.
+"""Runs the command of `conclave run` as if the shell had started it: with the terminal, its signals
+and job control.
 
 A terminal sends Ctrl-C only to its foreground process group, and stops other programs that read
 from it. Programs such as `timeout` leave their group unless they lead it. So a command gets the

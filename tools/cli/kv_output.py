@@ -42,7 +42,7 @@ def answer_bytes(
         return json_line(document(answer))
     if form == "protobuf":
         return answer.SerializeToString()
-    return lines([*_header(answer.header, in_hex), *_facts(answer, in_hex)])
+    return lines([*_header(answer.header, in_hex), *_field_lines(answer, in_hex)])
 
 
 def watch_bytes(answer: WatchResponse, form: str, in_hex: bool = False) -> bytes:
@@ -116,7 +116,7 @@ def _header(header: ResponseHeader, in_hex: bool) -> list[str]:
     ]
 
 
-def _facts(answer: Any, in_hex: bool) -> list[str]:
+def _field_lines(answer: Any, in_hex: bool) -> list[str]:
     match answer.DESCRIPTOR.name:
         case "RangeResponse":
             pairs = [line for pair in answer.kvs for line in _pair(pair, in_hex)]

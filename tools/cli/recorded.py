@@ -1,4 +1,4 @@
-"""Files in which clusters record logs and events. They can be read while the cluster is stopped."""
+"""Reads the logs and events of a cluster from its files, also while it is stopped."""
 
 from __future__ import annotations
 

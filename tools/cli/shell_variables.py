@@ -72,16 +72,20 @@ class VariablesCommand(Command):
         **extra: Any,
     ) -> click.Context:
         """Parse the arguments."""
-        with self._leading_nowhere(session_of(parent), args):
+        with self._print_invalid_values_on_failure(session_of(parent), args):
             return super().make_context(info_name, list(args), parent, **extra)
 
     def invoke(self, ctx: click.Context) -> Any:
         """Run the command."""
-        with self._leading_nowhere(ctx.ensure_object(Session), [ctx.params["shell"]]):
+        with self._print_invalid_values_on_failure(
+            ctx.ensure_object(Session), [ctx.params["shell"]]
+        ):
             return super().invoke(ctx)
 
     @contextmanager
-    def _leading_nowhere(self, session: Session, words: Sequence[str]) -> Iterator[None]:
+    def _print_invalid_values_on_failure(
+        self, session: Session, words: Sequence[str]
+    ) -> Iterator[None]:
         try:
             yield
         except click.exceptions.Exit:  # --help

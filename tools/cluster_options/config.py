@@ -8,7 +8,7 @@ from typing import Any, get_args
 
 import click
 
-from conclave.cluster.client.launch import located
+from conclave.cluster.client.launch import with_absolute_directory
 from conclave.cluster.directories.known_clusters import describe
 from conclave.cluster.model.errors import BadRequest
 from conclave.cluster.model.state import RestartPolicy
@@ -168,7 +168,7 @@ def cluster_config(
     chosen = {key: value for key, value in given.items() if value is not None}
     chosen |= chosen_settings(options)
     place = {key: chosen[key] for key in ("directory", "ephemeral") if key in chosen}
-    config = located(ClusterConfig(name=name, **place))
+    config = with_absolute_directory(ClusterConfig(name=name, **place))
     stored = stored_config(config)
     engine = options["engine"] or (stored.engine if stored is not None else DEFAULT_ENGINE)
     if stored is None or stored.engine != engine:

@@ -126,7 +126,7 @@ def _digest_of(snapshot: Path) -> str:
 
 def _check_one_machine(settings: Settings) -> None:
     """Refuse to join members that run on another machine, because their clocks differ."""
-    others = _others(settings) if settings.name in settings.members else []
+    others = _peer_addresses(settings) if settings.name in settings.members else []
     if any(each.machine not in ("", machine_id()) for each in _introductions(others)):
         raise Refused(
             "a member of --initial-cluster runs on another machine",
@@ -163,7 +163,7 @@ def _new_identity(settings: Settings) -> ClusterIdentity:
     identity = new_cluster(
         members, settings.token, name, settings.peer_urls, settings.peers_on_network
     )
-    for introduction in _introductions(_others(settings)):
+    for introduction in _introductions(_peer_addresses(settings)):
         check_new(identity, introduction)
     if settings.announces_chosen_port and len(identity.members) == 1:
         # The ID is still computed from the flags, so that it equals etcd's.
@@ -182,7 +182,7 @@ def _join(settings: Settings) -> ClusterIdentity:
             "the given URLs",
             "start the members that --initial-cluster names; etcdctl member list shows where",
         )
-        for introduction in _introductions(_others(settings)):
+        for introduction in _introductions(_peer_addresses(settings)):
             try:
                 return joined_cluster(
                     settings.members, settings.name, introduction, settings.peers_on_network
@@ -194,7 +194,7 @@ def _join(settings: Settings) -> ClusterIdentity:
         time.sleep(PAUSE_SECONDS)
 
 
-def _others(settings: Settings) -> list[str]:
+def _peer_addresses(settings: Settings) -> list[str]:
     """Return the addresses of the other members of the list that can be reached."""
     own = urls_key(texts(settings.members[settings.name]))
     lists = [texts(urls) for urls in settings.members.values() if urls_key(texts(urls)) != own]

@@ -301,7 +301,7 @@ def read_number(text: str) -> int:
     return int(text, 8 if match["octal"] else 0)
 
 
-def read_span(text: str) -> float:
+def read_duration(text: str) -> float:
     """Parse a duration in Go's notation, and return seconds."""
     try:
         return go_duration(text)
@@ -337,7 +337,7 @@ READERS: Mapping[Kind, Callable[[str], Value]] = {
     Kind.SWITCH: read_switch,
     Kind.COUNT: read_count,
     Kind.NUMBER: read_number,
-    Kind.SPAN: read_span,
+    Kind.SPAN: read_duration,
     Kind.URLS: read_urls,
     Kind.STATE: read_state,
     Kind.GATES: read_gates,

@@ -58,7 +58,7 @@ class Journal:
             return
         line = self._line(stamp(self._clock()), level, message, facts or {}).encode()
         for descriptor in self._descriptors:
-            if not _written(descriptor, line):
+            if not _try_write(descriptor, line):
                 self.dropped += 1
 
     def report(self, event: str, **facts: object) -> None:
@@ -107,7 +107,7 @@ def open_targets(outputs: Sequence[str]) -> list[int]:
     ]
 
 
-def _written(descriptor: int, line: bytes) -> bool:
+def _try_write(descriptor: int, line: bytes) -> bool:
     """Write a line if the target takes it at once; return whether it did.
 
     Other processes share the descriptor, so it stays in blocking mode. A pipe that is ready for

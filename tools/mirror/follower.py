@@ -95,7 +95,7 @@ class Mirror:
         self._progress = Progress("start", 0)
         self._expected: bytes | None = None
         """The value of the checkpoint in the destination."""
-        self._at = Checkpoint(0, names.prefix, "copy", 0)
+        self._checkpoint = Checkpoint(0, names.prefix, "copy", 0)
         self._failing_since = 0.0
         """Since when all attempts have failed; 0 = the last one succeeded."""
 
@@ -106,26 +106,28 @@ class Mirror:
             Compacted: the next revision was compacted. CheckpointConflict: there is another mirror.
             SameKeys, WatchEnded. ClientError: an endpoint could not be reached for too long.
         """
-        self._at = self._begin()
+        self._checkpoint = self._load_checkpoint()
         while True:
             try:
-                if self._at.phase == "copy":
+                if self._checkpoint.phase == "copy":
                     self._copy()
                 self._follow()
             except Compacted:
                 if self._options.on_compaction == "error":
                     raise
-                self._at = replace(self._at, phase="copy", revision=0, key=b"", part=0)
+                self._checkpoint = replace(
+                    self._checkpoint, phase="copy", revision=0, key=b"", part=0
+                )
             except ClientError as error:
                 self._wait(error)
 
-    def _begin(self) -> Checkpoint:
+    def _load_checkpoint(self) -> Checkpoint:
         look = rpc.RangeRequest(key=self._names.checkpoint)
         there = self._repeat_until_answered(lambda: self._source.range(look)).header
         source = int(there.cluster_id)
         response = self._repeat_until_answered(lambda: self._dest.range(look))
         if int(response.header.cluster_id) == source:
-            self._refuse_itself()
+            self._refuse_overlap()
         if response.kvs:
             self._expected = bytes(response.kvs[0].value)
         prefix = self._names.prefix
@@ -137,8 +139,8 @@ class Mirror:
             return Checkpoint(source, prefix, "copy", 0)
         if (at.source, at.prefix) != (source, prefix):
             raise CheckpointConflict(
-                f"the checkpoint belongs to {named(at.prefix)} of cluster {at.source:x}, "
-                f"not to {named(prefix)} of cluster {source:x}"
+                f"the checkpoint belongs to {describe_prefix(at.prefix)} of cluster {at.source:x}, "
+                f"not to {describe_prefix(prefix)} of cluster {source:x}"
             )
         if at.revision > there.revision:
             raise CheckpointConflict(
@@ -147,20 +149,21 @@ class Mirror:
             )
         return at
 
-    def _refuse_itself(self) -> None:
+    def _refuse_overlap(self) -> None:
         one, other = self._names.prefix, self._names.dest_prefix
         if one.startswith(other) or other.startswith(one):
-            raise SameKeys(
-                f"source and destination share keys: {named(one)} and {named(other)} of one cluster"
-            )
+            prefixes = f"{describe_prefix(one)} and {describe_prefix(other)}"
+            raise SameKeys(f"source and destination share keys: {prefixes} of one cluster")
 
     # Copy.
 
     def _copy(self) -> None:
         limit = PAGE_KEYS
-        while self._at.phase == "copy":
-            page = self._page(self._at, limit)
-            at = replace(self._at, revision=self._at.revision or int(page.header.revision))
+        while self._checkpoint.phase == "copy":
+            page = self._page(self._checkpoint, limit)
+            at = replace(
+                self._checkpoint, revision=self._checkpoint.revision or int(page.header.revision)
+            )
             last = bytes(page.kvs[-1].key) if page.more else b""
             window = self._names.dest_window(at.key, last)
             changes, extras = difference(
@@ -171,7 +174,7 @@ class Mirror:
             )
             self._progress.extras += extras
             for step in copy_steps(changes, at, last, self._options.operations_max):
-                self._make(step)
+                self._execute_step(step)
             self._report_progress()
             limit = next_limit(page)
 
@@ -201,7 +204,7 @@ class Mirror:
 
     def _follow(self) -> None:
         key = self._names.prefix or b"\0"
-        first = self._at.revision + 1
+        first = self._checkpoint.revision + 1
         request = rpc.WatchCreateRequest(
             key=key,
             range_end=prefix_end(self._names.prefix),
@@ -213,7 +216,7 @@ class Mirror:
         for answer in self._source.watch(request):
             if answer.canceled:
                 if answer.compact_revision:
-                    raise Compacted(self._at.revision + 1, int(answer.compact_revision))
+                    raise Compacted(self._checkpoint.revision + 1, int(answer.compact_revision))
                 raise WatchEnded(answer.cancel_reason or "the source ended the watch")
             self._failing_since = 0.0
             if answer.created:
@@ -221,23 +224,25 @@ class Mirror:
                 continue
             events += answer.events
             if not answer.fragment:
-                self._take(events, int(answer.header.revision))
+                self._apply_events(events, int(answer.header.revision))
                 events = []
 
-    def _take(self, events: list[kv_pb2.Event], revision: int) -> None:
+    def _apply_events(self, events: list[kv_pb2.Event], revision: int) -> None:
         """Apply the events of whole revisions. Only a response without events proves that there
         were no other events up to its revision. While a watch catches up, responses with events
         already have the current revision in their header."""
         upto = int(events[-1].kv.mod_revision) if events else revision
-        steps = follow_steps(self._names, events, self._at, upto, self._options.operations_max)
+        steps = follow_steps(
+            self._names, events, self._checkpoint, upto, self._options.operations_max
+        )
         for step in steps:
-            self._make(step)
+            self._execute_step(step)
         if steps:
             self._report_progress()
 
     # Transactions.
 
-    def _make(self, step: Step) -> None:
+    def _execute_step(self, step: Step) -> None:
         """Execute one transaction exactly once, even if answers are lost."""
         request = transaction(self._names, step, self._expected)
         value = step.checkpoint.encode()
@@ -256,14 +261,17 @@ class Mirror:
                 raise CheckpointConflict(
                     "another process moved the checkpoint: is there another mirror?"
                 )
-        self._expected, self._at = value, step.checkpoint
+        self._expected, self._checkpoint = value, step.checkpoint
         self._progress.transactions += 1
         gone = sum(change.value is None for change in step.changes)
         self._progress.deletes += gone
         self._progress.puts += len(step.changes) - gone
 
     def _report_progress(self) -> None:
-        self._progress.phase, self._progress.revision = self._at.phase, self._at.revision
+        self._progress.phase, self._progress.revision = (
+            self._checkpoint.phase,
+            self._checkpoint.revision,
+        )
         self._on_progress(self._progress)
 
     def _repeat_until_answered(self, call: Callable[[], Answer]) -> Answer:
@@ -285,19 +293,19 @@ class Mirror:
         """
         now = time.monotonic()
         self._failing_since = self._failing_since or now
-        if not passing(error) or now - self._failing_since > self._options.patience_s:
+        if not is_transient(error) or now - self._failing_since > self._options.patience_s:
             raise error
         time.sleep(PAUSE_S)
 
 
-def passing(error: ClientError) -> bool:
+def is_transient(error: ClientError) -> bool:
     """Return whether the same call may succeed a moment later."""
     if isinstance(error, CallFailed):
         return error.status in PASSING or "too many requests" in error.text
     return isinstance(error, Unreachable)
 
 
-def named(prefix: bytes) -> str:
+def describe_prefix(prefix: bytes) -> str:
     """The keys with a prefix, for messages."""
     return f"prefix {prefix.decode(errors='backslashreplace')!r}" if prefix else "all keys"
 

@@ -251,7 +251,7 @@ class Top(App[None]):
 
         def proceed(agreed: bool | None) -> None:
             if agreed:
-                self._do(text, call)
+                self._run_action(text, call)
 
         if action in HARMFUL:
             self.push_screen(Question(text), proceed)
@@ -273,16 +273,16 @@ class Top(App[None]):
         return f"{sender}:{links.ordered_columns[column].label}"
 
     @work(thread=True)
-    def _do(self, text: str, call: Callable[[], Any]) -> None:
+    def _run_action(self, text: str, call: Callable[[], Any]) -> None:
         try:
             answer = call()
         except ClusterError as error:
-            self._say(f"{text}: {error.message}", "error")
+            self._show_notification(f"{text}: {error.message}", "error")
             return
         failed = "; ".join(answer.get("failed", {}).values())
-        self._say(f"{text}: {failed or 'done'}", "error" if failed else "information")
+        self._show_notification(f"{text}: {failed or 'done'}", "error" if failed else "information")
 
-    def _say(self, text: str, severity: SeverityLevel) -> None:
+    def _show_notification(self, text: str, severity: SeverityLevel) -> None:
         """Show a notification, whose text may come from the supervisor."""
         self.call_from_thread(self.notify, printable(text), severity=severity, markup=False)
 

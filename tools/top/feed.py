@@ -44,7 +44,7 @@ class Feed:
     ) -> None:
         self._client = client
         self._refresh_ms = refresh_ms
-        self._tell = tell
+        self._on_news = tell
         self._going = going
         self._seq = 0
         self._samples: list[Sample] = []
@@ -59,14 +59,14 @@ class Feed:
             except (ClusterError, OSError) as error:
                 away = str(error)
             if self._going():
-                self._tell(News(away=away))
+                self._on_news(News(away=away))
                 time.sleep(RETRY_S)
 
     def _follow(self) -> None:
         if not self._seq:
             before = tuple(self._client.events())[-EVENTS_BEFORE:]
             self._seq = before[-1]["seq"] if before else 0
-            self._tell(News(events=before))
+            self._on_news(News(events=before))
         # `going` is only checked after a message, so messages have to come often.
         status_ms = min(self._refresh_ms, WAKE_MS)
         stream = self._client.events(since=self._seq, follow=True, status_ms=status_ms)
@@ -78,10 +78,10 @@ class Feed:
                 if time.monotonic() < due_s:
                     continue
                 due_s = time.monotonic() + (self._refresh_ms - status_ms) / 1e3
-                self._tell(News(status=event["status"], samples=self._trend(event["status"])))
+                self._on_news(News(status=event["status"], samples=self._trend(event["status"])))
             else:
                 self._seq = event["seq"]
-                self._tell(News(events=(event,)))
+                self._on_news(News(events=(event,)))
 
     def _trend(self, status: StatusDocument) -> list[Sample]:
         """The samples of the last two minutes, updated once a second."""

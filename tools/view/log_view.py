@@ -105,12 +105,12 @@ class Tail:
         self._node = node
         self._path = path
         self._rest = b""
-        self._inode, size = self._look()
+        self._inode, size = self._inode_and_size()
         self._offset = size if from_end else 0
 
     def poll(self) -> list[LogLine]:
         """The new lines; empty if there are none, or no file."""
-        inode, size = self._look()
+        inode, size = self._inode_and_size()
         if inode != self._inode or size < self._offset:
             self._inode, self._offset, self._rest = inode, 0, b""
         if size <= self._offset:
@@ -127,7 +127,7 @@ class Tail:
             ]
         return list(dated(self._node, lines, now))
 
-    def _look(self) -> tuple[int, int]:
+    def _inode_and_size(self) -> tuple[int, int]:
         try:
             found = os.stat(self._path)
         except FileNotFoundError:

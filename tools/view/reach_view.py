@@ -1,4 +1,5 @@
-"""Says in one line which clients outside of this machine's programs reach a cluster."""
+"""The line of `up` and `status` that says which clients in containers or on other machines can
+reach a cluster."""
 
 from __future__ import annotations
 
@@ -20,7 +21,7 @@ OPEN_TO: Mapping[OpenTo, str] = {
 
 
 def reach_lines(status: StatusDocument) -> list[str]:
-    """One line, or none for a cluster that only this machine's programs reach."""
+    """One line; none if only programs of this machine can connect."""
     reach = status.get("reach")
     if not reach:
         return []

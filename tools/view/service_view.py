@@ -35,7 +35,7 @@ def service_lines(
     faults: Mapping[str, Sequence[str]] = NO_FAULTS,
     titles: Sequence[str] = TITLES,
 ) -> list[str]:
-    """A table, and the reason of each end that nothing ordered.
+    """A table of the services, and the reason of each unexpected exit.
 
     Args:
         faults: by service. The column appears while there are any.

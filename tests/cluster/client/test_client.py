@@ -92,7 +92,7 @@ def test_snapshot_of_an_earlier_version_has_no_services(monkeypatch: pytest.Monk
     assert event["status"]["services"] == []
 
 
-def test_command_that_an_earlier_version_lacks_names_the_way_out(
+def test_command_that_an_earlier_version_lacks_is_refused_with_a_hint(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     def refuse(*_: Any, **__: Any) -> dict[str, Any]:

@@ -40,7 +40,7 @@ def running(clusters: None, tmp_path_factory: pytest.TempPathFactory) -> Iterato
 
 @pytest.fixture(autouse=True)
 def home_of_its_own(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A cluster that has its data elsewhere notes that in the user's own folder."""
+    """A private home directory, because a cluster with `--data` records its location there."""
     monkeypatch.setenv("XDG_DATA_HOME", str(tmp_path / "home"))
 
 
@@ -63,7 +63,7 @@ def test_launch_of_a_running_cluster_is_already_up(daemon: Daemon) -> None:
     assert progress["status"]["supervisor"]["pid"] == daemon.process.pid
 
 
-def test_launch_of_a_running_cluster_without_quorum_helps_it_up(daemon: Daemon) -> None:
+def test_launch_of_a_running_cluster_without_quorum_starts_its_nodes(daemon: Daemon) -> None:
     daemon.client.kill(["majority"])
 
     [progress] = launch(daemon.config)
@@ -93,10 +93,10 @@ def test_launch_on_a_held_directory_is_refused_and_leaves_nothing(daemon: Daemon
     assert daemon.client.status()["state"] == "READY"
 
 
-def test_launch_beside_a_supervisor_that_leaves_starts_anew(
+def test_launch_during_a_shutdown_starts_a_new_supervisor(
     daemon: Daemon, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """It holds its directories to the last moment, when its socket is gone already."""
+    """The old one holds its directories until it exits, after its socket is gone."""
     monkeypatch.setenv("TMPDIR", str(tmp_path))
     config = ClusterConfig(name="next", nodes=1, ephemeral=True)
     paths = paths_of(config)
@@ -140,7 +140,7 @@ def test_launch_out_of_time_is_undone(
     assert not list((tmp_path / f"conclave-{os.getuid()}-ephemeral").glob("hasty*"))
 
 
-def test_launch_into_a_place_that_cannot_be_written_is_told(daemon: Daemon, tmp_path: Path) -> None:
+def test_launch_into_an_unwritable_directory_is_explained(daemon: Daemon, tmp_path: Path) -> None:
     (tmp_path / "file").write_text("")
 
     with pytest.raises(StartFailed, match="cannot use"):
@@ -148,7 +148,7 @@ def test_launch_into_a_place_that_cannot_be_written_is_told(daemon: Daemon, tmp_
 
 
 @pytest.mark.e2e
-def test_launch_with_an_unusable_runtime_directory_is_told(
+def test_launch_with_an_unusable_runtime_directory_is_explained(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("XDG_DATA_HOME", str(tmp_path))
@@ -159,7 +159,7 @@ def test_launch_with_an_unusable_runtime_directory_is_told(
     assert known_clusters() == []
 
 
-def test_occupation_is_not_refused_by_a_look_at_its_locks(
+def test_checking_the_locks_does_not_make_a_launch_fail(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     paths = ClusterPaths(tmp_path / "data", tmp_path / "run" / "other")
@@ -174,8 +174,11 @@ def test_occupation_is_not_refused_by_a_look_at_its_locks(
     directories.leave(wipe=True)
 
 
-def test_members_meet_in_the_runtime_directory_where_data_takes_no_sockets(tmp_path: Path) -> None:
-    """As some file systems that are shared with a host; a file in the way is as good."""
+def test_sockets_move_to_the_runtime_directory_if_the_data_directory_takes_none(
+    tmp_path: Path,
+) -> None:
+    """Some file systems that are shared with a host take none. A file in the way has the same
+    effect."""
     paths = ClusterPaths(tmp_path / "data", tmp_path / "run" / "other")
     paths.data.mkdir()
     paths.sockets.write_text("")
@@ -211,7 +214,7 @@ def test_remove_of_a_running_cluster_is_refused(daemon: Daemon) -> None:
         remove("default")
 
 
-def test_remove_of_an_absent_cluster_is_nothing(daemon: Daemon) -> None:
+def test_remove_of_an_absent_cluster_does_nothing(daemon: Daemon) -> None:
     assert remove("absent") is False
 
 

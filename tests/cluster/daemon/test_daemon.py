@@ -1,4 +1,4 @@
-"""A real supervisor over tiny real nodes, and what happens when any of them is killed."""
+"""A real supervisor with minimal node processes: commands, restarts, and kills of each process."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def running(clusters: None, tmp_path_factory: pytest.TempPathFactory) -> Iterato
 
 @pytest.fixture
 def daemon(running: Daemon) -> Daemon:
-    """A whole cluster of three, as the test before left it and then repaired."""
+    """The shared cluster of three nodes, repaired after the previous test."""
     return running.repair()
 
 
@@ -53,7 +53,7 @@ def orders(directory: Path, node: str, text: str) -> None:
 # Coming up.
 
 
-def test_up_tells_its_phases(daemon: Daemon) -> None:
+def test_up_reports_its_phases(daemon: Daemon) -> None:
     assert daemon.phases[0] == "zygote"
     assert daemon.phases[1:4] == ["node", "node", "node"]
     assert daemon.phases[4:] == ["nodes", "leader", "write", "ready"]
@@ -170,7 +170,7 @@ def test_second_supervisor_of_the_name_is_refused(daemon: Daemon, tmp_path: Path
 
 
 def test_shared_memory_has_no_names(daemon: Daemon) -> None:
-    """What has no name cannot be left behind, whoever dies in whatever order."""
+    """Memory without a name cannot be left behind, in whatever order the processes die."""
     assert daemon.named_memory() == []
     assert any("memfd:conclave-n1-page" in link for link in open_files(daemon.process.pid))
 
@@ -221,7 +221,7 @@ def test_node_killed_from_outside_is_unexpected(daemon: Daemon) -> None:
     assert row["applied"] == 7, "the page keeps a dead node's last figures"
 
 
-def test_node_killed_keeps_its_port_closed_to_strangers(daemon: Daemon) -> None:
+def test_port_of_a_killed_node_stays_reserved(daemon: Daemon) -> None:
     daemon.client.kill(["n2"])
     host, _, port = daemon.node("n2")["client"].partition(":")
 
@@ -240,8 +240,8 @@ def test_node_killed_restarts_after_the_time_it_was_given(daemon: Daemon) -> Non
     assert daemon.node("n2")["exit"] is None
 
 
-def test_file_that_cannot_be_written_is_told(daemon: Daemon) -> None:
-    """As on a full disk. The answer never came, and the supervisor ended later."""
+def test_unwritable_file_fails_the_command(daemon: Daemon) -> None:
+    """As on a full disk. The command must get an answer."""
     obstacle = daemon.paths.ports.with_suffix(".new")
     obstacle.mkdir()
     try:
@@ -254,7 +254,7 @@ def test_file_that_cannot_be_written_is_told(daemon: Daemon) -> None:
 
 
 def test_restart_after_a_signal_that_ends_nothing_is_refused(daemon: Daemon) -> None:
-    """It stood by, and started the node again after a death that came much later."""
+    """Otherwise the pending restart would follow an unrelated exit much later."""
     with pytest.raises(BadRequest, match="SIGWINCH does not end a process"):
         daemon.client.kill(["n2"], signal="SIGWINCH", restart_after_ms=1)
 
@@ -272,7 +272,7 @@ def test_node_policy_on_failure_starts_it_again(tmp_path: Path) -> None:
 
 @pytest.mark.e2e
 def test_node_policy_starts_a_paused_one_again(tmp_path: Path) -> None:
-    """The resume that was to come is no restart that was to come."""
+    """A pending resume must not count as a pending restart."""
     with Daemon(tmp_path, restart_policy="on-failure") as daemon:
         daemon.client.pause(["n2"], for_ms=60_000)
         os.kill(daemon.node("n2")["pid"], signal.SIGKILL)
@@ -315,7 +315,7 @@ def test_majority_lost_and_regained_are_events(daemon: Daemon) -> None:
     assert len(daemon.events("quorum.regained")) == 1
 
 
-def test_zygote_killed_is_replaced_and_takes_no_node_along(daemon: Daemon) -> None:
+def test_killed_zygote_is_replaced_and_the_nodes_survive(daemon: Daemon) -> None:
     zygote = daemon.client.status()["supervisor"]["zygote_pid"]
     pids = [node["pid"] for node in daemon.client.status()["nodes"]]
     assert zygote is not None
@@ -348,7 +348,7 @@ def test_supervisor_killed_leaves_nothing(tmp_path: Path) -> None:
 
 
 @pytest.mark.e2e
-def test_supervisor_sweeps_what_dead_ones_left(tmp_path: Path) -> None:
+def test_supervisor_deletes_the_directories_of_dead_supervisors(tmp_path: Path) -> None:
     with Daemon(tmp_path / "one", name="one", nodes=1) as dead:
         dead.process.kill()
         dead.process.wait()
@@ -419,7 +419,7 @@ def test_stop_stubborn_node_is_killed_after_the_time_out(tmp_path: Path) -> None
         assert (row["state"], row["exit"]["signal"]) == ("stopped", "SIGKILL")
 
 
-def test_stop_paused_node_hears_it(daemon: Daemon) -> None:
+def test_stop_reaches_a_paused_node(daemon: Daemon) -> None:
     daemon.client.pause(["n2"])
     daemon.client.stop(["n2"])
 
@@ -524,7 +524,7 @@ def test_start_waits_for_a_node_that_another_command_has_started(daemon: Daemon)
     assert daemon.node("n2")["state"] == "running"
 
 
-def test_start_of_a_quarantined_node_names_the_way_back(daemon: Daemon) -> None:
+def test_start_of_a_quarantined_node_names_the_repair(daemon: Daemon) -> None:
     daemon.client.stop(["n3"])
     orders(daemon.paths.data, "n3", "refuse")
 
@@ -636,7 +636,7 @@ def test_pause_of_a_dead_node_changes_nothing(daemon: Daemon) -> None:
     assert daemon.client.pause(["n2"])["unchanged"] == ["n2"]
 
 
-def test_transfer_that_the_member_refuses_is_told(daemon: Daemon) -> None:
+def test_transfer_that_the_member_refuses_is_reported(daemon: Daemon) -> None:
     with pytest.raises(ClusterError, match="cannot hand over"):
         daemon.client.transfer()
 
@@ -648,7 +648,7 @@ def test_transfer_without_a_leader_is_degraded(daemon: Daemon) -> None:
         daemon.client.transfer()
 
 
-def test_selector_of_nobody_is_refused(daemon: Daemon) -> None:
+def test_selector_that_matches_no_node_is_refused(daemon: Daemon) -> None:
     with pytest.raises(NoSuchNode):
         daemon.client.kill(["n9"])
     with pytest.raises(BadRequest):
@@ -668,9 +668,7 @@ def test_selector_of_nobody_is_refused(daemon: Daemon) -> None:
         ("wait", {"condition": "tea"}),
     ],
 )
-def test_verb_that_cannot_be_read_is_refused(
-    daemon: Daemon, method: str, params: dict[str, Any]
-) -> None:
+def test_malformed_command_is_refused(daemon: Daemon, method: str, params: dict[str, Any]) -> None:
     with pytest.raises(BadRequest):
         daemon.client.call(method, **params)
 

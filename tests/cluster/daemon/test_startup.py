@@ -1,4 +1,4 @@
-"""Bringing all nodes up, where no process can even be made."""
+"""The start of a cluster when no process can be forked."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from tests.support.cluster_status import status_of
 
 
 def test_startup_fails_when_no_node_can_be_forked(tmp_path: Path) -> None:
-    """Nobody had an exit to tell of, and the launcher was left to its time-out."""
+    """No node has an exit to report then. The launcher must not wait for its timeout."""
 
     async def fork(name: str) -> ForkedChild:
         raise StartFailed(f"{name} could not be forked")

@@ -1,4 +1,4 @@
-"""Who may come in to the dashboard."""
+"""Authorisation of browsers for the dashboard: tokens, tickets, keys and proofs."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ def test_token_works_once(auth: BrowserAuth) -> None:
     assert not auth.admit("ünknown")
 
 
-def test_token_and_ticket_grow_old(auth: BrowserAuth, clock: Clock) -> None:
+def test_token_and_ticket_expire(auth: BrowserAuth, clock: Clock) -> None:
     token, ticket = auth.invite(), auth.issue("/report")
     assert auth.redeem(ticket) == auth.redeem(ticket) == "/report"
 
@@ -55,7 +55,7 @@ def test_token_and_ticket_grow_old(auth: BrowserAuth, clock: Clock) -> None:
     assert auth.redeem(ticket) is None
 
 
-def test_oldest_goes_when_there_are_too_many(auth: BrowserAuth) -> None:
+def test_oldest_is_dropped_when_there_are_too_many(auth: BrowserAuth) -> None:
     tokens = [auth.invite() for _ in range(INVITATIONS_MAX + 1)]
     tickets = [auth.issue(f"/{number}") for number in range(INVITATIONS_MAX + 1)]
 
@@ -67,13 +67,13 @@ def test_oldest_goes_when_there_are_too_many(auth: BrowserAuth) -> None:
 @pytest.mark.parametrize(
     "shown", ["", "{}", "Bearer", "Bearer {}s", "bearer {}", "Bearer the secret"]
 )
-def test_key_is_known_by_its_whole(auth: BrowserAuth, shown: str) -> None:
+def test_only_the_whole_key_is_accepted(auth: BrowserAuth, shown: str) -> None:
     assert auth.has_key(asked(authorization=f"Bearer {auth.key}"))
     assert not auth.has_key(asked(authorization=shown.format(auth.key)))
     assert not auth.has_key(asked())
 
 
-def test_each_door_has_another_key_and_the_same_secret(auth: BrowserAuth, clock: Clock) -> None:
+def test_each_instance_has_another_key_and_the_same_secret(auth: BrowserAuth, clock: Clock) -> None:
     next_door = BrowserAuth(PORT, auth.secret, clock)
 
     assert next_door.key != auth.key
@@ -100,5 +100,5 @@ def test_request_is_meant_for_this_port_and_comes_from_its_page(
     assert auth.names_this_server(asked(**headers)) is meant
 
 
-def test_proof_is_for_who_knows_the_secret_and_for_this_port(auth: BrowserAuth) -> None:
+def test_proof_depends_on_the_secret_and_the_port(auth: BrowserAuth) -> None:
     assert auth.prove("n") == hmac.new(b"the secret", b"2378:n", "sha256").hexdigest()

@@ -1,4 +1,5 @@
-"""Drills that the page starts: one at a time, and none of their troubles is the supervisor's."""
+"""Drills that the dashboard starts. One runs at a time, and its errors do not affect the
+supervisor."""
 
 from __future__ import annotations
 
@@ -76,10 +77,10 @@ def test_one_runs_at_a_time(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> 
     run(tmp_path, scenario)
 
 
-def test_drill_is_given_up_where_interrupts_are_ignored(
+def test_drill_is_stopped_also_where_sigint_is_ignored(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """As by everything that a script has started in the background."""
+    """A process that a script starts in the background ignores it."""
     monkeypatch.setattr(drills, "PROGRAM", (sys.executable, "-c", PROGRAM))
 
     async def scenario(ask: Ask) -> None:
@@ -113,7 +114,7 @@ def test_list_under_way_ends_with_the_cluster(
     assert asking
 
 
-def test_program_that_is_gone_is_told(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_missing_program_is_reported(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(drills, "PROGRAM", ("/no/such/python",))
 
     async def scenario(ask: Ask) -> None:
@@ -149,7 +150,7 @@ def test_drill_of_another_account_is_not_run(tmp_path: Path) -> None:
     run(tmp_path, scenario, "drills")
 
 
-def test_report_that_is_none_is_left_out(tmp_path: Path) -> None:
+def test_invalid_report_is_left_out(tmp_path: Path) -> None:
     for run_name, content in (("1", '{"name": "x"}'), ("2", "[]"), ("3", "{")):
         (tmp_path / run_name).mkdir()
         (tmp_path / run_name / "report.json").write_text(content)

@@ -1,4 +1,4 @@
-"""Which etcd is run."""
+"""Finding the etcd program for the engine `etcd`."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from conclave.cluster.model.errors import StartFailed
 def test_package_is_found_where_path_has_only_a_script(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """That script would be the member's process, and etcd a child that nobody could signal."""
+    """The script would be the member's process, so signals would not reach etcd."""
     script = tmp_path / "etcd"
     script.write_text("#!/bin/sh\nexec /somewhere/etcd\n")
     script.chmod(0o700)
@@ -25,6 +25,6 @@ def test_package_is_found_where_path_has_only_a_script(
     assert {"name", "listen-peer-urls", "socket-reuse-port"} <= flags_of(found)
 
 
-def test_what_is_no_program_is_refused(tmp_path: Path) -> None:
+def test_file_that_is_no_program_is_refused(tmp_path: Path) -> None:
     with pytest.raises(StartFailed, match="not an executable"):
         find_etcd(str(tmp_path / "absent"))

@@ -1,4 +1,4 @@
-"""What a cluster's configuration becomes on the command line of an etcd."""
+"""The command line of an etcd, built from the cluster's configuration."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def told(tls: ServerFiles | None = None, *, joins: bool = False) -> set[str]:
     )
 
 
-def test_member_is_told_its_places_and_its_peers() -> None:
+def test_member_gets_its_addresses_and_its_peers() -> None:
     flags = told()
 
     assert {

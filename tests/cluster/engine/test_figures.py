@@ -1,4 +1,4 @@
-"""An etcd's own words as a status page."""
+"""Converting etcd's status and metrics to a status page."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def test_received_bytes_are_read_by_peer() -> None:
     assert found == {0xA1: 120, 0xB2: 1_500_000}
 
 
-def test_percentiles_are_of_what_was_counted_since() -> None:
+def test_percentiles_cover_the_counts_since_the_last_measurement() -> None:
     now = figures.buckets(METRICS, figures.SYNCS)[""]
 
     recent = figures.since({0.001: 90, 0.002: 5}, now)
@@ -53,7 +53,7 @@ def test_percentiles_are_of_what_was_counted_since() -> None:
     assert figures.percentile_ns({}, 0.99) == 0
 
 
-def test_who_follows_itself_leads() -> None:
+def test_member_that_names_itself_as_leader_leads() -> None:
     header = rpc.ResponseHeader(member_id=7, revision=5)
 
     leads = page(header=header, leader=7, raftTerm=3, raftIndex=9, raftAppliedIndex=8)
@@ -63,7 +63,7 @@ def test_who_follows_itself_leads() -> None:
     assert (follows.role, follows.leader, follows.is_learner) == (Role.FOLLOWER, 8, 1)
 
 
-def test_alarms_are_flags_and_corrupt_is_who_is_named() -> None:
+def test_alarms_become_flags_and_only_the_named_member_is_corrupt() -> None:
     header = rpc.ResponseHeader(member_id=7)
 
     named = page(header=header, errors=["memberID:7 alarm:CORRUPT ", "memberID:8 alarm:NOSPACE "])

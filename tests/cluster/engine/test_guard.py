@@ -1,4 +1,5 @@
-"""Members of a cluster that others need are hit one by one, and only while all are well."""
+"""On a target, faults are allowed for one member at a time, and only while all others are
+healthy."""
 
 from __future__ import annotations
 

@@ -32,8 +32,8 @@ HOLD_S = 0.15
 """Many times what a byte takes that nothing holds back."""
 
 
-class Scene:
-    """One member behind a relay, one dialler, and the board of faults."""
+class Harness:
+    """A relay, an echo server as the member behind it, and the published faults."""
 
     def __init__(self, directory: Path) -> None:
         self.port, self.client_port, self.hidden_port = free_ports(3)
@@ -48,20 +48,20 @@ class Scene:
         ]
         DocumentWriter(paths[0]).post(encode_routes(routes))
         self.report, writer = os.pipe2(os.O_NONBLOCK)
-        self._board = DocumentReader(paths[1])
-        self.relay = Relay(DocumentReader(paths[0]), self._board, writer)
+        self._faults_reader = DocumentReader(paths[1])
+        self.relay = Relay(DocumentReader(paths[0]), self._faults_reader, writer)
         self.heard = bytearray()
         """By the member."""
 
     async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        """Be the member: give back what comes."""
+        """Act as the member: echo all data."""
         while data := await reader.read(65_536):
             self.heard += data
             writer.write(data)
         writer.close()
 
     async def dial(self, head: bytes = HEAD) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
-        """Connect as soon as the relay listens, and say who it is."""
+        """Connect as soon as the relay listens, and send the name of the dialling member."""
         async with asyncio.timeout(PATIENCE_S):
             while True:
                 with suppress(ConnectionRefusedError):
@@ -78,19 +78,19 @@ class Scene:
         )
 
     def heal(self) -> None:
-        """End it."""
+        """End the fault."""
         self.faults.post(encode_faults([]))
 
     async def obeyed(self) -> None:
-        """Wait until the relay has looked at the board."""
+        """Wait until the relay has read the published faults."""
         async with asyncio.timeout(PATIENCE_S):
-            while self._board.changed():
+            while self._faults_reader.changed():
                 await asyncio.sleep(0.001)
 
 
 @asynccontextmanager
-async def scene(directory: Path, *, member: bool = True) -> AsyncIterator[Scene]:
-    made = Scene(directory)
+async def harness(directory: Path, *, member: bool = True) -> AsyncIterator[Harness]:
+    made = Harness(directory)
     work = asyncio.create_task(made.relay.work())
     server = await asyncio.start_unix_server(made.serve, made.socket) if member else None
     try:
@@ -108,7 +108,7 @@ async def exactly(reader: asyncio.StreamReader, count: int) -> bytes:
 
 def test_bytes_pass_both_ways(tmp_path: Path) -> None:
     async def run() -> None:
-        async with scene(tmp_path) as on:
+        async with harness(tmp_path) as on:
             reader, writer = await on.dial()
             writer.write(b"x" * 100_000)
 
@@ -119,9 +119,9 @@ def test_bytes_pass_both_ways(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("to_member", [True, False])
-def test_blocked_way_holds_and_delivers_when_it_is_healed(tmp_path: Path, to_member: bool) -> None:
+def test_blocked_link_holds_data_until_it_is_healed(tmp_path: Path, to_member: bool) -> None:
     async def run() -> None:
-        async with scene(tmp_path) as on:
+        async with harness(tmp_path) as on:
             reader, writer = await on.dial()
             await exactly(reader, len(HEAD))
             on.impair(*((DIALLER, MEMBER) if to_member else (MEMBER, DIALLER)), blocked=True)
@@ -143,7 +143,7 @@ def test_blocked_way_holds_and_delivers_when_it_is_healed(tmp_path: Path, to_mem
 
 def test_fault_of_clients_spares_a_member_that_has_no_name_yet(tmp_path: Path) -> None:
     async def run() -> None:
-        async with scene(tmp_path) as on:
+        async with harness(tmp_path) as on:
             on.impair(CLIENTS, MEMBER, blocked=True)
             await on.obeyed()
             reader, _ = await on.dial(NAMELESS)
@@ -154,9 +154,9 @@ def test_fault_of_clients_spares_a_member_that_has_no_name_yet(tmp_path: Path) -
 
 
 @pytest.mark.parametrize("wrong", [{"delay_ms": 100.0}, {"rate_bytes": 10_000}], ids=str)
-def test_slow_way_takes_its_time(tmp_path: Path, wrong: dict[str, float]) -> None:
+def test_slow_link_delays_data(tmp_path: Path, wrong: dict[str, float]) -> None:
     async def run() -> float:
-        async with scene(tmp_path) as on:
+        async with harness(tmp_path) as on:
             reader, writer = await on.dial()
             await exactly(reader, len(HEAD))
             on.impair(DIALLER, MEMBER, **wrong)
@@ -171,7 +171,7 @@ def test_slow_way_takes_its_time(tmp_path: Path, wrong: dict[str, float]) -> Non
 
 def test_new_connection_of_a_client_takes_one_more_round_trip(tmp_path: Path) -> None:
     async def run() -> float:
-        async with scene(tmp_path) as on:
+        async with harness(tmp_path) as on:
             await on.dial()  # the relay listens
             on.impair(CLIENTS, MEMBER, delay_ms=100.0)
             await on.obeyed()
@@ -188,9 +188,9 @@ def test_new_connection_of_a_client_takes_one_more_round_trip(tmp_path: Path) ->
     assert asyncio.run(run()) >= 0.2
 
 
-def test_member_that_is_not_there_hangs_up(tmp_path: Path) -> None:
+def test_connection_is_closed_if_the_member_does_not_listen(tmp_path: Path) -> None:
     async def run() -> None:
-        async with scene(tmp_path, member=False) as on:
+        async with harness(tmp_path, member=False) as on:
             reader, _ = await on.dial()
             async with asyncio.timeout(PATIENCE_S):
                 with suppress(ConnectionResetError):

@@ -1,4 +1,4 @@
-"""The book of faults: what stands on the sheet, what ends, and what is told of it."""
+"""`ActiveFaults`: which faults are published to the nodes, when they end, and their events."""
 
 from __future__ import annotations
 
@@ -29,23 +29,23 @@ from conclave.transport.mesh.fault import Impairment
 PATIENCE_S = 20.0
 
 
-class Book:
-    """A book over a board that keeps the last sheet."""
+class Harness:
+    """An `ActiveFaults` that publishes to this object, which keeps the last document."""
 
     def __init__(self, directory: Path) -> None:
         self.clock = time.monotonic
         self.events = EventLog(directory / "events.jsonl", time.time, lambda: self.clock())
-        self.sheets: list[FaultSet] = []
+        self.documents: list[FaultSet] = []
         self.counted = Counter[int]()
         self.faults = ActiveFaults(self.events, self.post, lambda: self.counted)
 
-    def post(self, sheet: bytes) -> None:
-        self.sheets.append(decode_faults(sheet))
+    def post(self, document: bytes) -> None:
+        self.documents.append(decode_faults(document))
 
     @property
     def posted(self) -> list[int]:
-        """Ids on the newest sheet."""
-        return [fault.id for fault in self.sheets[-1]]
+        """The IDs of the faults that were published last."""
+        return [fault.id for fault in self.documents[-1]]
 
     @property
     def reported(self) -> list[tuple[str, int]]:
@@ -62,14 +62,14 @@ class Book:
 
 
 @pytest.fixture
-def book(tmp_path: Path) -> Iterator[Book]:
-    made = Book(tmp_path)
+def harness(tmp_path: Path) -> Iterator[Harness]:
+    made = Harness(tmp_path)
     yield made
     made.events.close()
 
 
 def link(sender: int, to: int, impairment: Impairment = BLOCKED) -> tuple[str, InjectedFault]:
-    """A fault on the way between two members, with its target."""
+    """A fault on the link between two members, with its target."""
     fault = LinkFault(id=UNNUMBERED, sender=sender, to=to, impairment=impairment)
     return f"n{sender}:n{to}", fault
 
@@ -79,119 +79,119 @@ def cpu(member: int, share: float) -> tuple[str, InjectedFault]:
     return f"n{member}", CpuFault(id=UNNUMBERED, member=member, share=share)
 
 
-def test_faults_stand_on_the_sheet_until_cleared(book: Book) -> None:
-    made = book.faults.set([link(1, 2), link(2, 1)])
-    book.faults.set([link(1, 3)])
-    assert book.posted == [1, 2, 3]
+def test_faults_are_published_until_they_are_cleared(harness: Harness) -> None:
+    made = harness.faults.set([link(1, 2), link(2, 1)])
+    harness.faults.set([link(1, 3)])
+    assert harness.posted == [1, 2, 3]
 
-    over = book.faults.clear([fault["id"] for fault in made])
+    over = harness.faults.clear([fault["id"] for fault in made])
 
-    assert book.posted == [3]
+    assert harness.posted == [3]
     assert [fault["id"] for fault in over] == [1, 2]
-    assert [fault["target"] for fault in book.faults.documents()] == ["n1:n3"]
-    assert book.reported[3:] == [("fault.cleared", 1), ("fault.cleared", 2)]
+    assert [fault["target"] for fault in harness.faults.documents()] == ["n1:n3"]
+    assert harness.reported[3:] == [("fault.cleared", 1), ("fault.cleared", 2)]
 
 
-def test_faults_of_one_call_expire_together(book: Book) -> None:
+def test_faults_of_one_call_expire_together(harness: Harness) -> None:
     async def live() -> None:
-        book.faults.set([link(1, 2), link(2, 1)], for_ms=1)
-        await book.until("fault.expired")
+        harness.faults.set([link(1, 2), link(2, 1)], for_ms=1)
+        await harness.until("fault.expired")
 
     asyncio.run(live())
 
-    assert [len(sheet) for sheet in book.sheets] == [2, 0]
-    assert len({fault.ends_ns for fault in book.sheets[0]}) == 1
-    assert book.reported[2:] == [("fault.expired", 1), ("fault.expired", 2)]
+    assert [len(document) for document in harness.documents] == [2, 0]
+    assert len({fault.ends_ns for fault in harness.documents[0]}) == 1
+    assert harness.reported[2:] == [("fault.expired", 1), ("fault.expired", 2)]
 
 
-def test_fault_that_is_healed_does_not_expire_as_well(book: Book) -> None:
+def test_fault_that_is_healed_does_not_expire_as_well(harness: Harness) -> None:
     async def live() -> None:
         now = time.monotonic()
-        book.clock = lambda: now  # no time passes until the first is healed
-        book.faults.set([link(1, 2)], for_ms=5)
-        book.faults.set([link(2, 1)], for_ms=5)
-        book.faults.clear([1])
-        book.clock = time.monotonic
-        await book.until("fault.expired")
+        harness.clock = lambda: now  # no time passes until the first is healed
+        harness.faults.set([link(1, 2)], for_ms=5)
+        harness.faults.set([link(2, 1)], for_ms=5)
+        harness.faults.clear([1])
+        harness.clock = time.monotonic
+        await harness.until("fault.expired")
 
     asyncio.run(live())
 
-    assert book.reported[2:] == [("fault.cleared", 1), ("fault.expired", 2)]
+    assert harness.reported[2:] == [("fault.cleared", 1), ("fault.expired", 2)]
 
 
-def test_fault_that_is_over_may_be_healed_again(book: Book) -> None:
-    book.faults.set([link(1, 2)])
-    book.faults.clear([1])
+def test_fault_that_is_over_may_be_healed_again(harness: Harness) -> None:
+    harness.faults.set([link(1, 2)])
+    harness.faults.clear([1])
 
-    assert book.faults.clear([1]) == []
-    assert book.reported == [("fault.set", 1), ("fault.cleared", 1)]
+    assert harness.faults.clear([1]) == []
+    assert harness.reported == [("fault.set", 1), ("fault.cleared", 1)]
 
 
 @pytest.mark.parametrize("number", [0, -1, 2])
-def test_fault_that_never_was_cannot_be_healed(book: Book, number: int) -> None:
-    book.faults.set([link(1, 2)])
+def test_unknown_fault_cannot_be_healed(harness: Harness, number: int) -> None:
+    harness.faults.set([link(1, 2)])
 
     with pytest.raises(BadRequest, match=f"no fault has the ID {number}"):
-        book.faults.clear([1, number])
-    assert book.posted == [1]
+        harness.faults.clear([1, number])
+    assert harness.posted == [1]
 
 
-def test_faults_beyond_the_bound_are_refused_as_a_whole(book: Book) -> None:
-    book.faults.set([link(1, 2)] * (FAULTS_MAX - 1))
+def test_faults_beyond_the_bound_are_refused_as_a_whole(harness: Harness) -> None:
+    harness.faults.set([link(1, 2)] * (FAULTS_MAX - 1))
 
     with pytest.raises(Conflict, match="2 more faults are too many"):
-        book.faults.set([link(1, 2), link(2, 1)])
+        harness.faults.set([link(1, 2), link(2, 1)])
 
-    assert len(book.sheets[-1]) == FAULTS_MAX - 1
-    book.faults.set([link(2, 1)])
-    assert len(book.sheets[-1]) == FAULTS_MAX
-
-
-def test_member_that_leaves_takes_its_faults_along(book: Book) -> None:
-    book.faults.set([link(1, 2), link(2, 3), link(3, 1), link(CLIENTS, 2), cpu(2, 0.5)])
-
-    book.faults.forget(2)
-
-    assert [fault["id"] for fault in book.faults.documents()] == [3]
+    assert len(harness.documents[-1]) == FAULTS_MAX - 1
+    harness.faults.set([link(2, 1)])
+    assert len(harness.documents[-1]) == FAULTS_MAX
 
 
-def test_pause_is_a_fault_that_members_need_not_know(book: Book) -> None:
-    book.faults.set([link(1, 2)])
+def test_faults_of_a_removed_member_end(harness: Harness) -> None:
+    harness.faults.set([link(1, 2), link(2, 3), link(3, 1), link(CLIENTS, 2), cpu(2, 0.5)])
 
-    book.faults.paused("n3", 3, for_ms=None)
-    (shown,) = (fault for fault in book.faults.documents() if fault["kind"] == "pause")
+    harness.faults.forget(2)
+
+    assert [fault["id"] for fault in harness.faults.documents()] == [3]
+
+
+def test_pause_is_not_published_to_the_members(harness: Harness) -> None:
+    harness.faults.set([link(1, 2)])
+
+    harness.faults.paused("n3", 3, for_ms=None)
+    (shown,) = (fault for fault in harness.faults.documents() if fault["kind"] == "pause")
     assert (shown["target"], shown["text"], shown["ends_ms"]) == ("n3", "pause", None)
-    assert book.posted == [1]
-    book.faults.resumed("n3")
+    assert harness.posted == [1]
+    harness.faults.resumed("n3")
 
-    assert [fault["kind"] for fault in book.faults.documents()] == ["link"]
+    assert [fault["kind"] for fault in harness.faults.documents()] == ["link"]
 
 
-def test_pause_that_is_prolonged_is_one_fault(book: Book) -> None:
-    book.faults.paused("n3", 3, for_ms=None)
-    book.faults.paused("n3", 3, for_ms=60_000)
+def test_pause_that_is_prolonged_is_one_fault(harness: Harness) -> None:
+    harness.faults.paused("n3", 3, for_ms=None)
+    harness.faults.paused("n3", 3, for_ms=60_000)
 
-    (shown,) = book.faults.documents()
+    (shown,) = harness.faults.documents()
 
     assert shown["ends_ms"] == pytest.approx(shown["since_ms"] + 60_000, abs=0.01)
 
 
-def test_cpu_share_is_the_smallest_that_was_asked_for(book: Book) -> None:
-    book.faults.set([cpu(1, 0.5), cpu(1, 0.2), cpu(2, 0.9)])
+def test_cpu_share_is_the_smallest_that_was_asked_for(harness: Harness) -> None:
+    harness.faults.set([cpu(1, 0.5), cpu(1, 0.2), cpu(2, 0.9)])
 
-    assert [book.faults.cpu_share(name) for name in ("n1", "n2", "n3")] == [0.2, 0.9, None]
+    assert [harness.faults.cpu_share(name) for name in ("n1", "n2", "n3")] == [0.2, 0.9, None]
 
 
-def test_hits_are_of_the_members_and_outlast_their_fault(book: Book) -> None:
-    book.faults.set([link(1, 2), link(2, 1)])
-    book.faults.on_hit(1)
-    book.counted.update({1: 7, 2: 2})
-    assert [fault["hits"] for fault in book.faults.documents()] == [7, 2]
+def test_hits_are_of_the_members_and_outlast_their_fault(harness: Harness) -> None:
+    harness.faults.set([link(1, 2), link(2, 1)])
+    harness.faults.on_hit(1)
+    harness.counted.update({1: 7, 2: 2})
+    assert [fault["hits"] for fault in harness.faults.documents()] == [7, 2]
 
-    book.faults.clear([1])
+    harness.faults.clear([1])
 
-    assert book.faults.hits(book.faults.documents()) == 9
-    assert ("fault.hit", 1) in book.reported
+    assert harness.faults.hits(harness.faults.documents()) == 9
+    assert ("fault.hit", 1) in harness.reported
 
 
 @pytest.mark.parametrize(
@@ -220,7 +220,7 @@ def test_hits_are_of_the_members_and_outlast_their_fault(book: Book) -> None:
         ),
     ],
 )
-def test_fault_is_told_in_the_words_of_the_command(
+def test_fault_is_described_in_the_words_of_its_command(
     make: Callable[[], InjectedFault], text: str
 ) -> None:
     assert describe(make()) == text

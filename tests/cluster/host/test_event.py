@@ -63,7 +63,7 @@ def test_event_numbers_go_on_across_runs(tmp_path: Path) -> None:
     assert make(tmp_path).append("c")["seq"] == 3
 
 
-def test_event_torn_last_line_is_passed_over(tmp_path: Path) -> None:
+def test_torn_last_line_is_skipped(tmp_path: Path) -> None:
     first = make(tmp_path)
     first.append("a")
     first.close()
@@ -108,7 +108,7 @@ def test_event_since_gives_what_was_missed(tmp_path: Path) -> None:
     assert [event["type"] for event in events.since(1)] == ["b", "c"]
 
 
-def test_event_follower_hears_until_it_stops(tmp_path: Path) -> None:
+def test_follower_gets_events_until_it_stops(tmp_path: Path) -> None:
     events = make(tmp_path)
     heard: list[Event] = []
     unfollow = events.follow(heard.append)
@@ -169,7 +169,7 @@ def test_event_unwritable_file_keeps_events_in_memory(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("deed", ["delete", "rotate", "truncate"])
-def test_event_file_goes_on_after_what_was_done_to_it(tmp_path: Path, deed: str) -> None:
+def test_event_file_continues_after_outside_changes(tmp_path: Path, deed: str) -> None:
     events, path = make(tmp_path), tmp_path / "events.jsonl"
     events.append("a")
     match deed:

@@ -36,8 +36,8 @@ def user(home: Path, monkeypatch: pytest.MonkeyPatch) -> int:
     return USER
 
 
-def test_folder_that_root_made_once_is_given_back(home: Path, user: int) -> None:
-    """By the topmost one: all below it came with it."""
+def test_folder_of_root_gets_a_command_to_give_it_back(home: Path, user: int) -> None:
+    """The command names the topmost folder of root, which contains the others."""
     deep = home / ".local" / "share" / "conclave"
     deep.mkdir(parents=True)
 

@@ -1,4 +1,5 @@
-"""What a machine refuses is named, with what to type next."""
+"""Errors of the operating system are explained: the limit or folder that causes them, and the next
+command."""
 
 from __future__ import annotations
 
@@ -36,7 +37,7 @@ def small_files() -> Iterator[None]:
 
 
 @pytest.mark.usefixtures("small_files")
-def test_limit_is_named_behind_what_it_causes() -> None:
+def test_limit_is_named_after_the_error_that_it_causes() -> None:
     limited = "the size of a file is limited to 100 KiB (ulimit -f)"
     failed = StartFailed(f"no log: {os.strerror(errno.EFBIG)}", data={"log": ["a"]})
 
@@ -68,7 +69,7 @@ def test_up_names_the_limit_that_it_meets(home: ConclaveHome, option: str, value
 
 
 @pytest.mark.e2e
-def test_verb_names_the_limit_that_it_meets(home: ConclaveHome) -> None:
+def test_command_names_the_limit_that_it_meets(home: ConclaveHome) -> None:
     home.done("up", "-n", "1")
 
     bench = home.shell("ulimit -n 16; conclave bench --clients 50")
@@ -90,7 +91,7 @@ def test_directory_behind_a_dangling_link_is_explained(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("number", [errno.EROFS, errno.ENOSPC, errno.EDQUOT])
-def test_directory_that_takes_nothing_has_an_alternative(tmp_path: Path, number: int) -> None:
+def test_unwritable_directory_has_an_alternative(tmp_path: Path, number: int) -> None:
     assert "=FOLDER" in unusable(tmp_path, OSError(number, "no")).hint
 
 

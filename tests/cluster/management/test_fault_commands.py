@@ -1,4 +1,5 @@
-"""Verbs for faults at a real supervisor over tiny nodes, which obey no sheet: it is read here."""
+"""The fault commands at a real supervisor. Its minimal nodes ignore faults, so the tests read the
+published document."""
 
 from __future__ import annotations
 
@@ -46,21 +47,21 @@ def client(daemon: Daemon) -> ClusterClient:
     return daemon.client
 
 
-def sheet_of(daemon: Daemon) -> FaultSet:
-    """What the members of a cluster find on their board."""
+def published_faults(daemon: Daemon) -> FaultSet:
+    """The faults that the supervisor has published to the members."""
     links = Path(f"/proc/{daemon.process.pid}/fd").iterdir()
     path = next(link for link in links if "conclave-cluster-faults" in os.readlink(link))
-    with closing(DocumentReader(str(path))) as board:
-        return decode_faults(board.read() or b"\x90")
+    with closing(DocumentReader(str(path))) as reader:
+        return decode_faults(reader.read() or b"\x90")
 
 
 def targets(answer: Any) -> set[str]:
-    """Where something is wrong, or was."""
+    """The targets of the faults."""
     return {fault["target"] for fault in answer["faults"]}
 
 
 def ids(answer: Any) -> list[int]:
-    """Of the faults in an answer."""
+    """The IDs of the faults in an answer."""
     return [fault["id"] for fault in answer["faults"]]
 
 
@@ -73,7 +74,7 @@ def test_partition_of_a_minority_cuts_it_off_both_ways(daemon: Daemon) -> None:
     (alone,) = parted["resolved"]
     others = {"n1", "n2", "n3"} - {alone}
     assert targets(parted) == {f"{alone}:{o}" for o in others} | {f"{o}:{alone}" for o in others}
-    assert [fault.id for fault in sheet_of(daemon)] == ids(parted)
+    assert [fault.id for fault in published_faults(daemon)] == ids(parted)
     assert "warning" not in parted
 
 
@@ -129,7 +130,7 @@ def test_failpoint_is_armed_at_each_node(daemon: Daemon) -> None:
     assert [fault["text"] for fault in armed["faults"]] == [
         "raft.before-save=sleep(5ms) first 3"
     ] * 2
-    assert [fault.id for fault in sheet_of(daemon)] == ids(armed)
+    assert [fault.id for fault in published_faults(daemon)] == ids(armed)
 
 
 # Services.
@@ -144,7 +145,7 @@ def lockd(running: Daemon) -> Iterator[str]:
 
 
 def service_pid(daemon: Daemon, name: str) -> int:
-    """Of the program itself."""
+    """The PID of the service's program, not of its runner."""
     (pid,) = (row["pid"] for row in daemon.client.status()["services"] if row["name"] == name)
     assert pid is not None
     return pid
@@ -155,7 +156,7 @@ def test_link_of_a_service_follows_its_processes(daemon: Daemon, lockd: str) -> 
     assert (targets(linked), linked["resolved"]) == ({"lockd:n2"}, ["n2", "lockd"])
 
     for _ in range(2):
-        (fault,) = sheet_of(daemon)
+        (fault,) = published_faults(daemon)
         assert isinstance(fault, LinkFault)
         assert service_pid(daemon, lockd) in processes_below(fault.service)
         daemon.client.restart([lockd])
@@ -172,7 +173,7 @@ def test_cpu_share_of_a_service_covers_its_children(daemon: Daemon, lockd: str) 
     daemon.client.slow([lockd], cpu=0.5)
     program = psutil.Process(service_pid(daemon, lockd))
 
-    assert all(both_seen(process.pid) for process in (program, *program.children()))
+    assert all(is_throttled(process.pid) for process in (program, *program.children()))
     assert targets(daemon.client.heal(nodes=[lockd])) == {lockd}
 
 
@@ -185,7 +186,7 @@ def test_heal_takes_names_of_services(client: ClusterClient, lockd: str) -> None
     assert targets(client.heal()) == {"n1", "n1:n2"}
 
 
-def test_removed_service_takes_its_faults_along(daemon: Daemon) -> None:
+def test_faults_of_a_removed_service_end(daemon: Daemon) -> None:
     daemon.client.add_service(build_settings("short", "sleep 1000"))
     daemon.client.link(["short-n1"], delay_ms=1)
 
@@ -210,7 +211,7 @@ def test_fault_expires_by_the_supervisors_clock(daemon: Daemon) -> None:
         "text": "blocked",
     }
     assert daemon.client.faults()["faults"] == []
-    assert sheet_of(daemon) == ()
+    assert published_faults(daemon) == ()
 
 
 def test_heal_ends_all_also_with_nodes_paused_and_dead(daemon: Daemon) -> None:
@@ -227,7 +228,7 @@ def test_heal_ends_all_also_with_nodes_paused_and_dead(daemon: Daemon) -> None:
     assert (daemon.node("n2")["state"], daemon.node("n3")["state"]) == ("running", "exited")
 
 
-def test_heal_takes_ways_nodes_and_ids(client: ClusterClient) -> None:
+def test_heal_takes_links_nodes_and_ids(client: ClusterClient) -> None:
     client.link(["all"], delay_ms=1)
     (slow,) = client.slow(["n2"], fsync_ms=5)["faults"]
 
@@ -247,7 +248,7 @@ def test_fault_follows_its_node_through_restarts(daemon: Daemon) -> None:
     late = daemon.client.slow(["n2"], clock_ms=1_000)
     daemon.client.start(["n2"])
 
-    assert [fault.id for fault in sheet_of(daemon)] == ids(slowed) + ids(late)
+    assert [fault.id for fault in published_faults(daemon)] == ids(slowed) + ids(late)
     assert ids(daemon.client.faults()) == ids(slowed) + ids(late)
 
 
@@ -278,8 +279,8 @@ def process_state(pid: int) -> str:
     return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0]
 
 
-def both_seen(pid: int) -> bool:
-    """Whether a process stands and runs by turns, as far as many looks can tell."""
+def is_throttled(pid: int) -> bool:
+    """Whether repeated checks see the process both suspended and running."""
     seen = set[bool]()
     deadline = time.monotonic() + PATIENCE_S
     while len(seen) < 2 and time.monotonic() < deadline:
@@ -287,13 +288,13 @@ def both_seen(pid: int) -> bool:
     return len(seen) == 2
 
 
-def test_cpu_share_makes_a_process_stand_and_run_by_turns(daemon: Daemon) -> None:
+def test_cpu_share_suspends_and_resumes_a_process_in_turn(daemon: Daemon) -> None:
     daemon.client.slow(["n2"], cpu=0.5)
-    assert both_seen(daemon.node("n2")["pid"])
+    assert is_throttled(daemon.node("n2")["pid"])
 
     daemon.client.restart(["n2"])
 
-    assert both_seen(daemon.node("n2")["pid"])
+    assert is_throttled(daemon.node("n2")["pid"])
 
 
 def test_cpu_share_leaves_a_pause_alone(daemon: Daemon) -> None:
@@ -320,7 +321,7 @@ def test_cpu_share_of_next_to_nothing_still_lets_a_node_stop(daemon: Daemon) -> 
 
 
 @pytest.mark.e2e
-def test_killed_supervisor_takes_a_held_node_along(tmp_path: Path) -> None:
+def test_killed_supervisor_ends_a_throttled_node(tmp_path: Path) -> None:
     with Daemon(tmp_path) as daemon:
         daemon.client.slow(["all"], cpu=0.01)
         daemon.descendants()
@@ -379,7 +380,7 @@ def test_killed_supervisor_takes_a_held_node_along(tmp_path: Path) -> None:
         ("heal", {"ways": ["n1:n9"]}, NoSuchNode, "n9"),
     ],
 )
-def test_verb_refuses(
+def test_invalid_command_is_refused(
     daemon: Daemon,
     lockd: str,
     verb: str,
@@ -392,7 +393,7 @@ def test_verb_refuses(
     assert daemon.client.faults()["faults"] == []
 
 
-def test_more_faults_than_the_board_holds_are_refused(client: ClusterClient) -> None:
+def test_too_many_faults_are_refused(client: ClusterClient) -> None:
     for _ in range(42):
         client.link(["all"], delay_ms=1)
 

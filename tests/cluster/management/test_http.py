@@ -1,4 +1,4 @@
-"""The management socket as seen from outside: routes, refusals, streams, and who may ask."""
+"""The management socket from outside: routes, errors, event streams, and access control."""
 
 from __future__ import annotations
 
@@ -85,7 +85,7 @@ def test_health_says_ok(daemon: Daemon) -> None:
         ("GET", "/v1/events?since=-1", 400),
     ],
 )
-def test_request_that_makes_no_sense_gets_an_error_document(
+def test_invalid_request_gets_an_error_document(
     daemon: Daemon, method: str, target: str, status: int
 ) -> None:
     got, content = ask(daemon, method, target)
@@ -251,7 +251,7 @@ def test_other_user_is_refused_even_with_the_modes_open(tmp_path: Path) -> None:
         assert daemon.client.status()["state"] == "READY"
 
 
-def test_exchange_nobody_listening_is_known_at_once(tmp_path: Path) -> None:
+def test_client_fails_at_once_if_no_process_listens(tmp_path: Path) -> None:
     with pytest.raises(NotRunning) as refusal:
         request_json(tmp_path / "ctl.sock", "GET", "/v1/status", timeout_s=PATIENCE_S)
 
@@ -259,7 +259,7 @@ def test_exchange_nobody_listening_is_known_at_once(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("answer", [b"220 smtp ready\r\n", b"", b"HTTP/1.1 200 OK\r\n\r\n{"])
-def test_exchange_with_something_else_is_an_error(answer: bytes) -> None:
+def test_client_fails_if_the_server_is_no_supervisor(answer: bytes) -> None:
     with tempfile.TemporaryDirectory(dir="/tmp", prefix="c") as directory:
         path = Path(directory, "ctl.sock")
         with socket.socket(socket.AF_UNIX) as listener:
@@ -287,7 +287,7 @@ def test_status_is_repeated_as_often_as_wanted(daemon: Daemon) -> None:
     assert kinds == ["snapshot"] * 4
 
 
-def test_trend_has_a_sample_a_second_and_only_the_younger_ones(daemon: Daemon) -> None:
+def test_trend_has_a_sample_a_second_and_filters_by_time(daemon: Daemon) -> None:
     stream = daemon.client.events(follow=True, status_ms=100)
     while len(samples := daemon.client.trend()) < 3:
         next(stream)
@@ -299,7 +299,7 @@ def test_trend_has_a_sample_a_second_and_only_the_younger_ones(daemon: Daemon) -
     assert samples[0]["t_ms"] < samples[1]["t_ms"] < later[0]["t_ms"]
 
 
-def test_end_of_a_nodes_log_is_told(daemon: Daemon) -> None:
+def test_end_of_a_nodes_log_is_served(daemon: Daemon) -> None:
     log = Path(daemon.client.logs(["n1"])["n1"])
     log.parent.mkdir(exist_ok=True)
     log.write_text("".join(f"line {number}\n" for number in range(500)))

@@ -1,4 +1,4 @@
-"""Nodes that come and go, as far as it needs no members: what is refused, what is kept.
+"""Membership commands without real members: their refusals, and the files that they keep.
 
 Whole changes, with members that agree on them, are in tests/e2e.
 """
@@ -44,8 +44,8 @@ def test_unknown_parameter_is_refused(tmp_path: Path) -> None:
         daemon.client.call("add", lerner=True)
 
 
-def test_roll_keeps_what_must_outlive_the_supervisor(tmp_path: Path) -> None:
-    """Also that a name has one port for ever, and that old files do not come back."""
+def test_registry_stores_what_must_outlive_the_supervisor(tmp_path: Path) -> None:
+    """A name keeps its port, and the files of a removed node do not come back."""
     paths = ClusterPaths(tmp_path, tmp_path / "run")
     config, identity = ClusterConfig(nodes=2), Identity(7, (("n1", 11), ("n2", 22)))
     save(paths.config, config, identity)

@@ -1,4 +1,4 @@
-"""What a user says about a service."""
+"""Parsing and validation of the settings of a service."""
 
 import pytest
 

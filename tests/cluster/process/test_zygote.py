@@ -46,7 +46,7 @@ def is_open(descriptor: int) -> bool:
 
 
 def obey(payload: bytes, lifeline: Descriptor, report: Descriptor) -> NoReturn:
-    """The tiny program: tell what a child finds itself to be, then do as ordered."""
+    """The minimal program: report facts about this process, then follow the orders."""
     order, log = json.loads(payload)
     leave_parents("tiny-node-with-a-long-name", log, lifeline, report)
     keep = {0, 1, 2, lifeline.fileno(), report.fileno()}
@@ -86,7 +86,7 @@ def zygote() -> Iterator[Zygote]:
     made.stop()
 
 
-class Life:
+class RunningChild:
     """One child, followed to its end inside an event loop."""
 
     def __init__(self, zygote: Zygote, order: str, log: Path) -> None:
@@ -109,7 +109,7 @@ class Life:
 
 
 class LateZygote(Zygote):
-    """It has forked, and is killed for being late, before its answer is read."""
+    """A zygote that forks a child and is then killed for a timeout, before its answer is read."""
 
     def __init__(self) -> None:
         super().__init__(MODULES)
@@ -117,12 +117,10 @@ class LateZygote(Zygote):
 
     @property
     def pid(self) -> int | None:
-        """Told to who wants to kill it."""
         assert self._forked.wait(PATIENCE_S)
         return super().pid
 
     def fork(self, name: str, enter: EntryPoint, payload: bytes) -> ForkedChild:
-        """As ever."""
         birth = super().fork(name, enter, payload)
         self._forked.set()
         return birth
@@ -131,7 +129,7 @@ class LateZygote(Zygote):
 def test_child_that_comes_late_is_not_forgotten(
     zygote: Zygote, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """It was once: alive, and in the way of the next one of its name."""
+    """Otherwise it stays alive and blocks the next process with its name."""
     monkeypatch.setattr("conclave.cluster.process.forker.LOADING_TIMEOUT_S", 0)
     payload = json.dumps(["wait", str(tmp_path / "log")]).encode()
     forker = Forker(LateZygote(), obey, lambda *_: None)
@@ -150,7 +148,7 @@ def test_child_that_comes_late_is_not_forgotten(
 
 def test_child_is_a_process_of_its_own(zygote: Zygote, tmp_path: Path) -> None:
     async def scenario() -> dict[str, object]:
-        life = Life(zygote, "exit 7", tmp_path / "log")
+        life = RunningChild(zygote, "exit 7", tmp_path / "log")
         facts = await life.facts()
         assert await life.end() == 7
         return facts
@@ -168,7 +166,7 @@ def test_child_is_a_process_of_its_own(zygote: Zygote, tmp_path: Path) -> None:
 
 def test_children_draw_different_random_numbers(zygote: Zygote, tmp_path: Path) -> None:
     async def draw() -> object:
-        life = Life(zygote, "exit 7", tmp_path / "log")
+        life = RunningChild(zygote, "exit 7", tmp_path / "log")
         facts = await life.facts()
         await life.end()
         return facts["drawn"]
@@ -184,7 +182,7 @@ def test_child_death_by_signal_tells_which(
     zygote: Zygote, tmp_path: Path, number: signal.Signals
 ) -> None:
     async def scenario() -> int:
-        life = Life(zygote, "wait", tmp_path / "log")
+        life = RunningChild(zygote, "wait", tmp_path / "log")
         await life.facts()
         assert life.child.signal(number)
         return await life.end()
@@ -194,7 +192,7 @@ def test_child_death_by_signal_tells_which(
 
 def test_child_stopped_dies_by_kill(zygote: Zygote, tmp_path: Path) -> None:
     async def scenario() -> int:
-        life = Life(zygote, "wait", tmp_path / "log")
+        life = RunningChild(zygote, "wait", tmp_path / "log")
         await life.facts()
         life.child.signal(signal.SIGSTOP)
         life.child.signal(signal.SIGKILL)
@@ -205,16 +203,16 @@ def test_child_stopped_dies_by_kill(zygote: Zygote, tmp_path: Path) -> None:
 
 def test_child_after_its_end_takes_no_signal(zygote: Zygote, tmp_path: Path) -> None:
     async def scenario() -> bool:
-        life = Life(zygote, "exit 7", tmp_path / "log")
+        life = RunningChild(zygote, "exit 7", tmp_path / "log")
         await life.end()
         return life.child.signal(signal.SIGTERM)
 
     assert not asyncio.run(scenario())
 
 
-def test_lifeline_closed_is_the_order_to_leave(zygote: Zygote, tmp_path: Path) -> None:
+def test_child_exits_when_its_lifeline_closes(zygote: Zygote, tmp_path: Path) -> None:
     async def scenario() -> None:
-        life = Life(zygote, "wait", tmp_path / "log")
+        life = RunningChild(zygote, "wait", tmp_path / "log")
         await life.facts()
         pid = life.child.pid
         descriptor = syscalls.pidfd_open(pid)
@@ -227,7 +225,7 @@ def test_lifeline_closed_is_the_order_to_leave(zygote: Zygote, tmp_path: Path) -
 
 def test_zygote_has_one_thread_and_no_tracker_beside_it(zygote: Zygote, tmp_path: Path) -> None:
     async def scenario() -> None:
-        await Life(zygote, "exit 7", tmp_path / "log").end()
+        await RunningChild(zygote, "exit 7", tmp_path / "log").end()
 
     asyncio.run(scenario())
 
@@ -237,7 +235,7 @@ def test_zygote_has_one_thread_and_no_tracker_beside_it(zygote: Zygote, tmp_path
 
 
 def test_zygote_leaves_out_what_only_some_members_need() -> None:
-    """Each costs every start of a cluster; a member loads them when somebody speaks plain HTTP."""
+    """These modules would slow every start. A member loads them for its first HTTP client."""
     code = f"import sys, {', '.join(NODE_MODULES)}; print(*sys.modules)"
     loaded = subprocess.run(
         [sys.executable, "-c", code], capture_output=True, text=True, check=True
@@ -253,7 +251,7 @@ def test_zygote_killed_leaves_the_child_and_its_status_to_us(tmp_path: Path) -> 
     zygote.start()
 
     async def scenario() -> int:
-        life = Life(zygote, "wait", tmp_path / "log")
+        life = RunningChild(zygote, "wait", tmp_path / "log")
         await life.facts()
         os.kill(zygote.pid or 0, signal.SIGKILL)
         assert life.child.signal(signal.SIGTERM)
@@ -275,13 +273,13 @@ def test_zygote_starts_where_temporary_paths_are_long(
     zygote = Zygote(MODULES)
     zygote.start()
 
-    assert asyncio.run(Life(zygote, "exit 7", tmp_path / "log").end()) == 7
+    assert asyncio.run(RunningChild(zygote, "exit 7", tmp_path / "log").end()) == 7
     assert tempfile.gettempdir() == str(long)
     zygote.stop()
 
 
 def test_zygote_leaves_no_name_on_disk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Whoever dies without a word cannot clean up: there must be nothing to clean."""
+    """A killed process cannot clean up, so there must be no file to delete."""
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
     zygote = Zygote(MODULES)
     for _ in range(2):
@@ -291,7 +289,7 @@ def test_zygote_leaves_no_name_on_disk(tmp_path: Path, monkeypatch: pytest.Monke
         os.waitid(os.P_PID, zygote.pid or 0, os.WEXITED | os.WNOWAIT)
     zygote.start()
 
-    asyncio.run(Life(zygote, "exit 7", tmp_path / "log").end())
+    asyncio.run(RunningChild(zygote, "exit 7", tmp_path / "log").end())
 
     zygote.stop()
 

@@ -1,4 +1,4 @@
-"""Client ports with real sockets: chosen, remembered, held against strangers, left to the node."""
+"""Client ports, with real sockets: they are chosen, stored, and reserved against other programs."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ def test_ephemeral_floor_reads_the_kernels_range() -> None:
 
 
 @pytest.mark.parametrize("option", [None, socket.SO_REUSEADDR], ids=["plain", "reuse-address"])
-def test_reservation_refuses_strangers(option: int | None) -> None:
+def test_reservation_refuses_other_programs(option: int | None) -> None:
     [port] = free_ports(1)
     reservation = reserve(HOST, [port])
 
@@ -151,7 +151,7 @@ def test_reserve_block_without_room_is_a_conflict() -> None:
         reserve_block(HOST, 3, 1025)
 
 
-def test_choose_remembers_and_insists(tmp_path: Path) -> None:
+def test_choose_stores_the_ports_and_requires_them_later(tmp_path: Path) -> None:
     path = tmp_path / "ports.json"
     ports = free_ports(3)
     remember(path, ports)
@@ -176,8 +176,8 @@ def test_choose_base_takes_consecutive_ports(tmp_path: Path) -> None:
 
 
 def test_choose_other_base_moves_a_cluster_for_good(tmp_path: Path) -> None:
-    """It is what somebody is told to do whose remembered ports are held by a stranger. The first of
-    them may be the base: others of a block are elsewhere."""
+    """This is the advice when another program has taken the stored ports. The new base may equal
+    the first old port, because the other ports of a block are elsewhere."""
     path = tmp_path / "ports.json"
     base = next(n for n in range(20_000, 30_000, 50) if all(is_free(n + i) for i in range(3)))
     remember(path, [base, *free_ports(2)])
@@ -233,7 +233,7 @@ def is_free(port: int) -> bool:
     return True
 
 
-def test_reservation_is_extended_past_ports_of_strangers() -> None:
+def test_reservation_is_extended_past_taken_ports() -> None:
     base = free_ports(1)[0]
     reservation = reserve(HOST, [base])
     try:
@@ -262,7 +262,7 @@ def test_peer_ports_lie_beside_the_clients_and_are_remembered(tmp_path: Path) ->
 
 
 def free_run(length: int) -> int:
-    """The first of consecutive ports that nobody has."""
+    """The first port of a run of free ports."""
     for first in range(20_000, 30_000, length):
         try:
             reserve(HOST, [first + n for n in range(length)]).close()

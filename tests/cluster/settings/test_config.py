@@ -97,7 +97,7 @@ def test_load_damaged_or_newer_is_refused(tmp_path: Path, content: str) -> None:
 def test_written_document_survives_a_power_cut(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The file before it gets its name, the name before anybody relies on it."""
+    """The file is synced before the rename, and the directory before the call returns."""
     synced: list[tuple[Path, list[str]]] = []
 
     def note(descriptor: int) -> None:
@@ -110,7 +110,7 @@ def test_written_document_survives_a_power_cut(
     assert synced == [(tmp_path / "some.new", ["some.new"]), (tmp_path, ["some.json"])]
 
 
-def test_settle_keeps_who_the_nodes_are() -> None:
+def test_settle_keeps_the_identity() -> None:
     stored = ClusterConfig(nodes=3, first_leader="n2")
 
     settled = settle(ClusterConfig(nodes=3, restart_policy="always"), stored)
@@ -183,7 +183,7 @@ def test_usual_home_has_the_plain_folder_in_tmp() -> None:
     assert runtime_root(usual) == Path(f"/tmp/conclave-{os.getuid()}")
 
 
-def test_identity_with_nodes_that_come_and_go(tmp_path: Path) -> None:
+def test_identity_follows_added_and_removed_nodes(tmp_path: Path) -> None:
     founding = Identity(7, (("n1", 11), ("n2", 22), ("n3", 33)))
 
     less = founding.remove("n2")

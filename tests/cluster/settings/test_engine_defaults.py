@@ -1,4 +1,4 @@
-"""Each way to lose a leader has its timeouts, and a real etcd has only its own way."""
+"""Each value of --leader-loss has its timeouts. A real etcd supports only `etcd`."""
 
 import pytest
 
@@ -29,5 +29,5 @@ def test_real_etcd_cannot_lose_its_leader_fast():
         default_config("one", "etcd", "fast")
 
 
-def test_config_of_a_real_etcd_from_an_older_release_has_its_only_way():
+def test_real_etcd_of_an_older_release_gets_leader_loss_etcd():
     assert ClusterConfig.from_document({"engine": "etcd"}).leader_loss == "etcd"

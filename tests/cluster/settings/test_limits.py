@@ -1,4 +1,4 @@
-"""What a user may set about the nodes: what is refused, and what the nodes are told."""
+"""The settings that etcd has as flags: their bounds, and how they reach the nodes."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ CHOSEN: list[tuple[dict[str, Any], dict[str, Any]]] = [
 
 
 @pytest.mark.parametrize(("settings", "wanted"), CHOSEN, ids=str)
-def test_nodes_are_told_what_was_set(settings: dict[str, Any], wanted: dict[str, Any]) -> None:
+def test_nodes_get_the_chosen_settings(settings: dict[str, Any], wanted: dict[str, Any]) -> None:
     limits = node_limits(ClusterConfig(**settings))
 
     assert {name: getattr(limits, name) for name in wanted} == wanted

@@ -1,4 +1,4 @@
-"""Why a node ended, and what comes next, in one table."""
+"""The cause and the next command for each kind of exit of a node."""
 
 from pathlib import Path
 from signal import SIGBUS, SIGHUP, SIGILL, SIGKILL, SIGSEGV, SIGSYS, SIGXCPU, SIGXFSZ

@@ -1,4 +1,4 @@
-"""The cluster's recent past: bounded, and of each second its own heartbeats."""
+"""The trend keeps a limited number of samples, each with the round trips of its own second."""
 
 from __future__ import annotations
 
@@ -74,7 +74,7 @@ def test_round_trips_are_counted_anew_in_a_new_window(
     assert links_of(trend)[1]["n1:n2"] == pytest.approx([4, 4], rel=0.1)
 
 
-def test_oldest_samples_go(nodes: Table) -> None:
+def test_oldest_samples_are_dropped(nodes: Table) -> None:
     trend = Trend()
 
     for second in range(KEPT + 10):

@@ -16,8 +16,8 @@ from conclave.tools.etcd.flag import (
     file_of,
     read,
     read_count,
+    read_duration,
     read_number,
-    read_span,
 )
 from conclave.tools.etcd.flag_table import FLAGS, help_lines
 from conclave.tools.etcd.url import read_url, texts
@@ -277,12 +277,12 @@ def test_count_has_no_sign(text: str) -> None:
     [("0", 0), ("1h30m", 5400), ("1.5s", 1.5), ("250ms", 0.25), ("-2m", -120), ("3us", 3e-6)],
 )
 def test_span(text: str, seconds: float) -> None:
-    assert read_span(text) == pytest.approx(seconds)
+    assert read_duration(text) == pytest.approx(seconds)
 
 
 @given(st.integers(0, 100), st.integers(0, 59), st.integers(0, 999))
 def test_span_is_the_sum_of_its_parts(hours: int, minutes: int, millis: int) -> None:
-    assert read_span(f"{hours}h{minutes}m{millis}ms") == pytest.approx(
+    assert read_duration(f"{hours}h{minutes}m{millis}ms") == pytest.approx(
         3600 * hours + 60 * minutes + millis / 1000
     )
 

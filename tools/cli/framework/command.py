@@ -1,4 +1,5 @@
-"""What all commands share: common options, help in sections, imports on first use, and errors.
+"""The base classes of all commands: common options, help in sections, lazy imports, and error
+handling.
 
 `Command` is a click command with the common options, which may stand before or after its name:
 `conclave --json status`, `conclave status --json`. `Root` is the program `conclave`. It imports the

@@ -194,9 +194,11 @@ def chosen_clusters(ctx: click.Context) -> list[KnownCluster]:
     known = readable_clusters()
     session = ctx.find_object(Session)
     given = session.cluster if session is not None else None
-    return [cluster for cluster in known if cluster.name == given] if given else likely(known)
+    return (
+        [cluster for cluster in known if cluster.name == given] if given else likely_clusters(known)
+    )
 
 
-def likely(known: list[KnownCluster]) -> list[KnownCluster]:
+def likely_clusters(known: list[KnownCluster]) -> list[KnownCluster]:
     """The clusters that a command without `-c` can mean: those that run, else all."""
     return [cluster for cluster in known if cluster.state == "running"] or known

@@ -72,7 +72,7 @@ def interruption_behind(error: BaseException) -> BaseException:
 
 
 def failure_behind(error: BaseException, session: Session) -> Failure:
-    """An exception as a failure."""
+    """Convert an exception to a `Failure`."""
     if isinstance(error, Failure):
         return error
     if isinstance(error, click.UsageError):

@@ -1,6 +1,13 @@
-"""Generates the JSON Schema of drill files, with which editors complete and check them. Pure.
+"""Generates the JSON Schema of drill files, which editors use for completion and validation.
 
-It is built from the classes that read the files (`notation`), so it cannot differ from them.
+The schema is derived from the classes that parse the files (`Drill`, `STEP_TYPES`), so the two
+cannot differ. A step can be written in three forms, and the schema allows each:
+
+    - heal                      the name alone, if no key is required
+    - kill: leader              the value of the step's first key
+    - kill: {nodes: leader}     a mapping of keys
+
+Blocks (`repeat`, `at`, `every`, `parallel`) contain further steps.
 """
 
 from __future__ import annotations
@@ -23,47 +30,50 @@ TEXT: Schema = {"type": "string"}
 
 def drill_schema() -> Schema:
     """Return the schema of a drill file."""
-    fields = {key: _field(field) for key, field in fields_of(Drill).items() if key != "steps"}
+    fields = {
+        key: _field_schema(field) for key, field in fields_of(Drill).items() if key != "steps"
+    }
     fields |= dict.fromkeys(STEP_LISTS, STEPS) | {"schema": {"const": SCHEMA}}
-    preparation = {"anyOf": [TEXT, STEP]}
-    fields["setup"] = {"anyOf": [preparation, {"type": "array", "items": preparation}]}
+    setup_item = {"anyOf": [TEXT, STEP]}
+    fields["setup"] = {"anyOf": [setup_item, {"type": "array", "items": setup_item}]}
     return {
         "$schema": "https://json-schema.org/draft/2020-12/schema",
         "title": "A drill of conclave",
-        **_mapping(fields, ["steps"]),
-        "$defs": {"step": _step()},
+        **_object_schema(fields, ["steps"]),
+        "$defs": {"step": _any_step_schema()},
     }
 
 
-def _step() -> Schema:
-    alone = [name for name, kind in STEP_TYPES.items() if not _required(kind)]
-    simple = {name: _simple(kind) for name, kind in STEP_TYPES.items()}
-    holders = {
+def _any_step_schema() -> Schema:
+    """Return the schema of one element of a list of steps: a step or a block."""
+    bare_names = [name for name, kind in STEP_TYPES.items() if not _required_keys(kind)]
+    steps = {name: _step_schema(kind) for name, kind in STEP_TYPES.items()}
+    block_keys = {
         "repeat": {"type": "integer", "minimum": 1},
-        "at": _duration(),
+        "at": _duration_schema(),
         "every": {"type": "string", "examples": ["3s..8s"]},
-        "for": _duration(),
+        "for": _duration_schema(),
         "steps": STEPS,
         "parallel": {"type": "array", "items": {"anyOf": [STEP, STEPS]}},
     }
-    return {"anyOf": [{"enum": alone}, _mapping({**simple, **holders}, [])]}
+    return {"anyOf": [{"enum": bare_names}, _object_schema({**steps, **block_keys}, [])]}
 
 
-def _simple(kind: type[Step]) -> Schema:
-    """Return the schema of a step: its keys, its first value alone, or nothing."""
-    fields = {key: _field(field) for key, field in fields_of(kind).items()}
-    short = list(fields.values())[:1]
-    shape = _mapping(fields, _required(kind))
-    shape["description"] = (inspect.getdoc(kind) or "").partition("\n")[0]
-    nothing = [] if _required(kind) else [{"type": "null"}]
-    return {"anyOf": [shape, *short, *nothing]}
+def _step_schema(kind: type[Step]) -> Schema:
+    """Return the schema of the value after a step's name: a mapping, its first value, or null."""
+    fields = {key: _field_schema(field) for key, field in fields_of(kind).items()}
+    first_value = list(fields.values())[:1]
+    mapping = _object_schema(fields, _required_keys(kind))
+    mapping["description"] = (inspect.getdoc(kind) or "").partition("\n")[0]
+    null = [] if _required_keys(kind) else [{"type": "null"}]
+    return {"anyOf": [mapping, *first_value, *null]}
 
 
-def _required(kind: type[msgspec.Struct]) -> list[str]:
+def _required_keys(kind: type[msgspec.Struct]) -> list[str]:
     return [key for key, field in fields_of(kind).items() if field.required]
 
 
-def _mapping(fields: Schema, required: list[str]) -> Schema:
+def _object_schema(fields: Schema, required: list[str]) -> Schema:
     return {
         "type": "object",
         "properties": fields,
@@ -72,20 +82,21 @@ def _mapping(fields: Schema, required: list[str]) -> Schema:
     }
 
 
-def _field(field: msgspec.structs.FieldInfo) -> Schema:
-    return _value(field.type, field.name)
+def _field_schema(field: msgspec.structs.FieldInfo) -> Schema:
+    return _type_schema(field.type, field.name)
 
 
-def _value(annotation: Any, name: str) -> Schema:
+def _type_schema(annotation: Any, name: str) -> Schema:
+    """Return the schema of a field's type. The name gives the unit: `for_ms` accepts "2s"."""
     kind = plain_type(annotation)
     if isinstance(kind, type) and issubclass(kind, msgspec.Struct):
-        fields = {key: _field(field) for key, field in fields_of(kind).items()}
-        return _mapping(fields, _required(kind))
+        fields = {key: _field_schema(field) for key, field in fields_of(kind).items()}
+        return _object_schema(fields, _required_keys(kind))
     if get_origin(kind) is tuple:
-        one = _value(get_args(kind)[0], name)
-        return {"anyOf": [one, {"type": "array", "items": one}]}
+        item = _type_schema(get_args(kind)[0], name)
+        return {"anyOf": [item, {"type": "array", "items": item}]}
     if get_origin(kind) is dict:
-        return {"type": "object", "additionalProperties": _value(get_args(kind)[1], "")}
+        return {"type": "object", "additionalProperties": _type_schema(get_args(kind)[1], "")}
     if get_origin(kind) is Literal:
         return {"enum": list(get_args(kind))}
     if kind is bool:
@@ -95,5 +106,5 @@ def _value(annotation: Any, name: str) -> Schema:
     return {"type": ["string", "integer"], "examples": [quantity_of(name).example]}
 
 
-def _duration() -> Schema:
-    return _value(float, "for_ms")
+def _duration_schema() -> Schema:
+    return _type_schema(float, "for_ms")
