@@ -4,19 +4,32 @@
     status = await client.request("GET", "/health", {"Host": host})
     async for piece in client.content(): ...
 
-One request at a time. Both methods raise OSError if the connection ends too early, and
-`h11.RemoteProtocolError` if the answer is not HTTP.
+One request at a time; `fetch` makes one on a connection of its own. All raise OSError if the
+connection ends too early, and its subclass `NotHttp` if the answer cannot be read.
 """
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Mapping, Sequence
-from typing import Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 import h11
 
+if TYPE_CHECKING:
+    from ssl import SSLContext
+
 READ_BYTES: Final = 64 * 1024
+
+
+class NotHttp(ConnectionError):
+    """The answer is not HTTP, or ends before its announced length."""
+
+
+class Answer(NamedTuple):
+    status: int
+    headers: Sequence[tuple[bytes, bytes]]
+    body: bytes
 
 
 class Http1Client:
@@ -71,7 +84,7 @@ class Http1Client:
         self._writer.transport.abort()
 
     async def _next_event(self) -> h11.Event:
-        while (event := self._http.next_event()) is h11.NEED_DATA:
+        while (event := self._parsed_event()) is h11.NEED_DATA:
             async with asyncio.timeout_at(self.ends_at):
                 content = await self._reader.read(READ_BYTES)
             if not content and self._http.their_state is h11.SEND_RESPONSE:
@@ -80,3 +93,39 @@ class Http1Client:
         if not isinstance(event, h11.Event):
             raise ConnectionError("the connection was closed")
         return event
+
+    def _parsed_event(self) -> object:
+        try:
+            return self._http.next_event()
+        except h11.RemoteProtocolError as error:
+            raise NotHttp(str(error)) from error
+
+
+async def fetch(
+    host: str,
+    port: int,
+    method: str,
+    path: str,
+    *,
+    tls: SSLContext | None = None,
+    headers: Mapping[str, str] | None = None,
+    body: bytes = b"",
+    bytes_max: int | None = None,
+) -> Answer:
+    """Send one request and read its whole answer, without a time limit.
+
+    Args:
+        path: with the query, if there is one.
+        bytes_max: the body of the answer is cut to this size.
+    """
+    authority = f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
+    head = {"Host": authority, "User-Agent": "conclave", "Connection": "close", **(headers or {})}
+    client = Http1Client(*await asyncio.open_connection(host, port, ssl=tls))
+    try:
+        status = await client.request(method, path, head, body)
+        content = bytearray()
+        async for piece in client.content():
+            content += piece if bytes_max is None else piece[: bytes_max - len(content)]
+    finally:
+        client.close()
+    return Answer(status, client.headers, bytes(content))

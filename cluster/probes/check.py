@@ -145,36 +145,37 @@ async def _run(command: Sequence[str], directory: str, environment: Mapping[str,
 
 async def _get(check: Check, url: str) -> bytes:
     # Imported here: most clusters have no services.
-    import h11
-
-    from conclave.transport.http1_client import Http1Client
+    from conclave.transport.http1_client import NotHttp, fetch
 
     parts = urlsplit(url)
-    target = (parts.path or "/") + (f"?{parts.query}" if parts.query else "")
+    path = (parts.path or "/") + (f"?{parts.query}" if parts.query else "")
     tls = _tls(check.ca_file) if parts.scheme == "https" else None
     port = parts.port or (443 if tls else 80)
-    head = {"Host": parts.netloc, "User-Agent": "conclave", "Connection": "close"}
+    head = {"Host": parts.netloc}
     if check.token_file and check.ca_file:
         with open(check.token_file, encoding="ascii") as file:
             head["Authorization"] = f"Bearer {file.read().strip()}"
     sent = check.body.encode()
     if sent:
         head["Content-Type"] = "application/json"
-    client = Http1Client(*await asyncio.open_connection(parts.hostname, port, ssl=tls))
     try:
-        status = await client.request("POST" if sent else "GET", target, head, sent)
-        body = b""
-        async for piece in client.content():
-            body = (body + piece)[:BODY_BYTES_MAX]
-    except h11.RemoteProtocolError as error:
+        status, headers, body = await fetch(
+            parts.hostname or "localhost",
+            port,
+            "POST" if sent else "GET",
+            path,
+            tls=tls,
+            headers=head,
+            body=sent,
+            bytes_max=BODY_BYTES_MAX,
+        )
+    except NotHttp as error:
         raise CheckFailed(f"the answer is not HTTP: {error}") from error
-    finally:
-        client.close()
     if not (status == check.status if check.status else 200 <= status < 400):
         raise CheckFailed(f"HTTP status {status}")
     if check.contains.encode() not in body:
         raise CheckFailed(f"the answer does not contain {check.contains!r}")
-    return b"\n".join([*(value for _, value in client.headers), body])
+    return b"\n".join([*(value for _, value in headers), body])
 
 
 def _tls(ca_file: str) -> ssl.SSLContext:
