@@ -1,5 +1,6 @@
 """The old names of moved modules. `conclave.old_names` imports the present ones instead.
 
+    ("node.faults", "node.faults"): "targets=effects",
     ("node", "node.lease"): "lease_expiry=expiry"     node.lease_expiry is now node.lease.expiry
 
 Each key has the old and the present package. A module without `=` has kept its name.
@@ -54,8 +55,9 @@ _PACKAGES = {
     ("node", "node.corruption"): "chain=running_digest consistency=state_check",
     ("node", "node.faults"): (
         "clock=skewed_clock failpoint=failpoint_list failpoints fault=schema "
-        "fault_share=targets faults=active"
+        "fault_share=effects faults=active"
     ),
+    ("node.faults", "node.faults"): "targets=effects",
     ("node", "node.lease"): "lease_checkpoint=checkpoint lease_expiry=expiry",
     ("node", "node.member"): (
         "applier composition=parts housekeeping loop member=facade parts process "

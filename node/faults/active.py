@@ -5,7 +5,7 @@
 
 A check without changes costs one read from memory. The mesh checks before each payload, so that a
 link can be cut between two of them. The supervisor also wakes the member, which may have nothing to
-send. `node.faults.targets` passes the faults on to the parts of the member.
+send. `node.faults.effects` passes the faults on to the parts of the member.
 """
 
 from __future__ import annotations

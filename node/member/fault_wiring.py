@@ -17,10 +17,10 @@ from conclave.node.api.server import ClientPort, ListeningSocket
 from conclave.node.api.wrong_answers import WrongAnswers
 from conclave.node.config import NodeConfig
 from conclave.node.faults.active import CHECK_SECONDS, ActiveFaults
+from conclave.node.faults.effects import ClientFaults, ClockFaults, DiskFaults, LinkFaults
 from conclave.node.faults.failpoints import Failpoints
 from conclave.node.faults.schema import FaultSet
 from conclave.node.faults.skewed_clock import SkewedClock
-from conclave.node.faults.targets import ClientFaults, ClockFaults, DiskFaults, LinkFaults
 from conclave.node.member.loop import Loop
 from conclave.node.metrics.event_log import Reporter
 from conclave.node.metrics.status_page import StatusPage

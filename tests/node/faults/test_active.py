@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from conclave.node.faults.active import ActiveFaults
+from conclave.node.faults.effects import LinkFaults
 from conclave.node.faults.schema import (
     CLIENTS,
     FAULTS_MAX,
@@ -13,7 +14,6 @@ from conclave.node.faults.schema import (
     PointFault,
     encode_faults,
 )
-from conclave.node.faults.targets import LinkFaults
 from conclave.transport.mesh.fault import Impairment
 from conclave.transport.mesh.fault_mesh import ActiveImpairments
 

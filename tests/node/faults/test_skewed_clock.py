@@ -8,8 +8,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from conclave.node.faults.effects import set_wall_clock
 from conclave.node.faults.skewed_clock import SkewedClock
-from conclave.node.faults.targets import set_wall_clock
 
 STEPS = st.lists(st.tuples(st.floats(0.0, 100.0), st.floats(0.0, 10.0)), max_size=20)
 
