@@ -39,7 +39,6 @@ from conclave.store.config import StoreConfig
 from conclave.store.errors import check
 from conclave.store.log import Batch
 
-_SYNCS_REMEMBERED = 512
 SYNC_BOUNDS_SECONDS = tuple(0.001 * 2**step for step in range(14))
 """Upper bounds of the histogram of write times, as in etcd's own metric."""
 
@@ -315,7 +314,7 @@ class _SyncTimes:
     """A ring of recent write times. One thread adds, another one reads."""
 
     def __init__(self) -> None:
-        self._ring: deque[int] = deque(maxlen=_SYNCS_REMEMBERED)
+        self._ring: deque[int] = deque(maxlen=512)
         self._count = 0
         self._buckets = [0] * (len(SYNC_BOUNDS_SECONDS) + 1)
         self._sum_seconds = 0.0

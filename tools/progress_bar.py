@@ -19,8 +19,6 @@ from conclave.tools.view.table import printable
 if TYPE_CHECKING:
     from rich.progress import Progress, TaskID
 
-REFRESH_HZ = 5
-
 
 class ProgressBar:
     """A progress bar for the time of a `with` block.
@@ -110,7 +108,7 @@ class ProgressBar:
                 TimeRemainingColumn(elapsed_when_finished=True),
                 console=Console(stderr=True),
                 transient=True,
-                refresh_per_second=REFRESH_HZ,
+                refresh_per_second=5,
             )
             task = progress.add_task(
                 self._text, total=self._total, completed=self._done, count=self._count()

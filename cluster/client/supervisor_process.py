@@ -21,8 +21,6 @@ from conclave.cluster.host.ownership import peer_credentials
 from conclave.cluster.model.errors import Held, NotRunning, WaitTimeout
 from conclave.node.kernel import readable
 
-POLL_S = 0.02
-
 
 class SupervisorProcess:
     """The process that listens at the other end of a connection.
@@ -54,7 +52,7 @@ class SupervisorProcess:
         while self._holds_lock():
             if time.monotonic() >= until:
                 return False
-            time.sleep(POLL_S)
+            time.sleep(0.02)
         return True
 
     def _holds_lock(self) -> bool:

@@ -48,7 +48,6 @@ class ProgressPipe:
         self._write({"error": error.document()})
 
     def close(self) -> None:
-        """Close the pipe."""
         if self._descriptor is not None:
             os.close(self._descriptor)
             self._descriptor = None

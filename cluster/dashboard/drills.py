@@ -29,7 +29,6 @@ from conclave.transport.http1 import Request, Responder
 
 PROGRAM: Final = tuple(python_command("conclave.tools.cli"))
 """A separate process, because its modules do not belong into a supervisor."""
-LINES_KEPT: Final = 500
 LINE_BYTES_MAX: Final = 1 << 20
 
 
@@ -56,7 +55,7 @@ class Drills:
         self._reports = Reports(root)
         self._beginning = asyncio.Lock()
         self._name = ""
-        self._lines: deque[str] = deque(maxlen=LINES_KEPT)
+        self._lines: deque[str] = deque(maxlen=500)
         self._process: asyncio.subprocess.Process | None = None
         self._exit_code: int | None = None
         self._tasks: set[asyncio.Task[None]] = set()

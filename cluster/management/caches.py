@@ -7,12 +7,11 @@ would go on with the old keys. kube-apiserver is one.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable, Mapping
-from typing import Any, Final
+from typing import Any
 
 from conclave.cluster.management.parts import Service
 
 Call = Callable[[str, Mapping[str, Any]], Awaitable[Mapping[str, Any]]]
-READY_MS: Final = 120_000
 
 
 async def restart_caches(services: Iterable[Service], call: Call) -> list[str]:
@@ -29,5 +28,5 @@ async def restart_caches(services: Iterable[Service], call: Call) -> list[str]:
         await call("kill", {"nodes": names})  # they keep nothing on disk, and would end slowly
     for name in names:
         await call("start", {"nodes": [name]})
-        await call("wait", {"condition": f"service {name}=running", "timeout_ms": READY_MS})
+        await call("wait", {"condition": f"service {name}=running", "timeout_ms": 120_000})
     return names

@@ -271,7 +271,6 @@ class Stream:
         self._unfollow = events.follow(lambda event: self._send(encode_line(event)))
 
     def end(self) -> None:
-        """End the stream."""
         self._on_disconnect()
         if not self._blocked:
             self._response.end()

@@ -25,7 +25,6 @@ VERBS: Final = frozenset(
 )
 TIMES: Final = ("for_ms", "restart_after_ms")
 """Parameters after whose time the service undoes the command."""
-ANSWER_S: Final = 10.0
 DONE: Final = 200
 UNCHANGED: Final = 204
 
@@ -150,7 +149,7 @@ async def _send_command(service: Service, verb: str, name: str, undo_ms: int) ->
 def _post(port: int, path: str) -> int:
     from http.client import HTTPConnection  # most clusters have no such services
 
-    connection = HTTPConnection("127.0.0.1", port, timeout=ANSWER_S)
+    connection = HTTPConnection("127.0.0.1", port, timeout=10.0)
     try:
         connection.request("POST", path)
         return connection.getresponse().status

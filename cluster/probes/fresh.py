@@ -31,7 +31,6 @@ from conclave.transport.grpc import Status
 
 DIGITS: Final = 7
 PUT_BACK_TRIES: Final = 10
-PUT_BACK_PAUSE_S: Final = 0.5
 Connect = Callable[[int], EtcdClient]
 """Returns a client. After this many failures, it prefers another member."""
 T = TypeVar("T")
@@ -90,7 +89,7 @@ class FreshProbe:
             except ClientError as error:
                 if tries == PUT_BACK_TRIES:
                     raise ClusterError(f"cannot put {self._fresh.key} back: {error}") from error
-                await asyncio.sleep(PUT_BACK_PAUSE_S)
+                await asyncio.sleep(0.5)
             else:
                 return
 

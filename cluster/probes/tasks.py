@@ -1,5 +1,5 @@
-"""The tasks that send checks: each at an irregular moment, whether earlier ones have ended or
-not."""
+"""Runs the checks of a probe as tasks, at irregular intervals. A check starts even if earlier ones
+have not ended."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ T = TypeVar("T")
 
 
 class Tasks:
-    """Tasks that end together. True while there are any."""
+    """A group of tasks that end together. It is truthy while it has any."""
 
     def __init__(self) -> None:
         self._tasks: set[asyncio.Task[Any]] = set()

@@ -21,7 +21,6 @@ IDS: Final = 2_000_000_000
 """Ids fit into a column of 32-bit integers."""
 WRITES_MAX: Final = 1_000_000
 """Later writes are sent, and not looked for."""
-LIST_MS: Final = 15_000.0
 LIST_TRIES: Final = 3
 """A list that fails or lacks ids is asked for again: a replica may be a moment behind."""
 LIST_PAUSE_S: Final = 1.0
@@ -31,7 +30,7 @@ class WritesProbe:
     """The writes of one drill."""
 
     def __init__(self, writes: Writes, replicas: Replicas) -> None:
-        self._list = Check(command=writes.list, timeout_ms=LIST_MS)
+        self._list = Check(command=writes.list, timeout_ms=15_000.0)
         self._replicas = replicas
         # There is at most one write in 10 ms, so the ids of earlier drills are lower.
         self._ids = count(int(time.time() * 100) % IDS)

@@ -51,8 +51,6 @@ END_LOOKS = 8
 WATCH = "while (\n{check}\n) >/dev/null 2>&1; do echo; sleep 1; done"
 """Repeats the check where the process runs. It also ends with the connection, because then it
 cannot write any more."""
-PAUSE_LOOK_S = 2.0
-LOG_LOOK_S = 0.2
 LOG_END_S = 1.0
 """Time for the rest of the log after the end of the process."""
 STOP_S = 120.0
@@ -316,7 +314,7 @@ class Attendant:
     async def _note_pauses(self) -> None:
         """Report when the owner pauses or resumes the process."""
         while self._outside.is_paused:
-            await asyncio.sleep(PAUSE_LOOK_S)
+            await asyncio.sleep(2.0)
             if self._paused or await self._is_paused() is self._owner_paused:
                 continue
             async with self._lock:  # the change may have been that of an order
@@ -335,7 +333,7 @@ class Attendant:
         log = LogFile(str(self._log))
         while True:
             log.look()
-            await asyncio.sleep(LOG_LOOK_S)
+            await asyncio.sleep(0.2)
 
     # Faults, and their undoing.
 

@@ -20,10 +20,6 @@ from conclave.node.faults.service_sockets import state_of
 
 REPORT_BYTES_MAX = 64 * 1024
 """A longer line is no report and is dropped."""
-STOP_LOOKS = 100
-STOP_PAUSE_S = 0.001
-ADOPTION_LOOKS = 50
-ADOPTION_PAUSE_S = 0.001
 STATUS_TIMEOUT_S = 1.0
 """Time to wait for the exit status; a suspended zygote does not report it."""
 
@@ -82,10 +78,10 @@ class ChildProcess:
             return int(known)
         # The zygote has ended too. Its descriptors close a moment before this process adopts its
         # children.
-        for _ in range(ADOPTION_LOOKS):
+        for _ in range(50):
             if (status := self._reap()) is not None:
                 return status
-            await asyncio.sleep(ADOPTION_PAUSE_S)
+            await asyncio.sleep(0.001)
         return UNKNOWN_STATUS
 
     async def report_ready(self) -> None:
@@ -134,10 +130,10 @@ class ChildProcess:
 
 async def suspended(pid: int) -> None:
     """Wait until a process is suspended. SIGSTOP takes effect shortly after it is sent."""
-    for _ in range(STOP_LOOKS):
+    for _ in range(100):
         if state_of(pid) in ("T", "t", "Z", "X", ""):
             return
-        await asyncio.sleep(STOP_PAUSE_S)
+        await asyncio.sleep(0.001)
 
 
 def _parse(line: bytes) -> dict[str, Any] | None:

@@ -33,7 +33,6 @@ NO_PROGRAM = 127
 GRACE_S = 2.0
 """Time between SIGTERM and SIGKILL if the supervisor has ended."""
 LOOK_MS = 200
-UMASK = 0o022
 
 
 class ServiceOrder(msgspec.Struct, frozen=True):
@@ -96,7 +95,7 @@ def run(order: ServiceOrder, lifeline: int, report: int) -> int:
             env=order.environment,
             stdin=stdin,
             process_group=0,
-            umask=UMASK,
+            umask=0o022,
             preexec_fn=prepare,
         )
     except OSError as error:

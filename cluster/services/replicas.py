@@ -1,4 +1,4 @@
-"""Makes the replicas of a declared service, each with ports of its own that it keeps for good."""
+"""Creates the replicas of a declared service, and reserves their ports."""
 
 from __future__ import annotations
 

@@ -21,9 +21,6 @@ Probe = Callable[[str], Awaitable[float]]
 """Commit a write through the member at an endpoint, retrying if needed; returns milliseconds."""
 Spawn = Callable[[Coroutine[None, None, None]], asyncio.Task[None]]
 
-NAME_LOOKS = 1_000
-NAME_PAUSE_S = 0.005
-
 
 class Readiness:
     """The state that follows from the reports of all nodes. Every change of it is an event."""
@@ -136,7 +133,7 @@ class Readiness:
     async def _names_published(self) -> None:
         """Wait until the running nodes have a name in the cluster. Before that, they do not count
         as started, and a change of the members would be refused."""
-        for _ in range(NAME_LOOKS):
+        for _ in range(1_000):
             if all(node.published for node in self._nodes.serving):
                 return
-            await asyncio.sleep(NAME_PAUSE_S)
+            await asyncio.sleep(0.005)

@@ -41,7 +41,6 @@ from conclave.node.machine.errors import (
 from conclave.node.proto import auth, rpc
 from conclave.transport.grpc import Status
 
-TOKEN_LETTERS = 16
 ATTEMPTS_MAX = 8
 """How often a password is checked again because users or roles have changed meanwhile."""
 ROOT_PERMISSION = auth.Permission(permType="READWRITE", range_end=b"\0")
@@ -232,7 +231,7 @@ class Auth:
     ) -> None:
         """Assign a token through the log. The log entry does not contain the password."""
         kind = self._member.tokens.kind
-        token = "".join(self._rng.choices(ascii_letters, k=TOKEN_LETTERS)) if kind.simple else ""
+        token = "".join(self._rng.choices(ascii_letters, k=16)) if kind.simple else ""
         entry = rpc.InternalAuthenticateRequest(name=request.name, simple_token=token)
 
         def done(outcome: Outcome) -> None:

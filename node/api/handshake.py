@@ -159,11 +159,9 @@ class HandshakeQueue:
             callback()
 
     def succeeded(self) -> None:
-        """A handshake succeeded."""
         self.done += 1
 
     def failed(self, connection: asyncio.BaseTransport, cause: str, detail: str) -> None:
-        """A handshake failed."""
         self._refusals.note(connection, cause, detail)
 
     def _next_pass(self) -> None:

@@ -46,7 +46,7 @@ class Alarms:
         """A CORRUPT alarm names this member: it refuses reads, but still applies entries."""
         for key, _ in view.scan(ALARM, table_end(ALARM)):
             self._raised.add(Alarm(*_KEY.unpack_from(key, 1)))
-        self._note()
+        self._update_flags()
 
     def raised(self) -> list[Alarm]:
         """All raised alarms, sorted by member and type."""
@@ -75,7 +75,7 @@ class Alarms:
                 chosen = [asked]
             case _:
                 chosen = []
-        self._note()
+        self._update_flags()
         return b"".join(field(2, _encoded(alarm)) for alarm in chosen), effects
 
     def forget(self, member_id: int) -> list[Operation]:
@@ -84,10 +84,10 @@ class Alarms:
         if alarm not in self._raised:
             return []
         self._raised.discard(alarm)
-        self._note()
+        self._update_flags()
         return [(_key(alarm), None)]
 
-    def _note(self) -> None:
+    def _update_flags(self) -> None:
         self.no_space = any(alarm.kind == rpc.NOSPACE for alarm in self._raised)
         self.cluster_corrupt = Alarm(NO_MEMBER, rpc.CORRUPT) in self._raised
         self.member_corrupt = Alarm(self._member_id, rpc.CORRUPT) in self._raised

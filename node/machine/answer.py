@@ -56,8 +56,6 @@ class Event(msgspec.Struct, frozen=True, gc=False):
 
 
 class LeaseChangeKind(IntEnum):
-    """The kinds of lease changes."""
-
     GRANTED = 0
     REVOKED = 1
     CHECKPOINTED = 2
@@ -74,8 +72,6 @@ class LeaseChange(msgspec.Struct, frozen=True, gc=False):
 
 
 class TokenChangeKind(IntEnum):
-    """The kinds of token changes."""
-
     ASSIGNED = 0
     USER_REVOKED = 1
     ALL_REVOKED = 2

@@ -175,7 +175,6 @@ class Auth:
         return USER + user.name, user.SerializeToString()
 
     def delete_user(self, name: str) -> Operation:
-        """Delete a user."""
         del self._users[name]
         return USER + name.encode(), None
 
@@ -185,6 +184,5 @@ class Auth:
         return ROLE + role.name, role.SerializeToString()
 
     def delete_role(self, name: str) -> Operation:
-        """Delete a role."""
         del self._roles[name]
         return ROLE + name.encode(), None

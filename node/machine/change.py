@@ -140,7 +140,7 @@ class Change:
         effects, revision, name = self.effects, self.revision, CURRENT + key
         self.put_bytes += len(key) + len(value)
         if old is None:
-            parent = self._dead(key)
+            parent = self._tombstone_before(key)
             create, version, old_lease = revision, 1, 0
             self._key_filter.add(name)
         else:
@@ -210,7 +210,7 @@ class Change:
         self.long.add(segment)
         self.effects, self.events = {}, []
 
-    def _dead(self, key: bytes) -> bytes | None:
+    def _tombstone_before(self, key: bytes) -> bytes | None:
         """Return the tombstone that precedes a new `key`, if a reader can still ask for it.
 
         Tombstones below the compact revision are ignored, whether they are removed already or not:

@@ -135,10 +135,16 @@ class Machine:
             RequestKind.LEASE_REVOKE: self._lease_revoke,
             RequestKind.LEASE_CHECKPOINT: self._lease_checkpoint,
             RequestKind.ALARM: self._alarm,
-            RequestKind.MEMBER_PUBLISH: partial(self._plain, rpc.Member, self._roster.publish),
-            RequestKind.MEMBER_UPDATE: partial(self._plain, rpc.Member, self._roster.update),
-            RequestKind.STATE_CHECK: partial(self._plain, rpc.StatusRequest, lambda _: ()),
-            RequestKind.DOWNGRADE: partial(self._plain, rpc.DowngradeRequest, self.downgrade.apply),
+            RequestKind.MEMBER_PUBLISH: partial(
+                self._apply_keyless, rpc.Member, self._roster.publish
+            ),
+            RequestKind.MEMBER_UPDATE: partial(
+                self._apply_keyless, rpc.Member, self._roster.update
+            ),
+            RequestKind.STATE_CHECK: partial(self._apply_keyless, rpc.StatusRequest, lambda _: ()),
+            RequestKind.DOWNGRADE: partial(
+                self._apply_keyless, rpc.DowngradeRequest, self.downgrade.apply
+            ),
             **{kind: partial(self._auth, kind) for kind in auth_change.KINDS},
         }
 
@@ -150,7 +156,7 @@ class Machine:
 
         Raises: InvariantViolated, if the kind is unknown, or the index was applied before.
         """
-        self._advance(index)
+        self._set_applied_index(index)
         apply = self._apply.get(kind)
         if apply is None:
             raise InvariantViolated(f"entry {index} is of unknown kind {kind}")
@@ -213,7 +219,7 @@ class Machine:
         count = len(puts)
         if not count:
             return None
-        self._advance(first.index)
+        self._set_applied_index(first.index)
         self.applied_index += count - 1
         self.tally.puts += count
         self.tally.put_bytes += puts.bytes_total
@@ -230,7 +236,7 @@ class Machine:
         Raises: InvariantViolated, if the kind is no membership change, or the index was applied
         before.
         """
-        self._advance(index)
+        self._set_applied_index(index)
         member = rpc.Member.FromString(request)
         refusal = self.check_members(kind, member, voters, learners)
         if refusal is not None:
@@ -525,7 +531,7 @@ class Machine:
         body, effects = self._alarms.apply(rpc.AlarmRequest.FromString(encoded))
         return Applied(Answer(self.revision, body), effects)
 
-    def _plain(
+    def _apply_keyless(
         self, kind: type[M], change: Callable[[M], Effects], encoded: bytes, by: Credential | None
     ) -> Applied:
         """Apply a request that changes no keys and has an empty response."""
@@ -540,7 +546,7 @@ class Machine:
             return Applied(changed)
         return Applied(Answer(self.revision, changed.body), changed.effects, tokens=changed.tokens)
 
-    def _advance(self, index: int) -> None:
+    def _set_applied_index(self, index: int) -> None:
         if index <= self.applied_index:
             raise InvariantViolated(f"entry {index} applied again, after {self.applied_index}")
         self.applied_index = index

@@ -1,9 +1,10 @@
-"""A read that takes several steps, and shows the records of its first one.
+"""Snapshot isolation for a read that takes several steps: all steps see the records of the first
+one.
 
     machine.begin_range ──► Reading: step ─► step ─► answer
                                          └► keep, before the state can change
 
-Keeping the records costs some microseconds, so a read that ends at once does not do it.
+`keep` takes the snapshot. That costs some microseconds, so a read that ends in one step takes none.
 """
 
 from __future__ import annotations

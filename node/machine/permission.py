@@ -30,7 +30,7 @@ class Intervals:
             if hi is not None and hi <= lo:
                 continue
             if self._los and _reaches(self._his[-1], lo):
-                self._his[-1] = _later(self._his[-1], hi)
+                self._his[-1] = _later_end(self._his[-1], hi)
             else:
                 self._los.append(lo)
                 self._his.append(hi)
@@ -82,5 +82,5 @@ def _reaches(end: bytes | None, lo: bytes) -> bool:
     return end is None or lo <= end
 
 
-def _later(one: bytes | None, other: bytes | None) -> bytes | None:
+def _later_end(one: bytes | None, other: bytes | None) -> bytes | None:
     return None if one is None or other is None else max(one, other)

@@ -5,7 +5,7 @@
          └► count the keys beyond the limit
 
 All of it happens in steps, because an interval may contain a gigabyte. The keys of one answer show
-one moment, whatever is applied in between (`node.machine.view.Moment`).
+one moment, whatever is applied in between (`node.machine.moment.Moment`).
 
 One oddity of etcd is kept: with a sort target but no sort order, the limit first cuts in key order
 (one key later than requested), and only these keys are sorted. Source: etcd

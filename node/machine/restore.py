@@ -88,7 +88,7 @@ def _versions(
         return recent[key] if key in recent else get(key)
 
     for count, (sort_key, stored) in enumerate(items, 1):
-        main, sub, dead = _place(sort_key)
+        main, sub, dead = _parse_revision(sort_key)
         key_value = _decoded(stored)
         if not key_value.key:
             # `etcdutl snapshot restore --bump-revision` marks the new revision with an empty
@@ -131,7 +131,7 @@ def _put(
     inline = len(key_value.value) <= INLINE_BYTES_MAX
     yield REVISION + position(main, sub), record
     yield CURRENT + key, record if inline else as_reference(record)
-    yield from _moved(key, old, lease)
+    yield from _lease_records(key, old, lease)
 
 
 def _deletion(key: bytes, main: int, sub: int, newest: Get) -> Iterator[Operation]:
@@ -142,16 +142,16 @@ def _deletion(key: bytes, main: int, sub: int, newest: Get) -> Iterator[Operatio
     yield CURRENT + key, None
     yield DEAD + key, record
     yield TOMBSTONE_REVISION, number(main)
-    yield from _moved(key, old, 0)
+    yield from _lease_records(key, old, 0)
 
 
-def _moved(key: bytes, old: bytes | None, lease: int) -> list[Operation]:
+def _lease_records(key: bytes, old: bytes | None, lease: int) -> list[Operation]:
     """The records that move the key from its old lease to the new one."""
     former = lease_of(old) if old is not None else 0
     return lease_moved(key, former, lease) if former != lease else []
 
 
-def _place(sort_key: bytes) -> tuple[int, int, bool]:
+def _parse_revision(sort_key: bytes) -> tuple[int, int, bool]:
     """Decode the main and sub revision, and whether it is a deletion."""
     marks = sort_key[8:9], sort_key[_SORT_KEY_BYTES:]
     main, sub = int.from_bytes(sort_key[:8], "big"), int.from_bytes(sort_key[9:17], "big")
@@ -182,17 +182,17 @@ def _lease(key: bytes, stored: bytes) -> Operation:
 
 def _user(name: bytes, stored: bytes) -> Operation:
     user = auth.User()
-    _named(user, name, stored)
+    _decode_named(user, name, stored)
     return USER + name, user.SerializeToString()
 
 
 def _role(name: bytes, stored: bytes) -> Operation:
     role = auth.Role()
-    _named(role, name, stored)
+    _decode_named(role, name, stored)
     return ROLE + name, role.SerializeToString()
 
 
-def _named(into: auth.User | auth.Role, name: bytes, stored: bytes) -> None:
+def _decode_named(into: auth.User | auth.Role, name: bytes, stored: bytes) -> None:
     try:
         into.MergeFromString(stored)
         name.decode()

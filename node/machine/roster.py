@@ -1,4 +1,4 @@
-"""The names and URLs of the members, and the IDs of removed members. Raft knows who votes.
+"""The member list (roster): the names and URLs of the members, and the IDs of removed members.
 
 A new member is added with its peer URLs only. After its start, it publishes its name and client
 URLs, and so do founding members. The ID of a removed member is never used again, because a member
@@ -40,7 +40,7 @@ class Roster:
         """Load the records from `view`."""
         self._members: dict[int, MemberRecord] = {}
         for _, stored in view.scan(MEMBER, table_end(MEMBER)):
-            self._enter(rpc.Member.FromString(stored))
+            self._cache_member(rpc.Member.FromString(stored))
         self._removed = {
             int.from_bytes(key[len(REMOVED) :], "big")
             for key, _ in view.scan(REMOVED, table_end(REMOVED))
@@ -133,10 +133,10 @@ class Roster:
         return any(urls & {*entered.peer_urls} for entered in others)
 
     def _write(self, member: rpc.Member) -> list[Operation]:
-        self._enter(member)
+        self._cache_member(member)
         return [(MEMBER + member.ID.to_bytes(_ID_BYTES, "big"), member.SerializeToString())]
 
-    def _enter(self, member: rpc.Member) -> None:
+    def _cache_member(self, member: rpc.Member) -> None:
         self._members[member.ID] = MemberRecord(
             member.ID, member.name, tuple(member.peerURLs), tuple(member.clientURLs)
         )

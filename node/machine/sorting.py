@@ -38,7 +38,7 @@ _FIELD = 0x12
 
 
 class Last:
-    """A value in descending order."""
+    """Wraps a value so that it sorts in descending order."""
 
     __slots__ = ("value",)
 
@@ -164,15 +164,15 @@ class Sorting:
 
     def _value(self, entry: bytes) -> Rank:
         """The rank of an entry by its value."""
-        found = bytes(kv.Event.FromString(self._whole(entry)).kv.value)
+        found = bytes(kv.Event.FromString(self._key_value_of(entry)).kv.value)
         return Last(found) if self._descending else found
 
-    def _whole(self, entry: bytes) -> bytes:
+    def _key_value_of(self, entry: bytes) -> bytes:
         return entry if entry[0] == _FIELD else history.key_value(self._view, entry)
 
     def _encoded(self, entry: bytes) -> bytes:
         """The entry as it is sent."""
-        whole = self._whole(entry)
+        whole = self._key_value_of(entry)
         if not self._keys_only or self._keeps_no_value:
             return whole
         found = kv.Event.FromString(whole)

@@ -144,7 +144,7 @@ def run(change: Change, chosen: Plan) -> Steps[list[Part]]:
             found = range_body(change, step, change.now)
             fields.append(field(3, field(1, revision_header(change.now) + found)))
         else:
-            tag, parts = yield from _do(change, step)
+            tag, parts = yield from _execute(change, step)
             body = body or Body()
             body.add(fields)
             body.nest(3, nested(tag, parts))
@@ -179,7 +179,7 @@ def _operation(chosen: rpc.RequestOp) -> Operation | rpc.TxnRequest:
     return operation
 
 
-def _do(
+def _execute(
     change: Change, step: rpc.RangeRequest | rpc.DeleteRangeRequest | Plan
 ) -> Steps[tuple[int, list[Part]]]:
     """Execute one operation. Returns its response, and the response's field in ResponseOp."""

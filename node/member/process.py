@@ -43,7 +43,6 @@ from conclave.store.leveldb import describe_failure
 
 EXIT_LIFELINE = 143
 """The supervisor has ended."""
-LIFELINE_BYTES = 4_096
 STOP_GRACE_SECONDS = 2.0
 """Open calls get this time to end when the node stops."""
 LEAVE_GRACE_SECONDS = 0.5
@@ -143,7 +142,7 @@ class Process:
         return self._signal
 
     def _read_lifeline(self, descriptor: int) -> None:
-        if not os.read(descriptor, LIFELINE_BYTES):
+        if not os.read(descriptor, 4_096):
             os._exit(EXIT_LIFELINE)
         self.on_notice()
 

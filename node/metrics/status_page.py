@@ -376,7 +376,6 @@ class StatusPageReader:
         return found
 
     def close(self) -> None:
-        """Close the page."""
         self._reader.close()
 
     def _peer_sections(self) -> Iterator[int]:

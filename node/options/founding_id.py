@@ -12,7 +12,6 @@ from hashlib import sha1
 
 
 def member_id(peer_urls: Sequence[str], token: str) -> int:
-    """The ID of a founding member."""
     return _first_bytes("".join(sorted(peer_urls)).encode() + token.encode())
 
 

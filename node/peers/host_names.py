@@ -13,7 +13,6 @@ import time
 from pathlib import Path
 from threading import Thread
 
-REPEAT_S = 0.5
 VALID_S = 2.0
 """An engine may give the address of a stopped container to another one."""
 NAMES_MAX = 64
@@ -37,7 +36,7 @@ class HostNames:
     def _resolve_forever(self, name: str) -> None:
         while True:
             self._found[name] = look_up(name), time.monotonic()
-            time.sleep(REPEAT_S)
+            time.sleep(0.5)
 
 
 def look_up(name: str) -> str:

@@ -56,12 +56,12 @@ class Defragmentation:
         served, self._served = self._served, []
         for done in served:
             done(None)
-        if self._waiting and self._settled():
+        if self._waiting and self._deletions_durable():
             self._served, self._waiting = self._waiting, []
             self._write = None
             self._rewriter.begin()
 
-    def _settled(self) -> bool:
+    def _deletions_durable(self) -> bool:
         """Whether the deletions of the last compaction are on disk."""
         if self._write is None:
             machine = self._machine()

@@ -204,7 +204,7 @@ class Snapshots:
         self._stream += 1
         sending = Sending(self._stream, message, self._read(), now)
         self._sending[message.to] = sending
-        self._pump(sending, now)
+        self._fill_window(sending, now)
 
     def tick(self, now: float) -> list[tuple[int, bool]]:
         """Repeat lost chunks and end silent streams. Returns (peer, delivered) for each ended
@@ -223,12 +223,12 @@ class Snapshots:
         outcomes, self._outcomes = self._outcomes, []
         return outcomes
 
-    def _pump(self, sending: Sending, now: float) -> None:
+    def _fill_window(self, sending: Sending, now: float) -> None:
         while not sending.exhausted and len(sending.unacknowledged) < WINDOW:
             sending.sent_at = now
             self._send(sending.to, sending.next_chunk(self._chunk_bytes))
 
-    def _acknowledged(self, sender: int, reply: ChunkReply, now: float) -> None:
+    def _handle_reply(self, sender: int, reply: ChunkReply, now: float) -> None:
         sending = self._sending.get(sender)
         if sending is None or sending.stream != reply.stream:
             return
@@ -239,7 +239,7 @@ class Snapshots:
         sending.heard_at = now
         for sequence in [s for s in sending.unacknowledged if s < reply.wanted]:
             del sending.unacknowledged[sequence]
-        self._pump(sending, now)
+        self._fill_window(sending, now)
         if sending.finished:
             self._end(sending, delivered=True)
 
@@ -257,9 +257,9 @@ class Snapshots:
         except (msgspec.MsgspecError, UnicodeDecodeError):
             return
         if isinstance(frame, ChunkReply):
-            self._acknowledged(sender, frame, now)
+            self._handle_reply(sender, frame, now)
         else:
-            self._take(sender, frame, now)
+            self._handle_chunk(sender, frame, now)
 
     def take_installer(self) -> Installer:
         """The installer of the received snapshot, which Raft has accepted."""
@@ -273,7 +273,7 @@ class Snapshots:
             self._give_up(self.arrived)
             self.arrived = None
 
-    def _take(self, sender: int, chunk: Chunk, now: float) -> None:
+    def _handle_chunk(self, sender: int, chunk: Chunk, now: float) -> None:
         receiving = self._current(sender, chunk) or self._begin(sender, chunk, now)
         if receiving is None:
             return

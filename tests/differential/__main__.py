@@ -1,4 +1,5 @@
-"""Requests drawn at random to a real etcd and to conclave; `make differential` is this.
+"""Sends random requests to a real etcd and to conclave, and compares the answers. `make
+differential` runs it.
 
     make differential [ETCD=PATH] [OPS=100000] [SEED=1] [AGAINST=cluster|member]
     make differential-record ETCD=PATH

@@ -1,4 +1,4 @@
-"""Many episodes, one after the other, until two servers part."""
+"""Runs episodes of random requests one after the other, until two servers answer differently."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ def campaign(
 def attempt(
     sides: Sequence[Side], steps: Sequence[Step], experience: Experience
 ) -> Difference | None:
-    """One episode; a promise that one side breaks by itself is a difference as well."""
+    """Run one episode. A side that breaks one of etcd's guarantees also counts as a difference."""
     try:
         return compare(sides, steps, experience)
     except AssertionError as error:
@@ -64,7 +64,7 @@ def report(
     found: Difference,
     tell: Callable[[str], object],
 ) -> str:
-    """How two sides part, in the fewest steps that were found."""
+    """Describe a difference, with the fewest steps that reproduce it."""
     tell(f"seed {seed} parts them, looking for a shorter way: {found}")
     last = [found]
 

@@ -1,4 +1,5 @@
-"""One episode: its transcript at each side, and the first place where transcripts differ."""
+"""Runs one episode (a sequence of requests) on each server, and finds the first difference between
+the transcripts."""
 
 from __future__ import annotations
 
@@ -18,7 +19,7 @@ from tests.support.etcd_messages import earlier_order
 
 @dataclass(frozen=True)
 class Transcript:
-    """Everything that one side said in an episode."""
+    """All answers and events of one server in an episode."""
 
     version: str
     """Of the server."""
@@ -30,7 +31,7 @@ class Transcript:
 
 @dataclass(frozen=True)
 class Difference:
-    """Where two sides part."""
+    """The first place where two transcripts differ."""
 
     subject: str
     """The step, or the watcher."""
@@ -46,7 +47,8 @@ class Difference:
 
 @dataclass
 class Experience:
-    """What happened in a run: silence means something only about what was asked."""
+    """Counts the requests and outcomes of a run. Finding no difference says nothing about requests
+    that were never sent."""
 
     steps: int = 0
     episodes: int = 0
@@ -141,7 +143,7 @@ def difference(steps: Sequence[Step], transcripts: Mapping[str, Transcript]) -> 
 
 
 def outcome(step: Ask, answer: Answer) -> str:
-    """What an experience counts."""
+    """The label under which `Experience` counts an answer."""
     name = type(step.request).__name__.removesuffix("Request")
     return f"{name}: {answer.text if isinstance(answer, Failed) else 'ok'}"
 

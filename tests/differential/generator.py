@@ -1,4 +1,4 @@
-"""Random episodes: sequences of requests over few keys, so that they meet.
+"""Generates random episodes: sequences of requests on so few keys that they conflict.
 
 An episode is a function of its seed and length alone. Revisions are drawn around those that the
 episode has probably reached, on both sides of every limit.
@@ -265,7 +265,7 @@ class Generator:
 
 
 def harmless(request: rpc.TxnRequest) -> rpc.TxnRequest:
-    """A txn that no etcd dies of; changes it.
+    """Change a txn in place so that it crashes no release of etcd.
 
     A delete of every key from one on may come before a put that keeps the value of such a key: etcd
     takes that into its log, and all its members end when they apply it, now and at every start.

@@ -1,4 +1,4 @@
-"""Revisions and lease ids of an episode, and what a server calls them.
+"""Translates revisions and lease IDs between an episode and a server.
 
 An episode counts revisions from its own beginning; a server goes on from what it has. Leases whose
 ids the server chooses have numbers of their own in an episode.

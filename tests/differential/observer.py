@@ -1,10 +1,11 @@
-"""The watch streams of an episode at one side: what they were told, and what they still wait for.
+"""Collects the events of an episode's watch streams on one server, and knows when all have arrived.
 
-Beside the streams that the episode asks for, each side has one that watches everything from the
-beginning. Its events say which ones every other watcher has to be told, so an observer knows when
-all of them have come, without looking at a clock and without touching the store. How events are
-divided into responses is a server's own business within etcd's promises, which are asserted; a
-watcher's story is therefore a list of tellings, one for each event.
+Besides the streams of the episode, each server has one that watches all keys from the beginning.
+Its events determine which events every other watcher must get. So the observer needs no clock and
+no read to know that a watcher is complete.
+
+Servers may divide events into responses differently, within etcd's guarantees, which are asserted.
+A watcher's "story" is therefore a list with one item for each event.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The shortest episode that still parts two servers, as far as a bounded search finds it.
+"""Shrinks an episode on which two servers differ to a shorter one, by a bounded search.
 
 First steps are left out, by halves and down to single ones; then the requests that remain lose
 their fields, and the operations of their txns.
@@ -19,7 +19,7 @@ Fails = Callable[[Sequence[Step]], bool]
 
 
 def shortest(steps: Sequence[Step], fails: Fails, tries_max: int = TRIES_MAX) -> list[Step]:
-    """The smallest sequence found that fails; `steps` does."""
+    """The shortest sequence found that still fails. `steps` must fail."""
     search = _Search(list(steps), fails, tries_max)
     search.leave_out_steps()
     search.simplify_requests()

@@ -1,4 +1,5 @@
-"""One server in a comparison: it is asked in its own numbers and answers in common ones.
+"""One of the two servers in a comparison. Requests are translated to its revisions and lease IDs,
+and its answers back.
 
 What two correct servers may answer differently is taken out: ids and term in the header, the
 seconds that a lease has left, the order in which leases and their keys are listed (etcd's is that

@@ -1,4 +1,4 @@
-"""What a run asks of a server: one step after the other, the same of every side.
+"""The steps of an episode: requests that are sent to every server in the same order.
 
 Revisions in steps count from the beginning of an episode (1 = its empty store), and leases whose
 ids the server chooses are numbers from `CHOSEN` on, in the order in which they are granted. Each

@@ -1,4 +1,4 @@
-"""What conclave answers to requests drawn at random, beside a real etcd.
+"""conclave answers random requests exactly as a real etcd does.
 
 The model is etcd 3.7.1, whose answers are recorded. Other seeds go to the etcd on PATH, in a short
 run of what `make differential` does at length.
@@ -119,7 +119,7 @@ def test_member_answers_as_a_running_etcd(etcd: Side, member: Side) -> None:
     assert experience.steps >= ON_A_MEMBER
 
 
-class Careless(Side):
+class SideThatDropsAnOption(Side):
     """Leaves the option of one kind of request away."""
 
     def send(self, step: Ask) -> Pending:
@@ -132,15 +132,15 @@ class Careless(Side):
 def test_wrong_answer_differs_from_the_recording() -> None:
     with (
         ServedMember(ApiMember()) as served,
-        closing(Careless("careless", [served.address])) as careless,
+        closing(SideThatDropsAnOption("careless", [served.address])) as careless,
         pytest.raises(AssertionError, match=r"DeleteRangeRequest.*prev_kv: true"),
     ):
         replay(careless, SEEDS)
 
 
-def test_difference_is_told_in_few_steps(etcd: Side) -> None:
+def test_difference_is_reported_in_few_steps(etcd: Side) -> None:
     with ServedMember(ApiMember()) as served:
-        careless = Careless("careless", [served.address])
+        careless = SideThatDropsAnOption("careless", [served.address])
 
         with pytest.raises(AssertionError) as error:
             campaign([etcd, careless], ON_A_MEMBER, first=1)

@@ -1,4 +1,4 @@
-"""Targets of what members tell each other, by frames and by shared memory.
+"""Fuzz targets for the traffic between members: frames, rings and status pages.
 
 Half of the inputs get a right checksum after they were mutated, as in `tests.fuzz.disk`: what the
 checksum lets through must be refused by what is behind it, because a peer of another release, or

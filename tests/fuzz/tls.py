@@ -1,7 +1,7 @@
-"""Target of TLS: a client that mixes truth, tampered records and nonsense, in any order.
+"""The fuzz target for TLS: a client that mixes valid records, tampered records and random bytes.
 
-An input is a list of steps. Each begins with an octet that says what happens next; what is told
-truthfully goes through a real client's end, so that mutations reach what lies behind the handshake.
+An input is a list of steps. The first byte of each chooses the action. Valid records come from a
+real TLS client, so that mutations reach the code behind the handshake.
 """
 
 from __future__ import annotations
@@ -35,15 +35,14 @@ def contexts() -> tuple[ssl.SSLContext, ssl.SSLContext]:
         return server, client_context(certificates.client_files())
 
 
-class Above(asyncio.Protocol):
-    """Keeps what it is told."""
+class RecordingProtocol(asyncio.Protocol):
+    """The plain protocol above TLS. Records the data that it gets."""
 
     def __init__(self) -> None:
         self.heard = b""
         self.ended = 0
 
     def data_received(self, data: bytes) -> None:
-        """Keep."""
         assert data
         self.heard += data
 
@@ -70,21 +69,19 @@ class Scheduler:
             self.line.append(go_on)
 
     def succeeded(self) -> None:
-        """Count."""
         self.over += 1
 
     def failed(self, connection: TlsConnection, cause: str, detail: str) -> None:
-        """Count."""
         assert cause
         self.over += 1
 
 
-class Scene:
-    """One connection, what its client has said, and what may be kept for it."""
+class Harness:
+    """One `TlsConnection`, and the data that its client has sent."""
 
     def __init__(self) -> None:
         server, client = contexts()
-        self.above, self.scheduler, self.socket = Above(), Scheduler(), Socket()
+        self.above, self.scheduler, self.socket = RecordingProtocol(), Scheduler(), Socket()
         self.connection = TlsConnection(server, self.above, self.scheduler)
         self.connection.connection_made(self.socket)
         self.client = TlsClient(client, self.connection, self.socket)
@@ -92,27 +89,27 @@ class Scene:
         self.answered = self.given = 0
 
     def give(self, sealed: bytes) -> None:
-        """Deliver, as a kernel does: only to who reads."""
+        """Deliver bytes to the server, but only while it reads."""
         if sealed and self.socket.reading and not self.socket.closed:
             self.given += len(sealed)
             self.connection.data_received(sealed)
 
     def shake(self) -> None:
-        """One step of the client's, and what the server has said meanwhile."""
+        """Do one step of the client's handshake."""
         self.client.incoming.write(self.socket.take())
         with suppress(ssl.SSLError):
             self.client.tls.do_handshake()
         self.give(self.client.outgoing.read())
 
     def seal(self, text: bytes) -> bytes:
-        """Nothing, while the client cannot speak yet."""
+        """Encrypt data as the client. Does nothing before the handshake is complete."""
         with suppress(ssl.SSLError):
             self.client.tls.write(text)
             self.said += text
         return self.client.outgoing.read()
 
     def tamper(self, text: bytes, at: int) -> None:
-        """A record with one bit that is not the client's."""
+        """Send a record with one flipped bit."""
         said, sealed = self.said, bytearray(self.seal(text))
         if sealed:
             self.said = said
@@ -120,24 +117,24 @@ class Scene:
             self.give(bytes(sealed))
 
     def answer(self, text: bytes) -> None:
-        """Something for the client."""
+        """Write data from the server to the client."""
         self.answered += len(text)
         self.connection.write(text)
 
     def farewell(self) -> None:
-        """The client's."""
+        """Send the client's close_notify."""
         with suppress(ssl.SSLError):
             self.client.tls.unwrap()
         self.give(self.client.outgoing.read())
 
     def later(self) -> None:
-        """What was put off."""
+        """Run the deferred steps of the handshake."""
         line, self.scheduler.line = self.scheduler.line, []
         for go_on in line:
             go_on()
 
     def judge(self) -> None:
-        """What must hold after every step."""
+        """Check the invariants. Called after every step."""
         connection, socket = self.connection, self.socket
         assert self.said.startswith(self.above.heard), "it received what was not sent"
         assert self.scheduler.over <= 1
@@ -151,8 +148,9 @@ class Scene:
 
 
 def fuzz_tls(data: bytes) -> None:
-    """Nothing raises, nothing is heard that was not said, nothing piles up."""
-    tape, scene = Tape(data), Scene()
+    """The server raises nothing, delivers only what the client sent, and buffers a bounded
+    amount."""
+    tape, scene = Tape(data), Harness()
     full = held = False
     for _ in range(STEPS_MAX):
         if not tape.left:
@@ -194,7 +192,7 @@ def fuzz_tls(data: bytes) -> None:
 
 
 def tls_seeds() -> Iterator[bytes]:
-    """Lives that clients lead."""
+    """Typical sessions of a client."""
     hello = bytes((STEP, LATER, STEP, LATER, STEP, LATER))
     for more in (
         bytes((SAY,)) + block(b"request") + bytes((ANSWER,)) + block(b"answer") + b"\x03",

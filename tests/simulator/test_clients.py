@@ -85,7 +85,7 @@ def _find(told: Callable[[Judged], object]) -> Judged:
 
 
 @pytest.mark.parametrize("seed", range(3))
-def test_good_runs_are_found_good(seed: int) -> None:
+def test_correct_runs_pass(seed: int) -> None:
     judged = _run(seed)
 
     assert judged.good, judged

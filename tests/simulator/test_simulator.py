@@ -93,7 +93,7 @@ def test_other_seed_does_something_else() -> None:
     assert len(hashes) == 4
 
 
-def test_worker_dies_what_it_leaves_has_failed() -> None:
+def test_remaining_seeds_of_a_dead_worker_fail() -> None:
     others = multiprocessing.active_children()  # the workers of the seeds in this suite
     results = simulate_many(range(40), 500, workers=2)
     next(results)

@@ -1,4 +1,5 @@
-"""A client that is one user, and what makes users: for tests of any server of the etcd API."""
+"""A client that is logged in as one user, and functions that create users, for any server of the
+etcd API."""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
-"""Members as real processes without a supervisor: the test has its pipes, its pages and its board.
+"""Runs members as real processes without a supervisor. The test reads their reports and status
+pages, and publishes their faults.
 
 with RealMembers(directory) as members:
     members.start()
@@ -88,7 +89,7 @@ class Child:
 
 
 class RealMembers:
-    """Members 1 to n of one cluster, and the board that they look at."""
+    """Members 1 to n of one cluster, and the shared document with their faults."""
 
     def __init__(self, directory: Path, size: int = 3, **settings: object) -> None:
         """Lay the cluster out; `settings` are of every `NodeConfig`."""

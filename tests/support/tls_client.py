@@ -1,4 +1,5 @@
-"""The client's end of TLS without a socket, and a socket's transport without a network.
+"""A TLS client without a socket, and a transport without a network, for stepping through a
+handshake by hand.
 
     client = TlsClient(context)
     client.meet(connection)      # TlsConnection, over a Socket

@@ -1,4 +1,4 @@
-"""The moving line: on a terminal only, and gone when the work has ended."""
+"""The progress bar is drawn on a terminal only, and removed when the work ends."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ print("done")
 """
 
 
-def test_gauge_draws_nothing_where_nobody_looks(capsys: pytest.CaptureFixture[str]) -> None:
+def test_bar_draws_nothing_without_a_terminal(capsys: pytest.CaptureFixture[str]) -> None:
     exec(PROGRAM, {})
 
     written = capsys.readouterr()
@@ -28,7 +28,7 @@ def test_gauge_draws_nothing_where_nobody_looks(capsys: pytest.CaptureFixture[st
     assert written.out == f"{'x' * 200}\ndone\n"
 
 
-def test_gauge_moves_on_a_terminal_and_leaves_whole_lines() -> None:
+def test_bar_moves_on_a_terminal_and_leaves_whole_lines() -> None:
     terminal = Terminal(command=[sys.executable, "-c", PROGRAM])
 
     seen = terminal.read_until("done")

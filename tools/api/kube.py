@@ -44,7 +44,6 @@ C = TypeVar("C", bound=Nodes)
 NOT_READY: Final = b"node.kubernetes.io/not-ready"
 """A taint that new nodes have until the controller manager has seen them."""
 SETTLED_S: Final = 120.0
-LOOK_S: Final = 0.1
 OTHER_CLUSTER_VARIABLES: Final = ("KUBERNETES_SERVICE_", "KUBERNETES_MASTER", "HELM_KUBE")
 """Beginnings of variables with which clients of Kubernetes would ignore KUBECONFIG."""
 
@@ -129,7 +128,7 @@ class KubeControlPlane(Generic[C]):
                 raise WaitTimeout(
                     f"Kubernetes has not made {waits}", hint="conclave logs apiserver"
                 )
-            time.sleep(LOOK_S)
+            time.sleep(0.1)
 
     def _waits_for(self) -> str:
         account = f"{OBJECTS}serviceaccounts/default/default"

@@ -24,7 +24,6 @@ from conclave.node.proto import rpc
 from conclave.tools.bench.errors import EtcdUnavailable
 
 _START_SECONDS_MAX: Final = 60.0
-_POLL_SECONDS: Final = 0.005
 _PORTS: Final = range(61_000, 65_536)
 """Above the range that Linux uses for outgoing connections, which could take the port of a member
 that is down."""
@@ -170,7 +169,7 @@ class EtcdCluster:
             ):
                 client.delete_range(rpc.DeleteRangeRequest(key=b"absent"))
                 return
-            time.sleep(_POLL_SECONDS)
+            time.sleep(0.005)
         raise EtcdUnavailable("etcd did not commit a write")
 
 

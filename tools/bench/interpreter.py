@@ -19,7 +19,6 @@ import sysconfig
 from pathlib import Path
 from typing import Final, NamedTuple
 
-_ANSWER_S: Final = 10.0
 _LEND: Final = "import site; site.addsitedir({!r})\n"
 """A line of a .pth file that adds a folder. Unlike a plain path, it reads its .pth files too."""
 
@@ -61,7 +60,7 @@ def find_optimised(abi: str, folders: list[str]) -> Interpreter | None:
     for program in filter(None, (shutil.which(name, path=folder) for folder in folders)):
         command = [program, "-I", __file__]
         try:
-            ran = subprocess.run(command, capture_output=True, timeout=_ANSWER_S, check=True)
+            ran = subprocess.run(command, capture_output=True, timeout=10.0, check=True)
         except (OSError, subprocess.SubprocessError):
             continue  # such as a launcher for a version that is not installed
         found = Interpreter(*json.loads(ran.stdout))

@@ -17,7 +17,6 @@ VALUE_BYTES: Final = 1_024
 TITLE: Final = "scattered load of 1 KiB"
 _TXN_KEYS: Final = 100
 _WRITERS: Final = 4
-_PATIENCE_S: Final = 60.0
 
 
 def load_scattered(side: Side, keys: int = KEYS) -> float:
@@ -39,7 +38,7 @@ def load_scattered(side: Side, keys: int = KEYS) -> float:
 
 def _write(side: Side, seed: int, txns: int) -> None:
     draw = Random(seed).randbytes  # noqa: S311 -- load, no secret
-    with EtcdClient(side.endpoints, timeout_s=_PATIENCE_S) as client:
+    with EtcdClient(side.endpoints, timeout_s=60.0) as client:
         for _ in range(txns):
             puts = (
                 rpc.PutRequest(key=b"scattered/" + draw(8), value=draw(VALUE_BYTES))

@@ -29,7 +29,6 @@ from conclave.tools.bench.etcd import EtcdCluster
 
 NODES: Final = 3
 _SERVING_SECONDS_MAX: Final = 30.0
-_POLL_S: Final = 0.001
 _NUMBERS: Final = count(1)
 _DOWN_MS: Final = 60_000
 """After ten minutes of writes, gigabytes have to be deleted."""
@@ -133,7 +132,7 @@ class Side(AbstractContextManager["Side"]):
             with suppress(ClientError), EtcdClient([endpoint], timeout_s=1.0) as client:
                 if client.status().leader:
                     return
-            time.sleep(_POLL_S)
+            time.sleep(0.001)
         raise BenchFailed(f"{endpoint} does not serve")
 
 

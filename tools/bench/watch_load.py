@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 import time
 from collections import Counter
-from typing import Final
 
 from conclave.node.client.async_connection import AsyncConnection, CallResult, Endpoint
 from conclave.node.proto import rpc
@@ -18,8 +17,6 @@ from conclave.tools.bench.errors import BenchFailed
 from conclave.tools.bench.plan import PATHS, Plan, Requests
 from conclave.tools.bench.report import Report, make_report
 from conclave.transport.grpc import Status
-
-_CREATED_WAIT_S: Final = 30.0
 
 
 class Stage:
@@ -49,7 +46,7 @@ class Stage:
 
     async def all_seen(self) -> None:
         """Wait until every watcher has its response, and prepare the next round."""
-        async with asyncio.timeout(_CREATED_WAIT_S):
+        async with asyncio.timeout(30.0):
             await self._seen.wait()
         self._expected = self._watchers
         self._seen.clear()

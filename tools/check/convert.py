@@ -267,7 +267,6 @@ def _step_response(step: rpc_pb2.ResponseOp) -> TxnOperationResponse:
 
 
 def key_value(kv: kv_pb2.KeyValue) -> KeyValue:
-    """Convert a key."""
     return KeyValue(kv.key, kv.value, kv.create_revision, kv.mod_revision, kv.version, kv.lease)
 
 

@@ -78,7 +78,6 @@ def _describe_outcome(operation: Operation) -> str:
 
 
 def describe_request(request: Request) -> str:
-    """Return a request."""
     match request:
         case Put():
             lease = f" lease {request.lease}" if request.lease else ""

@@ -22,7 +22,6 @@ from conclave.tools.cli.framework.session import Session, encode
 from conclave.tools.signals import Terminated
 from conclave.tools.view.event_view import event_line
 
-STOP_TIMEOUT_MS = 10_000
 LAST_EVENT = "cluster.stopped"
 CLEARING_S = 600.0
 """Generous, because the supervisor may have to delete many gigabytes."""
@@ -93,7 +92,7 @@ def end(session: Session, client: ClusterClient, *, gently: bool) -> None:
     with contextlib.suppress(NotRunning):
         if gently:
             session.note("stopping the cluster; Ctrl-C again kills it")
-            client.down(timeout_ms=STOP_TIMEOUT_MS)
+            client.down(timeout_ms=10_000)
         else:
             client.kill(["all"])
             client.down(timeout_ms=0)

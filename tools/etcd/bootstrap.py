@@ -43,7 +43,6 @@ from conclave.transport.mesh.zeromq import ThreadsRefused, ask
 ASK_SECONDS = 1.0
 JOIN_SECONDS = 10.0
 """Time limit until the members agree that this one was added."""
-PAUSE_SECONDS = 0.1
 
 
 def bootstrap(settings: Settings, journal: Journal) -> tuple[DataDirectory, Record]:
@@ -191,7 +190,7 @@ def _join(settings: Settings) -> ClusterIdentity:
                 refusal = error
         if time.monotonic() > until:
             raise refusal
-        time.sleep(PAUSE_SECONDS)
+        time.sleep(0.1)
 
 
 def _peer_addresses(settings: Settings) -> list[str]:

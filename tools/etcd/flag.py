@@ -84,8 +84,6 @@ class Flag:
 
 @dataclass(slots=True)
 class ParsedFlags:
-    """The parsed flags."""
-
     values: dict[str, Value]
     """Flag → value, or its default."""
     set_by_user: set[str] = field(default_factory=set)

@@ -134,7 +134,6 @@ def stamp(wall: float) -> str:
 
 
 def json_line(moment: str, level: str, message: str, facts: Mapping[str, object]) -> str:
-    """Return a line in JSON."""
     document = {"level": level, "ts": moment, "msg": message, **facts}
     return json.dumps(document, separators=(",", ":"), default=str) + "\n"
 

@@ -115,5 +115,4 @@ def read_members(text: str) -> dict[str, tuple[Url, ...]]:
 
 
 def texts(urls: Iterable[Url]) -> tuple[str, ...]:
-    """Return the texts of URLs."""
     return tuple(url.text for url in urls)

@@ -45,7 +45,6 @@ from conclave.tools.view.service_view import service_lines
 from conclave.tools.view.status_view import NONE, RTT_WINDOW
 from conclave.tools.view.table import printable
 
-EVENTS_KEPT = 1_000
 SILENCE_S = 3.0
 """A status that is overdue by this time is not shown any more."""
 HUNG_UP, TERMINATED = 128 + signal.SIGHUP, 128 + signal.SIGTERM
@@ -142,7 +141,7 @@ class Top(App[None]):
             yield Sparkline(id="commits")
             yield Static("heartbeats", id="trip")
             yield Sparkline(id="trips")
-        yield EventLog(id="events", max_lines=EVENTS_KEPT, wrap=False)
+        yield EventLog(id="events", max_lines=1_000, wrap=False)
         yield Footer()
 
     def on_mount(self) -> None:

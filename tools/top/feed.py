@@ -10,7 +10,6 @@ from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.model.document import EVENT_SNAPSHOT, Event, Sample, StatusDocument
 from conclave.cluster.model.errors import ClusterError
 
-RETRY_S = 0.5
 TREND_S = 1.0
 WAKE_MS = 1_000
 SAMPLES_KEPT = 120
@@ -60,7 +59,7 @@ class Feed:
                 away = str(error)
             if self._going():
                 self._on_news(News(away=away))
-                time.sleep(RETRY_S)
+                time.sleep(0.5)
 
     def _follow(self) -> None:
         if not self._seq:

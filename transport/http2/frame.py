@@ -66,7 +66,6 @@ def encode(kind: int, flags: int, stream_id: int, payload: bytes = b"") -> bytes
 
 
 def encode_settings(values: Mapping[Setting, int]) -> bytes:
-    """Return a SETTINGS frame."""
     return encode(SETTINGS, 0, 0, b"".join(_SETTING.pack(*item) for item in values.items()))
 
 

@@ -34,8 +34,6 @@ from conclave.transport.mesh.zeromq import Dialer
 
 
 class PeerConnection:
-    """The connection to one peer."""
-
     def __init__(
         self,
         sender: Identity,

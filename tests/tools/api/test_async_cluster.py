@@ -1,4 +1,4 @@
-"""The same verbs for asyncio."""
+"""`AsyncCluster`: the methods of `Cluster` as coroutines, and their cancellation."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ pytestmark = pytest.mark.e2e
 PATIENCE_S = 60.0
 
 
-def test_verbs_are_awaited(tmp_path: Path) -> None:
+def test_methods_are_awaited(tmp_path: Path) -> None:
     async def work() -> None:
         async with AsyncCluster.up(1, name="async", ephemeral=True, ready_timeout="5m") as c:
             await c.kill("leader")
@@ -78,7 +78,7 @@ def test_blocking_calls_that_overlap_do_not_wait_for_each_other() -> None:
     asyncio.run(asyncio.wait_for(work(), 60))
 
 
-def test_what_is_made_for_nobody_any_more_is_ended() -> None:
+def test_resource_created_for_a_cancelled_task_is_closed() -> None:
     begun, go_on, ended = threading.Event(), threading.Event(), threading.Event()
 
     def make() -> str:

@@ -189,7 +189,7 @@ def test_wait_for_a_line_of_a_log(c: Cluster) -> None:
         c["n2"].wait_log("no such line", timeout=0)
 
 
-def test_leader_is_nobody_without_a_majority(c: Cluster) -> None:
+def test_there_is_no_leader_without_a_majority(c: Cluster) -> None:
     with c.paused("majority"):
         c.expect_no_leader("100ms")
         with pytest.raises(NoSuchNode):
@@ -223,7 +223,9 @@ def test_clear_takes_keys_leases_and_alarms(c: Cluster) -> None:
         assert (client.range(everything).count, client.leases(), client.alarms()) == (0, [], [])
 
 
-def test_keys_are_compared_and_cleared_although_the_first_node_learns(home: ConclaveHome) -> None:
+def test_keys_are_compared_and_cleared_although_the_first_node_is_a_learner(
+    home: ConclaveHome,
+) -> None:
     with Cluster.up(2, ephemeral=True, ready_timeout=PATIENCE) as cluster:
         cluster.remove("n1")
         assert cluster.add(learner=True).name == "n1"
@@ -240,7 +242,7 @@ def test_node_in_place_of_its_name_is_refused(c: Cluster) -> None:
         c.kill(c["n2"])  # type: ignore[arg-type]
 
 
-def test_members_that_differ_are_told(home: ConclaveHome) -> None:
+def test_members_that_differ_are_reported(home: ConclaveHome) -> None:
     """Nodes of two clusters, put together in one status, are members that differ."""
     with (
         Cluster.up(1, name="one", ephemeral=True, ready_timeout=PATIENCE) as one,

@@ -1,4 +1,4 @@
-"""`down` returns when the supervisor is gone, however long it takes to clear away."""
+"""`down` returns only when the supervisor has exited, however long its clean-up takes."""
 
 from __future__ import annotations
 
@@ -17,7 +17,8 @@ from tests.support.management_server import ManagementServer
 def supervisor(
     server: ManagementServer, request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch
 ) -> Iterator[None]:
-    """Answers, and ends after so many seconds. It is a process apart: the server is in this one."""
+    """A process that stands for the supervisor and exits after some seconds. The server of its
+    socket runs in the test's process."""
     with subprocess.Popen(["sleep", str(request.param)]) as process:
         server.verbs = {"ping": lambda _: {"pid": process.pid}, "down": lambda _: {}}
         monkeypatch.setattr(supervisor_process, "listening_pid", lambda _: process.pid)
@@ -35,7 +36,7 @@ def test_supervisor_with_much_to_remove_is_waited_for(monkeypatch: pytest.Monkey
 
 @pytest.mark.parametrize("supervisor", ["60"], indirect=True)
 @pytest.mark.usefixtures("supervisor")
-def test_supervisor_that_does_not_end_is_told(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_supervisor_that_does_not_end_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(client, "GRACE_MS", 100)
 
     with pytest.raises(WaitTimeout, match="still runs"):

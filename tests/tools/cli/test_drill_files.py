@@ -1,4 +1,4 @@
-"""Drill files count as programs and people write them."""
+"""Drill files are read in the forms in which programs and people write them."""
 
 import json
 

@@ -1,4 +1,5 @@
-"""Text of servers, files and keys stays text in a terminal: it steers nothing and hides nothing."""
+"""Text from servers, files and keys is printed safely: it cannot control the terminal or hide
+characters."""
 
 from __future__ import annotations
 

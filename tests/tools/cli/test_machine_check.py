@@ -1,4 +1,4 @@
-"""Each check of the doctor, well and unwell, and that an unwell one names a fix."""
+"""Each check of `conclave doctor`, passing and failing. A failing check names a fix."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Signals as terminals, shells and scripts send them, block them and ignore them."""
+"""conclave's programs react correctly to signals, also if the caller blocks or ignores them."""
 
 from __future__ import annotations
 
@@ -51,7 +51,8 @@ def home(tmp_path: Path) -> Iterator[ConclaveHome]:
 def start(
     home: ConclaveHome, *arguments: str, inherit: Callable[[], object]
 ) -> subprocess.Popen[str]:
-    """Start a command by a process that has done something to itself before."""
+    """Start a command from a process that has first changed its own state, such as its signal
+    mask."""
     return subprocess.Popen(
         home.command(*arguments),
         env=home.environment,

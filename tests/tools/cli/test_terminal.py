@@ -1,5 +1,4 @@
-"""What only a terminal gets: colour, questions, a view that repeats in place; and how signals end
-it."""
+"""Behaviour on a terminal: colours, questions, and a status that is redrawn in place."""
 
 from __future__ import annotations
 

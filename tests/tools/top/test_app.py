@@ -190,7 +190,7 @@ def test_figures_beside_the_curves_fit(daemon: Daemon) -> None:
     asyncio.run(scenario())
 
 
-def test_chosen_way_is_cut_and_healed(daemon: Daemon) -> None:
+def test_chosen_link_is_cut_and_healed(daemon: Daemon) -> None:
     async def scenario() -> None:
         async with opened(daemon) as pilot:
             await pilot.press("tab", "right", "right", "c", "y")  # from n1 to n2
@@ -215,7 +215,7 @@ def test_no_key_acts_when_only_reading(daemon: Daemon) -> None:
     assert daemon.client.faults()["faults"] == []
 
 
-def test_lost_supervisor_is_said(daemon: Daemon) -> None:
+def test_lost_supervisor_is_shown(daemon: Daemon) -> None:
     async def scenario() -> None:
         async with opened(daemon) as pilot:
             daemon.client.down()

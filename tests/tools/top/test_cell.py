@@ -36,7 +36,7 @@ def test_supervisor_of_an_earlier_version_is_shown_without_health() -> None:
     assert plain(list(node_row(status["nodes"][0])))[2:4] == ["running", "-"]
 
 
-def test_way_shows_its_fault_or_its_round_trips() -> None:
+def test_link_shows_its_fault_or_its_round_trips() -> None:
     status = status_document()
     status["links"] = [
         {

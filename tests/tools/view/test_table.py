@@ -1,4 +1,4 @@
-"""Columns line up whatever the cells hold."""
+"""Columns are aligned for any content: colours, wide characters and ragged rows."""
 
 from __future__ import annotations
 

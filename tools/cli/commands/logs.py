@@ -21,8 +21,6 @@ from conclave.tools.cli.recorded import directory_of, moment_before
 from conclave.tools.click_types import duration
 from conclave.tools.view.log_view import LogLine, Tail, log_text, merged
 
-FOLLOW_EVERY_S = 0.1
-LINES = 100
 SUPERVISOR = "supervisor"
 """The name of the supervisor's log in `conclave logs`."""
 NODE_COLOURS = ("cyan", "green", "yellow", "red")
@@ -35,7 +33,7 @@ NODE_COLOURS = ("cyan", "green", "yellow", "red")
     "-n",
     "--lines",
     type=click.IntRange(0),
-    default=LINES,
+    default=100,
     show_default=True,
     help="Number of lines.",
 )
@@ -65,7 +63,7 @@ def logs_command(
         for line in sorted(line for tail in tails for line in tail.poll()):
             if passes(line):
                 show(line)
-        time.sleep(FOLLOW_EVERY_S)
+        time.sleep(0.1)
 
 
 def log_paths(session: Session, selectors: Sequence[str]) -> dict[str, Path]:

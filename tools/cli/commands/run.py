@@ -41,7 +41,6 @@ if TYPE_CHECKING:
 
 SERVICE = "cmd"
 """The name of CMD as a service."""
-READY_MS = 30_000.0
 NOT_HERE = ("size", "attach", "retain")
 
 
@@ -165,7 +164,7 @@ def service_text(
     service: dict[str, object] = {"run": join(command), "budget": budget_of(limits)}
     checks = {name: check_of(text) for name, text in probes.items()}
     if checks:
-        service["ready"] = {**next(iter(checks.values())), "timeout_ms": READY_MS}
+        service["ready"] = {**next(iter(checks.values())), "timeout_ms": 30_000.0}
         service |= {"probe": checks[""]} if "" in checks else {"probes": checks}
     settings_of(SERVICE, msgspec.convert(service, ServicePlan))
     return json.dumps({SERVICE: service})

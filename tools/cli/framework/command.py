@@ -355,7 +355,6 @@ class Root(Settable, click.Group):
 
 
 def session_of(parent: click.Context | None) -> Session:
-    """The session of a command."""
     return parent.ensure_object(Session) if parent is not None else Session()
 
 

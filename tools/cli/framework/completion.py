@@ -167,7 +167,6 @@ def complete_condition(
 def complete_event_type(
     ctx: click.Context, param: click.Parameter, incomplete: str
 ) -> list[CompletionItem]:
-    """Complete types of events."""
     return matching(((name, "") for name in EVENT_TYPES), incomplete)
 
 

@@ -234,22 +234,22 @@ def _warnings(injections: Sequence[Injection]) -> Iterator[str]:
 
 def _all_budget_lines(run: Run, report: Report, slower: float = 1.0) -> tuple[BudgetLine, ...]:
     """Compare the run with all of its limits, each multiplied by `slower`."""
-    services = (replace(each, budget=_eased(each.budget, slower)) for each in run.services)
+    services = (replace(each, budget=_scaled_budget(each.budget, slower)) for each in run.services)
     return (
-        *budget_lines(_eased(run.budget, slower), report),
+        *budget_lines(_scaled_budget(run.budget, slower), report),
         *service_budget_lines(services, report),
     )
 
 
-def _eased(budget: SomeBudget, slower: float) -> SomeBudget:
+def _scaled_budget(budget: SomeBudget, slower: float) -> SomeBudget:
     limits = {name: getattr(budget, name) for name in budget.__struct_fields__}
     # A busy machine makes no second leader.
-    eased = {
+    scaled = {
         name: limit and limit * slower
         for name, limit in limits.items()
         if name != "two_leaders_max_ms"
     }
-    return replace(budget, **eased)
+    return replace(budget, **scaled)
 
 
 def _user_checks(run: Run, report: Report) -> Iterator[CheckResult]:
@@ -325,7 +325,7 @@ def _cause_reasons(run: Run, report: Report, reasons: Sequence[Reason]) -> Itera
         explained = run.refused or run.aborted == INTERRUPTED or node_cannot_run(report.events)
         if not explained and run.target is None and (outside or stalled):
             yield Reason(worst, outside or stalled)
-    elif worst is Outcome.BUDGET and outside and _within_eased_budget(run, report):
+    elif worst is Outcome.BUDGET and outside and _within_scaled_budget(run, report):
         yield Reason(Outcome.VOID, outside)
     elif worst is Outcome.BUDGET and stalled:
         yield Reason(worst, stalled)
@@ -341,7 +341,7 @@ def _lacks_answers(run: Run, report: Report, worst: Outcome) -> bool:
     return worst is Outcome.VOID and (late or not run.recording.settled)
 
 
-def _within_eased_budget(run: Run, report: Report) -> bool:
+def _within_scaled_budget(run: Run, report: Report) -> bool:
     """Return whether the cluster might have kept its budget on a machine that is not busy.
 
     With n running processes for each processor, everything may take n times as long.

@@ -139,8 +139,8 @@ def _setup(source: YamlValue) -> tuple[Step, ...]:
 def read_step(source: YamlValue) -> Step:
     """Read a step: its name, or a mapping from its name to its keys."""
     if source.is_scalar:
-        return _simple(
-            source.text(), YamlValue(source.file, _nothing(), {}, {}, source.path, source.line)
+        return _read_simple_step(
+            source.text(), YamlValue(source.file, _null_node(), {}, {}, source.path, source.line)
         )
     return _step(source.items(), source)
 
@@ -155,10 +155,10 @@ def _step(items: Items, source: YamlValue) -> Step:
             f"a step needs exactly one name, found: {names}; check dashes and braces"
         )
     ((word, value),) = items.items()
-    return _simple(word, value if word in STEP_TYPES else source)
+    return _read_simple_step(word, value if word in STEP_TYPES else source)
 
 
-def _simple(word: str, value: YamlValue) -> Step:
+def _read_simple_step(word: str, value: YamlValue) -> Step:
     if word not in STEP_TYPES:
         raise value.unknown("step", word, [*STEP_TYPES, *COMPOUND])
     if word == "wait" and value.is_mapping:
@@ -200,7 +200,7 @@ def _partition(step: Partition, source: YamlValue) -> Partition:
     return step
 
 
-def _body(items: Items, source: YamlValue) -> tuple[Step, ...]:
+def _read_block_steps(items: Items, source: YamlValue) -> tuple[Step, ...]:
     """Read the steps beside `at`, `repeat` or `every`: the key `steps`, or one step."""
     if set(items) == {"steps"}:
         return read_steps(items["steps"])
@@ -217,11 +217,11 @@ def _repeat(value: YamlValue, items: Items, source: YamlValue) -> Step:
     text = value.text()
     if not text.isdecimal() or not 1 <= int(text) <= REPEAT_MAX:
         raise value.wrong(f"{text!r} is not a number from 1 to {REPEAT_MAX}")
-    return Repeat(times=int(text), steps=_body(items, source))
+    return Repeat(times=int(text), steps=_read_block_steps(items, source))
 
 
 def _at(value: YamlValue, items: Items, source: YamlValue) -> Step:
-    return At(at_ms=_duration(value), steps=_body(items, source))
+    return At(at_ms=_duration(value), steps=_read_block_steps(items, source))
 
 
 def _every(value: YamlValue, items: Items, source: YamlValue) -> Step:
@@ -230,7 +230,7 @@ def _every(value: YamlValue, items: Items, source: YamlValue) -> Step:
     if "for" not in items:
         raise source.wrong("'for' is missing: add the whole duration, such as for: 30s")
     period = _duration(items.pop("for"))
-    body = _body(items, source)
+    body = _read_block_steps(items, source)
     return Every(least_ms=least_ms, most_ms=most_ms, for_ms=period, steps=body)
 
 
@@ -254,7 +254,7 @@ def _parse(source: YamlValue, read: Callable[[str], Some]) -> Some:
         raise source.wrong(str(error)) from error
 
 
-def _nothing() -> yaml.Node:
+def _null_node() -> yaml.Node:
     return yaml.ScalarNode("tag:yaml.org,2002:null", "")
 
 

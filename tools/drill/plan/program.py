@@ -20,7 +20,7 @@ def programs_of(drill: Drill) -> list[str]:
         *(f"container {plan.container}" for plan in services if plan.container),
         *(
             step.command
-            for step in _single((*drill.setup, *drill.steps, *drill.always))
+            for step in _flatten((*drill.setup, *drill.steps, *drill.always))
             if isinstance(step, Exec)
         ),
         *drill.abort.command,
@@ -28,14 +28,14 @@ def programs_of(drill: Drill) -> list[str]:
     return [as_written(command) for command in dict.fromkeys(found) if command]
 
 
-def _single(steps: Iterable[Step]) -> Iterator[Step]:
+def _flatten(steps: Iterable[Step]) -> Iterator[Step]:
     """Yield all steps, also those in other steps."""
     for step in steps:
         match step:
             case Parallel():
                 for branch in step.branches:
-                    yield from _single(branch)
+                    yield from _flatten(branch)
             case Repeat() | At() | Every():
-                yield from _single(step.steps)
+                yield from _flatten(step.steps)
             case _:
                 yield step

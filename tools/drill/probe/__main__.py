@@ -49,7 +49,7 @@ async def serve(order: StartLoad, file: IO[bytes]) -> None:
     recorder = Recorder(file)
     endpoints = parse_endpoints(order.endpoints, order.tls, order.token)
     clients = Clients(order.workload, endpoints, recorder, order.seed, order.login)
-    questions = await _questions()
+    questions = await _open_requests()
     try:
         await _serve(order, clients, recorder, questions, file)
     except asyncio.CancelledError:
@@ -113,7 +113,7 @@ class Owner(asyncio.StreamReaderProtocol):
             self.eof_received()
 
 
-async def _questions() -> asyncio.StreamReader:
+async def _open_requests() -> asyncio.StreamReader:
     reader = asyncio.StreamReader()
     owner = Owner(reader, asyncio.current_task())
     await asyncio.get_running_loop().connect_read_pipe(lambda: owner, sys.stdin)

@@ -49,11 +49,11 @@ class LeaseClient:
                 self._name, self._connection, LeaseGrant(lease, TTL_S)
             )
             if isinstance(granted.response, LeaseResponse):
-                await self._hold(lease, granted.response.ttl, revoke=number % 2 == 0)
+                await self._use_lease(lease, granted.response.ttl, revoke=number % 2 == 0)
             else:
                 await asyncio.sleep(TTL_S / 4)
 
-    async def _hold(self, lease: int, ttl: int, *, revoke: bool) -> None:
+    async def _use_lease(self, lease: int, ttl: int, *, revoke: bool) -> None:
         key = b"%slease%d" % (self._mix.prefix, lease)
         await self._recorder.request(
             self._name, self._connection, Put(key, self._mix.value(), lease)

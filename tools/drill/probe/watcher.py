@@ -20,7 +20,6 @@ from conclave.tools.drill.probe.connection import TOKEN_UNKNOWN, ProbeConnection
 from conclave.tools.drill.probe.recorder import Recorder
 
 PATH: Final = "/etcdserverpb.Watch/Watch"
-AGAIN_S: Final = 0.05
 QUESTION: Final = rpc.WatchRequest(progress_request=rpc.WatchProgressRequest()).SerializeToString()
 """Any healthy member answers a progress request."""
 
@@ -82,8 +81,8 @@ class Watcher:
         for connection in cycle(self._connections):
             number = self._open(connection)
             if number is not None:
-                await self._attend(number)
-            await asyncio.sleep(AGAIN_S)
+                await self._wait_for_stream_end(number)
+            await asyncio.sleep(0.05)
 
     def _open(self, connection: ProbeConnection) -> int | None:
         key, range_end = self._interval
@@ -96,7 +95,7 @@ class Watcher:
         message = rpc.WatchRequest(create_request=self._asked).SerializeToString()
         return connection.stream(PATH, message, self)
 
-    async def _attend(self, number: int) -> None:
+    async def _wait_for_stream_end(self, number: int) -> None:
         """Return when the stream has ended. A silent stream gets a progress request, and is then
         closed."""
         probed = False

@@ -20,7 +20,6 @@ from conclave.tools.drill.judge.budget import SERVED_MS
 from conclave.tools.drill.plan.service import ServicePlan
 from conclave.tools.drill.run.services import budget_of, rows_of
 
-POLL_S: Final = 0.1
 RECENT_MS: Final = 5_000.0
 FAILED_MAX: Final = 1 / 3
 """A service that has failed this share of its recent probes is not steady."""
@@ -122,7 +121,7 @@ def silent_services(
                 silent[name] or returns or unkept(rows[name], client, status, began_ms)
             ):
                 waiting.remove(name)
-        time.sleep(POLL_S if waiting else 0)
+        time.sleep(0.1 if waiting else 0)
     rows = rows_of(plans, client.status())
     return {
         name: _last_error(rows[name], min(each), client) for name, each in silent.items() if each

@@ -6,7 +6,6 @@ import shlex
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from typing import Final
 
 from conclave.cluster.client.permission import KEYS, LOCK_KEY
 from conclave.cluster.engine.target_access import delete_own_keys
@@ -16,8 +15,6 @@ from conclave.tools.drill.report.document import MemberState, TargetState
 from conclave.tools.drill.target.commands import commands_of
 from conclave.tools.drill.target.file import LOCAL, Target
 from conclave.tools.drill.target.survey import LiveMember, access_to, folder_of, survey
-
-AGAIN_S: Final = 1.0
 
 
 def final_state(target: Target, before: Sequence[LiveMember]) -> TargetState:
@@ -30,7 +27,7 @@ def final_state(target: Target, before: Sequence[LiveMember]) -> TargetState:
         access_to(target, before).ask(delete_own_keys)
     state = state_of(target, before, survey(target))
     if state.troubles:  # an election may be under way
-        time.sleep(AGAIN_S)
+        time.sleep(1.0)
         state = state_of(target, before, survey(target))
     return state
 

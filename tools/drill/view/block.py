@@ -1,4 +1,4 @@
-"""The parts of which a report consists, whatever it is written as. Pure.
+"""The building blocks of a report (tables, lists, notes), independent of the output format. Pure.
 
     report ──content──► sections of blocks ──► text │ markdown │ page
 

@@ -1,4 +1,4 @@
-"""What a report says: its verdict, and its blocks in the order of all forms. Pure.
+"""Turns a report into its verdict and its sections of blocks, for all output formats. Pure.
 
 A new figure or list of a report belongs here and nowhere else; see `tools.drill.view.block`.
 `docs/guide/reading-a-report.md` explains each name.
@@ -241,7 +241,6 @@ def fault_blocks(report: Report) -> list[Block]:
 
 
 def fault_row(place: str, fault: Fault) -> Row:
-    """Return the row of one fault."""
     done, failover = fault.injection, fault.failover
     lasted = None if done.ended_ms is None else done.ended_ms - done.at_ms
     # A client without an outage had nothing to come back from.

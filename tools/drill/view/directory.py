@@ -55,16 +55,16 @@ def writable(report: Report) -> Report:
     try:
         encode_report(report)
     except UnicodeEncodeError:
-        return msgspec.convert(mended(msgspec.to_builtins(report)), Report)
+        return msgspec.convert(without_surrogates(msgspec.to_builtins(report)), Report)
     return report
 
 
-def mended(value: Any) -> Any:
+def without_surrogates(value: Any) -> Any:
     """Replace lone surrogates in plain values."""
     if isinstance(value, str):
         return HALVES.sub("\N{REPLACEMENT CHARACTER}", value)
     if isinstance(value, dict):
-        return {mended(key): mended(item) for key, item in value.items()}
+        return {without_surrogates(key): without_surrogates(item) for key, item in value.items()}
     if isinstance(value, list | tuple):
-        return [mended(item) for item in value]
+        return [without_surrogates(item) for item in value]
     return value

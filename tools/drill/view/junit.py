@@ -89,7 +89,6 @@ def budget_case(line: BudgetLine) -> Case:
 
 
 def check_case(check: CheckResult) -> Case:
-    """Return the case of one check."""
     name = f"check {check.name}"
     match check.result:
         case "ok":

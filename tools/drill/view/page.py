@@ -56,7 +56,6 @@ LOGS_MAX: Final = 50
 
 
 def html_page(report: Report) -> str:
-    """Return the page."""
     found = verdict(report)
     shown = sorted(
         sections(report), key=lambda one: (one.name != "services", one.name != "timeline")

@@ -148,7 +148,7 @@ class ReplayBuilder:
             cut = tuple(sorted(self.cut))
         state = NodeState(role=STATES[kind]) if kind in STATES else None
         if kind in ("leader.elected", "leader.lost") and isinstance(event.get("term"), int):
-            state = self._office(kind, node, event["term"])
+            state = self._state_after_leader_change(kind, node, event["term"])
         facts = facts_of({name: value for name, value in event.items() if name != "at_ms"})
         self.steps.append(
             Step(
@@ -156,7 +156,7 @@ class ReplayBuilder:
             )
         )
 
-    def _office(self, kind: str, node: str, term: int) -> NodeState | None:
+    def _state_after_leader_change(self, kind: str, node: str, term: int) -> NodeState | None:
         """The state of a node that has won or lost the leadership, unless it is down or paused."""
         if kind == "leader.elected":
             return NodeState(role="leader", term=term)

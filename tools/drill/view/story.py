@@ -1,4 +1,5 @@
-"""Wording and data that all views of a report share. Pure.
+"""Derives what all views of a report show from its raw figures: outcomes, faults with their times,
+leaders, and the load over time. Pure.
 
 Times of a fault count from the fault. The report has the steps between them:
 
@@ -165,7 +166,7 @@ def moment(event: Mapping[str, Any]) -> float:
 
 
 def leaderships(report: Report) -> list[Leadership]:
-    """Return the leaders over time. The first node that loses the office had it from the
+    """Return the leaders over time. The first node that loses leadership had it from the
     beginning."""
     rows: list[Leadership] = []
     leader: Leadership | None = None

@@ -98,7 +98,6 @@ def reason_lines(reasons: Sequence[str], found: Verdict, paint: Paint) -> list[s
 
 
 def block_lines(report: Report, block: Block, paint: Paint) -> list[str]:
-    """Return the lines of a block."""
     match block:
         case Table():
             return table_lines(block, paint)

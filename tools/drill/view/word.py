@@ -1,4 +1,4 @@
-"""Texts for all views, without characters that a document cannot contain. Pure."""
+"""Shortens and cleans the texts of a report for all its views. Pure."""
 
 from __future__ import annotations
 

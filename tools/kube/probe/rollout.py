@@ -26,7 +26,6 @@ from conclave.tools.kube.probe.record import Record, findings
 from conclave.tools.kube.probe.service import HOST
 
 KINDS: Final = ("create", "get", "list", "watch")
-LOOK_S: Final = 0.2
 
 
 async def begin_rollout(client: KubeClient, replicas: int) -> None:
@@ -97,7 +96,7 @@ async def check_all(client: KubeClient, ports: Mapping[str, str], timeout_s: flo
         watched = await read_record("watch", ports)
         if existing <= watched.names or time.monotonic() > deadline_s:
             return [*found, *findings(written, watched, existing)]
-        await asyncio.sleep(LOOK_S)
+        await asyncio.sleep(0.2)
 
 
 async def summary(ports: Mapping[str, str]) -> str:

@@ -226,7 +226,7 @@ def test_report_that_cannot_be_written_names_the_file(
 
 
 def test_report_is_found_wherever_its_cluster_has_its_data(run: RunConclave, home: Path) -> None:
-    """Those of ephemeral clusters, and of `--data`, were not."""
+    """Also for ephemeral clusters, and for those with `--data`."""
     data, runtime = home / "elsewhere", runtime_root() / "moved"
     folder = new_folder(data / DRILLS, "leader-kill", datetime.now(UTC))
     write_report(leader_kill(), folder)

@@ -1,4 +1,5 @@
-"""`conclave run` with real commands: whatever becomes of them, or of us, the cluster is gone."""
+"""`conclave run` with real commands. The cluster always ends, however the command or `run` itself
+ends."""
 
 from __future__ import annotations
 
@@ -62,7 +63,7 @@ def test_run_of_a_command_that_is_killed_is_128_and_its_signal(home: ConclaveHom
 @pytest.mark.parametrize(
     ("command", "code"), [("no-such-program", Exit.NOT_FOUND), ("./text", Exit.NO_PROGRAM)]
 )
-def test_run_of_what_is_no_program_starts_nothing(
+def test_run_of_a_missing_or_unexecutable_program_starts_nothing(
     home: ConclaveHome, command: str, code: Exit
 ) -> None:
     (home.directory / "text").write_text("text")
@@ -74,7 +75,7 @@ def test_run_of_what_is_no_program_starts_nothing(
     assert not (home.runtime / "conclave").exists()
 
 
-def test_run_lets_the_command_hear_ctrl_c_first(home: ConclaveHome) -> None:
+def test_run_sends_ctrl_c_to_the_command_first(home: ConclaveHome) -> None:
     command = ["run", "-n", "1", "--", "sh", "-c", TRAP.format("INT")]
     terminal = Terminal(*command, environment=home.environment)
     terminal.read_until("hearing")

@@ -1,4 +1,4 @@
-"""`conclave snapshot save`: a file that etcd takes, whole or not at all."""
+"""`conclave snapshot save` writes a file that etcd accepts, atomically."""
 
 from __future__ import annotations
 

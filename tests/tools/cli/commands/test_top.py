@@ -1,4 +1,4 @@
-"""`conclave top` where it cannot draw."""
+"""`conclave top` on a terminal without control sequences."""
 
 from __future__ import annotations
 

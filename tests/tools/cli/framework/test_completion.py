@@ -1,4 +1,4 @@
-"""What the shell is offered, and the scripts that ask for it."""
+"""Tab completion: the words that a shell gets, and the scripts that install it."""
 
 from __future__ import annotations
 

@@ -237,7 +237,9 @@ def test_file_that_cannot_be_read_names_the_reason(
     assert refused.value.hint
 
 
-def test_pipe_of_that_name_does_not_hold_a_verb_up(run: RunConclave, home: Path) -> None:
+def test_named_pipe_in_place_of_the_file_does_not_block_a_command(
+    run: RunConclave, home: Path
+) -> None:
     os.mkfifo(home / "conclave.toml")
 
     result = run("ls")

@@ -1,4 +1,5 @@
-"""Options about TLS: what `up` makes of them, and what a client of ours goes with."""
+"""TLS options: how `up` changes the stored settings, and which certificates conclave's clients
+use."""
 
 from __future__ import annotations
 
@@ -33,7 +34,7 @@ KNOWN: TlsDocument = {
 
 
 def typed(**options: Any) -> dict[str, Any]:
-    """What click hands over."""
+    """The options as click passes them."""
     return {**dict.fromkeys(FIELDS), **options}
 
 
@@ -59,7 +60,7 @@ def typed(**options: Any) -> dict[str, Any]:
         (OWN, {"cert_file": "/c", "key_file": "/k"}, ClusterTls(cert_file="/c", key_file="/k")),
     ],
 )
-def test_what_was_typed_changes_what_was_stored(
+def test_typed_options_change_the_stored_settings(
     stored: ClusterTls, options: dict[str, Any], chosen: ClusterTls
 ) -> None:
     assert chosen_tls(typed(**options), stored) == chosen
@@ -85,7 +86,7 @@ def test_options_that_contradict_each_other(options: dict[str, Any]) -> None:
         ({**KNOWN, "cert": None, "key": None}, {}, ClientFiles(cacert="/d/ca.crt")),
     ],
 )
-def test_client_goes_with_what_was_typed_or_the_cluster_says(
+def test_client_uses_the_typed_certificates_else_those_of_the_cluster(
     known: TlsDocument | None, options: dict[str, Any], expected: ClientFiles
 ) -> None:
     status = status_document()
@@ -99,7 +100,7 @@ def test_client_goes_with_what_was_typed_or_the_cluster_says(
 # What is printed.
 
 
-def test_env_tells_etcdctl_whom_to_trust(run: RunConclave, server: ManagementServer) -> None:
+def test_env_names_the_certificates_for_etcdctl(run: RunConclave, server: ManagementServer) -> None:
     server.status["tls"] = KNOWN
 
     lines = run("env").stdout.splitlines()
@@ -109,7 +110,7 @@ def test_env_tells_etcdctl_whom_to_trust(run: RunConclave, server: ManagementSer
     assert document_of(run("env", "--json"))["variables"]["ETCDCTL_KEY"] == "/d/client.key"
 
 
-def test_env_forgets_what_another_cluster_left(
+def test_env_unsets_the_tls_variables_of_another_cluster(
     run: RunConclave, server: ManagementServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("ETCDCTL_CACERT", "/of/another")

@@ -1,4 +1,4 @@
-"""`conclave kv --user`: as whom, against a served member with users."""
+"""`conclave kv --user`, against a member with authentication enabled."""
 
 from __future__ import annotations
 
@@ -95,7 +95,7 @@ def test_refusals_are_etcds(
     assert (error["message"], error["hint"]) == (message, hint)
 
 
-def test_watch_of_anothers_keys_says_why_it_ends(run: RunConclave, guarded: ServedMember) -> None:
+def test_watch_of_forbidden_keys_says_why_it_ends(run: RunConclave, guarded: ServedMember) -> None:
     result = run(
         "kv", "watch", "b", "--user", "alice:tea", "--json", "--endpoints", guarded.address
     )
