@@ -140,14 +140,14 @@ class Probe:
             self._socket.sendall(encode(question) + b"\n")
             reply = decode_reply.decode(self._answers.readline())
         except (OSError, msgspec.DecodeError) as error:
-            raise NoLoad(f"the probe does not answer: {self._exit_output() or error}") from error
+            raise NoLoad(f"the probe does not answer: {self._last_log_line() or error}") from error
         if isinstance(reply, Trouble):
             raise NoLoad(f"the load could not start: {reply.reason}", hint="conclave status")
         if not isinstance(reply, kind):
             raise NoLoad(f"the probe answered {type(reply).__name__} instead of {kind.__name__}")
         return reply
 
-    def _exit_output(self) -> str:
+    def _last_log_line(self) -> str:
         with suppress(OSError):
             return self._log.read_text().strip().rpartition("\n")[2]
         return ""
