@@ -34,6 +34,7 @@ from time import monotonic_ns
 from msgspec import Struct as Record
 
 from conclave import syscalls
+from conclave.percentile import percentile
 from conclave.store.commit import BatchValidator, Committer, QueuedBatch
 from conclave.store.config import StoreConfig
 from conclave.store.errors import check
@@ -332,8 +333,7 @@ class _SyncTimes:
         if count == self._figures.count:
             return self._figures
         times = sorted(self._ring.copy())  # one C call, so the other thread cannot append meanwhile
-        at = len(times) - 1
-        p50, p99 = times[at // 2], times[at * 99 // 100]
+        p50, p99 = percentile(times, 0.5), percentile(times, 0.99)
         buckets = tuple(self._buckets)
         self._figures = SyncFigures(count, p50 // 1000, p99 // 1000, buckets, self._sum_seconds)
         return self._figures
