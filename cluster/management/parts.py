@@ -14,6 +14,7 @@ import time
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from fnmatch import fnmatchcase
 from typing import Any, Final, Protocol, cast
+from urllib.parse import quote
 
 from conclave.cluster.model.document import Affected, FaultsChanged
 from conclave.cluster.model.errors import BadRequest, NoSuchNode, PartlyDone
@@ -124,7 +125,7 @@ async def _send_command(service: Service, verb: str, name: str, undo_ms: int) ->
     """
     began = time.monotonic()
     try:
-        status = await asyncio.to_thread(_post, service.port, f"/{verb}/{name}?undo_ms={undo_ms}")
+        status = await _post(service.port, f"/{verb}/{quote(name)}?undo_ms={undo_ms}")
     except OSError as error:
         affected = Affected(
             selector=name,
@@ -146,12 +147,11 @@ async def _send_command(service: Service, verb: str, name: str, undo_ms: int) ->
     return status == DONE
 
 
-def _post(port: int, path: str) -> int:
-    from http.client import HTTPConnection  # most clusters have no such services
+async def _post(port: int, path: str) -> int:
+    from conclave.transport.http1_client import fetch  # most clusters have no such services
 
-    connection = HTTPConnection("127.0.0.1", port, timeout=10.0)
     try:
-        connection.request("POST", path)
-        return connection.getresponse().status
-    finally:
-        connection.close()
+        async with asyncio.timeout(10.0):
+            return (await fetch("127.0.0.1", port, "POST", path)).status
+    except TimeoutError:
+        raise TimeoutError("timed out") from None
