@@ -66,7 +66,7 @@ _SLOWDOWN_BYTES_PER_SECOND: Final = 32 << 20
 _SLOWDOWN_WRITE_BYTES: Final = 4 << 10
 """Smaller writes are not slowed down here: LevelDB's own millisecond is longer than their pause."""
 _PAUSE_SECONDS_MAX: Final = 0.25
-_FLUSH_LOOK_SECONDS: Final = 0.01
+_FLUSH_POLL_SECONDS: Final = 0.01
 _FLUSH_SECONDS_MAX: Final = 120.0
 """After a failed flush, the log stays."""
 
@@ -84,7 +84,7 @@ def pause_after(size: int, tables: int) -> float:
     """Seconds to wait after a write of `size` bytes with `tables` tables on level 0.
 
     On a busy machine, large values can arrive faster than LevelDB compacts them. LevelDB would then
-    block all writes for seconds, and a leader with a blocked disk loses its office. This spreads
+    block all writes for seconds, and a leader with a blocked disk is replaced. This spreads
     the wait over the writes that cause it.
     """
     if tables < _SLOWDOWN_TABLES:
@@ -217,13 +217,13 @@ class LevelDBEngine:
         """Wait while LevelDB turns a full write buffer into a table, and then deletes its log.
 
         A compaction would wait for this at the head of LevelDB's queue of writes. After a long
-        change, that blocks the Raft log for seconds, and a leader loses its office.
+        change, that blocks the Raft log for seconds, and a leader is replaced.
         """
         deadline = time.monotonic() + _FLUSH_SECONDS_MAX
         with suppress(OSError):  # for example, no descriptor is free
             full = sorted(self._path.glob("[0-9]*.log"), key=lambda log: (len(log.name), log))[:-1]
             while any(map(Path.exists, full)) and time.monotonic() < deadline:
-                time.sleep(_FLUSH_LOOK_SECONDS)
+                time.sleep(_FLUSH_POLL_SECONDS)
 
     def _open_tables(self) -> None:
         """Open the existing tables. LevelDB opens new tables itself when it checks them.

@@ -175,9 +175,8 @@ class ImpairedTransport(asyncio.Transport, asyncio.BaseProtocol):
     # The interface for the socket's transport.
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self._socket_transport = cast(
-            asyncio.Transport, transport
-        )  # uvloop's does not inherit from asyncio's
+        # uvloop's transports do not inherit from asyncio.Transport.
+        self._socket_transport = cast(asyncio.Transport, transport)
         self._connections.add(self)
         self._protocol.connection_made(self)
 

@@ -44,8 +44,8 @@ if TYPE_CHECKING:
     from conclave.cluster.model.document import Progress
     from conclave.cluster.settings.config import ClusterConfig, ClusterPaths
 
-# Imports of `cluster.config` stand inside functions: most commands use a running cluster, and need
-# no settings.
+# Imports of `cluster.settings.config` stand inside functions: most commands use a running cluster,
+# and need no settings.
 
 LOG_TAIL_LINES = 8
 UNDO_TIMEOUT_S = 10.0

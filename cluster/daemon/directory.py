@@ -33,7 +33,7 @@ from conclave.cluster.model.errors import ClusterError, Held
 from conclave.cluster.settings.config import ClusterConfig, ClusterPaths
 from conclave.transport.claim import Claim, Claimed
 
-CLAIM_LOOKS = 5
+CLAIM_POLLS = 5
 CLAIM_PAUSE_S = 0.01
 
 
@@ -168,7 +168,7 @@ def _claim(path: Path, directory: Path) -> Claim:
     `holder` (`conclave ls`, shell completion) shares the lock for a moment. That must not look like
     another supervisor, so this tries several times.
     """
-    for _ in range(CLAIM_LOOKS - 1):
+    for _ in range(CLAIM_POLLS - 1):
         with suppress(Claimed):
             return Claim(str(path))
         time.sleep(CLAIM_PAUSE_S)

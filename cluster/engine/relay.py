@@ -35,7 +35,7 @@ from conclave.transport.impaired_stream import StreamFaults
 from conclave.transport.impaired_transport import BothWays
 from conclave.transport.shared_memory.document import DocumentReader
 
-LOOK_S: Final = 0.02
+POLL_S: Final = 0.02
 """Time between two reads of the shared documents."""
 NOTHING: Final = b"\x90"
 """An empty list in msgpack."""
@@ -86,7 +86,7 @@ class Relay:
                 if routes:
                     self._publish({})  # the engine waits for it
             self._faults.tick()
-            await asyncio.sleep(LOOK_S)
+            await asyncio.sleep(POLL_S)
 
     def _update(self, faults: FaultSet) -> None:
         found: dict[tuple[int, int], list[LinkFault]] = {}

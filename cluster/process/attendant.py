@@ -7,8 +7,8 @@ An outside process is not conclave's. conclave finds it running, and leaves it r
 lifeline ends, the attendant resumes it or starts it again, unless it ended by itself. If the
 attendant dies too, a remedy does it (`cluster.process.remedy`).
 
-One attendant serves all lives of its process. A life begins with the byte START, and ends with the
-report `ended`.
+One attendant serves all incarnations of its process. Each begins with the byte START, and ends with
+the report `ended`.
 """
 
 from __future__ import annotations
@@ -35,18 +35,19 @@ from conclave.cluster.process.service_log import LogFile
 from conclave.cluster.process.shell import COMMAND_S, LOCAL, CommandFailed, Shell, end_group
 
 START = 0
-"""The byte that begins a life: the process is found running, or started."""
+"""The byte that begins an incarnation: the process is found running, or started."""
 REPLACED = 127
-"""The byte that ends a life: the supervisor has seen another process in the place of this one."""
+"""The byte that ends an incarnation: the supervisor has seen another process in the place of this
+one."""
 ARM = 128
 """Added to a signal: only arm its undo, so that the signal itself will take effect at once."""
 NO_ANSWER = 255
 """The exit code of a `check` that could not find out. `ssh` has it if there is no connection."""
-LOOK_S = 1.0
+POLL_S = 1.0
 """Time between two checks."""
-START_LOOK_S = 0.1
-"""Time between the first two checks after a command. It grows to LOOK_S."""
-END_LOOKS = 8
+FIRST_POLL_S = 0.1
+"""Time between the first two checks after a command. It grows to POLL_S."""
+END_POLLS = 8
 """Checks after a command that ends the process."""
 WATCH = "while (\n{check}\n) >/dev/null 2>&1; do echo; sleep 1; done"
 """Repeats the check where the process runs. It also ends with the connection, because then it
@@ -90,7 +91,7 @@ class Outside(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class OutsideOrder(msgspec.Struct, frozen=True):
-    """What an attendant needs."""
+    """The configuration of an attendant."""
 
     name: str
     outside: Outside
@@ -140,18 +141,18 @@ class Attendant:
         self._signalled = 0
         """The signal of the last command that ends the process; 0 = it ended by itself."""
         self._pid = 0
-        """As `check` has printed it when the life began; 0 = unknown."""
-        self._look_again = asyncio.Event()
+        """As `check` has printed it when the incarnation began; 0 = unknown."""
+        self._end_expected = asyncio.Event()
         """Set after a command that ends the process."""
         self._replaced = asyncio.Event()
-        self._breaking: set[object] = set()
+        self._ending_tasks: set[object] = set()
         """The tasks whose command ends the process."""
         self._remedy: Remedy | None = None
-        self._keeping: asyncio.Task[None] | None = None
-        self._life: asyncio.Task[None] | None = None
+        self._prolonging: asyncio.Task[None] | None = None
+        self._following: asyncio.Task[None] | None = None
 
     async def run(self, lifeline: int) -> None:
-        """Obey until the lifeline ends. Then leave the process running."""
+        """Execute orders until the lifeline ends. Then leave the process running."""
         tasks = set[asyncio.Task[None]]()
         while True:
             await readable(lifeline)
@@ -166,7 +167,7 @@ class Attendant:
                 tasks.add(task)
                 task.add_done_callback(tasks.discard)
         await asyncio.gather(*tasks)
-        await _cancel(self._life)
+        await _cancel(self._following)
         await self._undo()
 
     async def _handle_order(self, number: int) -> None:
@@ -194,11 +195,11 @@ class Attendant:
             case _:
                 await self._end(number)
 
-    # The lives of the process.
+    # Starting and following the process.
 
     async def _find_or_start(self) -> None:
         """Find the process running, or start it."""
-        await _cancel(self._life)
+        await _cancel(self._following)
         since = time.time()
         try:
             pid = await self._find_pid()
@@ -214,10 +215,10 @@ class Attendant:
         await self._dismiss_remedy()
         self._seen = self._runs = True
         self._paused, self._signalled, self._pid = False, 0, pid
-        self._look_again.clear()
+        self._end_expected.clear()
         self._replaced.clear()
         tell(self._report, "spawned", pid=pid or None)
-        self._life = asyncio.create_task(self._follow(since))
+        self._following = asyncio.create_task(self._follow_process(since))
 
     async def _find_pid(self) -> int | None:
         """None = it does not run, otherwise its pid; 0 = unknown.
@@ -243,14 +244,14 @@ class Attendant:
                 return pid
         raise CommandFailed(self._outside.start, f"it does not run after {limit_s:g} s")
 
-    async def _follow(self, since: float) -> None:
+    async def _follow_process(self, since: float) -> None:
         """Follow the process to its end, and report if it returns."""
         text = self._outside.logs.replace(SINCE, f"{since:.3f}")
         logs = self._shell.follow(text) if text else None
-        growth = asyncio.create_task(self._note_log())
-        owner = asyncio.create_task(self._note_pauses())
+        growth = asyncio.create_task(self._timestamp_log())
+        owner = asyncio.create_task(self._report_owner_pauses())
         try:
-            status = await self._status()
+            status = await self._wait_for_exit()
             if logs is not None:
                 with suppress(TimeoutError):
                     async with asyncio.timeout(LOG_END_S):
@@ -263,14 +264,14 @@ class Attendant:
         self._runs = self._paused = self._owner_paused = False
         tell(self._report, "ended", status=status, reason="")
         pauses = _growing_pauses()
-        while self._breaking or not await self._is(running=True):
+        while self._ending_tasks or not await self._is_known_to_be(running=True):
             await asyncio.sleep(next(pauses))
         tell(self._report, "returned")
 
-    async def _status(self) -> int:
+    async def _wait_for_exit(self) -> int:
         """Wait for the end; returns the exit code, or minus the signal that ended the process."""
-        signs = [self._wait_not_running(), self._notice_end(), self._replaced.wait()]
-        tasks = [asyncio.ensure_future(sign) for sign in signs]
+        waits = [self._wait_not_running(), self._notice_end(), self._replaced.wait()]
+        tasks = [asyncio.ensure_future(wait) for wait in waits]
         try:
             await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
             code = tasks[0].result() if tasks[0].done() else None
@@ -287,31 +288,31 @@ class Attendant:
         while True:
             with suppress(CommandFailed, ValueError):
                 return int(await self._shell.run(text, limit_s=None))
-            if await self._is(running=False):
+            if await self._is_known_to_be(running=False):
                 return None
-            await asyncio.sleep(LOOK_S)
+            await asyncio.sleep(POLL_S)
 
     async def _notice_end(self) -> None:
         """Return when a command has ended the process. Its owner may have started another one
         between two checks. `wait` misses no end, and tells more."""
         while True:
-            await self._look_again.wait()
-            self._look_again.clear()
-            for pause_s in islice(_growing_pauses(), 0 if self._outside.wait else END_LOOKS):
+            await self._end_expected.wait()
+            self._end_expected.clear()
+            for pause_s in islice(_growing_pauses(), 0 if self._outside.wait else END_POLLS):
                 with suppress(CommandFailed):
                     pid = await self._find_pid()
                     if pid is None or (pid and self._pid and pid != self._pid):
                         return
                 await asyncio.sleep(pause_s)
 
-    async def _is(self, *, running: bool) -> bool:
-        """False also if there is no answer."""
+    async def _is_known_to_be(self, *, running: bool) -> bool:
+        """Whether the check confirms this state. False if it has no answer."""
         try:
             return (await self._find_pid() is not None) is running
         except CommandFailed:
             return False
 
-    async def _note_pauses(self) -> None:
+    async def _report_owner_pauses(self) -> None:
         """Report when the owner pauses or resumes the process."""
         while self._outside.is_paused:
             await asyncio.sleep(2.0)
@@ -329,7 +330,7 @@ class Attendant:
             return False
         return True
 
-    async def _note_log(self) -> None:
+    async def _timestamp_log(self) -> None:
         log = LogFile(str(self._log))
         while True:
             log.look()
@@ -357,12 +358,12 @@ class Attendant:
             return
         await self._resume()
         self._signalled = number
-        self._breaking.add(asyncio.current_task())
+        self._ending_tasks.add(asyncio.current_task())
         try:
             await self._inject(number)
         finally:
-            self._breaking.discard(asyncio.current_task())
-        self._look_again.set()
+            self._ending_tasks.discard(asyncio.current_task())
+        self._end_expected.set()
 
     def _fault_of(self, number: int) -> tuple[str, str]:
         """The action that a signal stands for, and the command that undoes it.
@@ -384,7 +385,7 @@ class Attendant:
             remedy = Remedy(self._shell, undo)
             await remedy.arm()
             self._remedy = remedy
-            self._keeping = asyncio.create_task(self._prolong(remedy))
+            self._prolonging = asyncio.create_task(self._prolong(remedy))
 
     async def _inject(self, number: int) -> None:
         """Run the command for a signal that causes a fault, after its undo has been armed."""
@@ -394,11 +395,10 @@ class Attendant:
             await self._run(action, number)
         except CommandFailed as failure:
             if action == "pause" and failure.code and await self._is_paused():
-                await (
-                    self._dismiss_remedy()
-                )  # the owner was first, and the undo would end that pause
+                # The owner paused it first, and the undo would end that pause.
+                await self._dismiss_remedy()
                 raise
-            if action != "pause" and await self._is(running=False):
+            if action != "pause" and await self._is_known_to_be(running=False):
                 return  # it ended before the command, or in spite of its failure
             # It may have an effect later.
             await self._release_remedy()
@@ -407,7 +407,7 @@ class Attendant:
     async def _prolong(self, remedy: Remedy) -> None:
         """Prolong a fault. The remedy ends it after a lost connection."""
         await remedy.keep()
-        self._remedy = self._keeping = None
+        self._remedy = self._prolonging = None
         if self._paused:
             self._paused = False
             tell(self._report, "resumed")
@@ -428,13 +428,13 @@ class Attendant:
             await self._dismiss_remedy()
 
     async def _dismiss_remedy(self) -> None:
-        await _cancel(self._keeping)
+        await _cancel(self._prolonging)
         if self._remedy is not None:
             remedy, self._remedy = self._remedy, None
             await remedy.dismiss()
 
     async def _release_remedy(self) -> None:
-        await _cancel(self._keeping)
+        await _cancel(self._prolonging)
         if self._remedy is not None:
             self._remedy.release()
             self._remedy = None
@@ -465,10 +465,10 @@ class Attendant:
 
 def _growing_pauses() -> Iterator[float]:
     """Yield the times between checks. Each check of another machine costs a login."""
-    pause_s = START_LOOK_S
+    pause_s = FIRST_POLL_S
     while True:
         yield pause_s
-        pause_s = min(LOOK_S, 1.5 * pause_s)
+        pause_s = min(POLL_S, 1.5 * pause_s)
 
 
 async def _cancel(task: asyncio.Task[None] | None) -> None:

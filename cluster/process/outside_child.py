@@ -38,7 +38,7 @@ class OutsideChild(ChildProcess):
         """Those without an answer, by signal."""
         self._last_order: Order = self._future()
         self._over: Order = self._future()
-        """The end of the present life. Cancelled when the process is left alone."""
+        """The end of the current incarnation. Cancelled when the process is left alone."""
         self._reports = list[dict[str, Any]]()
         self._arrived = asyncio.Event()
         self._reading = asyncio.create_task(self._read())

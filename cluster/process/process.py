@@ -5,7 +5,7 @@
 
 `Supervisor` (nodes) and `Services` derive from `Processes`. They add how a process is forked, what
 its reports mean, and what else follows from a change. Every change is an event, such as
-`node.paused` or `service.paused`. The states are in `cluster.state`.
+`node.paused` or `service.paused`. The states are in `cluster.model.state`.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ START_TIMEOUT_MS = 30_000
 KILL_TIMEOUT_MS = 5_000
 """Time limit for the exit after SIGKILL."""
 KILLED_PAUSE_MS = 5
-LOOK_S = 0.05
+POLL_S = 0.05
 UNDECIDED = frozenset({State.STARTING, State.STOPPING})
 """States of a process that was started, is not ready, and may still end."""
 ENDING = frozenset({signal.SIGKILL, signal.SIGTERM, signal.SIGINT, signal.SIGQUIT})
@@ -228,8 +228,8 @@ class Processes(ABC, Generic[P]):
 
     # Waiting.
 
-    async def until(self, true: Callable[[], bool], timeout_ms: float, what: str) -> None:
-        """Wait until a condition holds. It is checked after every event, and every LOOK_S.
+    async def until(self, condition: Callable[[], bool], timeout_ms: float, what: str) -> None:
+        """Wait until a condition holds. It is checked after every event, and every POLL_S.
 
         Raises:
             WaitTimeout: the condition did not hold in time.
@@ -237,10 +237,10 @@ class Processes(ABC, Generic[P]):
         loop = asyncio.get_running_loop()
         try:
             async with asyncio.timeout(timeout_ms / 1e3):
-                while not true():
+                while not condition():
                     waiter: asyncio.Future[None] = loop.create_future()
                     self._waiting.add(waiter)
-                    await asyncio.wait([waiter], timeout=LOOK_S)
+                    await asyncio.wait([waiter], timeout=POLL_S)
                     self._waiting.discard(waiter)
         except TimeoutError:
             raise WaitTimeout(f"{what}: timed out after {timeout_ms:g} ms") from None
@@ -286,24 +286,24 @@ class Processes(ABC, Generic[P]):
         self.tell(process, "starting")
         await asyncio.shield(self._spawn(self._start(process)))
 
-    async def _begin_life(self, process: P) -> ChildProcess:
+    async def _begin_incarnation(self, process: P) -> ChildProcess:
         """Fork a process, or have its attendant start it."""
         if not process.outside:
             return ChildProcess(await self._fork(process))
         if process.attendant is None or not process.attendant.alive:
             forked = await self._fork(process)
-            process.attendant = OutsideChild(forked, lambda: self._returned(process))
+            process.attendant = OutsideChild(forked, lambda: self._on_returned(process))
         process.attendant.begin()
         return process.attendant
 
-    def _returned(self, process: P) -> None:
+    def _on_returned(self, process: P) -> None:
         """An outside process runs again, started by the program that runs it."""
         if process.state in DOWN and not process.removed:
             self._spawn(self.start_quietly(process))
 
     async def _start(self, process: P) -> None:
         try:
-            child = await self._begin_life(process)
+            child = await self._begin_incarnation(process)
         except ClusterError as error:
             process.exit_message = error.message
             process.move(Trigger.DEATH)
@@ -330,12 +330,13 @@ class Processes(ABC, Generic[P]):
             ClusterError: it ended instead.
             WaitTimeout: it took too long.
         """
-        life = 0
-        while process.starts != life:
-            life = process.starts
+        starts_seen = 0
+        while process.starts != starts_seen:
+            starts_seen = process.starts
             await self.until(
-                lambda life=life: (  # type: ignore[misc]
-                    process.starts != life or not (process.state in UNDECIDED or process.restarting)
+                lambda starts_seen=starts_seen: (  # type: ignore[misc]
+                    process.starts != starts_seen
+                    or not (process.state in UNDECIDED or process.restarting)
                 ),
                 self._start_timeout_ms(process),
                 f"start of {process.name}",
@@ -371,11 +372,11 @@ class Processes(ABC, Generic[P]):
         """Stop a process, and kill it after the timeout; False = it was stopped already."""
         if process.state is State.STOPPED:
             return False
-        life = process.starts
+        starts_seen = process.starts
 
         def over() -> bool:
             # Another command may have started it again in the meantime.
-            return process.state is not State.STOPPING or process.starts != life
+            return process.state is not State.STOPPING or process.starts != starts_seen
 
         self.stop(process)
         try:
@@ -384,7 +385,7 @@ class Processes(ABC, Generic[P]):
             process.send(signal.SIGKILL)
             await process.obeyed()
             await self.until(over, KILL_TIMEOUT_MS, f"end of {process.name}")
-        if process.live and process.starts == life:
+        if process.live and process.starts == starts_seen:
             await process.obeyed()  # tells why it still runs
         return True
 
@@ -456,7 +457,7 @@ class Processes(ABC, Generic[P]):
         """Resume a paused process; False = it is not paused."""
         if process.state is not State.PAUSED or not process.send(signal.SIGCONT):
             return False
-        self._resumed(process)
+        self._on_resumed(process)
         return True
 
     # Reports and exits.
@@ -472,7 +473,7 @@ class Processes(ABC, Generic[P]):
             self._take_reports(process, reports)
         status = await child.status()
         child.close()
-        self._died(process, status)
+        self._on_exit(process, status)
 
     async def _read_reports(self, process: P, child: ChildProcess) -> None:
         while True:
@@ -486,20 +487,20 @@ class Processes(ABC, Generic[P]):
         for report in reports:
             match report.pop("event"):
                 case "obeyed":
-                    self._disobeyed(process, report["signal"], report["error"])
+                    self._on_signal_failed(process, report["signal"], report["error"])
                 case "resumed" if process.outside:
-                    self._resumed(process)
+                    self._on_resumed(process)
                 case kind:
                     facts = {key: each for key, each in report.items() if key not in RESERVED}
                     self._take_report(process, kind, facts)
 
-    def _disobeyed(self, process: P, number: int, reason: str) -> None:
+    def _on_signal_failed(self, process: P, number: int, reason: str) -> None:
         """A signal had no effect on an outside process."""
         process.cancel_timers()
         process.expected_exit, process.signalled = "", 0
         match number:
             case signal.SIGSTOP:
-                self._resumed(process)
+                self._on_resumed(process)
             case signal.SIGCONT if process.state is State.RUNNING:
                 process.move(Trigger.PAUSE)
                 self.tell(process, "paused", for_ms=None)
@@ -507,13 +508,13 @@ class Processes(ABC, Generic[P]):
                 process.move(Trigger.SURVIVAL)
         self.tell(process, "failed", reason=reason)
 
-    def _resumed(self, process: P) -> None:
+    def _on_resumed(self, process: P) -> None:
         if process.state is State.PAUSED:
             process.cancel_resume()
             process.move(Trigger.RESUME)
             self.tell(process, "resumed")
 
-    def _died(self, process: P, status: int) -> None:
+    def _on_exit(self, process: P, status: int) -> None:
         stopping = process.state is State.STOPPING
         uptime_ms = self.events.now_ms() - process.started_ms
         process.failures = 0 if stopping or uptime_ms > STEADY_MS else process.failures + 1
@@ -576,10 +577,10 @@ class Processes(ABC, Generic[P]):
     def _spawn(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
         task: asyncio.Task[None] = asyncio.create_task(work)
         self._tasks.add(task)
-        task.add_done_callback(self._finished)
+        task.add_done_callback(self._on_task_done)
         return task
 
-    def _finished(self, task: asyncio.Task[None]) -> None:
+    def _on_task_done(self, task: asyncio.Task[None]) -> None:
         """Callers handle a `ClusterError`. Any other error of a task goes to the event loop's
         handler."""
         self._tasks.discard(task)

@@ -33,7 +33,7 @@ ATTEMPTS = 15
 still be running, such as a stop that gives the process ten seconds."""
 ARMED = b"conclave: armed"
 KEEP, DISMISS = b"k", b"d"
-LINE = """trap '' HUP PIPE
+SCRIPT = """trap '' HUP PIPE
 conclave_undo() (
 {undo}
 )
@@ -54,7 +54,7 @@ class Remedy:
 
     def __init__(self, shell: Shell, undo: str) -> None:
         self.undo = undo
-        self._line = LINE.format(
+        self._script = SCRIPT.format(
             silence=SILENCE_S, undo=undo, attempts=" ".join(map(str, range(ATTEMPTS)))
         )
         self._shell = shell
@@ -69,20 +69,20 @@ class Remedy:
         """
         reader, self._input = os.pipe()
         answers, writer = os.pipe()
-        said = b""
+        output = b""
         try:
-            self._process = self._shell.begin(self._line, stdin=reader, stdout=writer)
+            self._process = self._shell.begin(self._script, stdin=reader, stdout=writer)
             os.close(writer)
             writer = -1
             self._write(KEEP)
             async with asyncio.timeout(COMMAND_S):
-                while ARMED not in said.splitlines():
+                while ARMED not in output.splitlines():
                     await readable(answers)
                     content = os.read(answers, OUTPUT_BYTES_MAX)
                     if not content:
-                        reason = said.decode(errors="replace").strip()
+                        reason = output.decode(errors="replace").strip()
                         raise CommandFailed("the undo of the fault", reason or "did not start")
-                    said = (said + content)[-OUTPUT_BYTES_MAX:]
+                    output = (output + content)[-OUTPUT_BYTES_MAX:]
         except (TimeoutError, CommandFailed) as error:
             if self._process is not None:
                 end_group(self._process)

@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 import psutil
 
-LOOK_S = 0.9
+POLL_S = 0.9
 """The kernel counts processor time in hundredths of a second, so shares of shorter periods would be
 inaccurate."""
 
@@ -41,9 +41,9 @@ class Meter:
         self._looks: dict[int, _Sample] = {}
 
     def sample(self, pid: int, below: Callable[[], Collection[int]] = list) -> Usage:
-        """Measure a process and those that `below` returns, unless that was done within LOOK_S."""
+        """Measure a process and those that `below` returns, unless that was done within POLL_S."""
         before, now = self._looks.get(pid), time.monotonic()
-        if before is not None and now - before.at < LOOK_S:
+        if before is not None and now - before.at < POLL_S:
             return before.usage
         busy_s, rss_bytes = 0.0, 0
         known, processes = before.processes if before else {}, {}

@@ -78,7 +78,7 @@ class Zygote:
         self._pid: int | None = None
         self._socket = self._alive = -1
         self._key = b""
-        self._turn = Lock()
+        self._lock = Lock()
         """Protects against a `stop` while another thread runs `start`."""
 
     @property
@@ -93,7 +93,7 @@ class Zygote:
             by_fork: start it as a copy of this process, which must be as clean as a new
                 interpreter.
         """
-        with self._turn:
+        with self._lock:
             if self._pid is None or os.waitpid(self._pid, os.WNOHANG) != (0, 0):
                 self._forget()
                 self._launch(_fork if by_fork else _spawn)
@@ -138,7 +138,7 @@ class Zygote:
         Args:
             at_once: also while it loads. Then the supervisor adopts the children.
         """
-        with self._turn:
+        with self._lock:
             pid = self._pid
             self._forget()
             if pid is not None:

@@ -6,7 +6,7 @@
 
 The settings are stored with the cluster. Every start checks the certificates by a handshake like a
 client's, and determines which files clients need (`Credentials`). Standard library only at the top,
-because `cluster.config` imports this module.
+because `cluster.settings.config` imports this module.
 """
 
 from __future__ import annotations

@@ -36,7 +36,7 @@ from conclave.cluster.supervisor.table import Node, Table
 TICK_S = 0.05
 QUIET_TICK_S = 1.0
 """The interval while the cluster is ready and no command waits. Nodes report changes at once."""
-MEMORY_LOOK_S = 1.0
+MEMORY_POLL_S = 1.0
 LAG_WINDOW_TICKS = 20
 OUTSIDE_START_MS = 90_000
 """For a member that others run: the command, and a large database."""
@@ -77,7 +77,7 @@ class Supervisor(Processes[Node]):
         self.on_removed: Callable[[Node], object] = lambda _: None
         """Called when a node was removed from the cluster, by conclave or by etcdctl."""
         self.on_spawned: Callable[[Node], object] = lambda _: None
-        """Called when a life of an outside process begins."""
+        """Called when an incarnation of an outside process begins."""
         events.follow(Throttle(self.nodes.get, self.faults.cpu_share).on_event)
 
     def _publish_faults(self, document: bytes) -> None:
@@ -238,7 +238,7 @@ class Supervisor(Processes[Node]):
             await asyncio.sleep(pause_s)
             lags[turn % LAG_WINDOW_TICKS] = (loop.time() - due) * 1e3
             turn += 1
-            if loop.time() - looked_at >= MEMORY_LOOK_S:
+            if loop.time() - looked_at >= MEMORY_POLL_S:
                 looked_at = loop.time()
                 self._memory.look()
             self.loop_lag_ms = max(lags)

@@ -81,7 +81,7 @@ class Loop:
         self._clock = clock
         self._schedule = schedule
         self.timers = Timers(parts, ticks, clock, self.wake)
-        self.on_news: Callable[[], object] = lambda: None
+        self.on_change: Callable[[], object] = lambda: None
         """Called after housekeeping, and when the leader has changed; set by the owner."""
         self._awake = False
         self._outputs = outputs
@@ -249,7 +249,7 @@ class Loop:
     def _run_housekeeping(self, now: float) -> None:
         if rounds := self.timers.take_rounds(now):
             self._housekeeping.tick(now, rounds)
-            self.on_news()
+            self.on_change()
 
     def _finish_writes(self) -> None:
         parts = self._parts
@@ -465,7 +465,7 @@ class Loop:
             parts.transfers.leader_is(soft.leader)
             if soft.leader:
                 self.figures.leader_changes += 1
-            self.on_news()
+            self.on_change()
         if soft.role == Role.LEADER and before.role != Role.LEADER:
             parts.reporter.report("leader.elected", term=soft.term)
         elif soft.role != Role.LEADER and before.role == Role.LEADER:

@@ -83,12 +83,11 @@ class Process:
         reporter: Reporter,
         fatal: FatalErrors,
     ) -> None:
-        """Prepare to run; nothing starts yet."""
         self._fatal = fatal
         self._events = events
         self._loop = loop
         loop.timers.set_alarm = self._set_alarm
-        loop.on_news = partial(events.call_soon, self._on_loop_change)
+        loop.on_change = partial(events.call_soon, self._on_loop_change)
         self._parts = parts
         self._port = port
         self._status_writer = status_writer

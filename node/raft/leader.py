@@ -107,7 +107,7 @@ def _check_quorum(raft: Raft) -> None:
 def _check_disk(raft: Raft, ticks: int) -> None:
     """Give up leadership if this member's disk stalls.
 
-    Heartbeats do not need the disk, so such a leader would otherwise stay in office without
+    Heartbeats do not need the disk, so such a leader would otherwise keep leading without
     committing anything. After one election timeout it transfers leadership, after two it steps
     down. The time that the disk needs for the queued bytes (`disk_ticks`) does not count.
     """

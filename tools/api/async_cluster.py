@@ -35,10 +35,10 @@ P = ParamSpec("P")
 R = TypeVar("R")
 
 
-def _answer(
+def _async_method(
     method: Callable[Concatenate[Cluster, P], R],
 ) -> Callable[Concatenate[AsyncCluster, P], Coroutine[Any, Any, R]]:
-    """A method with the same result."""
+    """Wrap a blocking method of `Cluster` as a coroutine with the same result."""
 
     @wraps(method)
     async def act(cluster: AsyncCluster, /, *args: P.args, **kwargs: P.kwargs) -> R:
@@ -47,7 +47,7 @@ def _answer(
     return act
 
 
-def _step(
+def _async_method_without_result(
     method: Callable[Concatenate[Cluster, P], Cluster],
 ) -> Callable[Concatenate[AsyncCluster, P], Coroutine[Any, Any, None]]:
     """A method without a result."""
@@ -59,7 +59,7 @@ def _step(
     return act
 
 
-def _named(
+def _async_method_returning_name(
     method: Callable[Concatenate[Cluster, P], NodeHandle],
 ) -> Callable[Concatenate[AsyncCluster, P], Coroutine[Any, Any, str]]:
     """A method that returns the name of a node."""
@@ -71,7 +71,7 @@ def _named(
     return act
 
 
-def _fault(
+def _async_fault_method(
     method: Callable[Concatenate[Cluster, P], Fault],
 ) -> Callable[Concatenate[AsyncCluster, P], AsyncResource[Fault]]:
     """A method that injects a fault and can be entered with `async with`."""
@@ -111,49 +111,49 @@ class AsyncCluster:
     def _leave(self) -> None:
         self.blocking.__exit__(None, None, None)
 
-    start = _step(Cluster.start)
-    stop = _step(Cluster.stop)
-    restart = _step(Cluster.restart)
-    rolling_restart = _step(Cluster.rolling_restart)
-    kill = _step(Cluster.kill)
-    pause = _step(Cluster.pause)
-    paused = _fault(Cluster.paused)
-    resume = _step(Cluster.resume)
-    partition = _fault(Cluster.partition)
-    link = _fault(Cluster.link)
-    slow = _fault(Cluster.slow)
-    failpoint = _fault(Cluster.failpoint)
-    heal = _step(Cluster.heal)
-    faults = _answer(Cluster.faults)
-    add = _named(Cluster.add)
-    defrag = _step(Cluster.defrag)
-    promote = _step(Cluster.promote)
-    remove = _step(Cluster.remove)
-    replace = _step(Cluster.replace)
-    transfer = _step(Cluster.transfer)
-    save = _step(Cluster.save)
-    restore = _step(Cluster.restore)
-    reset = _step(Cluster.reset)
-    down = _answer(Cluster.down)
+    start = _async_method_without_result(Cluster.start)
+    stop = _async_method_without_result(Cluster.stop)
+    restart = _async_method_without_result(Cluster.restart)
+    rolling_restart = _async_method_without_result(Cluster.rolling_restart)
+    kill = _async_method_without_result(Cluster.kill)
+    pause = _async_method_without_result(Cluster.pause)
+    paused = _async_fault_method(Cluster.paused)
+    resume = _async_method_without_result(Cluster.resume)
+    partition = _async_fault_method(Cluster.partition)
+    link = _async_fault_method(Cluster.link)
+    slow = _async_fault_method(Cluster.slow)
+    failpoint = _async_fault_method(Cluster.failpoint)
+    heal = _async_method_without_result(Cluster.heal)
+    faults = _async_method(Cluster.faults)
+    add = _async_method_returning_name(Cluster.add)
+    defrag = _async_method_without_result(Cluster.defrag)
+    promote = _async_method_without_result(Cluster.promote)
+    remove = _async_method_without_result(Cluster.remove)
+    replace = _async_method_without_result(Cluster.replace)
+    transfer = _async_method_without_result(Cluster.transfer)
+    save = _async_method_without_result(Cluster.save)
+    restore = _async_method_without_result(Cluster.restore)
+    reset = _async_method_without_result(Cluster.reset)
+    down = _async_method(Cluster.down)
 
-    status = _answer(Cluster.status)
-    health = _answer(Cluster.health)
-    env = _answer(Cluster.env)
-    events = _answer(Cluster.events)
-    history = _answer(Cluster.history)
-    metrics = _answer(Cluster.metrics)
-    logs = _answer(Cluster.logs)
+    status = _async_method(Cluster.status)
+    health = _async_method(Cluster.health)
+    env = _async_method(Cluster.env)
+    events = _async_method(Cluster.events)
+    history = _async_method(Cluster.history)
+    metrics = _async_method(Cluster.metrics)
+    logs = _async_method(Cluster.logs)
 
-    wait = _step(Cluster.wait)
-    wait_for = _answer(Cluster.wait_for)
-    wait_leader = _named(Cluster.wait_leader)
-    expect_no_leader = _step(Cluster.expect_no_leader)
-    cross_check_leader = _named(Cluster.cross_check_leader)
-    wait_converged = _step(Cluster.wait_converged)
-    wait_applied = _step(Cluster.wait_applied)
-    check_consistent = _answer(Cluster.check_consistent)
-    compact = _answer(Cluster.compact)
-    clear = _step(Cluster.clear)
+    wait = _async_method_without_result(Cluster.wait)
+    wait_for = _async_method(Cluster.wait_for)
+    wait_leader = _async_method_returning_name(Cluster.wait_leader)
+    expect_no_leader = _async_method_without_result(Cluster.expect_no_leader)
+    cross_check_leader = _async_method_returning_name(Cluster.cross_check_leader)
+    wait_converged = _async_method_without_result(Cluster.wait_converged)
+    wait_applied = _async_method_without_result(Cluster.wait_applied)
+    check_consistent = _async_method(Cluster.check_consistent)
+    compact = _async_method(Cluster.compact)
+    clear = _async_method_without_result(Cluster.clear)
 
     @property
     def kv(self) -> AsyncKeyValues:

@@ -44,7 +44,7 @@ from conclave.cluster.settings.engine_defaults import default_config
 from conclave.cluster.settings.variables import program_variables
 from conclave.tools.api.diagnostics import with_diagnostics
 from conclave.tools.api.handle import (
-    LOOK_MS,
+    POLL_MS,
     TIMEOUT_S,
     Duration,
     Fault,
@@ -302,7 +302,7 @@ class Cluster(Nodes):
             one_way: only messages from the first group are lost.
         """
         changed = self.client.partition(
-            [[group] if isinstance(group, str) else group for group in _listed(groups)],
+            [[group] if isinstance(group, str) else group for group in _as_list(groups)],
             shape=shape,
             one_way=one_way,
             for_ms=maybe_milliseconds(for_),
@@ -339,7 +339,7 @@ class Cluster(Nodes):
             answer: the error that writes of a client get. With "lost", they are applied.
         """
         changed = self.client.link(
-            _listed(ways),
+            _as_list(ways),
             answer=answer,
             for_ms=maybe_milliseconds(for_),
             profile=profile,
@@ -440,7 +440,7 @@ class Cluster(Nodes):
                         data={"condition": what, "status": status},
                     )
                 with suppress(WaitTimeout):
-                    self.client.wait("event *", timeout_ms=LOOK_MS)
+                    self.client.wait("event *", timeout_ms=POLL_MS)
         return status
 
     def wait_leader(
@@ -524,7 +524,7 @@ class Cluster(Nodes):
         return self
 
 
-def _listed(given: str | Sequence[T]) -> list[str | T]:
+def _as_list(given: str | Sequence[T]) -> list[str | T]:
     """One or several values, as a list."""
     return [given] if isinstance(given, str) else list(given)
 

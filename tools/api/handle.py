@@ -32,7 +32,7 @@ P = ParamSpec("P")
 R = TypeVar("R")
 Duration: TypeAlias = float | str
 """Seconds, as in Python's own APIs, or text with a unit: "50ms"."""
-LOOK_MS = 25
+POLL_MS = 25
 TIMEOUT_S = 30.0
 
 
@@ -51,7 +51,7 @@ def milliseconds(duration: Duration) -> int:
 
 
 def maybe_milliseconds(duration: Duration | None) -> int | None:
-    """The same for an optional duration."""
+    """An optional duration in milliseconds; None stays None."""
     return None if duration is None else milliseconds(duration)
 
 
@@ -232,7 +232,7 @@ class Nodes:
         return self
 
 
-def _own(
+def _single_node_method(
     method: Callable[Concatenate[Nodes, str, P], R],
 ) -> Callable[Concatenate[ProcessHandle, P], R]:
     """A method of `Nodes` for one node or service, with the same result."""
@@ -244,10 +244,10 @@ def _own(
     return act
 
 
-def _step(
+def _chainable_method(
     method: Callable[Concatenate[Nodes, str, P], object],
 ) -> Callable[Concatenate[H, P], H]:
-    """The same, but the result is the handle: `c["n2"].kill().start()`."""
+    """Like `_single_node_method`, but it returns the handle: `c["n2"].kill().start()`."""
 
     @wraps(method)
     def act(node: H, /, *args: P.args, **kwargs: P.kwargs) -> H:
@@ -267,24 +267,24 @@ class ProcessHandle:
     def __repr__(self) -> str:
         return f"{type(self).__name__}({self.client.name!r}, {self.name!r})"
 
-    start = _step(Nodes.start)
-    stop = _step(Nodes.stop)
-    restart = _step(Nodes.restart)
-    kill = _step(Nodes.kill)
-    pause = _step(Nodes.pause)
-    paused = _own(Nodes.paused)
-    resume = _step(Nodes.resume)
-    slow = _own(Nodes.slow)
+    start = _chainable_method(Nodes.start)
+    stop = _chainable_method(Nodes.stop)
+    restart = _chainable_method(Nodes.restart)
+    kill = _chainable_method(Nodes.kill)
+    pause = _chainable_method(Nodes.pause)
+    paused = _single_node_method(Nodes.paused)
+    resume = _chainable_method(Nodes.resume)
+    slow = _single_node_method(Nodes.slow)
 
 
 class NodeHandle(ProcessHandle):
     """One node by name, without state of its own."""
 
-    failpoint = _own(Nodes.failpoint)
-    defrag = _step(Nodes.defrag)
-    promote = _step(Nodes.promote)
-    remove = _step(Nodes.remove)
-    replace = _step(Nodes.replace)
+    failpoint = _single_node_method(Nodes.failpoint)
+    defrag = _chainable_method(Nodes.defrag)
+    promote = _chainable_method(Nodes.promote)
+    remove = _chainable_method(Nodes.remove)
+    replace = _chainable_method(Nodes.replace)
 
     @property
     def status(self) -> NodeDocument:
@@ -321,5 +321,5 @@ class NodeHandle(ProcessHandle):
                 if time.monotonic() > deadline:
                     raise WaitTimeout(f"{self.name} has not logged {pattern!r} in time")
                 with suppress(WaitTimeout):
-                    self.client.wait("event *", timeout_ms=LOOK_MS)
+                    self.client.wait("event *", timeout_ms=POLL_MS)
         return found[0]

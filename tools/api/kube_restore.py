@@ -39,13 +39,13 @@ from conclave.transport.tls.files import ClientFiles
 API_SERVER: Final = "apiserver"
 CONTROLLER_MANAGER: Final = "controller-manager"
 HAS_PROCESS: Final = ("starting", "running", "paused")
-BUSY_LOOKS: Final = 15
+BUSY_POLLS: Final = 15
 """A controller manager that still works after this many looks is started again. That is two or
 three seconds, and longer on a busy machine, where a start takes longer too."""
 REST_S: Final = 60.0
 """Limit of a wait for rest. The API server needs many seconds after an outage of the store."""
 SAVE_S: Final = 20.0
-LOOK_S: Final = 0.05
+POLL_S: Final = 0.05
 ANSWER_S: Final = 5.0
 WRITES_MAX: Final = 3
 """Of one saved object while no controller runs. If it changes after each, it was saved on its way
@@ -68,7 +68,7 @@ class Restorer:
         self._cluster = cluster
         self._tls = ClientFiles(cacert=str(folder / "ca.crt"))
         self._token = (folder / "admin.token").read_text()
-        self._trusted = self._history()
+        self._trusted = self._disruption_marker()
         """The history up to which the caches of the controller manager are known to be right."""
         self._last_written: list[bytes] = []
 
@@ -87,12 +87,12 @@ class Restorer:
         Raises:
             WaitTimeout: another program creates objects again and again.
         """
-        history, found = self._history(), self._read()
+        history, found = self._disruption_marker(), self._read()
         # Watches are broken for a while after a fault. The garbage collector remembers deleted
         # owners, and would delete what they own after their return.
         trusted = history == self._trusted and all(key in found for key in changes_to(saved, found))
         paused = CONTROLLER_MANAGER in self._ports("paused")
-        if paused or not trusted or not self._converge(saved, looks_max=BUSY_LOOKS):
+        if paused or not trusted or not self._converge(saved, looks_max=BUSY_POLLS):
             self._restore_without_controllers(saved)
         self._trusted = history
         self._write(newer_events(saved, self._read()))
@@ -100,7 +100,7 @@ class Restorer:
     def _restore_without_controllers(self, saved: Objects) -> None:
         runs = CONTROLLER_MANAGER in self._ports(*HAS_PROCESS)
         if runs:
-            self._cluster.stop(CONTROLLER_MANAGER, timeout=LOOK_S)
+            self._cluster.stop(CONTROLLER_MANAGER, timeout=POLL_S)
         try:
             stays = self._converge(saved, writes_max=WRITES_MAX)
         finally:
@@ -137,7 +137,7 @@ class Restorer:
     def _is_at_rest(self) -> bool:
         """Whether the API server has passed on all writes, and no controller has work. Parts that
         do not run have none."""
-        time.sleep(LOOK_S)
+        time.sleep(POLL_S)
         ports = self._ports(*HAS_PROCESS)
         server, manager = ports.get(API_SERVER), ports.get(CONTROLLER_MANAGER)
         try:
@@ -147,7 +147,7 @@ class Restorer:
         except ClientError:
             return False
 
-    def _history(self) -> tuple[object, ...]:
+    def _disruption_marker(self) -> tuple[object, ...]:
         """A value that changes when the store has a fault, or the API server starts again."""
         status = self._cluster.client.status()
         servers = [each for each in status["services"] if each["name"] == API_SERVER]

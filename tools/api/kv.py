@@ -148,7 +148,7 @@ class KeyValues:
                 again.
         """
         first, end = _range_of(key, prefix)
-        after = self.revision(timeout=_look_s(timeout)) if since is None else since
+        after = self.revision(timeout=_first_read_timeout_s(timeout)) if since is None else since
         return Watcher(self._cluster, first, end, after, seconds(timeout))
 
     def wait(self, key: Text, value: Text | None, *, timeout: Duration = TIMEOUT_S) -> None:
@@ -159,7 +159,7 @@ class KeyValues:
         """
         name, wanted = _key(key), None if value is None else _bytes(value)
         deadline = time.monotonic() + seconds(timeout)
-        answer = self._range(rpc.RangeRequest(key=name), _look_s(timeout))
+        answer = self._range(rpc.RangeRequest(key=name), _first_read_timeout_s(timeout))
         found = bytes(answer.kvs[0].value) if answer.kvs else None
         with Watcher(self._cluster, name, b"", answer.header.revision, 0) as changes:
             while found != wanted:
@@ -181,7 +181,7 @@ class KeyValues:
         return connect(self._cluster.status(), self._cluster.token(), seconds(timeout))
 
 
-def _look_s(timeout: Duration) -> float:
+def _first_read_timeout_s(timeout: Duration) -> float:
     """Time for the read before a wait. It is also needed if the wait itself may take no time."""
     return max(seconds(timeout), CALL_S)
 

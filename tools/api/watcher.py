@@ -15,7 +15,7 @@ from conclave.cluster.model.errors import ClusterError, Conflict, Degraded, Wait
 from conclave.node.proto import rpc
 from conclave.tools.api.diagnostics import with_diagnostics
 
-LOOK_S: Final = 0.1
+POLL_S: Final = 0.1
 """Time within which a waiting iterator notices `close` and its timeout."""
 SILENCE_S: Final = 1.0
 """Time without a change after which the watcher looks for another leader: the former one may be
@@ -76,7 +76,7 @@ class Watcher:
     def close(self) -> None:
         """End the iteration."""
         self._closed = True
-        with self._reading:  # a waiting thread notices it after LOOK_S
+        with self._reading:  # a waiting thread notices it after POLL_S
             self._disconnect()
 
     def next_until(self, deadline: float, timed_out: str) -> Change:
@@ -91,7 +91,7 @@ class Watcher:
         raise StopIteration
 
     def _read(self) -> None:
-        """Take the next response. Returns without one after LOOK_S, or if no member answers."""
+        """Take the next response. Returns without one after POLL_S, or if no member answers."""
         try:
             if self._responses is None:
                 self._connect()
@@ -100,7 +100,7 @@ class Watcher:
                 response = next(self._responses)
         except Degraded:
             self._disconnect()
-            time.sleep(LOOK_S)
+            time.sleep(POLL_S)
             return
         for event in response.events:
             value = None if event.type == event.DELETE else bytes(event.kv.value)
@@ -129,7 +129,7 @@ class Watcher:
             key=key, range_end=range_end, start_revision=self._after + 1
         )
         with cluster_errors("watch"), connect(status, self._cluster.token(), CALL_S) as client:
-            self._responses = client.watch(request, idle_s=LOOK_S)
+            self._responses = client.watch(request, idle_s=POLL_S)
             created = next(self._responses)
             # After the start: a restore after this read ends the connection of the watch.
             newest = int(client.range(rpc.RangeRequest(key=b"\0")).header.revision)

@@ -28,7 +28,7 @@ from conclave.tools.bench.report import Report
 from conclave.tools.bench.side import ConclaveSide
 
 SCHEMA: Final = "conclave/endure.v1"
-_LOOK_SECONDS: Final = 1.0
+_POLL_SECONDS: Final = 1.0
 _MIB: Final = 1 << 20
 _ROOM: Final = ("--quota-backend-bytes=-1",)
 """Ten minutes of puts exceed the default quota of 2 GB."""
@@ -83,7 +83,7 @@ class Watch(threading.Thread):
         """Measure once a second. A time without a leader is skipped, and counts in the
         elections."""
         began = time.monotonic()
-        while not self._over.wait(_LOOK_SECONDS):
+        while not self._over.wait(_POLL_SECONDS):
             nodes = self._client.status()["nodes"]
             late = [node["late_p99_ms"] or 0.0 for node in nodes if node["role"] == "leader"]
             memory = [psutil.Process(node["pid"]).memory_info() for node in nodes if node["pid"]]

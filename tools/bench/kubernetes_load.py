@@ -66,12 +66,12 @@ class Run:
     async def write_objects(self, connection: AsyncConnection) -> None:
         """Write one object after the other, as one client. An error ends the client."""
         try:
-            while self._goes_on():
+            while self._should_continue():
                 key = self._plan.prefix + FOLDER + next(self._keys)
                 put = put_request(key, self._plan.value_bytes)
                 revision = await self._write(connection, create(put))
                 for _ in range(UPDATES):
-                    if self._goes_on():
+                    if self._should_continue():
                         revision = await self._write(connection, update(put, revision))
                 await self._write(connection, delete(key, revision))
         except TimeoutError:
@@ -79,14 +79,14 @@ class Run:
         except BenchFailed as error:
             self.errors[str(error)] += 1
 
-    def _goes_on(self) -> bool:
+    def _should_continue(self) -> bool:
         duration = self._plan.duration_s
         return self._left != 0 and (not duration or time.perf_counter() - self.started < duration)
 
     async def _write(self, connection: AsyncConnection, request: rpc.TxnRequest) -> int:
         """Send a transaction, and return its revision. The deletions after the end of the run are
         not measured."""
-        measured = self._goes_on()
+        measured = self._should_continue()
         self._left -= measured
         sent = time.perf_counter()
         async with asyncio.timeout(self._plan.patience_s):

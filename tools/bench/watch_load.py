@@ -83,7 +83,7 @@ async def measure_watch(plan: Plan) -> Report:
         await stage.all_seen()
         started = time.monotonic()
         rounds = 0
-        while not stage.errors and _goes_on(plan, rounds, started):
+        while not stage.errors and _should_continue(plan, rounds, started):
             stage.sent = time.monotonic()
             writer.call(PATHS["put"], requests.encode_next(), stage.ended)
             writer.flush()
@@ -98,7 +98,7 @@ async def measure_watch(plan: Plan) -> Report:
     return make_report(plan, stage.latencies, stage.errors, ended - started)
 
 
-def _goes_on(plan: Plan, rounds: int, started: float) -> bool:
+def _should_continue(plan: Plan, rounds: int, started: float) -> bool:
     if plan.total and rounds >= plan.total:
         return False
     return not plan.duration_s or time.monotonic() - started < plan.duration_s

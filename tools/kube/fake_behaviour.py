@@ -1,4 +1,4 @@
-"""What the containers of a fake pod do, as the annotations of the pod say. Pure.
+"""Reads from a pod's annotations how its fake containers behave. Pure.
 
 conclave/start-after: 5s        the first container starts after this time
 conclave/init-exit-after: 5s    each init container ends after this time
@@ -59,7 +59,7 @@ def _exit_code(text: str) -> int:
     return int(text)
 
 
-def _truth(text: str) -> bool:
+def _boolean(text: str) -> bool:
     if text not in {"true", "false"}:
         raise ValueError(f"write true or false, not {text!r}")
     return text == "true"
@@ -71,7 +71,7 @@ ANNOTATIONS: Final[Mapping[str, tuple[str, Callable[[str], Any]]]] = {
     "init-exit-code": ("init_exit_code", _exit_code),
     "exit-after": ("exit_s", _seconds),
     "exit-code": ("exit_code", _exit_code),
-    "ready": ("ready", _truth),
+    "ready": ("ready", _boolean),
     "stop-after": ("stop_s", _seconds),
     "evict-after": ("evict_s", _seconds),
     "logs": ("logs", str),

@@ -238,9 +238,8 @@ def test_dashboard_returns_with_the_cluster_until_it_is_closed(tmp_path: Path) -
         daemon.client.down()
 
     with Daemon(tmp_path, nodes=1) as daemon:
-        assert (
-            browser.ask("GET", "/v1/status").status == 401
-        )  # somebody else had the port meanwhile
+        # Another program had the port meanwhile.
+        assert browser.ask("GET", "/v1/status").status == 401
         browser.key = browser.ask("POST", "/session", {"token": secret}).document["key"]
         assert browser.ask("GET", "/v1/status").status == 200
         assert daemon.client.call("dashboard", close=True)["closed"]

@@ -1,4 +1,4 @@
-"""Files that are no snapshot are refused in words, and at once."""
+"""Files that are no snapshot are refused at once, with an explanation."""
 
 from __future__ import annotations
 

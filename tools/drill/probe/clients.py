@@ -39,7 +39,7 @@ PATIENCE_S: Final = 10.0
 """Time limit of the first connections."""
 ABANDON_S: Final = 60.0
 """For this long, the keys of a load are deleted whose drill was killed."""
-CALM_LOOKS: Final = 2
+CALM_POLLS: Final = 2
 """The keys are gone when so many deletions in a row have found none."""
 ENDING_TIMEOUT_MS: Final = 5_000.0
 IDLE_S: Final = 0.01
@@ -115,7 +115,7 @@ class Clients:
         one that has ended is not waited for."""
         self.stop_load()
         until_s, calm = monotonic() + ABANDON_S, 0
-        while calm < CALM_LOOKS and monotonic() < until_s:
+        while calm < CALM_POLLS and monotonic() < until_s:
             # A write without an answer may still take effect.
             await asyncio.sleep(self._workload.timeout_ms / 1e3)
             deleted = await self._final_read.delete_keys()

@@ -11,7 +11,7 @@ from typing import Final
 
 LOAD: Final = Path("/proc/loadavg")
 """In `0.20 0.18 0.12 3/339 23711`, 3 processes run or wait for a processor."""
-LOOKS: Final = 20
+POLLS: Final = 20
 """Samples in an average, so that a short peak does not count as a busy machine."""
 
 
@@ -20,7 +20,7 @@ class MachineLoad:
 
     def __init__(self, load: Path = LOAD) -> None:
         self._load = load
-        self._last: deque[int] = deque(maxlen=LOOKS)
+        self._last: deque[int] = deque(maxlen=POLLS)
         self._highest = 0.0
 
     @property
@@ -32,5 +32,5 @@ class MachineLoad:
         """Take a sample. This process is not counted."""
         running = int(self._load.read_text().split()[3].partition("/")[0])
         self._last.append(max(0, running - 1))
-        if len(self._last) == LOOKS:
-            self._highest = max(self._highest, sum(self._last) / LOOKS)
+        if len(self._last) == POLLS:
+            self._highest = max(self._highest, sum(self._last) / POLLS)

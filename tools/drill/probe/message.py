@@ -79,7 +79,7 @@ class Recording(msgspec.Struct, frozen=True, kw_only=True, tag=True):
     """The history on disk, and the time of the load in it. The final read follows `ended_ns`."""
 
     history: str
-    """Path of the file. `tools.check.read_history` reads it."""
+    """Path of the file. `tools.check.lines.read_history` reads it."""
     began_ns: int
     ended_ns: int
     began_at_ms: float

@@ -21,7 +21,7 @@ from conclave.tools.drill.run.execute import execute
 from conclave.tools.own_program import shell_command
 from conclave.tools.quantity import format_duration
 
-LOOK_S: Final = 0.25
+POLL_S: Final = 0.25
 
 
 class Watchdog:
@@ -71,7 +71,7 @@ class Watchdog:
 
     def _watch(self) -> None:
         limit_ms, asked_s = self._limits.unavailable_ms, time.monotonic()
-        while not self._over.wait(LOOK_S):
+        while not self._over.wait(POLL_S):
             if self._target_objection is not None and (text := self._target_objection()):
                 self.reason = text
             elif limit_ms is not None and (found_ms := self._unavailable_ms()) > limit_ms:

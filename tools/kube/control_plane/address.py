@@ -1,4 +1,4 @@
-"""Where the API server is that conclave started, and how to reach it.
+"""Publishes and looks up the address and credentials of the API server that conclave has started.
 
     become apiserver ──publish──► port, kubeconfig, programs.kubeconfig
     fake nodes, probes ──own_server──► 127.0.0.1, that port, our certificate and token

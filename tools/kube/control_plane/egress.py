@@ -1,4 +1,5 @@
-"""The way from the API server to nodes, pods and services. Kubernetes calls it egress.
+"""The proxy through which the API server connects to nodes, pods and services. Kubernetes calls
+this traffic egress.
 
     kubectl logs, exec ──► API server ──CONNECT──► egress ──► programs on this machine
     …/pods/NAME/proxy/                                 └────► an answer that explains it

@@ -30,7 +30,7 @@ from conclave.tools.kube.fake_nodes.reconciler import Reconciler
 from conclave.tools.kube.fake_nodes.references import Found
 from conclave.tools.kube.informer import Cache, key_of
 
-UNPLACED_LOOK_S: Final = 1.0
+UNPLACED_POLL_S: Final = 1.0
 """For a pod that no node is allowed to run, until nodes change."""
 
 
@@ -126,7 +126,7 @@ class Kubelet:
         load = Counter(each["spec"].get("nodeName") for each in self._pods.cache.objects.values())
         node = choose_node(pod, self._nodes.objects.values(), load)
         if not node:
-            return UNPLACED_LOOK_S
+            return UNPLACED_POLL_S
         pod["spec"]["nodeName"] = node  # counts for the next pods, before the watch tells
         binding = {
             "apiVersion": "v1",

@@ -1,4 +1,5 @@
-"""Which fake nodes are broken: killed, paused or cut off from Kubernetes.
+"""Tracks which fake nodes are killed, paused or cut off from Kubernetes, and takes the commands for
+that.
 
     conclave kill fake-2 ──► supervisor ──POST /kill/fake-2──► Machines ──► heartbeats, kubelet
 

@@ -53,7 +53,7 @@ BACK_OFF_S: Final = (10.0, 300.0)
 to the second."""
 STEADY_S: Final = 600.0
 """As a kubelet: containers that ran for this time are restarted at once."""
-MISSING_LOOK_S: Final = 1.0
+MISSING_POLL_S: Final = 1.0
 """Between two looks for a missing secret, config map or claim."""
 LOOK_S_MAX: Final = 86_400.0
 """Times in a pod may lie beyond the last date."""
@@ -227,7 +227,7 @@ class Steps:
         if any(each.has_run for each in containers):
             return True
         if first_missing(references.of_volumes(self.pod), self.found):
-            self.clock.look_in(MISSING_LOOK_S)
+            self.clock.look_in(MISSING_POLL_S)
             return False
         return self.clock.has_passed(self.since, self.behaviour.start_s)
 
@@ -248,7 +248,7 @@ class Steps:
 
     def _start(self, container: Container) -> Container:
         if missing := first_missing(references.of_environment(container.spec), self.found):
-            self.clock.look_in(MISSING_LOOK_S)
+            self.clock.look_in(MISSING_POLL_S)
             return container.wait(MISCONFIGURED, missing)
         return self._probe(container.start(self.clock.now))
 

@@ -1,4 +1,5 @@
-"""The records of these services, and their comparison at the end of a drill. Pure."""
+"""Records what the simulated users of kubectl saw during a drill, and compares the records at its
+end. Pure."""
 
 from __future__ import annotations
 

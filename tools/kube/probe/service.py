@@ -39,7 +39,7 @@ from conclave.transport.http1 import Http1Protocol, Request, Responder
 HOST: Final = "127.0.0.1"
 PAUSE_S: Final = 0.1
 """Between an answer and the next request."""
-LOOK_S: Final = 0.05
+POLL_S: Final = 0.05
 """Between two looks at an object whose operator has not seen a change."""
 
 
@@ -124,7 +124,7 @@ class User:
             seen = found.get("status", {}).get("observedGeneration", 0)
             if seen >= changed["metadata"]["generation"]:
                 return
-            await asyncio.sleep(LOOK_S)
+            await asyncio.sleep(POLL_S)
 
     async def _make(self, path: str, content: Document) -> None:
         """Create an object, unless it exists."""

@@ -12,7 +12,7 @@ from conclave.tools.drill.judge.cause import busy_machine, stalled_disks
 from conclave.tools.drill.judge.judge import INTERRUPTED, judge_run
 from conclave.tools.drill.judge.service import ServiceRun
 from conclave.tools.drill.plan.drill import Budget, Steady
-from conclave.tools.drill.probe.machine import LOOKS, MachineLoad
+from conclave.tools.drill.probe.machine import POLLS, MachineLoad
 from conclave.tools.drill.report.document import Outcome, Report
 from conclave.tools.drill.view.text import report_lines
 from tests.tools.drill.judge.test_judge import lose, play
@@ -173,7 +173,7 @@ def test_container_with_a_small_quota_is_a_busy_machine() -> None:
 def test_busiest_seconds_count_not_the_busiest_moment(tmp_path: Path) -> None:
     file = tmp_path / "loadavg"
     machine = MachineLoad(file)
-    for running in (*[3] * LOOKS, *[19] * LOOKS, *[3] * LOOKS, 99):
+    for running in (*[3] * POLLS, *[19] * POLLS, *[3] * POLLS, 99):
         file.write_text(f"0.20 0.18 0.12 {running}/339 23711\n")
         machine.look()
 

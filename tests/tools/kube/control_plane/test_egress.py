@@ -1,4 +1,4 @@
-"""The API server's way to nodes and pods, over real sockets: it never leaves this machine."""
+"""The API server's egress proxy, over real sockets. No connection leaves this machine."""
 
 import json
 import socket
