@@ -33,6 +33,8 @@ NO_PROGRAM = 127
 GRACE_S = 2.0
 """Time between SIGTERM and SIGKILL if the supervisor has ended."""
 LOOK_MS = 200
+LAST_LOOK_MS = 10
+"""Between two looks for the processes that have outlived the program."""
 
 
 class ServiceOrder(msgspec.Struct, frozen=True):
@@ -119,12 +121,20 @@ def run(order: ServiceOrder, lifeline: int, report: int) -> int:
 
 
 def _forward_signals(program: subprocess.Popen[bytes], lifeline: int, log: LogFile) -> bool:
-    """Pass signals on until the program has ended; True = the supervisor ended first."""
+    """Pass signals on until the program has ended; True = the supervisor ended first.
+
+    SIGTERM ends a shell at once, while the command that it runs still shuts down. So after SIGTERM,
+    the program has ended only when all of its processes have.
+    """
     poller = select.poll()
     poller.register(lifeline, select.POLLIN | select.POLLHUP)
-    poller.register(syscalls.pidfd_open(program.pid), select.POLLIN)
-    while program.poll() is None:
-        ready = [descriptor for descriptor, _ in poller.poll(LOOK_MS)]
+    ended, look_ms, terminated = syscalls.pidfd_open(program.pid), LOOK_MS, False
+    poller.register(ended, select.POLLIN)
+    while program.poll() is None or (terminated and _outlived(program)):
+        ready = [descriptor for descriptor, _ in poller.poll(look_ms)]
+        if ended in ready:
+            poller.unregister(ended)
+            look_ms = LAST_LOOK_MS
         if lifeline in ready:
             numbers = os.read(lifeline, 64)
             if not numbers:
@@ -133,10 +143,16 @@ def _forward_signals(program: subprocess.Popen[bytes], lifeline: int, log: LogFi
                 return True
             for number in numbers:
                 send_all(number)
+            terminated |= signal.SIGTERM in numbers
         log.look()
         reap_orphans(program.pid)
     log.look()
     return False
+
+
+def _outlived(program: subprocess.Popen[bytes]) -> bool:
+    """Whether SIGTERM has ended the program, and not yet all that it has started."""
+    return program.returncode == -signal.SIGTERM and bool(descendants())
 
 
 def reap_orphans(program: int) -> None:

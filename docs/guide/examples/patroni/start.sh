@@ -2,7 +2,7 @@
 # start.sh REPLICA PG_PORT PG_ANNOUNCED API_PORT API_ANNOUNCED: Patroni with an empty database.
 data=$(mktemp -d /tmp/patroni.XXXXXX) as=
 trap 'rm -rf "$data"' EXIT
-trap : TERM
+trap exit TERM
 export PATRONI_CONFIGURATION="
 scope: db
 name: db-$1
@@ -19,4 +19,4 @@ postgresql: {listen: '127.0.0.1:$2', connect_address: '127.0.0.1:$3', data_dir: 
 cd "$data"
 # PostgreSQL does not run as root.
 [ "$(id -u)" != 0 ] || { chown postgres .; as="setpriv --reuid postgres --regid postgres --init-groups"; }
-$as patroni
+$as patroni & wait $!
