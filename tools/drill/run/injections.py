@@ -19,6 +19,7 @@ from conclave.tools.drill.plan.step import (
     Command,
     InjectFault,
     Link,
+    Partition,
     Pause,
     Slow,
     Step,
@@ -94,9 +95,9 @@ def _is_idle(done: DoneStep, events: Sequence[Event]) -> bool:
     """Return whether a step has injected only faults that count their hits, and none had any."""
     own = [event for event in events if event.get("fault") in done.faults]
     counted = all(event.get("kind") in COUNTED and event["type"] != "fault.hit" for event in own)
-    return (
-        counted and isinstance(done.step, InjectFault) and bool(own or isinstance(done.step, Link))
-    )
+    # These two may find no link that they can impair, and then inject no fault at all.
+    on_links = isinstance(done.step, Link | Partition)
+    return counted and isinstance(done.step, InjectFault) and bool(own or on_links)
 
 
 def text_of(done: DoneStep) -> str:

@@ -91,3 +91,9 @@ def test_fault_without_a_hit_is_idle() -> None:
 
     assert injections([step], [begun])[0].idle
     assert not injections([step], [begun, {**begun, "type": "fault.hit"}])[0].idle
+
+
+def test_partition_that_cuts_no_link_is_idle() -> None:
+    step = done_step(Partition(groups=(("a",), ("b",))), {"faults": [], "resolved": []}, 1, 2)
+
+    assert injections([step], [])[0].idle
