@@ -182,6 +182,11 @@ def _validate_promises(settings: ServiceSettings) -> None:
                 f"and no '{key}' that measures it",
                 hint=f"add '{key}', or leave out the limit",
             )
+        if limit == "two_leaders_max_ms" and len(settings.replica_names) <= 1:
+            raise BadRequest(
+                f"service {name} has the limit two_leaders_max and only one replica",
+                hint="add 'replicas', or set 'leads' and the limit on a 'group'",
+            )
         if not (key or settings.all_probes or writes or fresh):
             raise BadRequest(
                 f"service {name} has a budget and no 'probe' that measures its outages",

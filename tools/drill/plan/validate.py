@@ -16,7 +16,7 @@ from random import Random
 from msgspec.structs import fields
 
 from conclave.cluster.management.commands import check_node_options
-from conclave.cluster.management.condition import parse
+from conclave.cluster.management.condition import NODE, parse
 from conclave.cluster.management.fault_commands import check_point, check_slow, impairment_of
 from conclave.cluster.management.methods import METHODS
 from conclave.cluster.management.params import OnNodes, parse_params
@@ -239,7 +239,7 @@ def _check_single(step: Step, path: str, expected: ExpectedState) -> None:
         case Partition():
             _check_majority(step, expected)
         case Wait() if step.until != NEW_LEADER:
-            parse(step.until)
+            _check_condition(step.until, expected)
         case Wait() if (
             expected.down_since
             and len(expected.names) < TOLERANT_SIZE
@@ -252,6 +252,13 @@ def _check_single(step: Step, path: str, expected: ExpectedState) -> None:
             )
 
 
+def _check_condition(text: str, expected: ExpectedState) -> None:
+    parse(text)
+    name = found[1] if (found := NODE.fullmatch(text.strip())) else ""
+    if name not in expected.services and name.partition(".")[0] in expected.services:
+        _resolve_names(name, expected)  # a role of a service without `leads`
+
+
 def _check_parameters(step: Step, expected: ExpectedState) -> None:
     """Make the checks of the supervisor that need no cluster.
 
@@ -259,7 +266,8 @@ def _check_parameters(step: Step, expected: ExpectedState) -> None:
         ClusterError: as the command of the step.
     """
     clients, nodes = (CLIENT, *expected.services), expected.candidates()
-    named = [word.strip() for each in getattr(step, "nodes", ()) for word in each.split(",")]
+    selectors = (step.to or "",) if isinstance(step, Transfer) else getattr(step, "nodes", ())
+    named = [word.strip() for each in selectors for word in each.split(",")]
     services = [name for name in named if name in expected.services]
     if isinstance(step, Command):
         parse_params(step_name(step), step.params(0), METHODS[step_name(step)].params)
@@ -270,7 +278,7 @@ def _check_parameters(step: Step, expected: ExpectedState) -> None:
             signal_of(step)
         case Slow():
             check_slow(step, services[0] if services else "")
-        case Promote() | Remove() | Replace() | Failpoint() if services:
+        case Promote() | Remove() | Replace() | Failpoint() | Transfer() if services:
             raise BadRequest(f"{services[0]} is a service, and {step_name(step)} needs a node")
         case Failpoint():
             check_point(step)

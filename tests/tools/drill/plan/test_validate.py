@@ -114,3 +114,18 @@ def test_fault_is_no_setup() -> None:
 
     with pytest.raises(BadDrill, match=r"setup\[1\]: only commands"):
         validate_drill(drill, NAMES)
+
+
+@pytest.mark.parametrize(
+    ("keys", "step", "said"),
+    [
+        ("replicas: 2", "transfer: db", "db is a service, and transfer needs a node"),
+        ("replicas: 2", "wait: service db.leader=down", "no node matches 'db.leader'"),
+        ("leads: {command: x}, budget: {two_leaders_max: 0s}", "start", "only one replica"),
+    ],
+)
+def test_what_a_service_cannot_do_or_show_is_refused(keys: str, step: str, said: str) -> None:
+    drill = read_drill(f"services: {{db: {{run: x, {keys}}}}}\nsteps: [{step}]", "x.yaml", {})
+
+    with pytest.raises(BadDrill, match=said):
+        validate_drill(drill, NAMES)
