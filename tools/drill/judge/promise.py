@@ -25,7 +25,8 @@ from conclave.cluster.model.document import FreshAnswer, LeadsAnswer, WriteResul
 from conclave.tools.drill.report.document import ServiceSpan, ServiceWrites, SpanKind
 
 SILENCE_MS: Final = 1_000.0
-"""A replica that gives no answer for this long, or for three intervals, has stopped leading."""
+"""A replica that gives no answer for this long, or for three intervals, is silent: it no longer
+leads, and is no longer stale."""
 STALE_MIN_MS: Final = 500.0
 """Shorter times of old data count for the longest one, and are not listed."""
 
@@ -66,9 +67,14 @@ def reigns_of(answers: Iterable[LeadsAnswer]) -> list[Reign]:
     )
 
 
+def _silence_ms(questions_ms: Iterable[float]) -> float:
+    """Return the time after which a replica is silent that was asked at these moments."""
+    intervals = [b - a for a, b in pairwise(sorted(questions_ms))]
+    return max(SILENCE_MS, 3 * median(intervals or [0.0]))
+
+
 def _reigns(answers: Sequence[LeadsAnswer]) -> Iterator[Reign]:
-    sent = sorted(sent_ms for _, sent_ms, _, _ in answers)
-    silence_ms = max(SILENCE_MS, 3 * median([b - a for a, b in pairwise(sent)] or [0.0]))
+    silence_ms = _silence_ms(sent_ms for _, sent_ms, _, _ in answers)
     reign: Reign | None = None
     for replica, sent_ms, known_ms, leads in sorted(answers, key=lambda each: each[2]):
         if reign is not None and not leads and sent_ms < reign.asked_ms:
@@ -124,8 +130,10 @@ def stale_spans(run: PromiseRun, ended_ms: float) -> list[ServiceSpan]:
         if newer < len(numbers) and run.commits[newer][1] < sent_ms:
             last[replica] = stale = replica, run.commits[newer][1]
             until[stale] = sent_ms
-    for lasting in last.values():
-        if lasting is not None and ended_ms - until[lasting] < SILENCE_MS < ended_ms - lasting[1]:
+    for lasting in filter(None, last.values()):
+        name, since_ms = lasting
+        silence_ms = _silence_ms(sent_ms for replica, sent_ms, _ in run.fresh if replica == name)
+        if ended_ms - until[lasting] < silence_ms and ended_ms - since_ms > SILENCE_MS:
             until[lasting] = inf
     spans = (_span("stale", since_ms, end_ms, name) for (name, since_ms), end_ms in until.items())
     return list(_within(spans, run.since_ms, ended_ms))

@@ -162,7 +162,7 @@ def _with_promises(
     spans = sorted([*(leads or ()), *listed_stale(stale or (), ended_ms)], key=lambda e: e.began_ms)
     return msgspec.structs.replace(
         result,
-        two_leaders_max_ms=longest_ms(leads, "two-leaders"),
+        two_leaders_max_ms=longest_ms(leads, "two-leaders") if len(service.replicas) > 1 else None,
         no_leader_max_ms=longest_ms(leads, "no-leader"),
         stale_max_ms=longest_ms(stale, "stale"),
         writes=None if run.writes is None else writes_of(run.writes),
@@ -289,9 +289,11 @@ def writes_check(service: ServiceRun, result: ServiceResult) -> Iterator[CheckRe
         )
         return
     wrong = {"acknowledged writes were lost": writes.lost, "writes were doubled": writes.doubled}
-    findings = tuple(
+    findings = [
         f"{len(ids)} {what}: {' '.join(map(str, ids[:IDS_SHOWN]))}{' …' * (len(ids) > IDS_SHOWN)}"
         for what, ids in wrong.items()
         if ids
-    )
-    yield CheckResult(name=name, result="violated" if findings else "ok", findings=findings)
+    ]
+    if writes.lost and len(writes.lost) == writes.acked:
+        findings[0] += " (that is all: does 'list' print one id on each line?)"
+    yield CheckResult(name=name, result="violated" if findings else "ok", findings=tuple(findings))

@@ -122,10 +122,29 @@ def silent_services(
             ):
                 waiting.remove(name)
         time.sleep(0.1 if waiting else 0)
-    rows = rows_of(plans, client.status())
-    return {
-        name: _last_error(rows[name], min(each), client) for name, each in silent.items() if each
+    status = client.status()
+    rows = rows_of(plans, status)
+    reasons = {
+        name: _last_error(rows[name], min(probes), client)
+        if probes
+        else _silent_replica(rows[name], client, status, began_ms)
+        for name, probes in silent.items()
     }
+    return {name: reason for name, reason in reasons.items() if reason}
+
+
+def _silent_replica(
+    row: ServiceDocument, client: ClusterClient, status: StatusDocument, since_ms: float
+) -> str:
+    """Return which replica runs, and has not answered `fresh` since a moment; "" = none. The
+    answers of the others would hide it, and it would never be stale."""
+    if "fresh" not in row.get("promises", []):
+        return ""
+    answered = {name for name, _, _ in client.service_promises(row["name"], since_ms)["fresh"]}
+    for each in replica_rows(row, status):
+        if each["name"] not in answered and each["state"] not in ENDED:
+            return f"{each['name']} did not answer 'fresh' any more after the last fault had ended"
+    return ""
 
 
 def _last_error(row: ServiceDocument, probe: str, client: ClusterClient) -> str:

@@ -62,11 +62,13 @@ def service_figures(service: ServiceResult) -> Items:
     if service.restarts:
         items.append(Item(f"ended, and was back after {plural(service.restarts, 'restart')}"))
     figures = {
-        "leads": service.two_leaders_max_ms,
+        "leads": service.no_leader_max_ms,
         "writes": service.writes,
         "fresh": service.stale_max_ms,
     }
     missing = ["probe"] * (not service.probes) + [key for key in figures if figures[key] is None]
+    if service.no_leader_max_ms is not None and service.two_leaders_max_ms is None:
+        missing.append("replicas")
     items += [Item(f"{NOT_TESTED}: {', '.join(missing)}")] if missing else []
     return Items("service", [Item(service.name), *items])
 

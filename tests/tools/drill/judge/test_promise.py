@@ -66,6 +66,11 @@ def test_staleness_counts_from_the_commit():
     assert stale([1, 1, 1, 1], 4_600) == [(2_000, None)]
 
 
+def test_replica_that_is_seldom_asked_is_stale_until_the_end():
+    assert stale([1, 1, 1, 1], 5_900) == [(2_000, None)]
+    assert stale([1, 1, 1, 1], 9_000) == [(2_000, 4_500)]  # it has stopped answering
+
+
 def test_unanswered_write_may_go_either_way():
     results = [(1, True, 1), (2, True, 0), (3, True, 2), (4, False, 0), (5, False, 1)]
 

@@ -4,10 +4,12 @@ import pytest
 from msgspec.structs import replace
 
 from conclave.tools.drill.judge.judge import judge_run
+from conclave.tools.drill.judge.promise import PromiseRun
 from conclave.tools.drill.judge.service import ServiceRun, service_results
 from conclave.tools.drill.plan.service import ServiceBudget
 from conclave.tools.drill.report.document import Outcome
 from conclave.tools.drill.view.service import service_rows
+from conclave.tools.drill.view.service_summary import service_figures
 from tests.tools.drill.judge.test_judge import play
 from tests.tools.drill.row import fault
 
@@ -141,3 +143,22 @@ def test_row_compares_the_service_with_the_cluster(events, expected):
     (row,) = service_rows(judge_run(run, stage.history()))
 
     assert row == expected
+
+
+def test_single_replica_says_nothing_about_two_leaders():
+    alone = replace(LOCKD, promises=PromiseRun(leads=(("lockd", 0.0, 0.0, True),)))
+
+    (lockd,) = service_results([alone], [], [], 200.0)
+
+    assert (lockd.two_leaders_max_ms, lockd.no_leader_max_ms) == (None, 0)
+    assert service_figures(lockd).items[-1].text == "not tested: writes, fresh, replicas"
+
+
+def test_list_without_any_id_points_to_its_format():
+    listed = PromiseRun(keys=("writes",), writes=((7, True, 0), (8, True, 0)))
+    run, stage = play(services=(replace(LOCKD, promises=listed),))
+
+    report = judge_run(run, stage.history())
+
+    assert report.exit_code == Outcome.VIOLATED
+    assert report.reasons[0].endswith("7 8 (that is all: does 'list' print one id on each line?)")
