@@ -25,7 +25,7 @@ from conclave.tools.view.colour import Paint
 from conclave.tools.view.table import columns
 
 SCHEMA = "conclave/drill-service.v1"
-REASON_MAX = 80
+REASON_MAX = 90
 
 
 def drill_service(
@@ -106,7 +106,7 @@ def finding_lines(found: Mapping[str, Finding], paint: Paint) -> list[str]:
             fault,
             WEAKNESSES[fault].title,
             paint(*words[each.found]),
-            cost_text(each),
+            cost_text(each, lasting=WEAKNESSES[fault].lasting),
             WEAKNESSES[fault].remedy,
         ]
         for fault, each in found.items()
@@ -124,21 +124,26 @@ def count_text(service: str, found: Mapping[str, Finding]) -> str:
     )
 
 
-def cost_text(each: Finding) -> str:
-    """The cost for the users of the service, or why it was not tested."""
+def cost_text(each: Finding, *, lasting: bool) -> str:
+    """The cost for the users of the service, or why it was not tested.
+
+    Args:
+        lasting: outages, stale data and times without a leader count only after the fault.
+    """
     if each.found is None:
         return short(each.reason, REASON_MAX)
-    times = {
-        "two leaders": each.two_leaders_ms,
-        "no leader": each.no_leader_ms,
-        "stale": each.stale_ms,
-    }
+    times = {"no leader": each.no_leader_ms, "stale": each.stale_ms}
     counts = {"lost": each.lost, "doubled": each.doubled}
-    texts = [
+    outages = [
         "" if each.outage_ms is None else f"{format_measured(each.outage_ms)} out",
+        *(f"{name} {format_measured(length_ms)}" for name, length_ms in times.items() if length_ms),
+    ]
+    others = [
         "" if each.failed_share is None else f"{each.failed_share:.0%} failed",
         "" if each.p99_ms is None else f"p99 {format_measured(each.p99_ms)}",
-        *(f"{name} {format_measured(length_ms)}" for name, length_ms in times.items() if length_ms),
+        f"two leaders {format_measured(each.two_leaders_ms)}" if each.two_leaders_ms else "",
         *(f"{count} {name}" for name, count in counts.items() if count),
     ]
-    return ", ".join(filter(None, texts)) or "none"
+    if lasting and any(outages):
+        others.append(f"after the fault: {', '.join(filter(None, outages))}")
+    return ", ".join(filter(None, others if lasting else [*outages, *others])) or "none"

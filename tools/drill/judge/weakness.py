@@ -2,19 +2,32 @@
 
 found        something went wrong, whichever probe or promise shows it
 no           nothing went wrong, and the service has the keys that would show it
-not tested   it lacks such a key, or the drill could not be run or judged
+not tested   it lacks such a key, the fault did not reach it, or the drill could not be judged
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable
+from math import ceil, inf
 from typing import Final
 
 import msgspec
 
 from conclave.tools.drill.judge.budget import TWO_LEADERS_MS
-from conclave.tools.drill.library.weakness import ALLOWED_MS, WEAKNESSES, Subject
-from conclave.tools.drill.report.document import Outcome, Report, ServiceOutage, ServiceSpan
+from conclave.tools.drill.library.weakness import (
+    ALLOWED_MS,
+    ANY_KEY,
+    LEASE_MARGIN_MS,
+    WEAKNESSES,
+    Subject,
+)
+from conclave.tools.drill.report.document import (
+    Outcome,
+    Report,
+    ServiceOutage,
+    ServiceResult,
+    ServiceSpan,
+)
 
 FAILED_MAX: Final = 0.1
 """Share of failed requests. A client that still asks a member that hangs fails with every third."""
@@ -74,11 +87,14 @@ def not_testable(fault: str, subject: Subject, *, named: bool) -> Finding | None
     return None
 
 
-def verdict(fault: str, subject: Subject, report: Report, *, lock_is_free: bool = False) -> Finding:
+def verdict(
+    fault: str, subject: Subject, report: Report, *, lock_is_free: bool = False, blind: bool = False
+) -> Finding:
     """Return the result of a row: what the drill has found, as far as the service could show it.
 
     Args:
         lock_is_free: after the drill, no key had a lease.
+        blind: its probes and its writes are answered without etcd.
     """
     weakness, keys = WEAKNESSES[fault], subject.keys
     elects = "leads" in keys and "replicas" in keys
@@ -100,7 +116,37 @@ def verdict(fault: str, subject: Subject, report: Report, *, lock_is_free: bool 
         return msgspec.structs.replace(
             found, found=None, needs=missing, reason=f"it needs '{missing}'"
         )
+    if found.found is not False:
+        return found
+    leaders = {name for each in result.spans if each.kind == "leader" for name in each.replicas}
+    struck = {name for each in report.injections if each.harmful for name in each.nodes}
+    if fault in HAND_OVERS and leaders <= struck:
+        return msgspec.structs.replace(found, found=None, reason="no other replica took over")
+    shown = "fresh" in keys or (not blind and {"probe", "writes"} & {*keys})
+    if weakness.needs == ANY_KEY and not shown and (why := _unseen(fault, subject, report, result)):
+        return msgspec.structs.replace(found, found=None, needs="fresh", reason=why)
     return found
+
+
+def _unseen(fault: str, subject: Subject, report: Report, result: ServiceResult) -> str:
+    """Return why a weakness may be hidden in a service whose checks do not ask etcd; "" = `leads`
+    would have shown it. A leader needs no member until its lease ends."""
+    if not ({"leads", "replicas"} <= {*subject.keys} and subject.lease_ms):
+        return "its checks are answered without etcd; it needs 'fresh', or a probe that asks etcd"
+    if subject.lease_ms + LEASE_MARGIN_MS > subject.fault.for_ms:
+        allowed_s = ceil(
+            (subject.lease_ms + LEASE_MARGIN_MS) * subject.allowed_ms / subject.fault.for_ms / 1e3
+        )
+        lease = f"its lease of {subject.lease_ms / 1e3:g} s"
+        return f"{lease} hides so short a fault; it needs 'fresh', or --allowed {allowed_s}s"
+    ends_ms = [each.ended_ms for each in report.injections if each.harmful and each.ended_ms]
+    gaps = (each for each in result.spans if each.kind == "no-leader")
+    waited = any(
+        gap.began_ms < end_ms < (gap.ended_ms or inf) for gap in gaps for end_ms in ends_ms
+    )
+    if waited and not WEAKNESSES[fault].lasting:
+        return "no replica led again before a fault had ended; it needs 'fresh'"
+    return ""
 
 
 def finding(

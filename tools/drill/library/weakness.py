@@ -33,6 +33,8 @@ ALLOWED_MS: Final = 5_000.0
 LEASE_MARGIN_MS: Final = 3_000
 """etcd ends a lease up to half a second late, and another replica needs time to take over."""
 LOST_ANSWERS: Final = 3
+ANY_KEY: Final = (("probe", "fresh", "writes", "leads"),)
+"""The needs of a weakness that each key shows, if its check fails without etcd."""
 WORKLOAD: Final = Workload(
     writers=2, rate=50.0, linearizable=20.0, serializable=10.0, watchers=1, leases=1
 )
@@ -78,7 +80,7 @@ class Weakness(NamedTuple):
     steps: Callable[[Subject], Iterator[Step]]
     lasting: bool = False
     """Outages count only after the fault, because no client could avoid them before."""
-    needs: tuple[tuple[str, ...], ...] = (("probe", "fresh", "writes", "leads"),)
+    needs: tuple[tuple[str, ...], ...] = ANY_KEY
     """The keys that show that a service does not have it: one of each group."""
 
     def missing(self, keys: Collection[str]) -> str:
@@ -130,8 +132,10 @@ def _leader_cut(subject: Subject) -> Iterator[Step]:
 
 
 def _answer(subject: Subject) -> Iterator[Step]:
-    for _ in range(LOST_ANSWERS):
-        yield Link(ways=(f"{subject.service}-all",), answer="lost", count=1)
+    """The next write may be a heartbeat, and not one of `writes`. So the last fault has no count,
+    and meets all writes for a time."""
+    for count in (*[1] * (LOST_ANSWERS - 1), 0):
+        yield Link(ways=(f"{subject.service}-all",), answer="lost", count=count)
         yield from (Sleep(for_ms=0.6 * subject.allowed_ms), Heal())
     yield subject.rest
 

@@ -19,7 +19,7 @@ from conclave.node.client.etcd_client import ClientError, EtcdClient
 from conclave.node.proto import rpc
 from conclave.tools.drill.errors import NotSteady
 from conclave.tools.drill.judge.weakness import Finding, verdict
-from conclave.tools.drill.library.weakness import Subject
+from conclave.tools.drill.library.weakness import ANY_KEY, WEAKNESSES, Subject
 from conclave.tools.drill.plan.drill import Drill
 from conclave.tools.drill.plan.step import Link
 from conclave.tools.drill.report.archive import handle
@@ -67,8 +67,8 @@ def find_weaknesses(
     begin: Callable[[Drill], OnProgress],
 ) -> Iterator[tuple[str, Finding]]:
     """Run the drills, by the names of their faults, and yield the result of each."""
-    promises = {"leads", "writes", "fresh"} & {*subject.keys}
-    blind = bool(drills) and not promises and _probes_are_blind(client, subject.service)
+    matters = "fresh" not in subject.keys and any(WEAKNESSES[f].needs == ANY_KEY for f in drills)
+    blind = matters and _probes_are_blind(client, subject)
     broken = False
     for fault, drill in drills.items():
         if refusal := _refusal(client, drill):
@@ -79,10 +79,7 @@ def find_weaknesses(
                 client.restart([subject.service])
         for folder, report in run_drills([drill], client, root, begin):
             free = fault == "lease" and lock_is_free(client)
-            found = verdict(fault, subject, report, lock_is_free=free)
-            if blind and found.found is False:
-                reason = "its probe is answered without etcd; it needs 'fresh', 'writes' or 'leads'"
-                found = replace(found, found=None, needs="fresh", reason=reason)
+            found = verdict(fault, subject, report, lock_is_free=free, blind=blind)
             broken = any(each.outcome == "down" or each.lasting for each in report.services)
             yield fault, replace(found, report=handle(folder))
 
@@ -124,11 +121,16 @@ def _refusal(client: ClusterClient, drill: Drill) -> str:
     return ""
 
 
-def _probes_are_blind(client: ClusterClient, name: str) -> bool:
-    """Return whether all probes of a service are answered while it is cut off from etcd. Then they
-    cannot show a weakness of its client. False also if it cannot be cut off."""
-    probes = {probe for probe, *_ in client.service_answers(name)}
-    with suppress(BadRequest), _cut_off(client, name) as began_ms:
+def _probes_are_blind(client: ClusterClient, subject: Subject) -> bool:
+    """Return whether all probes and writes of a service are answered while it is cut off from etcd.
+    Then they cannot show a weakness of its client. False also if it cannot be cut off."""
+    name = subject.service
+    probes = {probe for probe, *_ in client.service_answers(name)} | {"writes"} & {*subject.keys}
+    with (
+        suppress(BadRequest),
+        _recording(client, name),
+        _cut_off(client, name) as began_ms,
+    ):
         while (now_ms := client.ping()["uptime_ms"]) < began_ms + CUT_MAX_MS - CUT_MS:
             answers = client.service_answers(name, began_ms)
             answered = {probe for probe, _, _, ok in answers if ok}
@@ -137,6 +139,16 @@ def _probes_are_blind(client: ClusterClient, name: str) -> bool:
                 return probes <= answered
             time.sleep(POLL_S)
     return False
+
+
+@contextmanager
+def _recording(client: ClusterClient, service: str) -> Iterator[None]:
+    """Let the supervisor send the writes of a service, for as long as it is cut off at most."""
+    client.record_service(service, CUT_MAX_MS)
+    try:
+        yield
+    finally:
+        client.record_service(service, 0)
 
 
 @contextmanager
