@@ -22,7 +22,8 @@ from typing import Final
 
 LOOK_INTERVAL_S: Final = 0.25
 QUIET_INTERVAL_S: Final = 1.0
-"""The same while nothing changes. Files are deleted only after megabytes of writes."""
+"""Time between two checks while nothing changes. Files are deleted only after megabytes of
+writes."""
 """Files that are created and deleted between two looks are not covered."""
 NICENESS: Final = 10
 """Niceness added to LevelDB's thread. Each step is about a fifth less of a contested processor."""

@@ -40,7 +40,7 @@ class Http1Client:
         self._writer = writer
         self._http = h11.Connection(h11.CLIENT)
         self.headers: Sequence[tuple[bytes, bytes]] = ()
-        """Those of the last answer."""
+        """The headers of the last answer."""
         self.ends_at: float | None = None
         """The time of the event loop after which reading fails."""
 

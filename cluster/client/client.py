@@ -66,7 +66,7 @@ GRACE_MS = 5_000
 PROMISES_MS = 120_000
 """For the last writes of a service, and several tries to list them."""
 SERVICE_MS = 30_000
-"""The same for a new service, whose program is started, and ended if it does not become ready."""
+"""Extra time for a new service, whose program is started, and ended if it does not become ready."""
 RESTORE_MS = 300_000
 """Time limit of a restore. Services that keep a copy of the keys start again after it, and
 Kubernetes takes long on a busy machine."""

@@ -35,7 +35,7 @@ class ServiceRelay:
         self._open: dict[RelayedConnection, str] = {}
         """Open connections, with the service to which they lead."""
         self._sockets: dict[str, frozenset[int]] = {}
-        """Those of the services with a fault, as far as they were looked up for this change."""
+        """Sockets of the services with a fault, as far as they were looked up for this change."""
         self._tasks = Tasks()
         services.events.follow(self._on_event)
 

@@ -35,7 +35,7 @@ class OutsideChild(ChildProcess):
         super().__init__(forked)
         self._on_return = on_return
         self._orders: defaultdict[int, deque[Order]] = defaultdict(deque)
-        """Those without an answer, by signal."""
+        """Orders without an answer, by signal."""
         self._last_order: Order = self._future()
         self._over: Order = self._future()
         """The end of the current incarnation. Cancelled when the process is left alone."""

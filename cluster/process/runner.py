@@ -4,8 +4,8 @@
                                        ▲ lifeline: signals for the program; its end = stop all
 
 The runner adopts all descendants of the program, so it finds and ends them, even after the
-supervisor was killed. In that case, the zygote kills its children. So the runner is none of them:
-the child between them only waits for it.
+supervisor was killed. In that case, the zygote kills its own children, so the runner must not be
+one of them: an intermediate child only waits for it.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ from conclave.node.faults.service_sockets import processes_below
 NO_PROGRAM = 127
 GRACE_S = 2.0
 """Time between SIGTERM and SIGKILL if the supervisor has ended."""
-LOOK_MS = 200
+POLL_MS = 200
 LAST_LOOK_MS = 10
 """Between two looks for the processes that have outlived the program."""
 
@@ -87,8 +87,8 @@ def run(order: ServiceOrder, lifeline: int, report: int) -> int:
 
     def prepare() -> None:
         syscalls.die_with_parent()
-        _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
-        resource.setrlimit(resource.RLIMIT_NOFILE, (min(order.open_files, most), most))
+        _, hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)
+        resource.setrlimit(resource.RLIMIT_NOFILE, (min(order.open_files, hard_limit), hard_limit))
 
     try:
         program = subprocess.Popen(
@@ -128,7 +128,7 @@ def _forward_signals(program: subprocess.Popen[bytes], lifeline: int, log: LogFi
     """
     poller = select.poll()
     poller.register(lifeline, select.POLLIN | select.POLLHUP)
-    ended, look_ms, terminated = syscalls.pidfd_open(program.pid), LOOK_MS, False
+    ended, look_ms, terminated = syscalls.pidfd_open(program.pid), POLL_MS, False
     poller.register(ended, select.POLLIN)
     while program.poll() is None or (terminated and _outlived(program)):
         ready = [descriptor for descriptor, _ in poller.poll(look_ms)]

@@ -88,7 +88,7 @@ def host_and_port(host: str, port: int) -> str:
 
 
 def present_addresses(addresses: tuple[str, ...]) -> tuple[str, ...]:
-    """Those of the addresses that this machine has now."""
+    """The given addresses that this machine has now."""
     return addresses and tuple(
         each for each in addresses if each in (*ANY_ADDRESS, *own_addresses())
     )

@@ -60,7 +60,7 @@ class Limits:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MemberFacts:
-    """What was seen of one member. None = not seen."""
+    """The observations about one member. None = not seen."""
 
     name: str
     voter: bool = True
@@ -81,7 +81,7 @@ class MemberFacts:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ClusterFacts:
-    """What was seen of the cluster at one moment."""
+    """The observations about the cluster at one moment."""
 
     name: str
     members: Sequence[MemberFacts]

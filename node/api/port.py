@@ -1,4 +1,4 @@
-"""What connections and metrics may use of the client port that `node.api.server` runs."""
+"""The interface through which connections and metrics use the client port (`node.api.server`)."""
 
 from __future__ import annotations
 

@@ -146,9 +146,9 @@ class ClientPort:
         self._sweeper: asyncio.TimerHandle | None = None
         self._transports: set[asyncio.Transport] = set()
         self._metrics_clients: set[asyncio.Transport] = set()
-        """Those of `_transports` that may only see metrics."""
+        """Connections that may only see metrics."""
         self._remote: set[asyncio.Transport] = set()
-        """Those of `_transports` that are refused while authentication is disabled."""
+        """Connections that are refused while authentication is disabled."""
         self._grpc_connections: set[GrpcConnection] = set()
         self._http_connections: set[HttpConnection] = set()
         self._sniffing: dict[asyncio.Transport, float] = {}

@@ -43,8 +43,8 @@ from conclave.node.raft.storage import FOUNDING_INDEX
 HASH_SECONDS = 0.001
 """Time for a check in one tick."""
 HASH_URGENT_SECONDS = 0.006
-"""The same while this member serves no clients, or is idle and another member waits for the
-verdict."""
+"""Time for a check in one tick while this member serves no clients, or is idle and another member
+waits for the verdict."""
 HASH_STEPS_MAX = 16
 HASH_URGENT_STEPS_MAX = 96
 CHECKPOINT_SECONDS = 1.0
@@ -71,7 +71,7 @@ records, less than a second. A larger one would delay clients for too long."""
 WAIT_SECONDS_MAX = 5.0
 """Longest time that a starting member waits for the verdict."""
 WAIT_ALONE_SECONDS = 1.0
-"""The same if no other member responds."""
+"""Longest wait for the verdict if no other member responds."""
 CORRUPT = rpc_pb2.AlarmType.CORRUPT
 REASON = "its state differs from that of the other members; replace it"
 

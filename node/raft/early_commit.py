@@ -26,8 +26,8 @@ from conclave.node.raft.raft import Raft
 ANNOUNCED_ENTRIES_MAX = 4
 """With more uncommitted entries, the cluster is under load."""
 TICK_ENTRIES_MAX = 16
-"""The same for new entries since the last tick. Under load, commits in small steps would cost more
-than they save."""
+"""With more new entries since the last tick, the cluster is under load too. Under load, commits in
+small steps would cost more than they save."""
 
 
 def stored_news(raft: Raft, member: int, progress: Progress) -> int:

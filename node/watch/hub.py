@@ -40,7 +40,7 @@ CATCH_UP_WATCHERS_MAX = 1024
 PUBLISH_BYTES_MAX = 16 << 20
 """Output of all streams above which published events are left to catching up."""
 PUBLISH_EVENTS_MAX = 50_000
-"""The same for the events of one revision, counted once per watcher."""
+"""Events of one revision, counted once per watcher, above which they are left to catching up."""
 PROGRESS_NOTIFY_TICKS = 60_000
 
 

@@ -30,9 +30,9 @@ class Found(Struct):
     """The events for one watcher."""
 
     events: list[Event]
-    """Those of the last step."""
+    """The events of the last step."""
     earlier: list[bytes] = field(default_factory=list)
-    """Those of the steps before, encoded. A piece has one or more events."""
+    """The events of earlier steps, encoded. A piece has one or more events."""
     earlier_events: int = 0
     earlier_bytes: int = 0
 

@@ -63,7 +63,8 @@ class Use(Enum):
     IDLE = auto()
     """Accepted without effect. A value other than the default causes a warning."""
     UNPROTECTED = auto()
-    """The same for flags that would protect the peer port. One warning names all of them."""
+    """Accepted without effect, although it would protect the peer port. One warning names all of
+    them."""
     GONE = auto()
     """Accepted without effect and with a warning, because etcd no longer has the flag."""
     REFUSED = auto()

@@ -1,4 +1,4 @@
-"""What a drill needs on this machine besides conclave."""
+"""Checks that the programs of Kubernetes that a drill needs exist, and orders its services."""
 
 from __future__ import annotations
 

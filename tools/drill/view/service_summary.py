@@ -1,5 +1,5 @@
-"""What a drill has cost the users of services, in figures and in one sentence for each fault.
-Pure."""
+"""Summarises the cost of a drill for the users of services: figures, and one sentence for each
+fault. Pure."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a report says about the state in which a drill has left a target. Pure."""
+"""The part of a report about the state in which a drill has left a target. Pure."""
 
 from __future__ import annotations
 
