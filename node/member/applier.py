@@ -242,6 +242,7 @@ class Applier:
         if effects:
             self._state.stage(effects)
             self._slice_records += len(effects)
+            self._purge.after_short_change(effects)
         self._chain.absorb(entry.index, entry.term, entry.data, applied.outcome, effects)
 
     def _apply_long(self, entry: Entry, answer: Answer, effects: LongEffects) -> Steps[None]:

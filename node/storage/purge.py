@@ -1,11 +1,12 @@
 """Makes LevelDB drop a mass of deleted records soon.
 
 LevelDB keeps a marker for each deleted record until it compacts that part of the database. A scan
-passes over adjacent markers inside one call, which the loop cannot interrupt: about a second for a
-million. So their ranges are compacted on another thread as soon as enough have gathered:
+passes over adjacent markers inside one call, which the loop cannot interrupt: a quarter of a second
+for a million. So their ranges are compacted on another thread as soon as enough have gathered:
 
-    a long change      its client, later entries and scans wait for the purge, for a limited time
-    a compaction       its next slice waits
+    from one change       its client, later entries and scans wait for the purge, for a limited time
+    from many changes     nothing waits
+    from a compaction     its next slice waits
 """
 
 from __future__ import annotations
@@ -40,8 +41,17 @@ class Deletions:
         for table, found in groupby(deleted, key=lambda key: key[0]):
             keys = list(found)
             middle = keys[len(keys) // 2]
-            lo, hi = self.ranges.get(table, (middle, middle))
-            self.ranges[table] = min(lo, middle), max(hi, middle)
+            self._extend(table, middle, middle)
+
+    def add(self, others: Deletions) -> None:
+        """Add the records and ranges of `others`."""
+        self.count += others.count
+        for table, (lo, hi) in others.ranges.items():
+            self._extend(table, lo, hi)
+
+    def _extend(self, table: int, lo: bytes, hi: bytes) -> None:
+        known_lo, known_hi = self.ranges.get(table, (lo, hi))
+        self.ranges[table] = min(known_lo, lo), max(known_hi, hi)
 
 
 class Purge:
@@ -51,7 +61,8 @@ class Purge:
         self._disk = disk
         self._view = view
         self._rewriter = rewriter
-        self._compacted = Deletions()
+        self._gathered = Deletions()
+        """Deletions that are too few for a purge so far."""
         self._waiting: list[tuple[bytes, bytes]] = []
         self._write = 0
         """Number of the write after which the deletions of `_waiting` are on disk."""
@@ -65,16 +76,20 @@ class Purge:
         """Whether scans and entries have to wait."""
         return self._done is not None
 
+    def after_short_change(self, effects: Iterable[Operation]) -> None:
+        """Note staged effects. Their purge is left to `tick`, because it begins with a write, and
+        the disk does not know the applied index of these effects yet."""
+        self._gathered.note(effects)
+
     def after_compaction(self, effects: Iterable[Operation]) -> None:
         """Note the staged effects of a slice of a compaction."""
-        self._compacted.note(effects)
-        if self._compacted.count >= PURGE_RECORDS:
-            self._request(self._compacted)
-            self._compacted = Deletions()
+        self._gathered.note(effects)
+        self._request_gathered()
 
     def after_long_change(self, deletions: Deletions, done: Callable[[], None]) -> None:
         """Call `done` when scans are short again."""
         if deletions.count < PURGE_RECORDS:
+            self._gathered.add(deletions)
             done()
         else:
             self._done = done
@@ -83,6 +98,8 @@ class Purge:
 
     def tick(self) -> None:
         """Continue if possible. Called ten times a second."""
+        if not self.busy:
+            self._request_gathered()
         if not self._rewriter.busy and not self._waiting:
             self.busy = False
         elif not self._rewriter.busy and self._disk.durable_write >= self._write:
@@ -92,6 +109,11 @@ class Purge:
         if self._done is not None and (not self.busy or self._ticks_left <= 0):
             done, self._done = self._done, None
             done()
+
+    def _request_gathered(self) -> None:
+        if self._gathered.count >= PURGE_RECORDS:
+            self._request(self._gathered)
+            self._gathered = Deletions()
 
     def _request(self, deletions: Deletions) -> None:
         prefix = record.state_prefix(self._view.generation)

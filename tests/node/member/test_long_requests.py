@@ -217,6 +217,27 @@ def test_mass_of_deleted_records_is_purged_before_the_next_scan(
     assert order == [CURRENT, LEASE_KEY, "read", REVISION]
 
 
+@pytest.mark.parametrize("segment_records", [7, 4_096], ids=["long", "short"])
+def test_records_of_many_small_deletions_are_purged_too(
+    monkeypatch: pytest.MonkeyPatch, segment_records: int
+) -> None:
+    monkeypatch.setattr(long_effects, "SEGMENT_RECORDS", segment_records)
+    monkeypatch.setattr(purge, "PURGE_RECORDS", 500)
+    cluster = filled(keys=300)
+    node = cluster.elect()
+    purged: list[tuple[bytes, bytes]] = []
+    monkeypatch.setattr(node.engine, "compact", lambda lo, hi: purged.append((lo[2:], hi[2:])))
+
+    for tens in range(30):
+        request = rpc.DeleteRangeRequest(key=b"k%04d" % tens, range_end=b"k%04d" % (tens + 1))
+        node.propose(RequestKind.DELETE_RANGE, request.SerializeToString())
+        cluster.settle()
+    cluster.until(lambda: bool(purged) and not node.parts.purge.busy, seconds=2)
+
+    assert [lo[:1] for lo, _ in purged] == [CURRENT, LEASE_KEY]
+    assert purged[0][0] < CURRENT + b"k00010" < CURRENT + b"k00240" < purged[0][1]
+
+
 @pytest.mark.usefixtures("short_segments")
 def test_purge_that_does_not_end_holds_up_clients_for_a_limited_time(
     monkeypatch: pytest.MonkeyPatch,
