@@ -14,14 +14,13 @@ from conclave.node.api.lock_waiters import (
     first_key,
     key_of,
     put_result,
-    read,
+    read_queue,
     refuse,
     unknown_error,
 )
-from conclave.node.api.member import Member
+from conclave.node.api.member import Member, Outcome
 from conclave.node.machine.answer import Answer
 from conclave.node.machine.envelope import Credential
-from conclave.node.machine.errors import Refusal
 from conclave.node.machine.interval import prefix_end
 from conclave.node.proto import election, kv, rpc
 
@@ -90,8 +89,7 @@ class Election:
         """Answer the current leader's key."""
         name = election.LeaderRequest.FromString(message).name
 
-        def on_read_index(refusal: Refusal | None) -> None:
-            outcome = refusal or read(self._member, call.credential, first_key(name + b"/"))
+        def on_read(outcome: Outcome) -> None:
             if not isinstance(outcome, Answer):
                 refuse(call, outcome)
                 return
@@ -101,7 +99,7 @@ class Election:
             else:
                 call.fail(NO_LEADER)
 
-        self._member.read(on_read_index)
+        read_queue(call, first_key(name + b"/"), on_read)
 
     def _on_joined(
         self, call: Call, leader: election.LeaderKey, value: bytes, answer: Answer
@@ -163,12 +161,9 @@ class Observer(Stream):
         self._read_leader()
 
     def _read_leader(self) -> None:
-        self._member.read(self._on_read_index)
+        read_queue(self._call, first_key(self._prefix), self._on_read)
 
-    def _on_read_index(self, refusal: Refusal | None) -> None:
-        if self._call.over:
-            return
-        outcome = refusal or read(self._member, self._call.credential, first_key(self._prefix))
+    def _on_read(self, outcome: Outcome) -> None:
         if not isinstance(outcome, Answer):
             refuse(self._call, outcome)
             return

@@ -14,7 +14,7 @@ from collections import deque
 from conclave.node.api.call import Call, Stream, StreamCall
 from conclave.node.api.identity import authenticate_or_fail
 from conclave.node.api.member import Member
-from conclave.node.api.reading import answer_in_steps
+from conclave.node.api.reading import answer_in_steps, when_scans_may_run
 from conclave.node.machine.envelope import Credential, RequestKind
 from conclave.node.machine.errors import Refusal, TooManyRequests
 from conclave.node.proto import rpc
@@ -67,7 +67,10 @@ class Lease:
             else:
                 call.respond(response)
 
-        self._member.time_to_live(request.ID, answer)
+        def answer_with_keys(times: tuple[int, int] | Refusal) -> None:
+            when_scans_may_run(call, lambda: answer(times))
+
+        self._member.time_to_live(request.ID, answer_with_keys if request.keys else answer)
 
     def leases(self, call: Call, message: bytes) -> None:
         """List the IDs of all leases."""

@@ -16,7 +16,7 @@ from conclave.node.api.lock_waiters import (
     key_of,
     on_answer,
     put_result,
-    read,
+    read_key,
     refuse,
     unknown_error,
 )
@@ -64,7 +64,7 @@ class Lock:
         revision, _ = put_result(answer)
 
         def hold() -> None:
-            found = read(self._member, call.credential, rpc.RangeRequest(key=key))
+            found = read_key(call, key)
             if isinstance(found, Answer) and rpc.RangeResponse.FromString(found.body).kvs:
                 call.respond(lock.LockResponse(key=key), found.revision)
             else:

@@ -17,7 +17,9 @@ from conclave.node.api.call import Call, StreamCall
 from conclave.node.api.errors import GrpcError, error_of
 from conclave.node.api.lease import LEASE_ID_BITS
 from conclave.node.api.member import Member, Outcome
-from conclave.node.machine.answer import Answer
+from conclave.node.api.reading import when_scans_may_run
+from conclave.node.api.steps import run_in_steps
+from conclave.node.machine.answer import Answer, OnOutcome
 from conclave.node.machine.envelope import MEMBER, Credential, RequestKind
 from conclave.node.machine.errors import Refusal
 from conclave.node.machine.interval import prefix_end
@@ -126,7 +128,7 @@ class Waiter:
 
     def check(self) -> None:
         """Check whether an older key exists."""
-        self._member.read(self._on_read_index)
+        read_queue(self.call, self._older, self._on_read)
 
     def give_up(self) -> None:
         """Stop waiting and delete the key."""
@@ -134,10 +136,9 @@ class Waiter:
         request = rpc.DeleteRangeRequest(key=self.key).SerializeToString()
         self._member.propose(RequestKind.DELETE_RANGE, request, lambda _: None)
 
-    def _on_read_index(self, refusal: Refusal | None) -> None:
-        if self.over or self.call.over:
-            return  # poll() cleans up
-        outcome = refusal or read(self._member, self.call.credential, self._older)
+    def _on_read(self, outcome: Outcome) -> None:
+        if self.over:
+            return
         if not isinstance(outcome, Answer):
             self.give_up()
             refuse(self.call, outcome)
@@ -174,14 +175,49 @@ class Waiter:
             self._stream = 0
 
 
-def read(member: Member, credential: Credential | None, request: rpc.RangeRequest) -> Outcome:
-    """Read with the caller's identity and the user's current permissions. The caller may have
+def read_key(call: Call, key: bytes) -> Outcome:
+    """Read one key for a caller."""
+    machine, request = call.connection.member.machine, rpc.RangeRequest(key=key)
+    return _check_access(call, request) or machine.range(request)
+
+
+def read_queue(call: Call | StreamCall, request: rpc.RangeRequest, then: OnOutcome) -> None:
+    """Read a prefix linearizably for a caller. The read runs in steps, because a prefix may have
+    any number of keys. If the call ends meanwhile, `then` is not called."""
+    member = call.connection.member
+
+    def scan() -> None:
+        reading = _check_access(call, request) or member.machine.begin_range(request)
+        if isinstance(reading, Refusal):
+            then(reading)
+            return
+        run_in_steps(
+            call.connection,
+            member.now,
+            lambda: call.over,
+            lambda _: reading.step(),
+            lambda: then(reading.outcome()),
+            urgent=True,
+            before_pause=reading.keep,
+        )
+
+    def on_read_index(refusal: Refusal | None) -> None:
+        if refusal is None:
+            when_scans_may_run(call, scan)
+        elif not call.over:
+            then(refusal)
+
+    member.read(on_read_index)
+
+
+def _check_access(call: Call | StreamCall, request: rpc.RangeRequest) -> Refusal | None:
+    """Check the caller's identity against the user's current permissions. The caller may have
     waited for so long that the auth revision in its credential is out of date."""
-    machine = member.machine
+    machine, credential = call.connection.member.machine, call.credential
     auth = machine.auth
     if auth.enabled and credential is not None and credential is not MEMBER:
         credential = Credential(credential.name, auth.revision)
-    return machine.access.range(credential, request) or machine.range(request)
+    return machine.access.range(credential, request)
 
 
 def on_answer(call: Call, then: OnAnswer) -> Callable[[Outcome], None]:

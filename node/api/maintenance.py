@@ -177,8 +177,8 @@ class Maintenance:
     def hash(self, call: Call, message: bytes) -> None:
         """Answer a checksum of all records of this member. Only its changes are meaningful."""
         rpc.HashRequest.FromString(message)
-        begun = self._member.machine.state_hash()
-        if begun is None:  # not possible while a compaction removes records
+        begun = None if self._member.scans_wait else self._member.machine.state_hash()
+        if begun is None:  # not possible while a purge or a compaction removes records
             call.connection.later(
                 REST_SECONDS, lambda: None if call.over else self.hash(call, message)
             )
@@ -246,7 +246,7 @@ class SnapshotStream(Stream):
         self._call.connection.later(seconds, lambda: None if self._call.over else step())
 
     def _open(self) -> None:
-        backup = self._member.open_backup(self._index)
+        backup = None if self._member.scans_wait else self._member.open_backup(self._index)
         if isinstance(backup, Refusal):
             self._call.fail(error_of(backup))
         elif backup is None:

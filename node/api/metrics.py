@@ -53,7 +53,7 @@ class KeyTotal:
     def total(self) -> int | None:
         """The current number, or the result of the last finished count; None = no count has
         finished."""
-        if not self._counting:
+        if not self._counting and not self._member.scans_wait:
             self._counting = True
             key_count = self._member.machine.key_count()
             done = partial(self._on_counted, key_count)

@@ -3,9 +3,21 @@ does not block the event loop."""
 
 from __future__ import annotations
 
-from conclave.node.api.call import Call
-from conclave.node.api.steps import run_in_steps
+from collections.abc import Callable
+
+from conclave.node.api.call import Call, StreamCall
+from conclave.node.api.steps import WAIT_SECONDS, run_in_steps
 from conclave.node.machine.moment import Reading
+
+
+def when_scans_may_run(call: Call | StreamCall, scan: Callable[[], None]) -> None:
+    """Call `scan` now or after `Member.scans_wait`, unless the call has ended by then."""
+    if call.over:
+        return
+    if call.connection.member.scans_wait:
+        call.connection.later(WAIT_SECONDS, lambda: when_scans_may_run(call, scan))
+    else:
+        scan()
 
 
 def answer_in_steps(call: Call, reading: Reading) -> None:

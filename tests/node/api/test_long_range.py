@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import pytest
+from google.protobuf.message import Message
 
 import conclave.node.machine.range
 from conclave.node.api import steps
-from conclave.node.proto import rpc
+from conclave.node.proto import election, lock, rpc
 from conclave.transport.grpc import CallEnded, ClientEvent, MessageReceived, Status, UnaryReply
 from tests.support.api_client import ApiClient
-from tests.support.api_member import ServedMember
+from tests.support.api_member import ApiMember, ServedMember
 from tests.support.raw_client import RawClient
 
 KEYS = 400
@@ -103,6 +104,47 @@ def test_answer_shows_the_moment_of_its_first_step(served: ServedMember, revisio
     ]
     assert (answer.count, len(answer.kvs), answer.header.revision) == (KEYS, KEYS, 5)
     assert answer.kvs[-1].value == b""
+
+
+@pytest.mark.parametrize("method", ["Leader", "Observe"])
+def test_queue_of_an_election_is_read_in_steps(
+    served: ServedMember, client: ApiClient, method: str
+) -> None:
+    puts = [rpc.PutRequest(key=b"queue/%03d" % number) for number in range(100)]
+    client.txn(rpc.TxnRequest(success=[rpc.RequestOp(request_put=put) for put in puts]))
+    with RawClient(served.port) as raw:
+        request = election.LeaderRequest(name=b"queue").SerializeToString()
+        asked = raw.grpc.unary(f"/v3electionpb.Election/{method}", request)
+        other = raw.grpc.unary(RANGE, rpc.RangeRequest(key=b"other").SerializeToString())
+        raw.flush()
+        events = raw.wait(lambda events: len(ended(events)) == 2)
+
+    assert ended(events) == [other, asked]
+    *_, answer = (each for each in events if isinstance(each, UnaryReply | MessageReceived))
+    assert election.LeaderResponse.FromString(answer.message).kv.key == b"queue/000"
+
+
+@pytest.mark.parametrize(
+    ("path", "request_"),
+    [
+        ("/v3lockpb.Lock/Lock", lock.LockRequest(name=b"free")),
+        ("/etcdserverpb.Maintenance/Hash", rpc.HashRequest()),
+        ("/etcdserverpb.Lease/LeaseTimeToLive", rpc.LeaseTimeToLiveRequest(ID=1, keys=True)),
+    ],
+    ids=["lock", "hash", "keys of a lease"],
+)
+def test_calls_that_scan_wait_for_a_purge(
+    served: ServedMember, monkeypatch: pytest.MonkeyPatch, path: str, request_: Message
+) -> None:
+    purging = [True, True, True]
+    monkeypatch.setattr(ApiMember, "scans_wait", property(lambda _: purging and purging.pop()))
+    with RawClient(served.port) as raw:
+        raw.grpc.unary(path, request_.SerializeToString())
+        raw.flush()
+        events = raw.wait(lambda events: len(ended(events)) == 1)
+
+    assert any(isinstance(event, UnaryReply | MessageReceived) for event in events)
+    assert not purging
 
 
 def test_txn_reads_in_steps(served: ServedMember) -> None:
