@@ -22,8 +22,9 @@ from conclave.store.rewrite import Rewriter
 
 PURGE_RECORDS = 60_000
 """A scan passes over this many markers in less than a tenth of a second."""
-RECORDS_PER_TICK = 5_000
-"""Others wait a tenth of a second for this many. On a busy host, LevelDB may need far longer."""
+RECORDS_PER_TICK = 1_000
+"""Others wait a tenth of a second for this many. With ten programs for each processor, LevelDB
+needed half of that, and a scan before its end caused an election."""
 
 
 class Deletions:
