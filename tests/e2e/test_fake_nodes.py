@@ -185,6 +185,10 @@ def test_pods_follow_their_spec(space):
     space.add_pod("needs", containers=[needy])
     space.add_pod("host", app="host", hostNetwork=True)
     space.add_pod("typo", {"exit-afer": "1s"})
+    space.add_pod("image", containers=[{"name": "web", "image": "web:"}])
+    outside = {"name": "outside", "annotations": {"conclave/ready": "false"}}
+    spec = workload("outside", replicas=0)
+    space.client.create(f"{space.apps}/deployments", "outside", metadata=outside, spec=spec)
     service = {"selector": {"app": "host"}, "ports": [{"port": 80}]}
     space.client.create(f"{space.core}/services", "host", spec=service)
 
@@ -193,6 +197,8 @@ def test_pods_follow_their_spec(space):
     )
     assert space.await_phase("late", "Failed")["reason"] == "DeadlineExceeded"
     space.await_warning("typo", "did you mean conclave/exit-after?")
+    space.await_warning("outside", "move it to the annotations of the pod template")
+    space.await_warning("image", "is no name of an image")
     space.await_warning("needs", 'secret "later" not found')
     space.until(lambda: "waiting" in space.container("needs")["state"])
     assert space.status("needs")["phase"] == "Pending"

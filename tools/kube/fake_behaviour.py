@@ -123,6 +123,16 @@ def without_effect(pod: Document) -> Iterator[str]:
                 yield f"{key} does nothing: the pod has no init container that ends"
 
 
+def outside_template(workload: Document) -> Iterator[str]:
+    """Yield a message for each annotation that is meant for fake nodes, and that only the workload
+    has. Helm charts often put common annotations in both places."""
+    template = workload["spec"].get("jobTemplate", workload)["spec"]["template"]
+    of_pods = (template.get("metadata") or {}).get("annotations") or {}
+    for key in annotations_of(workload):
+        if key not in of_pods and _is_meant_for_us(key):
+            yield f"{key} does nothing here: move it to the annotations of the pod template"
+
+
 def _is_meant_for_us(key: str) -> bool:
     """Whether a key has our prefix, or one of our names after a similar prefix."""
     prefix, _, name = key.lower().rpartition("/")

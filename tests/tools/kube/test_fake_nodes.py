@@ -16,6 +16,7 @@ from tests.support.small_api_server import SmallApiServer
 PODS = "/api/v1/namespaces/default/pods"
 POD = f"{PODS}/web"
 RUNS = {"nodeName": "fake-1", "containers": [{"name": "web", "image": "none"}]}
+TEMPLATE = {"template": {"metadata": {"annotations": {"conclave/logs": ""}}}}
 
 
 async def live(refusals):
@@ -78,6 +79,36 @@ def test_trouble_with_a_pod_becomes_its_event(refusals, spec, reason):
 
     assert (event["type"], event["reason"]) == ("Warning", reason)
     assert event["involvedObject"]["name"] == "web"
+
+
+async def misplace(collection, spec):
+    """Return the warnings about a workload whose template lacks one of its annotations."""
+    server = SmallApiServer()
+    async with server.running() as client:
+        nodes = asyncio.create_task(run(client, 1, bind=False))
+        annotations = {"example.com/ready": "", "conclave/logs": "", "conclave/ready": "false"}
+        workload = {"metadata": {"name": "web", "annotations": annotations}, "spec": spec}
+        await client.create(collection, workload)
+        await server.until(lambda: any("/events/" in path for path in server.objects))
+        nodes.cancel()
+        with suppress(asyncio.CancelledError):
+            await nodes
+    return [each for path, each in server.objects.items() if "/events/" in path]
+
+
+@pytest.mark.parametrize(
+    ("version", "kind", "spec"),
+    [
+        ("apps/v1", "Deployment", TEMPLATE),
+        ("batch/v1", "Job", TEMPLATE),
+        ("batch/v1", "CronJob", {"jobTemplate": {"spec": TEMPLATE}}),
+    ],
+)
+def test_annotation_outside_the_template_becomes_an_event_of_the_workload(version, kind, spec):
+    (event,) = asyncio.run(misplace(f"/apis/{version}/namespaces/default/{kind.lower()}s", spec))
+
+    assert event["message"].startswith("conclave/ready does nothing here: move it")
+    assert {"apiVersion": version, "kind": kind}.items() <= event["involvedObject"].items()
 
 
 async def lose():

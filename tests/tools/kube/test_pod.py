@@ -167,6 +167,81 @@ def test_probes_pass_after_their_initial_delays():
     assert Pod({"ready": "true"}, **spec).run().holds("Ready")
 
 
+def test_container_is_not_ready_while_its_first_hook_sleeps():
+    pod = Pod(containers=[WEB | {"lifecycle": {"postStart": {"sleep": {"seconds": 5}}}}])
+
+    assert not pod.run(4).holds("Ready")
+    assert pod.run(1).holds("Ready")
+
+
+@pytest.mark.parametrize("probe", ["startupProbe", "readinessProbe"])
+@pytest.mark.parametrize("action", ["httpGet", "tcpSocket"])
+@pytest.mark.parametrize(("port", "passes"), [("http", True), (81, True), ("htpp", False)])
+def test_probe_needs_the_port_that_it_names(probe, action, port, passes):
+    ports = [{"name": "http", "containerPort": 80}]
+
+    pod = Pod(containers=[WEB | {"ports": ports, probe: {action: {"port": port}}}]).run(60)
+
+    assert pod.holds("Ready") is passes
+    assert ['no port with the name "htpp"' in each for each in pod.warnings] == [True] * (
+        not passes
+    )
+
+
+@pytest.mark.parametrize(
+    "image",
+    ["web:", ":1.0", "Web", "web:<nil>", "/web", "a//b", "${IMAGE}", "web:1+2", "web@sha256:12"],
+)
+def test_container_waits_until_its_image_has_a_valid_name(image):
+    pod = Pod(containers=[WEB | {"image": image}]).run(60)
+    assert pod.summary() == "Pending InvalidImageName"
+    assert pod.warnings[0].startswith(f'InspectFailed: "{image}" is no name of an image')
+
+    pod.object["spec"]["containers"] = [WEB]
+
+    assert pod.run().holds("Ready")
+
+
+@pytest.mark.parametrize(
+    ("image", "identity"),
+    [
+        ("a__b/c--d.e:V1.0_rc-1", "a__b/c--d.e@sha256:"),
+        ("Example.com:5000/team/web", "Example.com:5000/team/web@sha256:"),
+        ("[::1]:5000/web:1", "[::1]:5000/web@sha256:"),
+        (f"web:1@sha256:{'0' * 64}", f"web@sha256:{'0' * 64}"),
+    ],
+)
+def test_image_with_a_valid_name_runs_and_has_a_digest(image, identity):
+    assert Pod(containers=[WEB | {"image": image}]).run().container["imageID"].startswith(identity)
+
+
+@pytest.mark.parametrize(
+    ("own", "summary"),
+    [
+        ({}, "Running running"),
+        ({"runAsUser": 0}, "Pending CreateContainerConfigError"),
+        ({"runAsUser": 0, "runAsNonRoot": False}, "Running running"),
+    ],
+)
+def test_root_is_refused_where_the_pod_forbids_it(own, summary):
+    context = {"runAsNonRoot": True, "runAsUser": 1_000}
+
+    pod = Pod(securityContext=context, containers=[WEB | {"securityContext": own}])
+
+    assert pod.run(60).summary() == summary
+
+
+def test_each_run_of_a_container_has_its_own_id():
+    one, other = Pod({"exit-after": "5s"}), Pod()
+    other.object["metadata"]["uid"] = "other"
+    first = one.run().container["containerID"]
+
+    one.run(5)
+
+    assert one.container["lastState"]["terminated"]["containerID"] == first
+    assert len({first, one.container["containerID"], other.run().container["containerID"]}) == 3
+
+
 def test_crash_loop_backs_off_as_a_kubelet_does():
     pod = Pod({"exit-after": "1s", "exit-code": "3"}).run(80)
 
@@ -385,11 +460,12 @@ def test_pod_is_ready_again_once_its_node_is_back_unless_a_user_said_no(
     assert isinstance(pod.action(node_is_ready=node_is_ready), Report) is corrected
 
 
-@pytest.mark.parametrize("reason", ["ImagePullBackOff", "CrashLoopBackOff"])
+@pytest.mark.parametrize("reason", ["ImagePullBackOff", "CrashLoopBackOff", "InvalidImageName"])
 def test_container_that_was_set_to_wait_by_hand_goes_on_waiting(reason):
     pod = Pod().run()
 
     pod.container["state"] = {"waiting": {"reason": reason}}
+    pod.patch({}, "kubectl-patch", {"f:containerStatuses": {}})
 
     assert pod.run(3_600).container["state"] == {"waiting": {"reason": reason}}
 

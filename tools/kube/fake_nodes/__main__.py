@@ -24,6 +24,7 @@ from conclave.tools.kube.fake_nodes.kubelet import Kubelet
 from conclave.tools.kube.fake_nodes.machines import Machines
 from conclave.tools.kube.fake_nodes.node import NODES, RENEW_S, node_names
 from conclave.tools.kube.fake_nodes.volumes import Volumes
+from conclave.tools.kube.fake_nodes.workloads import check_workloads
 from conclave.tools.kube.informer import Backoff, Cache
 
 NODES_MAX: Final = 1_000
@@ -74,6 +75,7 @@ async def run(
             heartbeats.run(),
             kubelet.run(),
             volumes.run(),
+            check_workloads(client, events),
         ):
             group.create_task(work)
 

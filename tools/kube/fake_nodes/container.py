@@ -10,14 +10,17 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from datetime import datetime
 from enum import Enum
+from hashlib import sha256
 from typing import Any, Final
 
 from conclave.tools.kube.client import Document
+from conclave.tools.kube.fake_nodes.mistakes import IMAGE
 from conclave.tools.kube.fake_nodes.node import time_of, timestamp
 
 CREATING: Final = "ContainerCreating"
 INITIALIZING: Final = "PodInitializing"
 MISCONFIGURED: Final = "CreateContainerConfigError"
+MISNAMED: Final = "InvalidImageName"
 MISREAD: Final = "BadAnnotation"
 CRASHING: Final = "CrashLoopBackOff"
 TERMINATED: Final = 143
@@ -53,6 +56,7 @@ class Container:
     """Its own restart policy, or that of the pod."""
     status: Document
     """Empty = none was reported yet."""
+    pod_uid: str
 
     @property
     def name(self) -> str:
@@ -119,6 +123,11 @@ class Container:
         """The time from its start to the first run of a probe, such as `readinessProbe`."""
         return float((self.spec.get(probe) or {}).get("initialDelaySeconds", 0))
 
+    def sleep_s(self, hook: str) -> float:
+        """The time for which a hook, such as `preStop`, sleeps."""
+        action = (self.spec.get("lifecycle") or {}).get(hook) or {}
+        return float((action.get("sleep") or {}).get("seconds", 0))
+
     def wait(self, reason: str, message: str = "") -> Container:
         """Return it waiting."""
         waiting = {"reason": reason} | ({"message": message} if message else {})
@@ -126,11 +135,13 @@ class Container:
 
     def start(self, now: datetime) -> Container:
         """Return it running, before its probes have passed."""
+        restarts = self.status.get("restartCount", 0) + self.has_run
         return self._enter(
             {"running": {"startedAt": timestamp(now)}},
             image=self.spec["image"],
-            containerID=f"fake://{self.name}",
-            restartCount=self.status.get("restartCount", 0) + self.has_run,
+            imageID=_image_id(self.spec["image"]),
+            containerID="fake://" + _digest(f"{self.pod_uid}/{self.name}/{restarts}"),
+            restartCount=restarts,
         )
 
     def probed(self, *, started: bool, ready: bool) -> Container:
@@ -145,6 +156,7 @@ class Container:
             "reason": reason or ("Error" if code else "Completed"),
             "startedAt": timestamp(began),
             "finishedAt": timestamp(now),
+            "containerID": self.status.get("containerID", ""),
         }
         return self._enter({"terminated": ended}, ready=self.role is Role.INIT and code == 0)
 
@@ -186,6 +198,18 @@ def containers_of(pod: Document) -> list[Container]:
             role,
             each.get("restartPolicy") or spec.get("restartPolicy", "Always"),
             reported.get((STATUS_FIELDS[role], each["name"]), {}),
+            pod["metadata"].get("uid", ""),
         )
         for each, role in roles
     ]
+
+
+def _image_id(image: str) -> str:
+    """Return REPOSITORY@DIGEST. Each name of an image has a digest of its own."""
+    parts = IMAGE.fullmatch(image)
+    assert parts is not None  # no other container starts
+    return f"{parts['repository']}@{parts['digest'] or 'sha256:' + _digest(image)}"
+
+
+def _digest(text: str) -> str:
+    return sha256(text.encode()).hexdigest()

@@ -15,6 +15,12 @@ from conclave.tools.kube.fake_nodes.node import timestamp
 
 REMEMBERED_MAX: Final = 10_000
 MESSAGE_LENGTH_MAX: Final = 1_024
+API_VERSIONS: Final = {
+    **dict.fromkeys(("Node", "Pod", "PersistentVolume", "PersistentVolumeClaim"), "v1"),
+    **dict.fromkeys(("Deployment", "StatefulSet", "DaemonSet"), "apps/v1"),
+    **dict.fromkeys(("Job", "CronJob"), "batch/v1"),
+}
+"""Of the kinds that fake nodes read."""
 
 
 class Events:
@@ -40,7 +46,7 @@ class Events:
         now = timestamp(datetime.now(UTC))
         event = {
             "metadata": {"name": name},
-            "involvedObject": {"apiVersion": "v1", "kind": kind, **about},
+            "involvedObject": {"apiVersion": API_VERSIONS[kind], "kind": kind, **about},
             "type": "Warning",
             "reason": reason,
             "message": message[:MESSAGE_LENGTH_MAX],

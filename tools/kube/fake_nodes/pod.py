@@ -22,12 +22,13 @@ from conclave.tools.kube.fake_behaviour import (
     behaviour_of,
     without_effect,
 )
-from conclave.tools.kube.fake_nodes import references
+from conclave.tools.kube.fake_nodes import mistakes, references
 from conclave.tools.kube.fake_nodes.container import (
     CRASHING,
     CREATING,
     INITIALIZING,
     MISCONFIGURED,
+    MISNAMED,
     MISREAD,
     STATUS_FIELDS,
     Container,
@@ -48,6 +49,7 @@ from conclave.tools.kube.fake_nodes.references import Found, Reference, first_mi
 
 STARTABLE: Final = frozenset({CREATING, INITIALIZING, MISCONFIGURED, MISREAD})
 """A container that waits for another reason, such as ImagePullBackOff, was set by hand."""
+PROBES: Final = ("startupProbe", "readinessProbe")
 BACK_OFF_S: Final = (10.0, 300.0)
 """As a kubelet: the second restart waits for the first time, and each further one twice as long, up
 to the second."""
@@ -202,7 +204,12 @@ def warnings(pod: Document, found: Found) -> Iterator[tuple[str, str]]:
     if not began and (missing := first_missing(references.of_volumes(pod), found)):
         yield "FailedMount", missing
     for each in containers:
-        if each.reason == MISCONFIGURED:
+        if each.running is not None:
+            for message in filter(None, (mistakes.in_probe(each.spec, name) for name in PROBES)):
+                yield "Unhealthy", message
+        elif each.reason == MISNAMED and (message := mistakes.in_image(each.spec)):
+            yield "InspectFailed", message
+        elif each.reason == MISCONFIGURED:
             yield "Failed", f"Error: {(each.waiting or {}).get('message', MISCONFIGURED)}"
         elif each.reason == CRASHING and time_of(each.last_exit or {}, "finishedAt"):
             yield "BackOff", f"Back-off restarting failed container {each.name}"
@@ -239,14 +246,23 @@ class Steps:
                 after = self._run(each)
             elif each.terminated is not None or each.reason == CRASHING:
                 after = self._restart(each)
-            elif each.reason not in STARTABLE:
+            elif not self._is_startable(each):
                 after = each
             else:
                 after = self._start(each) if may_start or each.has_run else each.wait(blocked)
             may_start &= not after.holds_up_start
             yield after
 
+    def _is_startable(self, container: Container) -> bool:
+        if container.reason == MISNAMED:
+            return not _is_set_by_hand(self.pod, STATUS_FIELDS[container.role])
+        return container.reason in STARTABLE
+
     def _start(self, container: Container) -> Container:
+        if mistake := mistakes.in_image(container.spec):
+            return container.wait(MISNAMED, mistake)
+        if mistake := mistakes.in_user(self.pod, container.spec):
+            return container.wait(MISCONFIGURED, mistake)
         if missing := first_missing(references.of_environment(container.spec), self.found):
             self.clock.look_in(MISSING_POLL_S)
             return container.wait(MISCONFIGURED, missing)
@@ -278,11 +294,16 @@ class Steps:
             return container.probed(started=True, ready=False)
         since, chosen = self._started_at(container), self.behaviour.ready
         started, ready = (
-            chosen is True or self.clock.has_passed(since, container.initial_delay_s(probe))
-            for probe in ("startupProbe", "readinessProbe")
+            chosen is True or self._passes(container, probe, since) for probe in PROBES
         )
+        started &= self.clock.has_passed(since, container.sleep_s("postStart"))
         fails = chosen is False and container.role is Role.APP
         return container.probed(started=started, ready=started and ready and not fails)
+
+    def _passes(self, container: Container, probe: str, since: datetime) -> bool:
+        if mistakes.in_probe(container.spec, probe):
+            return False
+        return self.clock.has_passed(since, container.initial_delay_s(probe))
 
     def _restart(self, container: Container) -> Container:
         """Start a container again, at once or after a pause, if its restart policy says so."""
@@ -309,15 +330,8 @@ class Steps:
 def _terminate(pod: Document, behaviour: Behaviour, clock: Clock) -> Action:
     """End the containers of a deleted pod: preStop, SIGTERM, and SIGKILL after the grace period."""
     grace_s = pod["metadata"].get("deletionGracePeriodSeconds", 0)
-    hooks = [
-        (each.spec.get("lifecycle") or {}).get("preStop") or {}
-        for each in containers_of(pod)
-        if each.running is not None
-    ]
-    stop_s = max(
-        ((each.get("sleep") or {}).get("seconds", 0) + behaviour.stop_s for each in hooks),
-        default=0,
-    )
+    running = [each for each in containers_of(pod) if each.running is not None]
+    stop_s = max((each.sleep_s("preStop") + behaviour.stop_s for each in running), default=0)
     # `deletionTimestamp` is the end of the grace period.
     began = datetime.fromisoformat(pod["metadata"]["deletionTimestamp"]) - timedelta(0, grace_s)
     if not clock.has_passed(began, min(stop_s, grace_s)):

@@ -16,7 +16,7 @@ from zlib import crc32
 
 from conclave.tools.kube.client import Document, KubeClient
 from conclave.tools.kube.errors import KubeError, Refused
-from conclave.tools.kube.fake_nodes.events import Events
+from conclave.tools.kube.fake_nodes.events import API_VERSIONS, Events
 from conclave.tools.kube.informer import PAUSE_S, Cache
 
 WORKERS: Final = 8
@@ -33,7 +33,7 @@ Handler = Callable[[Document], Awaitable[float | None]]
 
 
 class Reconciler:
-    """Handles all objects of one kind of the core API, such as `Pod`.
+    """Handles all objects of one kind, such as `Pod`.
 
     Args:
         on_change: called with the key of a changed or deleted object, before it is handled.
@@ -46,7 +46,9 @@ class Reconciler:
         events: Events,
         on_change: Callable[[str], None] = lambda _: None,
     ) -> None:
-        self.cache = Cache(f"/api/v1/{kind.lower()}s", self._notice)
+        version = API_VERSIONS[kind]
+        root = "apis" if "/" in version else "api"
+        self.cache = Cache(f"/{root}/{version}/{kind.lower()}s", self._notice)
         self._kind = kind
         self._handle = handle
         self._events = events

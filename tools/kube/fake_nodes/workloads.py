@@ -1,0 +1,27 @@
+"""Warns about annotations for fake nodes that stand on a workload, where no pod gets them."""
+
+from __future__ import annotations
+
+import asyncio
+from functools import partial
+from typing import Final
+
+from conclave.tools.kube.client import Document, KubeClient
+from conclave.tools.kube.fake_behaviour import outside_template
+from conclave.tools.kube.fake_nodes.container import MISREAD
+from conclave.tools.kube.fake_nodes.events import Events
+from conclave.tools.kube.fake_nodes.reconciler import Reconciler
+
+KINDS: Final = ("Deployment", "StatefulSet", "DaemonSet", "Job", "CronJob")
+
+
+async def check_workloads(client: KubeClient, events: Events) -> None:
+    """Check each workload that changes, forever."""
+
+    async def check(kind: str, workload: Document) -> None:
+        for message in outside_template(workload):
+            await events.warn(kind, workload, MISREAD, message)
+
+    await asyncio.gather(
+        *(Reconciler(kind, partial(check, kind), events).run(client) for kind in KINDS)
+    )
