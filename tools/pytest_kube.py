@@ -45,12 +45,13 @@ class SharedPlane:
         kube.saved.update(self._saved)  # the last test may have called `save`
         kube.restore()
         kube.kubeconfig.write_bytes(self._kubeconfig)  # `kubectl config` changes it
-        with _as_only_cluster(kube):
+        with as_only_cluster(kube):
             yield kube
 
 
 @contextmanager
-def _as_only_cluster(kube: KubeControlPlane[DrillCluster]) -> Iterator[None]:
+def as_only_cluster(kube: KubeControlPlane[DrillCluster]) -> Iterator[None]:
+    """Lead all clients of Kubernetes in this process, and its children, to a control plane."""
     with pytest.MonkeyPatch.context() as patch:
         for name in os.environ.keys() - kube.env().keys():
             patch.delenv(name)

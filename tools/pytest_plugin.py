@@ -105,9 +105,28 @@ def conclave_cluster_factory() -> Iterator[Callable[..., DrillCluster]]:
 
 
 @pytest.fixture
-def conclave_kube(_conclave_kube: SharedPlane) -> Iterator[KubeControlPlane[DrillCluster]]:
+def conclave_kube(
+    _conclave_kube_lent: KubeControlPlane[DrillCluster],
+) -> Iterator[KubeControlPlane[DrillCluster]]:
     """A Kubernetes control plane with three fake nodes. At the start of each test, all nodes run,
     and it has the objects of a new one. During the test, KUBECONFIG names it."""
+    from conclave.tools.pytest_kube import as_only_cluster
+
+    with as_only_cluster(_conclave_kube_lent):  # again: an earlier fixture may have set KUBECONFIG
+        yield _conclave_kube_lent
+
+
+@pytest.fixture(autouse=True)
+def _conclave_kube_first(request: pytest.FixtureRequest) -> None:
+    """Lend the control plane before the other fixtures of a test run, and until they have ended.
+    pytest begins with the autouse fixtures of plug-ins."""
+    if "_conclave_kube_lent" in request.fixturenames:
+        request.getfixturevalue("_conclave_kube_lent")
+
+
+@pytest.fixture
+def _conclave_kube_lent(_conclave_kube: SharedPlane) -> Iterator[KubeControlPlane[DrillCluster]]:
+    """The control plane, for one test."""
     with _conclave_kube.lend() as kube:
         yield kube
 

@@ -18,6 +18,14 @@ RENEWED = (b"/registry/events/", b"/registry/masterleases/", b"/registry/leases/
 first_objects = {}
 
 
+@pytest.fixture(autouse=True)
+def earlier():
+    """Runs before `conclave_kube` and ends after it, like a fixture that applies a manifest."""
+    before = os.environ["KUBECONFIG"]
+    yield before
+    assert os.environ["KUBECONFIG"] == before
+
+
 @pytest.fixture
 def client(conclave_kube):
     """A client. Before and after the test, there is nothing of an earlier one."""
@@ -62,10 +70,11 @@ def available(client, name):
     return client.get(f"{DEPLOYMENTS}/{name}")["status"].get("availableReplicas", 0)
 
 
-def test_kubectl_reaches_this_control_plane_without_being_told(conclave_kube, client):
+def test_kubectl_reaches_this_control_plane_without_being_told(earlier, conclave_kube, client):
     view = subprocess.check_output(["kubectl", "config", "view", "--minify", "-o", "json"])
 
     assert json.loads(view)["clusters"][0]["cluster"]["server"] == conclave_kube.server
+    assert earlier == str(conclave_kube.kubeconfig)
     assert "KUBERNETES_SERVICE_HOST" not in os.environ
     subprocess.check_call(["kubectl", "config", "set-context", "--current", "--namespace=mine"])
 
