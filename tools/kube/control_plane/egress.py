@@ -25,7 +25,7 @@ from pathlib import Path
 from socketserver import ThreadingUnixStreamServer
 from threading import Thread
 from typing import Any, Final
-from urllib.parse import parse_qs, urlsplit
+from urllib.parse import parse_qsl, urlsplit
 
 import yaml
 
@@ -37,7 +37,7 @@ from conclave.tools.kube.control_plane.address import own_server
 from conclave.tools.kube.control_plane.files import SERVICE_RANGE, PlaneFiles
 from conclave.tools.kube.errors import KubeError
 from conclave.tools.kube.fake_addresses import KUBELET_PORT, POOL
-from conclave.tools.kube.fake_behaviour import PREFIX, annotations_of
+from conclave.tools.kube.fake_logs import log_of
 
 SOCKET: Final = "egress.sock"
 CONFIG: Final = "egress.yaml"
@@ -121,30 +121,14 @@ class EgressHandler(BaseHTTPRequestHandler):
         try:
             if not url.path.startswith(LOGS):
                 raise KubeError(NO_CONTAINERS)
-            lines = self._log(*url.path.removeprefix(LOGS).split("/")[:3])
+            namespace, name, container = url.path.removeprefix(LOGS).split("/")[:3]
+            client = KubeClient(own_server(self.server.files, ""))
+            pod = asyncio.run(client.get(f"/api/v1/namespaces/{namespace}/pods/{name}"))
+            log = log_of(pod, container, dict(parse_qsl(url.query)))
         except KubeError as error:
             self._answer(HTTPStatus.BAD_REQUEST, "text/plain", error.message.encode())
             return
-        count = int(parse_qs(url.query).get("tailLines", [len(lines)])[0])
-        shown = lines[len(lines) - min(count, len(lines)) :]
-        self._answer(HTTPStatus.OK, "text/plain", "".join(f"{line}\n" for line in shown).encode())
-
-    def _log(self, namespace: str, name: str, container: str) -> list[str]:
-        """The lines in the annotation of a pod, which each of its containers has printed.
-
-        Raises:
-            KubeError: the pod cannot be read, or the container has not started.
-        """
-        client = KubeClient(own_server(self.server.files, ""))
-        pod = asyncio.run(client.get(f"/api/v1/namespaces/{namespace}/pods/{name}"))
-        fields = ("initContainerStatuses", "containerStatuses", "ephemeralContainerStatuses")
-        if not any(
-            each["name"] == container and (each.get("lastState") or "waiting" not in each["state"])
-            for field in fields
-            for each in pod["status"].get(field) or ()
-        ):
-            raise KubeError(f'container "{container}" in pod "{name}" is waiting to start')
-        return annotations_of(pod).get(f"{PREFIX}logs", "").splitlines()
+        self._answer(HTTPStatus.OK, "text/plain", log)
 
     def _answer(self, status: HTTPStatus, kind: str, body: bytes) -> None:
         self.send_response(status)

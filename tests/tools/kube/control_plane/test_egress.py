@@ -122,16 +122,26 @@ def test_fake_pods_and_kubelets_explain_themselves(connect, target, secured):
         ("web", b"one\ntwo\n"),
         ("web?tailLines=1", b"two\n"),
         ("web?tailLines=9", b"one\ntwo\n"),
+        ("web?limitBytes=5", b"one\nt"),
+        ("web?tailLines=1&timestamps=true", b"2026-01-01T00:00:00.000000000Z two\n"),
+        ("web?previous=true", b'container "web" in pod "web" has no previous run'),
+        ("crashes", b"one\ntwo\n"),
+        ("crashes?previous=true", b"one\ntwo\n"),
         ("late", b'container "late" in pod "web" is waiting to start'),
     ],
 )
 def test_log_of_a_pod_is_its_annotation(connect, monkeypatch, query, shown):
     async def get(_, path):
         assert path == "/api/v1/namespaces/shop/pods/web"
+        run = {"startedAt": "2026-01-01T00:00:00Z"}
+        statuses = [
+            {"name": "web", "state": {"running": run}},
+            {"name": "crashes", "state": {"waiting": {}}, "lastState": {"terminated": run}},
+        ]
         return {
-            "metadata": {"annotations": {"conclave/logs": "one\ntwo"}},
+            "metadata": {"name": "web", "annotations": {"conclave/logs": "one\ntwo"}},
             "spec": {"containers": [{"name": "web"}, {"name": "late"}]},
-            "status": {"containerStatuses": [{"name": "web", "state": {"running": {}}}]},
+            "status": {"containerStatuses": statuses},
         }
 
     monkeypatch.setattr(KubeClient, "get", get)
