@@ -6,7 +6,7 @@ from contextlib import AsyncExitStack, suppress
 from conclave.tools.kube.probe.objects import DEPLOYMENT, DEPLOYMENTS
 from conclave.tools.kube.probe.operator import operate
 from conclave.tools.kube.probe.rollout import begin_rollout, check_all, summary
-from conclave.tools.kube.probe.service import User, serve
+from conclave.tools.kube.probe.service import Asked, User, serve
 from tests.support.ports import free_block
 from tests.support.small_api_server import SmallApiServer
 
@@ -97,3 +97,21 @@ def test_probe_of_an_operator_is_answered_when_the_operator_has_acted():
     before, after = asyncio.run(reconcile())
 
     assert after > before >= 1
+
+
+async def change_nothing():
+    server = SmallApiServer()
+    async with server.running() as client, asyncio.timeout(60):
+        user = User(client, "reconcile", Asked(path=f"{DEPLOYMENTS}/mine"))
+        task = asyncio.create_task(user.run())
+        while not user.record.failed:
+            await asyncio.sleep(0.01)
+        task.cancel()
+        with suppress(asyncio.CancelledError):
+            await task
+
+
+def test_probe_without_its_object_says_where_to_create_it(capsys):
+    asyncio.run(change_nothing())
+
+    assert "/mine does not exist; create it below `setup`" in capsys.readouterr().out

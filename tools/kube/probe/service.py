@@ -118,7 +118,13 @@ class User:
         for name in reversed(self._asked.field.split(".")):
             value = {name: value}
         assert isinstance(value, dict)
-        changed = await self._client.patch(self._asked.path, value, MERGE)
+        try:
+            changed = await self._client.patch(self._asked.path, value, MERGE)
+        except Refused as error:
+            if error.status != HTTPStatus.NOT_FOUND:
+                raise
+            advice = "create it below `setup`: the steps of a drill begin when this probe is ready"
+            raise KubeError(f"{self._asked.path} does not exist; {advice}") from error
         while True:
             found = await self._client.get(self._asked.path)
             seen = found.get("status", {}).get("observedGeneration", 0)
