@@ -120,12 +120,15 @@ def _overlaps(reigns: Sequence[Reign]) -> Iterator[ServiceSpan]:
 
 def stale_spans(run: PromiseRun, ended_ms: float) -> list[ServiceSpan]:
     """Return each time from a commit until the last question that was answered with an older
-    value."""
+    value. An answer without any value, as after a restart, is as old as the replica's answer
+    before it."""
     numbers = [number for number, _ in run.commits]
     until: dict[tuple[str, float], float] = {}
     last: dict[str, tuple[str, float] | None] = {}
+    shown: dict[str, int] = {}
     for replica, sent_ms, number in sorted(run.fresh, key=lambda each: each[1]):
-        newer = bisect_right(numbers, number)
+        shown[replica] = number or shown.get(replica, 0)
+        newer = bisect_right(numbers, shown[replica])
         last[replica] = None
         if newer < len(numbers) and run.commits[newer][1] < sent_ms:
             last[replica] = stale = replica, run.commits[newer][1]

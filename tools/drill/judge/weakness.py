@@ -167,7 +167,8 @@ def finding(
     """
     (result,) = (each for each in report.services if each.name == service)
     faults = [each for each in report.injections if each.harmful]
-    since_ms = max((each.ended_ms or 0.0 for each in faults), default=0.0) if lasting else 0.0
+    steps = faults or report.injections  # a restore is made by commands
+    since_ms = max((each.ended_ms or 0.0 for each in steps), default=0.0) if lasting else 0.0
 
     def longest_ms(kind: str, whole_ms: float | None) -> float | None:
         spans = (each for each in result.spans if each.kind == kind)
@@ -203,7 +204,7 @@ def finding(
         result.outcome in ("died", "down")
         or unserved_ms > allowed_ms + grace_ms
         or (seen.stale_ms or 0.0) > allowed_ms
-        or (costly and not lasting and keeps_writes)
+        or (costly and not lasting)
         or bool(result.replicas and "no-leader" in result.lasting)
     )
     return msgspec.structs.replace(seen, found=found)

@@ -223,6 +223,7 @@ WEAKNESSES: Final[Mapping[str, Weakness]] = {
         "read all keys again when the revision goes back",
         "the cluster is restored to an older snapshot",
         _restore,
+        lasting=True,
         needs=(("fresh",),),
     ),
 }

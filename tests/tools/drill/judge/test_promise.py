@@ -66,6 +66,12 @@ def test_staleness_counts_from_the_commit():
     assert stale([1, 1, 1, 1], 4_600) == [(2_000, None)]
 
 
+def test_empty_answer_after_a_restart_is_not_stale_since_the_first_commit():
+    assert stale([1, 2, 3, 0, 5], 6_000) == [(4_000, 4_500)]
+    assert stale([1, 2, 0, 0, 0], 5_600) == [(3_000, None)]
+    assert stale([1, 2, 3, 1, 5], 6_000) == [(2_000, 4_500)]  # an old value is that old
+
+
 def test_replica_that_is_seldom_asked_is_stale_until_the_end():
     assert stale([1, 1, 1, 1], 5_900) == [(2_000, None)]
     assert stale([1, 1, 1, 1], 9_000) == [(2_000, 4_500)]  # it has stopped answering

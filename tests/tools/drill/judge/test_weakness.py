@@ -146,3 +146,18 @@ def test_lost_answers_meet_more_than_the_next_write() -> None:
     steps = service_drill("answer", Subject("web", NODES, 0.0)).steps
 
     assert [step.count for step in steps if isinstance(step, Link)] == [1, 1, 0]
+
+
+@pytest.mark.parametrize(("ended_ms", "found"), [(9_200, False), (None, True)])
+def test_value_that_a_restore_brings_back_is_no_weakness(
+    ended_ms: float | None, found: bool
+) -> None:
+    known = report(0, 0)
+    stale = ServiceSpan(kind="stale", replicas=("web",), began_ms=500, ended_ms=ended_ms)
+    known = replace(
+        known,
+        injections=(replace(known.injections[0], verb="exec", harmful=False),),
+        services=(replace(known.services[0], stale_max_ms=8_700, spans=(stale,)),),
+    )
+
+    assert verdict("restore", Subject("web", NODES, 0.0, ["fresh"]), known).found is found
