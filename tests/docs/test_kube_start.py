@@ -20,6 +20,14 @@ def test_guide_and_errors_name_the_same_first_command():
     assert COMMANDS[0].command == INSTALL
 
 
+def test_readme_shows_the_same_three_commands():
+    readme = typed_commands((ROOT / "README.md").read_text())
+
+    shown = [(typed.command, typed.output) for typed in readme if "conda-forge" in typed.needs]
+
+    assert shown == [(typed.command, typed.output) for typed in COMMANDS]
+
+
 @pytest.mark.e2e
 @pytest.mark.skipif(not shutil.which("micromamba"), reason="needs micromamba")
 def test_three_commands_lead_to_kubectl(tmp_path):

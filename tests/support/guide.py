@@ -41,6 +41,7 @@ NO_TEST_HAS = {
     "your-controller": "a Kubernetes controller of the reader",
     "a-registry": "images from a registry",
     "conda-forge": "a network; test_kube_start.py has one, and types this block",
+    "a-minute-with-patroni": "too long, and PostgreSQL needs another account than the newcomer's",
     "kwok": "neither Debian nor conda-forge has it",
     "kwokctl": "neither Debian nor conda-forge has it",
 }

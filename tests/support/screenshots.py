@@ -21,7 +21,7 @@ from tests.support.live_cluster import LiveCluster, running_cluster
 
 FOLDER = Path(__file__).parents[2] / "docs" / "images"
 CONCLAVE = [sys.executable, "-P", "-m", "conclave.tools.cli"]
-SIZE = {"width": 1280, "height": 860}
+SIZE = {"width": 1360, "height": 860}
 SETTLE_MS = 1_500
 SEED = 6_000_003
 """A run of the simulator."""
@@ -33,30 +33,38 @@ def main() -> None:
         tempfile.TemporaryDirectory() as directory,
         running_cluster(Path(directory), "demo") as cluster,
     ):
-        fill(cluster)
+        load = fill(cluster)
         screen = asyncio.run(draw_top(cluster))
         with running_browser() as browser:
             take_top(browser, screen)
             guest = Visit(browser, viewport=SIZE)
-            take_pages(guest.open(cluster), Path(directory))
+            page = guest.open(cluster)
+            take_cluster(page)
+            load.kill()  # the drill has a load of its own
+            load.wait()
+            take_keys(page)
+            take_replay(page, Path(directory))
+            take_drill(page)
             guest.close()
 
 
-def fill(cluster: LiveCluster) -> None:
+def fill(cluster: LiveCluster) -> subprocess.Popen[bytes]:
+    """Give the cluster a service, keys and a change of leader. Returns the running load."""
     page = "http://127.0.0.1:{port}/"
     program = f"{sys.executable} -m http.server {{port}} --bind 127.0.0.1"
     cluster.client.add_service(build_settings("orders", program, ready=page, probe=page))
     for number in range(3):
         value = f'{{"kind":"Pod","metadata":{{"name":"web-{number}"}}}}'
         cluster.home.done("kv", "put", f"/registry/pods/default/web-{number}", value, "-c", "demo")
-    load = [*CONCLAVE, "bench", "-c", "demo", "--clients", "8", "--total", "0", "--for", "40s"]
-    subprocess.Popen(load, env=cluster.home.environment, stdout=subprocess.DEVNULL)
+    bench = [*CONCLAVE, "bench", "-c", "demo", "--clients", "3", "--total", "0", "--for", "2m"]
+    load = subprocess.Popen(bench, env=cluster.home.environment, stdout=subprocess.DEVNULL)
     idle = cluster.status()["commit"]
     cluster.await_true(lambda: cluster.status()["commit"] > idle + 100, "a load")
     leader = cluster.leader
     cluster.client.kill([leader], restart_after_ms=2_000)
     cluster.new_leader(leader)
     cluster.heal()
+    return load
 
 
 async def draw_top(cluster: LiveCluster) -> str:
@@ -74,10 +82,12 @@ def take_top(browser: Browser, screen: str) -> None:
     page.close()
 
 
-def take_pages(page: Page, directory: Path) -> None:
+def take_cluster(page: Page) -> None:
     page.wait_for_timeout(20_000)  # for the charts to have something to show
     page.screenshot(path=FOLDER / "cluster.png")
 
+
+def take_keys(page: Page) -> None:
     page.get_by_role("link", name="Keys").click()
     for folder in ("/", "registry/", "pods/", "default/"):
         page.locator("summary", has_text=folder).first.click()
@@ -85,14 +95,20 @@ def take_pages(page: Page, directory: Path) -> None:
     page.wait_for_timeout(SETTLE_MS)
     page.screenshot(path=FOLDER / "keys.png")
 
+
+def take_drill(page: Page) -> None:
     page.get_by_role("link", name="Drills").click()
     page.get_by_label("Drill", exact=True).select_option("leader-kill")
     page.get_by_role("button", name="Run").click()
-    page.get_by_text("leader-kill has ended").wait_for(timeout=120_000)
+    outcome = page.get_by_text("leader-kill has ended").inner_text(timeout=120_000)
+    if "passed" not in outcome:
+        sys.exit(f"{outcome}; take the pictures on a quiet machine")
     page.wait_for_timeout(SETTLE_MS)
     page.evaluate("document.querySelector('#run pre').scrollTop = 0")
     page.screenshot(path=FOLDER / "drills.png")
 
+
+def take_replay(page: Page, directory: Path) -> None:
     run = directory / "run.json"
     simulate(plan_of(SEED, 2_000, None), record=run)
     page.get_by_role("link", name="Replay", exact=True).first.click()

@@ -67,8 +67,9 @@ def test_container_takes_the_place_of_a_command():
     assert programs_of(drill) == ["container shop-1"]  # shown before a foreign report is replayed
 
 
-def test_drill_of_the_guide_to_containers_is_valid():
-    text = (GUIDE / "examples" / "shop" / "shop.yaml").read_text()
+@pytest.mark.parametrize("file", ["shop/shop.yaml", "patroni/frozen.yaml"])
+def test_drill_of_the_guides_is_valid(file):
+    text = (GUIDE / "examples" / file).read_text()
 
     validate_drill(drill_of(text), ["n1", "n2", "n3"])
 
