@@ -23,7 +23,7 @@ FOLDER = Path(__file__).parents[2] / "docs" / "images"
 CONCLAVE = [sys.executable, "-P", "-m", "conclave.tools.cli"]
 SIZE = {"width": 1360, "height": 860}
 SETTLE_MS = 1_500
-SEED = 6_000_003
+SEED = 6_000_013
 """A run of the simulator."""
 
 
