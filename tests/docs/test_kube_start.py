@@ -13,11 +13,18 @@ from tests.support.guide import IN_OWN_NETWORK, ROOT, newcomer_in, stumbles, typ
 
 PAGE = (ROOT / "docs" / "guide" / "kubernetes.md").read_text()
 COMMANDS = [typed for typed in typed_commands(PAGE) if "conda-forge" in typed.needs]
+PINNED = {
+    line.partition("=")[0]: line
+    for line in (ROOT / ".ci" / "conda-packages").read_text().splitlines()
+    if "=" in line and not line.startswith("#")
+}
+"""The versions of the other tests. Their download is cached, and no new release changes them."""
 
 
 def test_guide_and_errors_name_the_same_first_command():
     assert len(COMMANDS) == 3
     assert COMMANDS[0].command == INSTALL
+    assert {word for word in INSTALL.split() if word.startswith("kubernetes-")} <= PINNED.keys()
 
 
 def test_readme_shows_the_same_three_commands():
@@ -37,7 +44,7 @@ def test_three_commands_lead_to_kubectl(tmp_path):
 
     # Only this command has a network, and the settings and downloads of this machine.
     installed = subprocess.run(
-        install.command.replace("~", str(tmp_path)).split(),
+        [PINNED.get(word, word).replace("~", str(tmp_path)) for word in install.command.split()],
         env=os.environ | {"MAMBA_REGISTER_ENVS": "false"},
         capture_output=True,
         text=True,
