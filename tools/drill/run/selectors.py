@@ -6,15 +6,17 @@ become names right before the step. Roles such as `leader` stay, also in a repla
 
 from __future__ import annotations
 
+from contextlib import suppress
 from random import Random
 from typing import Final, TypeVar
 
 import msgspec
 
 from conclave.cluster.model.document import StatusDocument
-from conclave.cluster.model.selector import COUNT, Candidate, resolve
+from conclave.cluster.model.errors import NoSuchNode
+from conclave.cluster.model.selector import COUNT, SINGULAR, Candidate, resolve
 from conclave.cluster.model.state import State
-from conclave.tools.drill.plan.step import Partition, Step
+from conclave.tools.drill.plan.step import Command, Partition, Step
 
 Some = TypeVar("Some", bound=Step)
 RANDOM_SELECTORS: Final = frozenset({"any", "any-follower", "minority", "majority"})
@@ -44,7 +46,8 @@ def is_random(selector: str) -> bool:
 
 
 def resolve_choices(step: Some, nodes: list[Candidate], random: Random) -> Some:
-    """Return the step with every random selector replaced by names.
+    """Return the step with every random selector replaced by names. A fault for one random node
+    avoids those that are paused, because it would add nothing there.
 
     Raises:
         NoSuchNode: a selector for one node matches none.
@@ -53,6 +56,10 @@ def resolve_choices(step: Some, nodes: list[Candidate], random: Random) -> Some:
     def settled(selector: str) -> str:
         if not is_random(selector):
             return selector
+        if selector in SINGULAR and isinstance(step, Command) and step.harmful:
+            with suppress(NoSuchNode):
+                awake = [node for node in nodes if node.state is not State.PAUSED]
+                return ",".join(resolve(selector, awake, random))
         return ",".join(resolve(selector, nodes, random)) or selector
 
     changed: dict[str, object] = {}
