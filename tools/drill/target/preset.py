@@ -133,8 +133,11 @@ def pod_obstacle(answer: str) -> str:
 
 def _data_obstacle(spec: Mapping[str, Any]) -> str:
     volumes = {volume["name"]: volume for volume in spec.get("volumes", ())}
-    named = [(each, folder) for each in spec["containers"] if (folder := _data_folder(each))]
-    for container, folder in named:
+    named, logs = (
+        [(each, folder) for each in spec["containers"] if (folder := _folder(each, option))]
+        for option in ("data-dir", "wal-dir")
+    )
+    for container, folder in (*named, *logs):
         mounts = [
             mount
             for mount in container.get("volumeMounts", ())
@@ -151,10 +154,10 @@ def _data_obstacle(spec: Mapping[str, Any]) -> str:
     return ""
 
 
-def _data_folder(container: Mapping[str, Any]) -> str:
-    """Return the data directory that a container names; "" = none."""
+def _folder(container: Mapping[str, Any], option: str) -> str:
+    """Return the directory that a container names for an option of etcd; "" = none."""
     line = " ".join([*container.get("command", ()), *container.get("args", ())])
-    if flag := re.search(r"--data-dir[= ]['\"]?(/[^\s'\"]*)", line):
+    if flag := re.search(rf"--{option}[= ]['\"]?(/[^\s'\"]*)", line):
         return flag[1]
     variables = {each["name"]: each.get("value", "") for each in container.get("env", ())}
-    return str(variables.get("ETCD_DATA_DIR", ""))
+    return str(variables.get(f"ETCD_{option.upper().replace('-', '_')}", ""))

@@ -41,6 +41,7 @@ def test_pod_with_lasting_data_may_be_deleted(pod: dict[str, Any]) -> None:
         ({"metadata": {"annotations": {"kubernetes.io/config.mirror": "1"}}}, "static pod"),
         ({"args": ["--data-dir", "/var/lib/x/etcd"]}, "are in an emptyDir"),
         ({"args": ["--data-dir=/data"]}, "no lasting volume"),
+        ({"args": ["--data-dir=/var/lib/e", "--wal-dir=/var/lib/x/w"]}, "are in an emptyDir"),
         ({}, "may be in an emptyDir"),
         ({"volumes": []}, "or in the container"),
     ],
