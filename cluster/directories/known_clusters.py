@@ -141,6 +141,14 @@ def belongs_to(directory: Path, name: str) -> bool:
         return True  # unreadable: assume that it does
 
 
+def is_target(known: KnownCluster) -> bool:
+    """Whether the supervisor controls an etcd that others run, for one drill."""
+    try:
+        return bool(read_json(known.directory / "cluster.json")["config"]["target"])
+    except (OSError, ValueError, KeyError, TypeError):
+        return False
+
+
 def holder(path: Path) -> int | None:
     """The pid that holds the lock of a file; None = no process does."""
     try:

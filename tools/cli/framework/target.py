@@ -1,7 +1,8 @@
 """Chooses the cluster of a command, and connects to it.
 
 That is `-c NAME` or CONCLAVE_CLUSTER, else the only running cluster, else `default`. If several
-clusters run and none is `default`, the command fails: `kill` must not guess.
+clusters run and none is `default`, the command fails: `kill` must not guess. The target of a drill
+is never chosen without its name.
 """
 
 from __future__ import annotations
@@ -9,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from conclave.cluster.client.client import ClusterClient, KnownCluster, known_clusters
+from conclave.cluster.directories.known_clusters import is_target
 from conclave.cluster.model.errors import ClusterError, NotRunning, Unreachable
 from conclave.cluster.model.names import NAME
 from conclave.tools.cli.framework.exit import Exit, Failure
@@ -56,7 +58,7 @@ def checked_name(name: str) -> str:
 
 def sole_running(known: Sequence[KnownCluster]) -> str:
     """The cluster of a command without `-c`."""
-    running = [cluster.name for cluster in known if cluster.state == "running"]
+    running = [each.name for each in known if each.state == "running" and not is_target(each)]
     if len(running) == 1:
         return running[0]
     if running and DEFAULT not in running:

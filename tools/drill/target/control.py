@@ -17,7 +17,7 @@ from conclave.cluster.engine.target import PASSWORD, TargetCluster, TargetMember
 from conclave.cluster.process.attendant import Outside
 from conclave.cluster.settings.config import ANY_PORTS, ClusterConfig
 from conclave.tools.drill.report.archive import standalone_reports
-from conclave.tools.drill.run.target import own_cluster, unique_cluster_name
+from conclave.tools.drill.run.target import lock_cluster, own_cluster, unique_cluster_name
 from conclave.tools.drill.target.commands import commands_of, shell_of, start_timeout_s
 from conclave.tools.drill.target.file import Target
 from conclave.tools.drill.target.preset import OF_PROCESS
@@ -70,7 +70,10 @@ def controlled(
     if login:
         os.environ[PASSWORD] = login[1]
     start_s = max(member.process.start_timeout_s for member in cluster.members)
-    with own_cluster(config, on_progress, COMMAND_MS + round(1e3 * start_s)) as client:
+    with (
+        own_cluster(config, on_progress, COMMAND_MS + round(1e3 * start_s)) as client,
+        lock_cluster(client),  # a drill of the dashboard or of another terminal was not agreed to
+    ):
         yield client, standalone_reports()
 
 
