@@ -16,6 +16,7 @@ import h11
 
 from conclave.cluster.management.http import JSON_TYPE, send_error
 from conclave.cluster.model.errors import BadRequest, ClusterError, Degraded, Unsafe
+from conclave.node.client.connection import Address
 from conclave.transport.http1 import Request, Responder
 from conclave.transport.http1_client import Http1Client
 
@@ -87,11 +88,11 @@ class Keyspace:
         endpoint = self._endpoint()
         if not endpoint:
             raise Degraded("no member serves", hint="conclave start all")
-        host, _, port = endpoint.removeprefix("https://").rpartition(":")
-        context = self._tls() if endpoint.startswith("https://") else None
+        address = Address.parse(endpoint)
+        host, port, context = address.host, address.port, self._tls() if address.secure else None
         try:
             async with asyncio.timeout(CONNECT_S):
-                return Http1Client(*await asyncio.open_connection(host, int(port), ssl=context))
+                return Http1Client(*await asyncio.open_connection(host, port, ssl=context))
         except (OSError, TimeoutError) as error:
             raise Degraded(f"{endpoint} does not answer: {error}") from error
 
