@@ -1,25 +1,26 @@
 """What a drill may do to a target, an etcd that others run.
 
-    command line ── shows it, and asks ──► supervisor ── status ──► clients of the keys
-                                           check_fault              check_write
+    command line ── shows it, and asks ──► supervisor ─┬─ commands    check_fault
+                                                       └─ proxy       check_write
 
-The supervisor of a target gets one `Permission`. It refuses every other fault, and conclave's
-clients refuse every other write. A request that this module does not know is refused.
+The supervisor of a target gets one `Permission`. It refuses every other fault, and its proxy
+refuses every other write. A request that this module does not know is refused. conclave's own
+clients check a write before they send it, so that their callers get `Unsafe`.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from secrets import randbelow
 from typing import Any, Final
 
 import msgspec
 
-from conclave.cluster.model.document import StatusDocument, TargetDocument
+from conclave.cluster.model.document import StatusDocument, TargetDocument, TlsDocument
 from conclave.cluster.model.errors import Unsafe
 from conclave.node.client.etcd_client import EtcdClient
-from conclave.node.machine.interval import prefix_range
-from conclave.node.proto import rpc
+from conclave.node.machine.interval import prefix_end, prefix_range
+from conclave.node.proto import election, lock, rpc
 
 KEYS: Final = b"drill/.conclave/"
 """The keys of drills. Roles grant `drill/`, where applications may have keys too."""
@@ -31,6 +32,20 @@ LOCK_KEY: Final = KEYS + b"lock"
 LEASE_BITS: Final = 32
 """The lower bits of a lease ID. The upper ones show which drill has granted it."""
 COMPACTION_HINT: Final = "--allow-compaction, if no client needs the history of the keys"
+PUTS: Final = ("KV/Put", "KV/Txn", "Lock/Lock", "Election/Campaign", "Election/Proclaim")
+"""The methods that may add keys or values."""
+READS: Final = {
+    "KV": ("Range", "RangeStream"),
+    "Watch": ("Watch",),
+    "Lease": ("LeaseTimeToLive", "LeaseLeases"),
+    "Cluster": ("MemberList",),
+    "Maintenance": ("Status", "Hash", "HashKV", "Snapshot"),
+    "Auth": ("AuthStatus", "UserGet", "UserList", "RoleGet", "RoleList"),
+    "Election": ("Leader", "Observe"),
+    "Health": ("Check", "Watch"),
+    "ServerReflection": ("ServerReflectionInfo",),
+}
+"""The methods that change nothing, by service."""
 
 
 class Permission(msgspec.Struct, frozen=True, kw_only=True):
@@ -40,6 +55,8 @@ class Permission(msgspec.Struct, frozen=True, kw_only=True):
     """Command, such as `kill` → the members that it may hit."""
     services: tuple[str, ...] = ()
     """Names of the services that may be added."""
+    prefixes: tuple[str, ...] = ()
+    """Where the user's programs may write, besides OWN_KEYS. No prefix is empty."""
     quorum_loss: bool = False
     compaction: bool = False
     lease_mark: int = msgspec.field(default_factory=lambda: 1 + randbelow(1 << 30))
@@ -62,7 +79,7 @@ class Permission(msgspec.Struct, frozen=True, kw_only=True):
                 )
 
     def check_service(self, name: str) -> None:
-        """Check that a service may be added. It gets the endpoints and certificates of the target.
+        """Check that a service may be added.
 
         Raises:
             Unsafe: it was not in the plan.
@@ -79,54 +96,104 @@ class Permission(msgspec.Struct, frozen=True, kw_only=True):
         Raises:
             Unsafe: it would change what is not the drill's.
         """
+        for key, range_end in _written(method, request):
+            self.check_keys(key, range_end)
         match method:
-            case "KV/Put":
-                _check_keys(rpc.PutRequest.FromString(request).key)
-            case "KV/DeleteRange":
-                deletion = rpc.DeleteRangeRequest.FromString(request)
-                _check_keys(deletion.key, deletion.range_end)
-            case "KV/Txn":
-                _check_txn(rpc.TxnRequest.FromString(request))
             case "KV/Compact" if not self.compaction:
                 raise Unsafe("the history of a target is not compacted", hint=COMPACTION_HINT)
+            case "Lease/LeaseGrant":
+                if lease := rpc.LeaseGrantRequest.FromString(request).ID:
+                    self._check_lease(lease)
             case "Lease/LeaseRevoke":
-                lease = rpc.LeaseRevokeRequest.FromString(request).ID
-                if not self.owns(lease):
-                    raise _foreign(f"the lease {lease:x}")
-            case "KV/Compact" | "Lease/LeaseGrant" | "Auth/Authenticate":
+                self._check_lease(rpc.LeaseRevokeRequest.FromString(request).ID)
+            case "Lease/LeaseKeepAlive":
+                self._check_lease(rpc.LeaseKeepAliveRequest.FromString(request).ID)
+            case "KV/DeleteRange" | "Lock/Unlock" | "Election/Resign":
                 pass
-            case _:
+            case "KV/Compact" | "Auth/Authenticate":
+                pass
+            case _ if method not in PUTS:
                 raise Unsafe(f"{method} is not allowed on a target")
+
+    def check_keys(self, key: bytes, range_end: bytes = b"") -> None:
+        """Check that keys may be written. An empty end stands for one key, and the end 0 for all
+        later keys. No prefix opens the lock and the keys of the load.
+
+        Raises:
+            Unsafe: not all of them may.
+        """
+        named = (prefix.encode() for prefix in self.prefixes)
+        touches_drill = key.startswith(KEYS) or key < KEYS < range_end
+        prefixes = [OWN_KEYS] if touches_drill else named
+        if not any(_within(prefix, key, range_end) for prefix in prefixes):
+            shown = repr(key.decode(errors="replace"))
+            what = f"the range of keys from {shown}" if range_end else f"the key {shown}"
+            raise Unsafe(
+                f"{what} is not the drill's own, and others use this etcd",
+                hint=f"write below {OWN_KEYS.decode()}, or add --allow-writes PREFIX",
+            )
+
+    def draw_lease(self) -> int:
+        """Return a new lease ID that shows that the lease is the drill's own."""
+        return self.lease_mark << LEASE_BITS | randbelow(1 << LEASE_BITS)
 
     def owns(self, lease: int) -> bool:
         """Return whether the drill has granted a lease."""
         return lease >> LEASE_BITS == self.lease_mark
 
+    def _check_lease(self, lease: int) -> None:
+        if not self.owns(lease):
+            raise Unsafe(
+                f"the lease {lease:x} is not the drill's own, and others use this etcd",
+                hint="grant a lease in the drill, without an ID",
+            )
 
-def _check_txn(txn: rpc.TxnRequest) -> None:
-    operations: Iterable[rpc.RequestOp] = (*txn.success, *txn.failure)
-    for each in operations:
+
+def is_read(method: str, request: bytes) -> bool:
+    """Return whether a request of etcd's API changes nothing."""
+    if method == "Maintenance/Alarm":
+        return rpc.AlarmRequest.FromString(request).action == rpc.AlarmRequest.GET
+    service, _, name = method.partition("/")
+    return name in READS.get(service, ())
+
+
+def _written(method: str, request: bytes) -> Iterator[tuple[bytes, bytes]]:
+    """Yield the keys that a request may write, each with the end of its range.
+
+    The keys of a lock or an election are `NAME/LEASE`. Source: etcd client/v3/concurrency.
+    """
+    match method:
+        case "KV/Put":
+            yield rpc.PutRequest.FromString(request).key, b""
+        case "KV/DeleteRange":
+            deletion = rpc.DeleteRangeRequest.FromString(request)
+            yield deletion.key, deletion.range_end
+        case "KV/Txn":
+            yield from _written_by(rpc.TxnRequest.FromString(request))
+        case "Lock/Lock":
+            yield prefix_range(lock.LockRequest.FromString(request).name + b"/")
+        case "Lock/Unlock":
+            yield lock.UnlockRequest.FromString(request).key, b""
+        case "Election/Campaign":
+            yield prefix_range(election.CampaignRequest.FromString(request).name + b"/")
+        case "Election/Proclaim":
+            yield election.ProclaimRequest.FromString(request).leader.key, b""
+        case "Election/Resign":
+            yield election.ResignRequest.FromString(request).leader.key, b""
+
+
+def _written_by(txn: rpc.TxnRequest) -> Iterator[tuple[bytes, bytes]]:
+    for each in (*txn.success, *txn.failure):
         if each.HasField("request_put"):
-            _check_keys(each.request_put.key)
+            yield each.request_put.key, b""
         elif each.HasField("request_delete_range"):
-            _check_keys(each.request_delete_range.key, each.request_delete_range.range_end)
+            yield each.request_delete_range.key, each.request_delete_range.range_end
         elif each.HasField("request_txn"):
-            _check_txn(each.request_txn)
+            yield from _written_by(each.request_txn)
 
 
-def _check_keys(key: bytes, range_end: bytes = b"") -> None:
-    """An empty end stands for one key, and the end 0 for all later keys."""
-    first, end = prefix_range(OWN_KEYS)
-    if not first <= key < end or (range_end and not first <= range_end <= end):
-        shown = repr(key.decode(errors="replace"))
-        raise _foreign(f"the range of keys from {shown}" if range_end else f"the key {shown}")
-
-
-def _foreign(what: str) -> Unsafe:
-    return Unsafe(
-        f"{what} is not the drill's own, and others use this etcd",
-        hint=f"on a target, write only keys below {OWN_KEYS.decode()}",
-    )
+def _within(prefix: bytes, key: bytes, range_end: bytes) -> bool:
+    return key.startswith(prefix) and (not range_end or prefix <= range_end <= prefix_end(prefix))
 
 
 class ConfinedClient(EtcdClient):
@@ -137,14 +204,9 @@ class ConfinedClient(EtcdClient):
         self._permission = msgspec.convert(target["permission"], Permission)
         self._objection = target["objection"]
 
-    def lease_grant(self, ttl_s: int, lease_id: int = 0) -> int:
-        """Grant a lease whose ID shows that it is the drill's own."""
-        own = self._permission.lease_mark << LEASE_BITS | randbelow(1 << LEASE_BITS)
-        return super().lease_grant(ttl_s, lease_id or own)
-
     def _write(self, method: str, request: bytes) -> bytes:
         self._permission.check_write(method, request)
-        if self._objection and method in ("KV/Put", "KV/Txn"):
+        if self._objection and method in PUTS:
             raise Unsafe(self._objection)
         return super()._write(method, request)
 
@@ -174,3 +236,18 @@ def check_owned(status: StatusDocument | None, what: str) -> None:
             f"{what} is not allowed on a target: others use its keys",
             hint=f"on a target, write and delete only keys below {OWN_KEYS.decode()}",
         )
+
+
+def without_proxy(status: StatusDocument) -> StatusDocument:
+    """Return a status with the addresses and certificates of the members themselves. The load of a
+    drill needs them, because it measures the members."""
+    target = status.get("target")
+    return status if target is None else with_endpoints(status, target["members"], target["tls"])
+
+
+def with_endpoints(
+    status: StatusDocument, endpoints: Mapping[str, str], tls: TlsDocument | None
+) -> StatusDocument:
+    """Return a status with other endpoints, by the names of the nodes."""
+    nodes = [node | {"client": endpoints[node["name"]]} for node in status["nodes"]]
+    return status | {"nodes": nodes, "endpoints": [node["client"] for node in nodes], "tls": tls}

@@ -25,8 +25,6 @@ from pathlib import Path
 from random import SystemRandom
 from typing import TYPE_CHECKING, Any
 
-from msgspec.structs import asdict
-
 from conclave.cluster.daemon.directory import ClaimedDirectories, remove_recreated_logs
 from conclave.cluster.daemon.startup import ProgressPipe, Startup
 from conclave.cluster.dashboard.command import DashboardCommand
@@ -378,10 +376,7 @@ class Daemon:
             self._registry.reach_document(),
         )
         document["groups"] = self._services.group_documents()
-        if (permission := self._engine.permission) is not None:
-            objection = self._engine.objection()
-            document["target"] = {"permission": asdict(permission), "objection": objection}
-        return document
+        return self._engine.for_programs(document)
 
     def health(self) -> HealthDocument:
         """The health at this moment."""
@@ -456,7 +451,7 @@ class Daemon:
         """Environment variables with which a service finds the cluster."""
         endpoints = ",".join(map(self._engine.service_endpoint, self.supervisor.nodes))
         return {
-            **etcdctl_variables([endpoints], self._tls),
+            **etcdctl_variables([endpoints], self._engine.service_tls(self._tls)),
             "CONCLAVE_ENDPOINTS": endpoints,
             "CONCLAVE_CLUSTER": self._config.name,
             "CONCLAVE_SOCKET": str(self._paths.socket),

@@ -67,6 +67,9 @@ class Outsider(Protocol):
     def answered(self, status: rpc.StatusResponse) -> None:
         """Called with each answer."""
 
+    def started_at(self, process_start: float) -> None:
+        """Called with the start time of the process, each time that its metrics are read."""
+
     def replaced(self) -> None:
         """Called when another process answers at the endpoint."""
 
@@ -344,6 +347,7 @@ class Observer:
         if outsider is None or start is None or self._replaced:
             return
         self._process_start = start
+        outsider.started_at(start)
         if before not in (None, start) and not self._connected:
             self._replaced = True
             outsider.replaced()

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Protocol, TypeAlias
 import msgspec
 
 from conclave.cluster.faults.fault import InjectedFault
+from conclave.cluster.model.document import StatusDocument, TlsDocument
 from conclave.cluster.process.zygote import ForkedChild
 from conclave.cluster.resources.node_config import NodeResources, node_config
 from conclave.cluster.settings.config import ClusterConfig, ClusterPaths, Identity
@@ -91,9 +92,17 @@ class Engine(Protocol):
         """
         return
 
-    def objection(self) -> str:
-        """Why a drill on a cluster that others run has to end now; "" = it may go on."""
-        return ""
+    def on_hit(self, node: Node) -> None:
+        """Called when the command that stops, kills or pauses an outside process has returned."""
+        return
+
+    def for_programs(self, status: StatusDocument) -> StatusDocument:
+        """The status that the supervisor hands out."""
+        return status
+
+    def service_tls(self, members: TlsDocument | None) -> TlsDocument | None:
+        """The certificate files for `service_endpoint`, given those for the members."""
+        return members
 
     def publish(self, faults: Iterable[InjectedFault]) -> None:
         """Called with all active faults after each change, for members that do not read them."""

@@ -1,7 +1,8 @@
 """Controls the members of an etcd that others run.
 
     supervisor ─┬─ attendant of a, b, c      commands that kill, start and pause the member
-                └─ observer of a, b, c       status pages and reports, from etcd's answers
+                ├─ observer of a, b, c       status pages and reports, from etcd's answers
+                └─ proxy of a, b, c          the endpoints that programs get
 
 The rest of the supervisor treats the members like its own nodes: states, selectors, events, drills.
 It adds and removes no members, and leaves all of them running. It holds the right to drill there
@@ -13,21 +14,25 @@ from __future__ import annotations
 import asyncio
 import os
 import time
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Coroutine, Iterable, Mapping
 from contextlib import suppress
+from functools import partial
 from types import MappingProxyType
-from typing import Final
+from typing import Any, Final
 
 import msgspec
 
-from conclave.cluster.client.permission import Permission
+from conclave.cluster.client.permission import Permission, with_endpoints
+from conclave.cluster.engine.effect import Effect
 from conclave.cluster.engine.figures import alarms_of
 from conclave.cluster.engine.guard import check_hit
 from conclave.cluster.engine.member_network import MemberNetworks, isolated
 from conclave.cluster.engine.observer import Observed, Observer, Tls
 from conclave.cluster.engine.own import Engine, Fork
+from conclave.cluster.engine.proxy.server import Proxy, Route
 from conclave.cluster.engine.target_access import DrillLock, TargetAccess
 from conclave.cluster.faults.fault import InjectedFault, PauseFault
+from conclave.cluster.model.document import StatusDocument, TlsDocument
 from conclave.cluster.model.errors import BadRequest, Conflict, StartFailed, Unsafe
 from conclave.cluster.model.state import State
 from conclave.cluster.process.attendant import Outside, OutsideOrder
@@ -92,8 +97,18 @@ class TargetCluster(msgspec.Struct, frozen=True, kw_only=True):
 class ObservedMember:
     """What the observer of one life of a member needs, and what it finds."""
 
-    def __init__(self, member: TargetMember, attendant: OutsideChild, access: TargetAccess) -> None:
+    def __init__(
+        self,
+        member: TargetMember,
+        node: Node,
+        attendant: OutsideChild,
+        access: TargetAccess,
+        effect: Effect,
+    ) -> None:
         self._member = member
+        self._node = node
+        self._effect = effect
+        self._has_start = False
         self._access = access
         self.replaced = attendant.replaced
         self.objection = ""
@@ -110,8 +125,23 @@ class ObservedMember:
                 await asyncio.to_thread(self._access.log_in)
             await asyncio.sleep(LOGIN_PAUSE_S)
 
+    def started_at(self, process_start: float) -> None:
+        """Only the first one is that of this life. A later one may be its successor's."""
+        if not self._has_start:
+            self._has_start = True
+            self._effect.started_at(process_start)
+
+    def ended(self) -> None:
+        """Note the end of this life. The supervisor may have recorded the exit, or not yet."""
+        node = self._node
+        if node.exit["expected"] if node.exit else node.expected_exit or node.signalled:
+            self._effect.ended()
+
     def answered(self, status: rpc.StatusResponse) -> None:
-        """Look at the alarms, and at the size of the database."""
+        """Look at the effect of faults, the alarms, and the size of the database."""
+        if self._node.state is not State.PAUSED:
+            self._effect.resumed()
+        self._effect.answered(status.raftIndex, time.monotonic())
         name, alarms = self._member.name, alarms_of(status)
         if alarms:
             self.objection = f"{name} reports the alarm {', '.join(alarms)}"
@@ -128,7 +158,11 @@ class TargetEngine(Engine):
     leader_leaves_last = False
 
     def __init__(
-        self, config: ClusterConfig, paths: ClusterPaths, _: Reservation, tls: ClientFiles | None
+        self,
+        config: ClusterConfig,
+        paths: ClusterPaths,
+        ports: Reservation,
+        tls: ClientFiles | None,
     ) -> None:
         """Read the members from the configuration, and take the right to drill.
 
@@ -145,9 +179,15 @@ class TargetEngine(Engine):
         self._served.set()
         self._observing: set[asyncio.Task[None]] = set()
         self._observed: dict[str, ObservedMember] = {}
+        self._effects = {name: Effect(name) for name in self._members}
         self._uncut = False
         """Whether a fault cuts a link that no command of the target cuts."""
         self.permission = self._cluster.permission
+        routes = {
+            member.name: Route(port, member.id, member.endpoint)
+            for member, port in zip(self._cluster.members, ports.ports, strict=False)
+        }
+        self._proxy = Proxy(ports.host, routes, tls, paths.data, self.permission, self._danger)
         voters = [member.endpoint for member in self._cluster.members if not member.learner]
         self._access = TargetAccess(voters, self._cluster.tls, self.login())
         self.token()
@@ -205,12 +245,41 @@ class TargetEngine(Engine):
 
     def check_hit(self, nodes: Table, hit: Collection[str]) -> None:
         """Others may need the cluster."""
-        if objection := self.objection():
+        if objection := self._objection():
             raise Unsafe(f"no fault now: {objection}", hint="conclave target check FILE")
         now_ns, quorum_loss = time.monotonic_ns(), self._cluster.permission.quorum_loss
         check_hit(nodes, hit, self._networks.cut, now_ns, quorum_loss=quorum_loss)
+        for name in hit:  # a paused member is resumed for its end
+            self._effects[name].resumed()
 
-    def objection(self) -> str:
+    def on_hit(self, node: Node) -> None:
+        """From now on, a paused member has to be silent."""
+        if node.state is State.PAUSED:
+            self._effects[node.name].paused()
+
+    def for_programs(self, status: StatusDocument) -> StatusDocument:
+        """With the limits of the drill, and with the endpoints of the proxy."""
+        status["target"] = {
+            "permission": msgspec.structs.asdict(self._cluster.permission),
+            "objection": self._objection(),
+            "members": {name: member.endpoint for name, member in self._members.items()},
+            "tls": status["tls"],
+        }
+        endpoints = {name: self._proxy.endpoint(name) for name in self._members}
+        return with_endpoints(status, endpoints, self._proxy.tls)
+
+    def _objection(self) -> str:
+        """Why the drill has to end now; "" = it may go on. After a fault without effect or a
+        refused request, it would not show what its plan says."""
+        refusal = self._proxy.rules.refusal
+        texts = (
+            self._danger(),
+            *(effect.missing for effect in self._effects.values()),
+            refusal and f"a request of your program was refused: {refusal}",
+        )
+        return next(filter(None, texts), "")
+
+    def _danger(self) -> str:
         """Another drill, an alarm, or a database that grows towards its quota."""
         if self._lock.rival:
             return f"another drill has taken the target over ({self._lock.rival})"
@@ -228,11 +297,16 @@ class TargetEngine(Engine):
         cut = isolated({name: member.id for name, member in self._members.items()}, links)
         cut_ids = {self._members[name].id for name in cut}
         self._uncut = any(cut_ids.isdisjoint(link) for link in links)
+        for name in self._members.keys() - cut:
+            self._effects[name].restored()
         self._networks.change(cut)
 
     async def settled(self) -> None:
         """Wait until the networks are cut and restored."""
+        cut = self._networks.cut
         await self._networks.settled()
+        for name in cut & self._networks.cut:
+            self._effects[name].cut(time.monotonic())
         if self._uncut:
             raise BadRequest(REFUSED["link"])
 
@@ -245,8 +319,12 @@ class TargetEngine(Engine):
         raise Conflict(FIXED)
 
     def service_endpoint(self, node: Node) -> str:
-        """The member itself."""
-        return node.endpoint
+        """The proxy."""
+        return self._proxy.endpoint(node.name)
+
+    def service_tls(self, members: TlsDocument | None) -> TlsDocument | None:
+        """Those of the proxy."""
+        return self._proxy.tls
 
     def on_forked(self, child: ForkedChild, node: Node, page_path: str) -> ForkedChild:
         """The child is the attendant. Note what is known about the member."""
@@ -261,7 +339,8 @@ class TargetEngine(Engine):
             return
         if self._members[node.name].process.shell != LOCAL:
             node.program = None  # the process ID is that of another machine
-        outsider = ObservedMember(self._members[node.name], attendant, self._access)
+        member, effect = self._members[node.name], self._effects[node.name]
+        outsider = ObservedMember(member, node, attendant, self._access, effect)
         self._observed[node.name] = outsider
         observed = Observed(
             pid=attendant.pid,
@@ -273,8 +352,11 @@ class TargetEngine(Engine):
             silence_s=SILENCE_S,
             outsider=outsider,
         )
+        observer = Observer(observed, attendant.tell, self._tls)
         task = asyncio.create_task(
-            _observe(Observer(observed, attendant.tell, self._tls), attendant)
+            _accompany(
+                attendant, outsider.ended, partial(self._proxy.serve, node.name), observer.run
+            )
         )
         self._observing.add(task)
         task.add_done_callback(self._observing.discard)
@@ -299,15 +381,22 @@ def environment() -> dict[str, str]:
     return {name: text for name, text in os.environ.items() if name != PASSWORD}
 
 
-async def _observe(observer: Observer, attendant: OutsideChild) -> None:
-    """Observe a member until its process has ended, or is left alone."""
-    asking = asyncio.create_task(observer.run())
+async def _accompany(
+    attendant: OutsideChild,
+    on_end: Callable[[], None],
+    *works: Callable[[], Coroutine[Any, Any, None]],
+) -> None:
+    """Run tasks until the process of a member has ended, or is left alone."""
+    tasks = [asyncio.create_task(work()) for work in works]
     try:
         await attendant.ended()
+        on_end()
     finally:
-        asking.cancel()
-        with suppress(asyncio.CancelledError):
-            await asking
+        for task in tasks:
+            task.cancel()
+        for task in tasks:
+            with suppress(asyncio.CancelledError):
+                await task
 
 
 def credentials_of(target: str) -> Credentials | None:

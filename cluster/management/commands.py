@@ -8,7 +8,8 @@ disconnects, the command stops waiting, but what it has started continues.
 from __future__ import annotations
 
 import time
-from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from random import Random
 from typing import Any
 
@@ -64,6 +65,8 @@ class Commands:
         self.services = services
         self.random = random
         self._handlers: dict[str, Handler] = {}
+        self._hit: list[str] = []
+        """The nodes of harmful commands that have not returned. They may still look healthy."""
 
     def register(self, **handlers: Handler) -> None:
         """Add handlers by the names of their commands, with `_` for a dot."""
@@ -173,14 +176,17 @@ class Commands:
         services = [each.name for each in processes if isinstance(each, Service)]
         check_node_options(params, services)
         waves = order(processes)
+        hit = [each.name for each in processes if harmful and isinstance(each, Node)]
         if harmful:
             command = next(name for name, each in METHODS.items() if each.params is type(params))
             for wave in waves:
                 self.check_hit(command, (each.name for each in wave if isinstance(each, Node)))
-        answer = await self._run(params, processes, act, waves, patience_s)
+        with self.hitting(hit):
+            answer = await self._run(params, processes, act, waves, patience_s)
         for process in processes if harmful else ():
             if isinstance(process, Node) and process.outside:
                 self._note_silence(process)
+                self.engine.on_hit(process)
                 if any("leader" in selector.split(",") for selector in params.nodes):
                     check_led(process)
         return answer
@@ -211,7 +217,17 @@ class Commands:
         """
         if hit := sorted(names):
             self.check_permitted(command, hit)
-            self.engine.check_hit(self.supervisor.nodes, hit)
+            self.engine.check_hit(self.supervisor.nodes, {*hit, *self._hit})
+
+    @contextmanager
+    def hitting(self, names: Sequence[str]) -> Iterator[None]:
+        """Count nodes as taken from clients in the checks of other commands."""
+        self._hit += names
+        try:
+            yield
+        finally:
+            for name in names:
+                self._hit.remove(name)
 
     async def on_each_node(self, params: OnNodes, act: Callable[[Node], Awaitable[bool]]) -> Result:
         """Run an action on one selected node after the other.

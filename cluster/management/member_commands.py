@@ -144,9 +144,10 @@ class MemberCommands:
             if node.state is not State.RUNNING:
                 raise Degraded(f"it is {node.state.value}", hint="conclave status")
             self._commands.check_hit("defrag", [node.name])
-            members = await asyncio.to_thread(self._load_members)
-            left_s = max(0.0, deadline - time.monotonic())
-            await asyncio.to_thread(members.defragment, node.direct_endpoint, left_s)
+            with self._commands.hitting([node.name]):
+                members = await asyncio.to_thread(self._load_members)
+                left_s = max(0.0, deadline - time.monotonic())
+                await asyncio.to_thread(members.defragment, node.direct_endpoint, left_s)
             self._supervisor.events.append("node.defragmented", node.name)
             return True
 

@@ -35,6 +35,8 @@ class ServiceCommands:
     async def _add(self, params: AddService) -> Result:
         if (permission := self._engine.permission) is not None:
             permission.check_service(params.settings.name)
+            if params.settings.fresh is not None:  # the supervisor itself writes this key
+                permission.check_keys(params.settings.fresh.key.encode())
         group = await self._services.add(params.settings, params.environment)
         replicas = [_facts(service) for service in group.replicas]
         if group.plural or not replicas:

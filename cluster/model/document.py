@@ -368,6 +368,10 @@ class TargetDocument(TypedDict):
     """The faults and writes that the user has agreed to."""
     objection: str
     """Why the drill has to end now, such as an alarm; "" = it may go on."""
+    members: dict[str, str]
+    """The members' own endpoints, by name. Those in the rest of the status lead to the proxy."""
+    tls: TlsDocument | None
+    """The certificate files for these endpoints."""
 
 
 class StatusDocument(TypedDict):

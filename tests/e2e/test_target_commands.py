@@ -74,6 +74,15 @@ def test_member_that_does_not_return_is_reported_with_its_repair(
     staging.await_service()
 
 
+def test_command_without_effect_aborts_the_drill(operator: Operator) -> None:
+    path = operator.drill({"pause": "b"}, {"sleep": "4m"})
+
+    ended = operator.run(path, operator.every_member("pause", "true"))
+
+    assert ended.code == Exit.ABORTED
+    assert ended.reasons.startswith("b still answers after its command 'pause'")
+
+
 def test_hanging_command_is_named_and_undone(operator: Operator, staging: Staging) -> None:
     target = operator.every_member("kill", "{service} kill; sleep 1000")
 

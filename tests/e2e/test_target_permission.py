@@ -13,7 +13,11 @@ import pytest
 
 from conclave.cluster.client.permission import LOCK_KEY, Permission
 from conclave.cluster.engine.target_access import DrillLock, TargetAccess
+from conclave.node.client.etcd_client import CallFailed
+from conclave.node.proto import rpc
 from conclave.tools.cli.framework.exit import Exit
+from tests.support.etcdctl import BINARY
+from tests.support.home import at_home
 from tests.support.staging import Staging, missing_rights, wait
 from tests.support.target_drill import (
     DEADLINE_S,
@@ -29,7 +33,9 @@ pytestmark = [
 ]
 
 DOORS = """
-import subprocess, sys
+import json, subprocess, sys
+from base64 import b64encode
+from http.client import HTTPConnection
 from conclave.cluster.model.errors import ClusterError
 
 kv, name, theirs = cluster.kv, cluster.client.name, "registry/pods/default/shop"
@@ -60,9 +66,30 @@ for door, act in doors.items():
         assert error.code in ("unsafe", "bad-request"), (door, error)
     else:
         raise AssertionError(f"{door} is open")
-for words in ("kv del --prefix registry/", "bench put --total 1"):
-    command = [sys.executable, "-m", "conclave.tools.cli", *words.split(), "-c", name]
-    assert "target" in subprocess.run(command, capture_output=True, text=True).stderr, words
+
+def conclave(words):
+    command = [sys.executable, "-m", "conclave.tools.cli", *words.split()]
+    return subprocess.run(command, capture_output=True, text=True, timeout=120).stderr
+
+for words, said in {
+    f"kv del --prefix registry/ -c {name}": "not the drill's own",
+    f"bench put --total 1 -c {name}": "not allowed on a target",
+    f"mirror {name} {name} --prefix registry/ --dest-prefix copy/": "not the drill's own",
+    f"drill run leader-pause -c {name}": "another drill runs",
+    "pause leader": "'default' is not running",
+}.items():
+    assert said in conclave(words), words
+
+page, _, token = cluster.client.call("dashboard", port=0)["url"].partition("/#token=")
+def post(path, document, key=""):
+    http = HTTPConnection(page.removeprefix("http://"))
+    http.request("POST", path, json.dumps(document), {"authorization": f"Bearer {key}"})
+    return json.load(http.getresponse())
+
+key, pair = post("/session", {"token": token})["key"], {"key": b64encode(theirs.encode()).decode()}
+assert post("/v3/kv/range", pair, key)["count"] == "1"
+for path in ("/v3/kv/put", "/v3/kv/deleterange"):
+    assert "changes no key of a target" in str(post(path, pair, key)), path
 
 kv.put("drill/.conclave/own/kept", "1", lease=kv.grant(3_600))
 kv.revoke(kv.grant(60))
@@ -98,18 +125,48 @@ def test_refusal_aborts_a_python_drill(operator: Operator) -> None:
     assert ended.reasons.startswith("deleting all keys is not allowed on a target")
 
 
+def test_programs_get_through_no_door(operator: Operator) -> None:
+    """The drill is aborted, although its command hides the refusals."""
+    words = "del --prefix ''", "put registry/new 1", "compact 2", "defrag --cluster"
+    command = "; ".join(f"{BINARY} {each} && exit 1" for each in words)
+    service = {"run": f"{BINARY} put /shop/a 1 && {BINARY} del /shop/a && touch ran; sleep 600"}
+    service |= {"directory": str(operator.home.directory), "ready": {"command": "test -e ran"}}
+    service["ready"] |= {"timeout": "2m"}
+    path = operator.drill({"exec": f"{command}; true"}, services={"shop": service})
+
+    ended = operator.run(path, None, "--allow-writes=/shop/")
+
+    assert ended.code == Exit.ABORTED
+    assert ended.reasons.startswith("a request of your program was refused: the range of keys")
+
+
+def test_flag_allows_a_compaction(staging: Staging, tmp_path: Path) -> None:
+    with staging.client() as client, at_home(tmp_path) as home:
+        old = client.put(rpc.PutRequest(key=THEIRS[0], value=b"old")).header.revision
+        operator, before = Operator(home, staging), keys_of(staging)
+
+        ended = operator.run(operator.drill("compact"), None, "--allow-compaction")
+
+    assert (ended.code, keys_of(staging)) == (Exit.DONE, before), ended.reasons
+    with pytest.raises(CallFailed, match="has been compacted"):
+        keys_of(staging, old)
+
+
 def test_plan_shows_all_that_may_happen(operator: Operator) -> None:
     always = [{"defrag": "b"}, "compact", {"exec": "./tidy-up"}]
 
     refused = operator.ask(operator.script("pass", always=always))
-    asked = operator.ask(operator.script("pass", always=always), None, "--allow-compaction")
+    flags = "--allow-compaction", "--allow-writes=/shop/"
+    asked = operator.ask(operator.script("pass", always=always), None, *flags)
 
     assert (refused.returncode, "always[1] compact" in refused.stderr) == (Exit.USAGE, True)
     assert (asked.returncode, "--yes is required" in asked.stderr) == (Exit.USAGE, True)
     for text in (
         "may use all faults that the target file allows: kill (a, b, c)",
         "defrag b (b)",
-        "runs your program, which can write any key: ./tidy-up",
+        "runs your program: ./tidy-up",
+        "they may also change and delete all keys below '/shop/'",
+        "a program that connects to a member's own address can write any key",
         "the history of all keys may be compacted",
         "keys of others below drill/ stay untouched: drill/rig-7/depth",
         "of history each second",
@@ -121,11 +178,16 @@ def test_plan_shows_all_that_may_happen(operator: Operator) -> None:
 def test_quorum_stays_without_a_flag(operator: Operator, staging: Staging) -> None:
     leader = staging.leader()
     one, other = (name for name in staging.names if name != leader)
+    at_once = {"parallel": [{"pause": one}, {"pause": other}]}
 
-    ended = operator.run(operator.drill({"pause": one}, {"kill": other}))
+    endings = [
+        operator.run(operator.drill(*steps))
+        for steps in ([{"pause": one}, {"kill": other}], [at_once])
+    ]
     refused = operator.run(operator.drill({"kill": "majority"}))
 
-    assert (ended.code, "1 of 3 members would be left" in ended.reasons) == (Exit.ABORTED, True)
+    for ended in endings:
+        assert (ended.code, "1 of 3 members would be left" in ended.reasons) == (Exit.ABORTED, True)
     assert (refused.code, "lose its quorum" in refused.reasons) == (Exit.USAGE, True)
 
 

@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 import msgspec
 
 from conclave.cluster.client.client import ClusterClient
-from conclave.cluster.client.permission import KEYS, Permission
+from conclave.cluster.client.permission import KEYS, OWN_KEYS, Permission
 from conclave.cluster.model.errors import ClusterError
 from conclave.tools.cli.deletion import confirm
 from conclave.tools.cli.framework.exit import Exit, Failure
@@ -31,6 +31,7 @@ from conclave.tools.drill.target.ability import (
     faults_of,
     permission_for,
     refuse_impossible,
+    runs_programs,
 )
 from conclave.tools.drill.target.commands import abilities_of
 from conclave.tools.drill.target.control import controlled
@@ -75,7 +76,7 @@ def open_outside(session: Session, drills: Sequence[Drill], options: Mapping[str
     trials = try_commands(target)
     abilities = tried_abilities(trials, path, drills, flags)
     limited = [for_target(drill, target) for drill in drills]
-    permission = permission_for(limited, abilities, **flags)
+    permission = permission_for(limited, abilities, **flags, prefixes=options["prefixes"])
     for line in plan_lines(target, members, limited, abilities, permission):
         session.note(line)
     names = ", ".join(dict.fromkeys(drill.name for drill in drills))
@@ -181,10 +182,8 @@ def plan_lines(
             allowed = "all faults that the target file allows: " if drill.faults is None else ""
             faults = f"Python code, which may use {allowed}{faults}"
         yield f"{printable(drill.name)}: {printable(faults)}"
-        if isinstance(drill, Script):
-            yield "  if it uses an etcd client of its own, that can write any key"
         for program in programs_of(msgspec.structs.replace(drill, abort=Abort())):
-            yield f"  runs your program, which can write any key: {printable(program)}"
+            yield f"  runs your program: {printable(program)}"
         limit_ms, commands = drill.abort.unavailable_ms, drill.abort.command
         limits = (
             [] if limit_ms is None else [f"clients cannot write for {format_duration(limit_ms)}"]
@@ -196,7 +195,17 @@ def plan_lines(
     if permission.compaction:
         yield "the history of all keys may be compacted, also that of other clients"
     yield f"conclave writes only keys below {KEYS.decode()}, and deletes them at the end"
+    if any(map(runs_programs, drills)):
+        yield from program_lines(permission)
     yield history_text(members, drills)
+
+
+def program_lines(permission: Permission) -> Iterator[str]:
+    """Yield what the user's programs may write."""
+    yield f"your programs get endpoints that refuse writes outside of {OWN_KEYS.decode()}"
+    for prefix in permission.prefixes:
+        yield f"  they may also change and delete all keys below {prefix!r}, and that is not undone"
+    yield "  a program that connects to a member's own address can write any key"
 
 
 def member_rows(target: Target, members: Sequence[LiveMember]) -> list[list[str]]:

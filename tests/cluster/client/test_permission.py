@@ -7,10 +7,10 @@ from google.protobuf.message import Message
 
 from conclave.cluster.client.permission import LOCK_KEY, OWN_KEYS, Permission
 from conclave.cluster.model.errors import Unsafe
-from conclave.node.proto import rpc
+from conclave.node.proto import election, lock, rpc
 
 OWN, END = OWN_KEYS + b"k", OWN_KEYS[:-1] + b"0"
-PERMISSION = Permission(faults={"kill": ("a",)}, lease_mark=7)
+PERMISSION = Permission(faults={"kill": ("a",)}, lease_mark=7, prefixes=("/shop/", "drill/.c"))
 
 
 def nested(key: bytes) -> rpc.TxnRequest:
@@ -23,7 +23,10 @@ def nested(key: bytes) -> rpc.TxnRequest:
     [
         ("KV/Put", rpc.PutRequest(key=OWN)),
         ("KV/DeleteRange", rpc.DeleteRangeRequest(key=OWN_KEYS, range_end=END)),
+        ("KV/DeleteRange", rpc.DeleteRangeRequest(key=b"/shop/", range_end=b"/shop0")),
         ("KV/Txn", nested(OWN)),
+        ("Lock/Lock", lock.LockRequest(name=b"/shop")),
+        ("Election/Resign", election.ResignRequest(leader=election.LeaderKey(key=OWN))),
         ("Lease/LeaseRevoke", rpc.LeaseRevokeRequest(ID=7 << 32 | 1)),
     ],
 )
@@ -40,7 +43,14 @@ def test_own_write_is_permitted(method: str, asked: Message) -> None:
         ("KV/DeleteRange", rpc.DeleteRangeRequest(key=OWN, range_end=b"\0")),
         ("KV/DeleteRange", rpc.DeleteRangeRequest(key=OWN, range_end=END + b"\0")),
         ("KV/DeleteRange", rpc.DeleteRangeRequest(key=b"a", range_end=END)),
+        ("KV/DeleteRange", rpc.DeleteRangeRequest(key=b"/shop/", range_end=b"/shop1")),
+        ("KV/DeleteRange", rpc.DeleteRangeRequest(key=b"drill/.c", range_end=b"drill/.d")),
         ("KV/Txn", nested(b"theirs")),
+        ("Lock/Lock", lock.LockRequest(name=b"theirs")),
+        ("Lock/Unlock", lock.UnlockRequest(key=LOCK_KEY)),
+        ("Election/Campaign", election.CampaignRequest(name=b"theirs")),
+        ("Election/Proclaim", election.ProclaimRequest(leader=election.LeaderKey(key=b"theirs"))),
+        ("Lease/LeaseGrant", rpc.LeaseGrantRequest(ID=5)),
         ("KV/Compact", rpc.CompactionRequest(revision=2)),
         ("Lease/LeaseRevoke", rpc.LeaseRevokeRequest(ID=8 << 32)),
         ("Maintenance/Alarm", rpc.AlarmRequest()),

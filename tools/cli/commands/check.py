@@ -35,6 +35,7 @@ def check_command(session: Session, /, **options: Any) -> None:
     """
     from tempfile import TemporaryDirectory
 
+    from conclave.cluster.client.permission import check_owned
     from conclave.tools.drill.errors import NoLoad
     from conclave.tools.drill.plan.drill import Drill
     from conclave.tools.drill.run.batch import with_seed
@@ -44,6 +45,7 @@ def check_command(session: Session, /, **options: Any) -> None:
     hint = status_command(options)
     client = None if options["endpoints"] else connect(session)
     endpoints, tls, status = destination(session, options)
+    check_owned(status, "a second load")
     token = load_token(session, options)
     drill = with_seed(Drill(name="check", title="A load, and no faults", steps=()))
     try:

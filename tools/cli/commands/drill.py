@@ -252,6 +252,13 @@ def refuse_endpoint_options() -> None:
 @click.option(
     "--allow-compaction", is_flag=True, help="With --target: steps may compact the history."
 )
+@click.option(
+    "--allow-writes",
+    "prefixes",
+    multiple=True,
+    metavar="PREFIX",
+    help="With --target: your programs may write these keys; repeatable.",
+)
 @click.option("--yes", is_flag=True, help="With --target: do not ask.")
 @client_tls_options
 @user_options
@@ -266,6 +273,8 @@ def run_command(session: Session, /, name: str, repeat: int, found: bool, **opti
     """
     if options["target"] and (options["endpoints"] or options["own"]):
         raise click.UsageError("--target excludes --endpoints and --own")
+    if not all(prefix and prefix.isprintable() for prefix in options["prefixes"]):
+        raise click.UsageError("--allow-writes needs the beginning of some keys, such as /shop/")
     if not options["endpoints"]:
         refuse_endpoint_options()
     elif options["services"]:

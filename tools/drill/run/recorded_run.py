@@ -21,6 +21,7 @@ from typing import NamedTuple, Self
 from msgspec.structs import replace
 
 from conclave.cluster.client.client import ClusterClient
+from conclave.cluster.client.permission import without_proxy
 from conclave.cluster.host.event import rfc3339
 from conclave.cluster.model.document import Event, StatusDocument, endpoints_of
 from conclave.cluster.model.errors import ClusterError
@@ -142,7 +143,7 @@ class RecordedRun:
     @classmethod
     def on_cluster(cls, drill: Drill, client: ClusterClient, directory: Path) -> Self:
         """Prepare a run on all members of a cluster that a supervisor watches."""
-        status = client.status()
+        status = without_proxy(client.status())
         access = Access(endpoints_of(status), files_of(status), client.token(), client.login())
         return cls(drill, directory, access, status, client)
 

@@ -136,7 +136,7 @@ def _run_steps(
         await_steady(drill.steady, client, probe, drill.services)
     except NotSteady as error:
         status = client.status()
-        result.void = error.message
+        result.void, result.aborted = error.message, objection_of(status)
         of_service = error.message.partition(": ")[2].startswith("service ")
         result.slow = all_running(status) and not (
             of_service or service_trouble(drill.services, status)
@@ -197,6 +197,7 @@ def _run_steps(
             guardian.dismiss()
     result.done_steps = [*performer.done_steps, *last.done_steps]
     result.aborted = result.aborted or watchdog.reason
+    _note_objection(client, result)
     result.failed, result.compactions = performer.failed_step, performer.compactions
     result.aborted = result.aborted or "; ".join(last.failures) or _not_recovered(client)
     if result.interruption is None and drill.services:
@@ -213,6 +214,14 @@ def _heed_target(client: ClusterClient, probe: Probe, probe_lock: Lock) -> str:
                 probe.halt()
             return text
     return ""
+
+
+def _note_objection(client: ClusterClient, result: RunResult) -> None:
+    """Abort a run for an objection that the watchdog has not seen yet. A command that has failed
+    after it shows no broken promise."""
+    with suppress(ClusterError):  # the caller reports that the cluster has ended
+        if (text := objection_of(client.status())) and result.interruption is None:
+            result.aborted, result.exec_failed = text, ""
 
 
 def objection_of(status: StatusDocument) -> str:
@@ -236,6 +245,8 @@ def await_steady(
     began_ms = client.ping()["uptime_ms"]
     while True:
         status = client.status()
+        if objection := objection_of(status):
+            raise NotSteady(f"no step was executed: {objection}")
         if ended := ended_service(services, status):
             raise NotSteady(ended, hint="conclave service ls")
         trouble = unsteady_reason(steady, status, probe.live()) or unsteady_service(

@@ -12,12 +12,13 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Final
 
 from conclave.cluster.client.permission import COMPACTION_HINT, Permission
-from conclave.cluster.model.errors import ClusterError
+from conclave.cluster.model.errors import ClusterError, Unsafe
 from conclave.cluster.model.selector import Candidate, resolve_all
 from conclave.cluster.model.state import State
 from conclave.tools.drill.errors import BadDrill
 from conclave.tools.drill.plan.drill import ClusterPlan, Drill
 from conclave.tools.drill.plan.file import describe_step
+from conclave.tools.drill.plan.program import programs_of
 from conclave.tools.drill.plan.step import (
     Add,
     Command,
@@ -229,22 +230,47 @@ def faults_of(drill: Drill, members: Abilities) -> Iterator[str]:
 
 
 def permission_for(
-    drills: Sequence[Drill], members: Abilities, *, quorum_loss: bool, compaction: bool
+    drills: Sequence[Drill],
+    members: Abilities,
+    *,
+    quorum_loss: bool,
+    compaction: bool,
+    prefixes: Sequence[str] = (),
 ) -> Permission:
-    """Return what drills need, and no more. The flags are those of `refuse_impossible`."""
+    """Return what drills need, and no more. The flags are those of `refuse_impossible`.
+
+    Args:
+        prefixes: where the user's programs may write.
+
+    Raises:
+        BadDrill: the key of a service's `fresh` may not be written.
+    """
     faults: dict[str, tuple[str, ...]] = {}
     for command, _, hit in (fault for drill in drills for fault in _faults(drill, members)):
         faults[command] = tuple(dict.fromkeys((*faults.get(command, ()), *hit)))
     compacts = any(
-        isinstance(drill, Script) or any(isinstance(step, Compact) for _, step in _steps_of(drill))
+        runs_programs(drill) or any(isinstance(step, Compact) for _, step in _steps_of(drill))
         for drill in drills
     )
-    return Permission(
+    permission = Permission(
         faults=faults,
         services=tuple({name: None for drill in drills for name in drill.services}),
+        prefixes=tuple(dict.fromkeys(prefixes)),
         quorum_loss=quorum_loss,
         compaction=compaction and compacts,
     )
+    for name, service in (each for drill in drills for each in drill.services.items()):
+        try:
+            if service.fresh is not None:
+                permission.check_keys(service.fresh.key.encode())
+        except Unsafe as error:
+            raise BadDrill(f"services.{name}.fresh: {error.message}", hint=error.hint) from error
+    return permission
+
+
+def runs_programs(drill: Drill) -> bool:
+    """Return whether code of the user gets the endpoints of the cluster."""
+    return isinstance(drill, Script) or bool(programs_of(drill))
 
 
 def objection_to(drill: Drill, members: Abilities) -> str:

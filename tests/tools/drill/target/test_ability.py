@@ -91,3 +91,13 @@ def test_python_drill_gets_the_faults_that_it_declares_or_all() -> None:
     assert [*faults()] == ["kill", "stop", "restart", "pause", "partition", "transfer", "defrag"]
     with pytest.raises(BadDrill, match="'kil' is no fault"):
         faults(faults=["kil"])
+
+
+def test_key_of_fresh_needs_a_prefix() -> None:
+    service = "{run: ./shop, fresh: {key: /shop/price, command: ./price}}"
+    drill = read_drill(f"steps: [heal]\nservices: {{shop: {service}}}", "d.yaml", {})
+    flags = {"quorum_loss": False, "compaction": False}
+
+    assert permission_for([drill], ALL, **flags, prefixes=["/shop/"]).prefixes == ("/shop/",)
+    with pytest.raises(BadDrill, match=r"services\.shop\.fresh: the key '/shop/price'"):
+        permission_for([drill], ALL, **flags)

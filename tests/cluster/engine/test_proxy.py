@@ -1,0 +1,221 @@
+"""The proxy of a target passes on what the permission allows, and nothing else."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import socket
+import time
+from base64 import b64encode
+from collections.abc import Iterator
+from contextlib import closing, contextmanager, suppress
+from http.client import HTTPConnection
+from pathlib import Path
+from threading import Thread
+from typing import Any
+
+import pytest
+
+from conclave.cluster.client.permission import OWN_KEYS, Permission
+from conclave.cluster.engine.proxy.server import Proxy, Route
+from conclave.cluster.settings.tls import ClusterTls, prepare
+from conclave.node.client.connection import Address
+from conclave.node.client.etcd_client import CallFailed, ClientError, EtcdClient
+from conclave.node.proto import rpc
+from conclave.transport.grpc import GrpcClient, Status
+from conclave.transport.tls import ClientFiles
+from tests.support.api_member import ApiMember, ServedMember
+
+OWN = OWN_KEYS + b"k"
+PERMISSION = Permission(prefixes=("/shop/",))
+EVERYTHING = rpc.RangeRequest(key=b"\0", range_end=b"\0")
+HOST, MEMBER_ID = "127.0.0.1", 0xA1
+DEADLINE_S = 60.0
+
+
+@contextmanager
+def proxy_of(
+    endpoint: str, directory: Path, files: ClientFiles | None = None, objection: str = ""
+) -> Iterator[Proxy]:
+    """Serve the proxy of one member `a` on a thread."""
+    with socket.socket() as reserved:
+        reserved.bind((HOST, 0))
+        reserved.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)
+        route = Route(reserved.getsockname()[1], MEMBER_ID, endpoint)
+        proxy = Proxy(HOST, {"a": route}, files, directory, PERMISSION, lambda: objection)
+        loop = asyncio.new_event_loop()
+        serving = loop.create_task(proxy.serve("a"))
+        thread = Thread(target=loop.run_until_complete, args=[asyncio.wait([serving])])
+        thread.start()
+        try:
+            while thread.is_alive() and not listens(route.port):
+                time.sleep(0.01)
+            yield proxy
+        finally:
+            loop.call_soon_threadsafe(serving.cancel)
+            thread.join()
+            loop.run_until_complete(asyncio.sleep(0.05))  # the connections end
+            loop.close()
+
+
+def listens(port: int) -> bool:
+    with suppress(ConnectionRefusedError), socket.create_connection((HOST, port)):
+        return True
+    return False
+
+
+@pytest.fixture
+def direct() -> Iterator[tuple[str, EtcdClient]]:
+    with (
+        ServedMember(ApiMember()) as served,
+        EtcdClient([served.address], timeout_s=DEADLINE_S) as client,
+    ):
+        client.put(rpc.PutRequest(key=b"theirs", value=b"1"))
+        yield served.address, client
+
+
+@pytest.fixture
+def proxy(direct: tuple[str, EtcdClient], tmp_path: Path) -> Iterator[Proxy]:
+    with proxy_of(direct[0], tmp_path) as made:
+        yield made
+
+
+@pytest.fixture
+def client(proxy: Proxy) -> Iterator[EtcdClient]:
+    with EtcdClient([proxy.endpoint("a")], timeout_s=DEADLINE_S) as made:
+        yield made
+
+
+def ask(proxy: Proxy, path: str, document: Any = None) -> tuple[int, Any]:
+    with closing(HTTPConnection(proxy.endpoint("a"), timeout=DEADLINE_S)) as http:
+        body = None if document is None else json.dumps(document)
+        http.request("GET" if body is None else "POST", path, body)
+        answer = http.getresponse()
+        return answer.status, json.load(answer)
+
+
+def test_reads_and_permitted_writes_pass(proxy: Proxy, client: EtcdClient) -> None:
+    lease = client.lease_grant(60)
+    client.put(rpc.PutRequest(key=OWN, lease=lease))
+    client.put(rpc.PutRequest(key=b"/shop/cart"))
+
+    keys = [pair.key for pair in client.range(EVERYTHING).kvs]
+
+    assert keys == [b"/shop/cart", OWN, b"theirs"]
+    assert (PERMISSION.owns(lease), client.lease_keep_alive(lease)) == (True, 60)
+    assert (client.alarms(), proxy.rules.refusal) == ([], "")
+
+
+def test_other_requests_do_not_reach_the_member(
+    direct: tuple[str, EtcdClient], proxy: Proxy, client: EtcdClient
+) -> None:
+    lease = direct[1].lease_grant(60)
+    before = direct[1].range(EVERYTHING)
+
+    for request in (
+        lambda: client.put(rpc.PutRequest(key=b"theirs")),
+        lambda: client.delete_range(rpc.DeleteRangeRequest(key=b"\0", range_end=b"\0")),
+        lambda: client.compact(2),
+        lambda: client.lease_revoke(lease),
+        lambda: client.lease_keep_alive(lease),
+        lambda: client.member_add(["http://127.0.0.1:1"]),
+        lambda: client.change_auth("UserAdd", rpc.AuthUserAddRequest(name="u")),
+        client.defragment,
+    ):
+        with pytest.raises(CallFailed, match="conclave: ") as refused:
+            request()
+        assert refused.value.status == Status.PERMISSION_DENIED
+
+    assert client.range(EVERYTHING).kvs == before.kvs
+    assert (client.leases(), len(client.members())) == ([lease], 1)
+    assert proxy.rules.refusal.startswith("the key 'theirs' is not the drill's own")
+
+
+def test_answer_larger_than_all_buffers_arrives(
+    direct: tuple[str, EtcdClient], client: EtcdClient
+) -> None:
+    for number in range(24):
+        direct[1].put(rpc.PutRequest(key=b"large/%d" % number, value=bytes(1 << 20)))
+
+    assert [len(client.range(EVERYTHING).kvs) for _ in range(2)] == [25, 25]
+
+
+def test_watch_gets_later_writes(direct: tuple[str, EtcdClient], client: EtcdClient) -> None:
+    with closing(client.watch(rpc.WatchCreateRequest(key=b"theirs", start_revision=2))) as watch:
+        values = (event.kv.value for answer in watch for event in answer.events)
+        first = next(values)
+
+        direct[1].put(rpc.PutRequest(key=b"theirs", value=b"2"))
+
+        assert (first, next(values)) == (b"1", b"2")
+
+
+def test_list_of_members_names_the_proxy(proxy: Proxy, client: EtcdClient) -> None:
+    (member,) = client.members()
+    (in_json,) = ask(proxy, "/v3/cluster/member/list", {})[1]["members"]
+
+    assert member.clientURLs == in_json["clientURLs"] == [f"http://{proxy.endpoint('a')}"]
+
+
+def test_json_gateway_has_the_same_rules(proxy: Proxy, client: EtcdClient) -> None:
+    own, theirs = ({"key": b64encode(key).decode()} for key in (OWN, b"theirs"))
+    create = {
+        "compare": [own | {"target": "CREATE", "create_revision": 0}],
+        "success": [{"requestPut": own}],
+    }
+
+    assert ask(proxy, "/health")[1]["health"] == "true"
+    assert ask(proxy, "/v3/kv/txn", create)[1]["succeeded"]
+    assert PERMISSION.owns(int(ask(proxy, "/v3/lease/grant", {"TTL": 60})[1]["ID"]))
+    assert ask(proxy, "/v3/kv/deleterange", theirs)[0] == 403
+    assert ask(proxy, "/v3beta/kv/txn", {"failure": [{"request_put": theirs}]})[0] == 403
+    assert ask(proxy, "/v3/auth/enable", {})[0] == 403
+    assert ask(proxy, "/v3/kv/put", {"key": 1})[0] == 400
+    assert ask(proxy, "/v2/keys/theirs", {})[0] == 404
+    assert [pair.key for pair in client.range(EVERYTHING).kvs] == [OWN, b"theirs"]
+
+
+def test_objection_stops_puts_and_no_deletion(
+    direct: tuple[str, EtcdClient], tmp_path: Path
+) -> None:
+    with (
+        proxy_of(direct[0], tmp_path, objection="no room") as proxy,
+        EtcdClient([proxy.endpoint("a")], timeout_s=DEADLINE_S) as client,
+    ):
+        client.delete_range(rpc.DeleteRangeRequest(key=OWN))
+        with pytest.raises(CallFailed, match="no room"):
+            client.put(rpc.PutRequest(key=OWN))
+
+
+def test_frozen_member_is_as_silent_behind_the_proxy(tmp_path: Path) -> None:
+    with (
+        socket.create_server((HOST, 0)) as frozen,
+        proxy_of(f"{HOST}:{frozen.getsockname()[1]}", tmp_path) as proxy,
+        Address.parse(proxy.endpoint("a")).connect(DEADLINE_S) as program,
+    ):
+        program.sendall(GrpcClient("a").data_to_send())
+        frozen.settimeout(DEADLINE_S)
+        with frozen.accept()[0] as member:
+            assert member.recv(4) == b"PRI "
+
+        assert program.recv(1) == b""
+
+
+def test_proxy_lends_its_certificate_only_to_clients_with_its_own(tmp_path: Path) -> None:
+    target = prepare(ClusterTls(own=True, client_cert_auth=True), tmp_path, "target", HOST)
+    assert target
+    (tmp_path / "proxy").mkdir()
+    with (
+        ServedMember(ApiMember(), tls=target.server) as served,
+        proxy_of(f"https://{served.address}", tmp_path / "proxy", target.client) as proxy,
+    ):
+        assert proxy.tls
+        own = ClientFiles(**{name: proxy.tls[name] for name in ("cacert", "cert", "key")})
+
+        def count(files: ClientFiles, timeout_s: float) -> int:
+            with EtcdClient([proxy.endpoint("a")], tls=files, timeout_s=timeout_s) as client:
+                return client.range(EVERYTHING).count
+
+        assert count(own, DEADLINE_S) == 0
+        with pytest.raises(ClientError):
+            count(ClientFiles(cacert=own.cacert), 1.0)
