@@ -161,7 +161,7 @@ class TargetEngine(Engine):
         self,
         config: ClusterConfig,
         paths: ClusterPaths,
-        ports: Reservation,
+        _: Reservation,
         tls: ClientFiles | None,
     ) -> None:
         """Read the members from the configuration, and take the right to drill.
@@ -183,11 +183,8 @@ class TargetEngine(Engine):
         self._uncut = False
         """Whether a fault cuts a link that no command of the target cuts."""
         self.permission = self._cluster.permission
-        routes = {
-            member.name: Route(port, member.id, member.endpoint)
-            for member, port in zip(self._cluster.members, ports.ports, strict=False)
-        }
-        self._proxy = Proxy(ports.host, routes, tls, paths.data, self.permission, self._danger)
+        routes = {name: Route(each.id, each.endpoint) for name, each in self._members.items()}
+        self._proxy = Proxy(routes, tls, paths.data, self.permission, self._danger)
         voters = [member.endpoint for member in self._cluster.members if not member.learner]
         self._access = TargetAccess(voters, self._cluster.tls, self.login())
         self.token()
@@ -373,6 +370,7 @@ class TargetEngine(Engine):
 
     def close(self) -> None:
         """Give up the right to drill. All faults are undone by now."""
+        self._proxy.close()
         self._lock.release()
 
 

@@ -1,5 +1,8 @@
 """The ports of the proxy: one for each member, on loopback.
 
+The kernel chooses them. At etcd's usual port, any client of this machine would reach the target by
+accident.
+
 For a target with TLS, the proxy has certificates of its own, and demands one from each client.
 Programs get these instead of the target's, and other users of this machine cannot borrow the
 operator's certificate. Tokens and passwords are the program's own, and pass unchanged.
@@ -8,11 +11,11 @@ operator's certificate. Tokens and passwords are the program's own, and pass unc
 from __future__ import annotations
 
 import asyncio
+import socket
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from pathlib import Path
-from socket import SOMAXCONN
-from typing import NamedTuple, cast
+from typing import Final, NamedTuple, cast
 
 from conclave.cluster.client.permission import Permission
 from conclave.cluster.engine.proxy.grpc import GrpcProxy
@@ -22,14 +25,16 @@ from conclave.cluster.engine.proxy.upstream import Upstream
 from conclave.cluster.settings.tls import ClusterTls, prepare
 from conclave.transport.http1 import Http1Protocol, Limits
 from conclave.transport.sniff import protocol_of
+from conclave.transport.tcp_socket import tcp_socket
 from conclave.transport.tls import ClientFiles
 from conclave.transport.tls.context import server_context
 
+HOST: Final = "127.0.0.1"
+
 
 class Route(NamedTuple):
-    """A port of the proxy, and the member to which it leads."""
+    """The member to which a port of the proxy leads."""
 
-    port: int
     member: int
     endpoint: str
 
@@ -38,7 +43,7 @@ class Proxy:
     """The proxy of one target.
 
     Args:
-        routes: by the names of the members. Their ports are reserved at `host`.
+        routes: by the names of the members.
         files: the certificates for the members; None = no TLS.
         directory: gets the proxy's own certificates.
         objection: as for `Rules`.
@@ -46,29 +51,30 @@ class Proxy:
 
     def __init__(
         self,
-        host: str,
         routes: Mapping[str, Route],
         files: ClientFiles | None,
         directory: Path,
         permission: Permission,
         objection: Callable[[], str],
     ) -> None:
-        self._host = host
         self._routes = routes
+        self._reserved = {name: _reserve() for name in routes}
+        self._ports: dict[str, int] = {
+            name: held.getsockname()[1] for name, held in self._reserved.items()
+        }
         self._upstreams = {name: Upstream(each.endpoint, files) for name, each in routes.items()}
         own = ClusterTls() if files is None else ClusterTls(own=True, client_cert_auth=True)
-        credentials = prepare(own, directory, "proxy", host)
+        credentials = prepare(own, directory, "proxy", HOST)
         self.tls = credentials.document() if credentials else None
         """The certificate files for programs; None = no TLS."""
         self._context = server_context(credentials.server) if credentials else None
-        urls = {each.member: self._url(each) for each in routes.values()}
+        urls = {each.member: self._url(name) for name, each in routes.items()}
         self.rules = Rules(permission, urls, objection)
 
     def endpoint(self, name: str) -> str:
         """Where programs connect to a member. It has a scheme if the target file writes one."""
-        route = self._routes[name]
-        has_scheme = self._context is not None or "://" in route.endpoint
-        return self._url(route) if has_scheme else f"{self._host}:{route.port}"
+        has_scheme = self._context is not None or "://" in self._routes[name].endpoint
+        return self._url(name) if has_scheme else f"{HOST}:{self._ports[name]}"
 
     async def serve(self, name: str) -> None:
         """Accept connections for one life of a member, until cancelled. Between two lives they are
@@ -82,19 +88,32 @@ class Proxy:
         loop = asyncio.get_running_loop()
         server = await loop.create_server(
             partial(_Undecided, protocols),
-            self._host,
-            self._routes[name].port,
+            HOST,
+            self._ports[name],
             ssl=self._context,
             reuse_port=True,
-            backlog=SOMAXCONN,
+            backlog=socket.SOMAXCONN,
         )
         try:
             await loop.create_future()
         finally:
             server.close()
 
-    def _url(self, route: Route) -> str:
-        return f"{'http' if self._context is None else 'https'}://{self._host}:{route.port}"
+    def close(self) -> None:
+        """Release the ports."""
+        for held in self._reserved.values():
+            held.close()
+
+    def _url(self, name: str) -> str:
+        return f"{'http' if self._context is None else 'https'}://{HOST}:{self._ports[name]}"
+
+
+def _reserve() -> socket.socket:
+    """Hold a free port, as `cluster.resources.ports` does: bound first, then shared."""
+    held = tcp_socket(HOST)
+    held.bind((HOST, 0))
+    held.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)
+    return held
 
 
 class _Undecided(asyncio.Protocol):

@@ -38,17 +38,14 @@ def proxy_of(
     endpoint: str, directory: Path, files: ClientFiles | None = None, objection: str = ""
 ) -> Iterator[Proxy]:
     """Serve the proxy of one member `a` on a thread."""
-    with socket.socket() as reserved:
-        reserved.bind((HOST, 0))
-        reserved.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)
-        route = Route(reserved.getsockname()[1], MEMBER_ID, endpoint)
-        proxy = Proxy(HOST, {"a": route}, files, directory, PERMISSION, lambda: objection)
+    routes = {"a": Route(MEMBER_ID, endpoint)}
+    with closing(Proxy(routes, files, directory, PERMISSION, lambda: objection)) as proxy:
         loop = asyncio.new_event_loop()
         serving = loop.create_task(proxy.serve("a"))
         thread = Thread(target=loop.run_until_complete, args=[asyncio.wait([serving])])
         thread.start()
         try:
-            while thread.is_alive() and not listens(route.port):
+            while thread.is_alive() and not listens(Address.parse(proxy.endpoint("a")).port):
                 time.sleep(0.01)
             yield proxy
         finally:

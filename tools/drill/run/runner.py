@@ -245,8 +245,8 @@ def await_steady(
     began_ms = client.ping()["uptime_ms"]
     while True:
         status = client.status()
-        if objection := objection_of(status):
-            raise NotSteady(f"no step was executed: {objection}")
+        if objection_of(status):  # the caller reports it
+            raise NotSteady("no step was executed")
         if ended := ended_service(services, status):
             raise NotSteady(ended, hint="conclave service ls")
         trouble = unsteady_reason(steady, status, probe.live()) or unsteady_service(
