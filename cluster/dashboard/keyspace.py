@@ -12,8 +12,6 @@ import ssl
 from collections.abc import Callable
 from typing import Final
 
-import h11
-
 from conclave.cluster.management.http import JSON_TYPE, send_error
 from conclave.cluster.model.errors import BadRequest, ClusterError, Degraded, Unsafe
 from conclave.node.client.connection import Address
@@ -74,7 +72,7 @@ class Keyspace:
             begun = True
             response.start(status, [JSON_TYPE])
             await _copy(client, response)
-        except (OSError, h11.RemoteProtocolError) as error:
+        except OSError as error:
             if begun:
                 response.end()  # the member has disconnected; incomplete JSON shows that
             else:

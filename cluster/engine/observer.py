@@ -25,12 +25,14 @@ import msgspec
 from conclave.cluster.engine import figures
 from conclave.node.client.async_connection import AsyncConnection, Endpoint
 from conclave.node.client.connection import Address, tls_context
+from conclave.node.client.http import http_context
 from conclave.node.metrics.status_page import NodeStatus as Page
 from conclave.node.metrics.status_page import StatusPage
 from conclave.node.proto import rpc
 from conclave.node.raft.ready import Role
 from conclave.transport.errors import ConnectionLost
 from conclave.transport.grpc import Status
+from conclave.transport.http1_client import Answer, fetch
 from conclave.transport.tls import ClientFiles
 
 LOOK_S: Final = 0.05
@@ -83,8 +85,7 @@ class Tls:
 
     def __init__(self, files: ClientFiles) -> None:
         self.grpc = tls_context(files)
-        self.http = tls_context(files)
-        self.http.set_alpn_protocols(["http/1.1"])
+        self.http = http_context(files)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -180,19 +181,10 @@ class Observer:
             await connection.connect()
         return connection
 
-    async def _get(self, path: str) -> bytes:
-        """The whole HTTP response, with its head."""
-        host, port = self._address.host, self._address.port
+    async def _get(self, path: str) -> Answer:
+        address, tls = self._address, self._tls.http if self._tls else None
         async with asyncio.timeout(self._observed.silence_s):
-            reader, writer = await asyncio.open_connection(
-                host, port, ssl=self._tls and self._tls.http
-            )
-        try:
-            # HTTP/1.0, because 1.1 would send the text in chunks.
-            writer.write(f"GET {path} HTTP/1.0\r\n\r\n".encode())
-            return await reader.read()
-        finally:
-            writer.close()
+            return await fetch(address.host, address.port, "GET", path, tls=tls)
 
     # The status.
 
@@ -307,8 +299,7 @@ class Observer:
                 # A stopping etcd waits for open requests, so none may stay open for long.
                 async with asyncio.timeout(READ_S_MAX):
                     if page.is_learner:  # it refuses reads, but its /health makes one
-                        response = await self._get("/health?exclude=NOSPACE")
-                        confirmed = response.split(maxsplit=2)[1:2] == [b"200"]
+                        confirmed = (await self._get("/health?exclude=NOSPACE")).status == 200
                     else:
                         await _ask(connection, RANGE, READ, also=NOT_PERMITTED)
                         confirmed = True
@@ -324,7 +315,7 @@ class Observer:
         that does not hear the leader sends only a request for votes now and then."""
         looks: deque[dict[int, float]] = deque(maxlen=3)
         while external := [each for each in self._listed if each not in self._observed.nodes]:
-            looks.append(figures.received_bytes(await self._get("/metrics")))
+            looks.append(figures.received_bytes((await self._get("/metrics")).body))
             for member in external:
                 if len({look.get(member) for look in looks}) == looks.maxlen:
                     self._page.link(member).record_heard(time.monotonic_ns())
@@ -333,8 +324,7 @@ class Observer:
     # The metrics.
 
     async def _ask_for_metrics(self) -> None:
-        async with asyncio.timeout(self._observed.silence_s):
-            text = await self._get("/metrics")
+        text = (await self._get("/metrics")).body
         self._take_start(figures.gauge(text, figures.STARTED))
         with suppress(ValueError):  # another release may have another format
             self._take_syncs(figures.buckets(text, figures.SYNCS).get("", {}))
