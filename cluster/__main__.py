@@ -187,6 +187,8 @@ def run(content: int, progress: int, launched_at: float) -> int:
     zygote.start(by_fork=True)
     name_process("conclave")
     gc.disable()  # until all modules are loaded
+    from dataclasses import replace
+
     from conclave.cluster.daemon import daemon
     from conclave.cluster.management.program import NODE, etcd_program, target_program
     from conclave.cluster.settings.config import ClusterConfig
@@ -199,6 +201,7 @@ def run(content: int, progress: int, launched_at: float) -> int:
         if config.unsafe_no_fsync:
             skip_syncs()  # after the fork of the zygote, because services may need privileges
         program = target_program() if outside else etcd_program() if real else NODE
+        program = replace(program, conclave=tuple(request["conclave"]))
         return daemon.run(config, zygote, progress, launched_at, program, owner=owner)
     finally:
         # A launcher that times out may end this process before `run` owns the zygote.

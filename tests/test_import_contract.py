@@ -1,11 +1,11 @@
-"""`make check` finds folders and modules that import each other."""
+"""`make check` finds imports in a circle, and strings that name a higher layer."""
 
 from __future__ import annotations
 
 import pytest
 from grimp import ImportGraph
 
-from tests.support.import_contract import CirclesContract, FoldersContract
+from tests.support.import_contract import CirclesContract, FoldersContract, modules_in_strings
 
 
 @pytest.mark.parametrize(
@@ -38,3 +38,19 @@ def test_circle_of_three_modules_is_named() -> None:
     graph.add_import(importer="c", imported="a")
 
     assert "a b c" in " ".join(contract.check(graph, verbose=False).metadata["circle"][1:] * 2)
+
+
+@pytest.mark.parametrize(
+    ("source", "found"),
+    [
+        ('python_command("conclave.tools.cli", "kube")', True),
+        ('import_module(f"conclave.tools.{name}")', True),
+        ('"x"; run("python -m tools.cli")', True),
+        ('path = "conclave/tools/cli/__main__.py"', True),
+        ('"""The caller is `conclave.tools.cli`."""', False),
+        ('python_command("conclave.cluster")', False),
+        ('hint = "use other tools.Or not"', False),
+    ],
+)
+def test_strings_that_name_a_higher_layer(source: str, found: bool) -> None:
+    assert bool(modules_in_strings(source, {"conclave.tools", "conclave.tools.cli"})) is found

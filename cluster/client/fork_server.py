@@ -22,6 +22,7 @@ import resource
 import signal
 import socket
 import sys
+from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 from threading import Lock
@@ -113,13 +114,16 @@ def preload() -> None:
         _current()
 
 
-def fork_supervisor(config: dict[str, Any], owner: int | None, log: int) -> int:
+def fork_supervisor(
+    config: dict[str, Any], owner: int | None, log: int, conclave: Sequence[str] = ()
+) -> int:
     """Fork the supervisor of a cluster; returns the read end of its progress pipe.
 
     Args:
         config: the document of a `ClusterConfig`.
         owner: pid of the process whose end stops the cluster; None = there is none.
         log: descriptor of the supervisor's log.
+        conclave: as for `launch`.
 
     Raises:
         StartFailed: the system refuses to start a process.
@@ -127,6 +131,7 @@ def fork_supervisor(config: dict[str, Any], owner: int | None, log: int) -> int:
     document = {
         "config": config,
         "owner": owner,
+        "conclave": list(conclave),
         "environment": dict(os.environ),
         "limits": limits(),
     }

@@ -11,7 +11,7 @@ import json
 import os
 import signal
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
@@ -58,6 +58,7 @@ def launch(
     timeout_s: float = 30.0,
     retain: bool = False,
     owner: int | None = None,
+    conclave: Sequence[str] = (),
 ) -> Iterator[Progress]:
     """Start a cluster or use a running one. Yields progress until a leader has committed a write.
 
@@ -67,6 +68,8 @@ def launch(
         retain: keep a cluster that does not become ready, to examine it.
         owner: a pid. The cluster is stopped when that process ends, even by SIGKILL. A cluster that
             was already running gets no owner.
+        conclave: the words that run the program `conclave`. Without them, the dashboard has no
+            drills.
 
     Raises:
         Held: another supervisor uses the data directory.
@@ -84,7 +87,9 @@ def launch(
     while (running := _already_up(config, paths, deadline)) is None:
         _check_directory(config, paths)
         try:
-            yield from _launch(config, paths, deadline, retain=retain, owner=owner)
+            yield from _launch(
+                config, paths, deadline, retain=retain, owner=owner, conclave=conclave
+            )
         except (StartFailed, WaitTimeout) as error:
             raise explained(error) from error
         except Held as error:
@@ -108,6 +113,7 @@ def _launch(
     *,
     retain: bool,
     owner: int | None,
+    conclave: Sequence[str],
 ) -> Iterator[Progress]:
     from conclave.cluster.client import fork_server
 
@@ -115,7 +121,7 @@ def _launch(
         raise StartFailed(refused, hint="conclave doctor")
     if refused := loopback_refusal():
         raise StartFailed(refused, hint=LOOPBACK_FIX)
-    reader = _spawn(config, paths, owner)
+    reader = _spawn(config, paths, owner, conclave)
     daemon: int | None = None
     ready = False
     try:
@@ -285,7 +291,9 @@ def _await_end(paths: ClusterPaths, pid: int, deadline: float) -> None:
         time.sleep(POLL_S)
 
 
-def _spawn(config: ClusterConfig, paths: ClusterPaths, owner: int | None) -> int:
+def _spawn(
+    config: ClusterConfig, paths: ClusterPaths, owner: int | None, conclave: Sequence[str]
+) -> int:
     """Start the supervisor; returns its progress pipe."""
     from conclave.cluster.client import fork_server
 
@@ -293,7 +301,7 @@ def _spawn(config: ClusterConfig, paths: ClusterPaths, owner: int | None) -> int
         make_data_folder(config, paths)
         log = open_log(paths.supervisor_log)
     try:
-        return fork_server.fork_supervisor(config.document(), owner, log)
+        return fork_server.fork_supervisor(config.document(), owner, log, conclave)
     finally:
         os.close(log)
 

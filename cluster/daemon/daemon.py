@@ -126,6 +126,7 @@ class Daemon:
         self._registry = NodeRegistry(
             config, identity, paths, reservation, record, server, own_token, engine, reach
         )
+        self._conclave = program.conclave
         self._forker = Forker(zygote, program.enter, self._log_zygote)
         self._shared_faults = DocumentWriter(self._registry.faults_path)
         self.supervisor = Supervisor(
@@ -196,6 +197,7 @@ class Daemon:
             management.handle,
             self._client_files,
             self._own_token,
+            self._conclave,
         )
         self.events.append("cluster.starting", nodes=len(self.supervisor.nodes))
         helpers = [

@@ -6,6 +6,7 @@ closed. So an open page finds the next supervisor at the same port.
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
@@ -47,6 +48,7 @@ class DashboardCommand:
         management: handler of the management socket.
         tls: the supervisor's certificate files for members; None = TLS is off.
         token: the supervisor's token for members.
+        conclave: the words that run the program `conclave`, for drills.
     """
 
     def __init__(
@@ -57,7 +59,9 @@ class DashboardCommand:
         management: Handle,
         tls: ClientFiles | None,
         token: str,
+        conclave: Sequence[str],
     ) -> None:
+        self._conclave = conclave
         self._supervisor = supervisor
         self._paths = paths
         self._management = management
@@ -111,7 +115,8 @@ class DashboardCommand:
         from conclave.cluster.dashboard.server import Dashboard
 
         name = self._supervisor.config.name
-        drills = Drills(name, self._paths.data / "drills", wanted.directory, wanted.drills)
+        reports = self._paths.data / "drills"
+        drills = Drills(self._conclave, name, reports, wanted.directory, wanted.drills)
         read_only = bool(self._supervisor.config.target)
         keyspace = Keyspace(self._endpoint, self._context, self._token, read_only)
         handlers = {"": self._forward, "v3": keyspace.handle, "drills": drills.handle}

@@ -30,7 +30,7 @@ class DrillList:
     """Lists drills with a separate program, one at a time.
 
     Args:
-        program: the command line of `conclave`.
+        program: the words that run `conclave`; empty = there are no drills.
         directory: the user's working directory. All drills run in it, as they do from the shell.
         folder: the folder of the user's files, relative to it; "" = only built-in drills.
     """
@@ -52,6 +52,8 @@ class DrillList:
     async def rows(self) -> list[dict[str, Any]]:
         """The drills, with `name` and `title`. Those of the user have a `file`, and an `error` if
         it is no drill."""
+        if not self._program:
+            return []
         async with self._turn:  # a page asks again before the program has answered
             files = self._files()
             if not self._rows or files != self._listed:

@@ -14,6 +14,7 @@ from __future__ import annotations
 import asyncio
 import os
 from collections import deque
+from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
@@ -24,11 +25,8 @@ from conclave.cluster.dashboard.drill_list import DrillList
 from conclave.cluster.dashboard.reports import Reports
 from conclave.cluster.management.http import decode, send_error, send_json
 from conclave.cluster.model.errors import BadRequest, ClusterError, Conflict
-from conclave.start import python_command
 from conclave.transport.http1 import Request, Responder
 
-PROGRAM: Final = tuple(python_command("conclave.tools.cli"))
-"""A separate process, because its modules do not belong into a supervisor."""
 LINE_BYTES_MAX: Final = 1 << 20
 
 
@@ -43,13 +41,22 @@ class Drills:
     """The drills of one cluster.
 
     Args:
+        program: the words that run `conclave`. Its modules do not belong into a supervisor.
         cluster: name of the cluster.
         root: folder of the reports, with one folder per run.
         directory, folder: where the user's own drills are, as for `DrillList`.
     """
 
-    def __init__(self, cluster: str, root: Path, directory: str = "/", folder: str = "") -> None:
-        self.list = DrillList(PROGRAM, directory, folder)
+    def __init__(
+        self,
+        program: Sequence[str],
+        cluster: str,
+        root: Path,
+        directory: str = "/",
+        folder: str = "",
+    ) -> None:
+        self._program = program
+        self.list = DrillList(program, directory, folder)
         self._cluster = cluster
         self._root = root
         self._reports = Reports(root)
@@ -133,7 +140,7 @@ class Drills:
                 raise Conflict(f"{self._name} is still running")
             with self.list.directory() as directory:
                 self._process = await asyncio.create_subprocess_exec(
-                    *[*PROGRAM, "drill", "run", *options, "--", wanted.name],
+                    *[*self._program, "drill", "run", *options, "--", wanted.name],
                     stdin=asyncio.subprocess.DEVNULL,
                     stdout=asyncio.subprocess.PIPE,
                     stderr=asyncio.subprocess.STDOUT,

@@ -35,6 +35,8 @@ class Program:
     members: Callable[[ClientFiles | None, str, tuple[str, str] | None], Members]
     """Create the client for the members, from certificate files (None = no TLS), a token and the
     login of a target."""
+    conclave: tuple[str, ...] = ()
+    """The words that run the program `conclave`, as the launcher has handed them down."""
 
 
 def load_members(tls: ClientFiles | None, token: str, login: tuple[str, str] | None) -> Members:

@@ -150,8 +150,11 @@ class Daemon:
 
 def main() -> None:
     """Be the supervisor. Imports stand here: the test only wants the class above."""
+    from dataclasses import replace
+
     from conclave.cluster.daemon import daemon
     from conclave.cluster.process.zygote import Zygote
+    from conclave.tools.own_program import conclave_command
     from tests.support.cluster_child import TINY
 
     progress_fd = int(sys.argv[1])
@@ -160,7 +163,8 @@ def main() -> None:
     zygote = Zygote(["tests.support.cluster_child"])
     zygote.start()
     config = ClusterConfig.from_document(json.loads(sys.argv[2]))
-    code = daemon.run(config, zygote, progress_fd, began, TINY)
+    program = replace(TINY, conclave=tuple(conclave_command()))
+    code = daemon.run(config, zygote, progress_fd, began, program)
     os._exit(code)
 
 

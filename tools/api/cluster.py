@@ -56,6 +56,7 @@ from conclave.tools.api.handle import (
     seconds,
 )
 from conclave.tools.api.service_handle import ServiceHandle
+from conclave.tools.own_program import conclave_command
 
 if TYPE_CHECKING:
     from conclave.tools.api.kube import KubeControlPlane
@@ -111,7 +112,9 @@ class Cluster(Nodes):
         usual = default_config(name, engine, leader_loss)
         config = replace(usual, nodes=nodes, **settings)
         owner = os.getpid() if config.ephemeral else None
-        steps = launch(config, timeout_s=seconds(ready_timeout), owner=owner)
+        steps = launch(
+            config, timeout_s=seconds(ready_timeout), owner=owner, conclave=conclave_command()
+        )
         phases = [step["phase"] for step in steps]
         cluster = cls(name)
         cluster._owned = phases[-1] == "ready"

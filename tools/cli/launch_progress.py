@@ -20,6 +20,7 @@ from conclave.cluster.model.document import Progress, StatusDocument
 from conclave.cluster.settings.variables import etcdctl_variables
 from conclave.tools.cli.framework.session import Session
 from conclave.tools.cli.framework.target import DEFAULT
+from conclave.tools.own_program import conclave_command
 from conclave.tools.progress_bar import ProgressBar
 from conclave.tools.view.colour import PLAIN, Paint
 from conclave.tools.view.reach_view import reach_lines
@@ -203,7 +204,9 @@ def launch_cluster(
         level: the verbosity from which the phases are printed.
     """
     launched = Launch()
-    steps = launch(config, timeout_s=timeout_s, retain=retain, owner=owner)
+    steps = launch(
+        config, timeout_s=timeout_s, retain=retain, owner=owner, conclave=conclave_command()
+    )
     with (
         # Undo an interrupted launch now, not when the generator is collected.
         closing(cast("Generator[Progress]", steps)),

@@ -8,17 +8,18 @@ import json
 import os
 import signal
 import sys
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from conclave.cluster.dashboard import drills
 from conclave.cluster.dashboard.drills import Drills
+from conclave.tools.own_program import conclave_command
 from conclave.transport.http1 import Http1Protocol
 
 DEADLINE_S = 60.0
+CONCLAVE = conclave_command()
 PROGRAM = """
 import json, sys, time
 if sys.argv[1:3] == ["drill", "ls"]:
@@ -32,14 +33,19 @@ Ask = Callable[..., Awaitable[tuple[int, Any]]]
 """Verb, path, body."""
 
 
-def run(root: Path, scenario: Callable[[Ask], Awaitable[None]], folder: str = "") -> None:
+def run(
+    root: Path,
+    scenario: Callable[[Ask], Awaitable[None]],
+    folder: str = "",
+    program: Sequence[str] = CONCLAVE,
+) -> None:
     """Run a scenario against drills behind a port; an exception that escapes fails it."""
     escaped: list[dict[str, Any]] = []
 
     async def main() -> None:
         loop = asyncio.get_running_loop()
         loop.set_exception_handler(lambda _, context: escaped.append(context))
-        behind = Drills("name", root, str(root), folder)
+        behind = Drills(program, "name", root, str(root), folder)
         server = await loop.create_server(lambda: Http1Protocol(behind.handle), "127.0.0.1", 0)
         port = server.sockets[0].getsockname()[1]
 
@@ -65,23 +71,18 @@ def run(root: Path, scenario: Callable[[Ask], Awaitable[None]], folder: str = ""
     assert escaped == []
 
 
-def test_one_runs_at_a_time(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(drills, "PROGRAM", (sys.executable, "-c", PROGRAM))
-
+def test_one_runs_at_a_time(tmp_path: Path) -> None:
     async def scenario(ask: Ask) -> None:
         answers = await asyncio.gather(*(ask("POST", "/drills", {"name": "x"}) for _ in range(4)))
         assert sorted(status for status, _ in answers) == [200, 409, 409, 409]
         while (await ask("GET", "/drills"))[1]["running"]["lines"][-1:] != ["runs"]:
             await asyncio.sleep(0.01)  # the line before it was longer than any may be
 
-    run(tmp_path, scenario)
+    run(tmp_path, scenario, program=(sys.executable, "-c", PROGRAM))
 
 
-def test_drill_is_stopped_also_where_sigint_is_ignored(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_drill_is_stopped_also_where_sigint_is_ignored(tmp_path: Path) -> None:
     """A process that a script starts in the background ignores it."""
-    monkeypatch.setattr(drills, "PROGRAM", (sys.executable, "-c", PROGRAM))
 
     async def scenario(ask: Ask) -> None:
         await ask("POST", "/drills", {"name": "x"})
@@ -91,17 +92,14 @@ def test_drill_is_stopped_also_where_sigint_is_ignored(
 
     before = signal.signal(signal.SIGINT, signal.SIG_IGN)
     try:
-        run(tmp_path, scenario)
+        run(tmp_path, scenario, program=(sys.executable, "-c", PROGRAM))
     finally:
         signal.signal(signal.SIGINT, before)
 
 
-def test_list_under_way_ends_with_the_cluster(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_list_under_way_ends_with_the_cluster(tmp_path: Path) -> None:
     begun = tmp_path / "begun"
     program = f"import time; open({str(begun)!r}, 'w'); time.sleep(3600)"
-    monkeypatch.setattr(drills, "PROGRAM", (sys.executable, "-c", program))
     asking: list[asyncio.Future[Any]] = []
 
     async def scenario(ask: Ask) -> None:
@@ -109,20 +107,18 @@ def test_list_under_way_ends_with_the_cluster(
         while not begun.exists():
             await asyncio.sleep(0.01)
 
-    run(tmp_path, scenario)
+    run(tmp_path, scenario, program=(sys.executable, "-c", program))
 
     assert asking
 
 
-def test_missing_program_is_reported(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(drills, "PROGRAM", ("/no/such/python",))
-
+def test_missing_program_is_reported(tmp_path: Path) -> None:
     async def scenario(ask: Ask) -> None:
         status, document = await ask("GET", "/drills")
         assert status == 500
         assert "/no/such/python" in document["error"]["message"]
 
-    run(tmp_path, scenario)
+    run(tmp_path, scenario, program=("/no/such/python",))
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can give a file away")
@@ -161,3 +157,11 @@ def test_invalid_report_is_left_out(tmp_path: Path) -> None:
             assert [(one["run"], one["name"]) for one in document["reports"]] == [("1", "x")]
 
     run(tmp_path, scenario)
+
+
+def test_launcher_that_names_no_program_leaves_no_drills(tmp_path: Path) -> None:
+    async def scenario(ask: Ask) -> None:
+        assert (await ask("GET", "/drills"))[1]["drills"] == []
+        assert (await ask("POST", "/drills", {"name": "leader-kill"}))[0] == 400
+
+    run(tmp_path, scenario, program=())

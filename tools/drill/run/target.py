@@ -22,6 +22,7 @@ from conclave.tools.drill.plan.drill import ClusterPlan, Drill
 from conclave.tools.drill.plan.validate import validate_new_cluster
 from conclave.tools.drill.report.archive import standalone_reports
 from conclave.tools.drill.run.requirements import require_kubernetes
+from conclave.tools.own_program import conclave_command
 from conclave.transport.claim import Claim, Claimed
 
 CALL_MS = 30_000
@@ -96,7 +97,7 @@ def own_cluster(
     """
     client = ClusterClient(config.name, timeout_ms=timeout_ms)
     try:
-        steps = launch(config, timeout_s=LAUNCH_S, owner=os.getpid())
+        steps = launch(config, timeout_s=LAUNCH_S, owner=os.getpid(), conclave=conclave_command())
         # Close the generator here, so that an interrupted launch is undone at once.
         with closing(cast("Generator[Progress]", steps)):
             for progress in steps:
