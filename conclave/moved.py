@@ -125,7 +125,7 @@ MOVED_NAMES = {
     "cluster.Cluster": "tools.api.cluster",
     "cluster.model.service_settings.build_settings": "tools.service_declaration",
     "cluster.model.service_settings.read_check": "tools.service_declaration",
-    "cluster.model.service_settings.shell_command": "tools.own_program",
+    "cluster.model.service_settings.shell_command": "tools.shell_command",
 }
 """Classes and functions that have left a module, with their present one."""
 for (_before, _now), _names in _PACKAGES.items():

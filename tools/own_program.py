@@ -2,43 +2,11 @@
 
 from __future__ import annotations
 
-import re
-import shlex
-import subprocess
-from contextlib import suppress
-
-from conclave.cluster.model.errors import BadRequest
-from conclave.cluster.model.service_settings import SHELL
 from conclave.start import python_command
 
 CLI_MODULE = "conclave.tools.cli"
-OWN_COMMAND = re.compile(r"(?<![\w./-])conclave(?![\w./-])")
 
 
 def conclave_command(*arguments: str) -> list[str]:
     """The words that run `conclave`."""
     return python_command(CLI_MODULE, *arguments)
-
-
-def shell_command(text: str) -> tuple[str, ...]:
-    """The words that run a text by the shell.
-
-    The shell expands `${NAME}` from the environment, so that no value becomes code. `conclave`
-    stands for this installation, even if it is not on PATH.
-
-    Raises:
-        BadRequest: the text is empty, or the shell cannot read it.
-    """
-    if not text.strip():
-        raise BadRequest(
-            "the command is empty", hint="a command such as `python service.py {port}`"
-        )
-    with suppress(OSError):
-        read = subprocess.run([SHELL, "-n", "-c", text], capture_output=True, check=False)
-        if read.returncode:
-            reason = read.stderr.decode(errors="replace").strip()
-            raise BadRequest(f"cannot read the command {text!r}: {reason}", hint="quote it")
-    if OWN_COMMAND.search(text):
-        own = shlex.join(conclave_command())
-        text = f'conclave() {{ {own} "$@"; }}\n{text}'
-    return SHELL, "-c", text

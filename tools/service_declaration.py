@@ -27,7 +27,7 @@ from conclave.cluster.model.service_settings.settings import (
     Writes,
 )
 from conclave.cluster.model.state import RestartPolicy
-from conclave.tools.own_program import shell_command
+from conclave.tools.shell_command import shell_command
 
 CHECK_KEYS = ("http", "tcp", "command")
 DURATIONS = frozenset(

@@ -10,8 +10,8 @@ from conclave.cluster.model.service_settings import (
     start_order,
     validate,
 )
-from conclave.tools.own_program import shell_command
 from conclave.tools.service_declaration import read_check
+from conclave.tools.shell_command import shell_command
 
 
 def test_check_is_a_url_or_a_command():

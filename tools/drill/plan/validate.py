@@ -62,7 +62,7 @@ from conclave.tools.drill.plan.step import (
     step_name,
 )
 from conclave.tools.drill.plan.variable import as_written
-from conclave.tools.own_program import shell_command
+from conclave.tools.shell_command import shell_command
 
 FIXED_RANDOM = Random(0)  # noqa: S311  only syntax and counts matter
 

@@ -48,7 +48,7 @@ from conclave.tools.drill.run.execute import execute
 from conclave.tools.drill.run.injections import DoneStep, done_step, text_of
 from conclave.tools.drill.run.selectors import candidates, has_choices, resolve_choices
 from conclave.tools.drill.run.services import exec_variables
-from conclave.tools.own_program import shell_command
+from conclave.tools.shell_command import shell_command
 
 LEAVE_S = 10.0
 """After an interrupt, faults and parallel branches may finish their current call for this long."""
