@@ -59,15 +59,16 @@ def check_revisions(history: History, *, steps_max: int = STEPS_MAX) -> Revision
         *_check_compactions(history),
     ]
     order = reconstruct(evidence, timely=True, watched=True, steps_max=steps_max)
-    undecided = ""
     match order:
         case Contradiction():
             findings.append(order.finding)
+            return RevisionReport(judge(CHECK, findings), _search_relaxed(evidence, steps_max))
         case Exhausted():
+            # The right order may exist. One that ignores watches and leases would accuse them.
             undecided = f"no order of writes found in {order.steps} steps"
+            return RevisionReport(judge(CHECK, findings, undecided), None)
         case Timeline():
             return RevisionReport(judge(CHECK, findings), order)
-    return RevisionReport(judge(CHECK, findings, undecided), _search_relaxed(evidence, steps_max))
 
 
 def _search_relaxed(evidence: Evidence, steps_max: int) -> Timeline | None:

@@ -7,12 +7,15 @@ from msgspec.structs import replace
 from conclave.tools.check import Bounds, History, Operation, Result, check_history, result_of
 from conclave.tools.check.history import (
     Compare,
+    Event,
     KeyValue,
     Put,
     PutResponse,
     Range,
     RangeResponse,
     Txn,
+    WatchCreated,
+    WatchResponse,
 )
 from conclave.tools.check.linearizability import check_linearizability
 from conclave.tools.check.revision import check_revisions
@@ -58,6 +61,20 @@ def test_writes_that_are_tried_in_vain_count_for_the_limit() -> None:
     seen = _get(200, 300, 2, KeyValue(b"k", b"never", 2, 2, 1))
 
     assert check_revisions(History((*writes, seen)), steps_max=50).verdict.result == Result.UNKNOWN
+
+
+def test_search_at_its_limit_accuses_no_watch() -> None:
+    """The watch is right. An order that ignores it is found at once, and is only a guess."""
+    writes = [_operation(n, n, Put(b"k", b"%d" % n), None) for n in range(100)]
+    shown = Event("put", KeyValue(b"k", b"99", 2, 2, 1))
+    watch = (
+        WatchCreated("s", 0, 0, 0, "w", "n1", 1, b"k"),
+        WatchResponse("s", 1, 0, 300, 2, (shown,)),
+    )
+    history = History(tuple(writes), watch)
+
+    assert result_of(check_history(history)) == Result.OK
+    assert result_of(check_history(history, Bounds(steps_max=50))) == Result.UNKNOWN
 
 
 def test_undecided_check_does_not_pass() -> None:
