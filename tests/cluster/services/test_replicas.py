@@ -128,6 +128,23 @@ def test_lost_writes_are_named_and_the_fresh_key_is_put_back(cluster):
         assert cluster.kv.get("canary") == b"mine"
 
 
+@needs_curl
+def test_replica_that_answers_no_more_is_not_hidden_by_the_others(cluster, tmp_path, monkeypatch):
+    monkeypatch.setattr("conclave.tools.drill.run.service_health.SERVED_MS", 2_000.0)
+    fresh = {"key": "canary", "command": f"test ! -e broken-{{replica}} && curl -sSf {URL}value"}
+    with (
+        cluster.service(
+            "db", WORKER, replicas=2, fresh=fresh, every=0.3, directory=tmp_path, **PATIENT
+        ),
+        cluster.load(rate=30) as load,
+    ):
+        (tmp_path / "broken-2").touch()
+
+    (service,) = load.report.services
+    assert service.outcome == "down"
+    assert "did not answer" in service.reason
+
+
 def test_lost_answer_is_applied_once_among_all_members(cluster):
     with cluster.link("client-all", answer="lost", count=1):
         with EtcdClient(cluster.endpoints[:1], timeout_s=60) as etcd:

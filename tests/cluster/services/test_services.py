@@ -380,3 +380,15 @@ def test_program_that_ends_with_0_after_sigterm_is_restarted(cluster):
         cluster.client.kill(["polite"], signal="SIGTERM")
         while not polite.status()["restarts"]:
             sleep(0.02)
+
+
+def test_program_below_a_shell_has_time_to_shut_down(cluster, tmp_path):
+    (tmp_path / "slow.sh").write_text(
+        "trap 'sleep 0.3; touch ended; exit' TERM; touch began; while :; do sleep 0.05; done"
+    )
+    patient = {"ready": "test -e began", "ready_timeout": DEADLINE_S}
+
+    with cluster.service("slow", "sh slow.sh; true", directory=tmp_path, **patient):
+        cluster.client.stop(["slow"])
+
+    assert (tmp_path / "ended").exists()
