@@ -14,7 +14,7 @@ from tests.support.outside_loop import OutsideLoop
 pytestmark = pytest.mark.e2e
 
 EXAMPLES = Path(__file__).parents[2] / "docs" / "guide" / "examples"
-PATIENT = "steady: {patience: 2m, operations_min: 1/s}\nworkload: {rate: 20/s, linearizable: 5/s}\n"
+PATIENT = "steady: {patience: 2m, operations_min: 1/s}\n"
 EXACT_MS = 1_000.0
 
 

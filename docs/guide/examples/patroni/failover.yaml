@@ -12,7 +12,8 @@ services:
       every: 500ms
       timeout: 5s
     budget: {two_leaders_max: 0s, no_leader_max: 1m}
-steady: {patience: 1m}
+workload: {rate: 20/s, linearizable: 10/s, serializable: 5/s}
+steady: {patience: 1m, operations_min: 5/s}
 steps:
   - partition: db.leader/db.followers,all
   - wait: {until: service db.leader=down, timeout: 1m}

@@ -16,6 +16,8 @@ services:
       http: "http://127.0.0.1:{port}/canary"
       every: 250ms
     budget: {stale_max: 4s}
+workload: {rate: 20/s, linearizable: 10/s, serializable: 5/s}
+steady: {operations_min: 5/s}
 steps:
   - partition: {groups: n1, for: 6s}
   - sleep: 7s
