@@ -259,8 +259,9 @@ def _user_checks(run: Run, report: Report) -> Iterator[CheckResult]:
         lost = service.outcome in ("died", "down")
         yield CheckResult(
             name=f"service {service.name}",
-            result="violated" if lost else "ok",
+            result="violated" if lost else "unchecked" if run.void else "ok",
             findings=(service.reason,) if lost else (),
+            note="no step was executed" if run.void and not lost else "",
         )
     if run.exec_failed:
         yield CheckResult(name="exec", result="violated", findings=(run.exec_failed,))

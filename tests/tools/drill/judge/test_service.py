@@ -162,3 +162,11 @@ def test_list_without_any_id_points_to_its_format():
 
     assert report.exit_code == Outcome.VIOLATED
     assert report.reasons[0].endswith("7 8 (that is all: does 'list' print one id on each line?)")
+
+
+def test_service_is_not_cleared_by_a_drill_that_never_began():
+    run, stage = play(services=(LOCKD,), void="service lockd does not answer its probe")
+
+    results = {each.name: each.result for each in judge_run(run, stage.history()).checks}
+
+    assert results["service lockd"] == "unchecked"
