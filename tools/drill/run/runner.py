@@ -242,6 +242,7 @@ def await_steady(
     """
     deadline_s = time.monotonic() + (steady.patience_ms + steady.for_ms) / 1e3
     since_s: float | None = None
+    last = ""
     began_ms = client.ping()["uptime_ms"]
     while True:
         status = client.status()
@@ -253,11 +254,11 @@ def await_steady(
             services, client, status, began_ms
         )
         now_s = time.monotonic()
-        since_s = None if trouble else since_s or now_s
+        since_s, last = (None, trouble) if trouble else (since_s or now_s, last)
         if since_s is not None and now_s - since_s >= steady.for_ms / 1e3:
             return
         if now_s > deadline_s:
-            raise NotSteady(f"the cluster was not steady: {trouble}", hint="conclave status")
+            raise NotSteady(f"the cluster was not steady: {last}", hint="conclave status")
         time.sleep(POLL_S)
 
 
