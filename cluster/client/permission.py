@@ -1,4 +1,5 @@
-"""What a drill may do to a target, an etcd that others run.
+"""Limits a drill on a target, an etcd that others run, to the faults and writes that the user has
+agreed to.
 
     command line ── shows it, and asks ──► supervisor ─┬─ commands    check_fault
                                                        └─ proxy       check_write

@@ -134,8 +134,8 @@ class Daemon:
             self._registry.rows(),
             self.events,
             self._fork,
-            self._probe,
-            self._post_faults,
+            self._commit_probe_write,
+            self._publish_faults,
         )
         self.supervisor.faults.check_supported = engine.check_supported
         self.supervisor.on_spawned = lambda node: engine.on_spawned(
@@ -206,11 +206,11 @@ class Daemon:
             asyncio.create_task(self._forker.watch()),
             asyncio.create_task(self._engine.work(self._forker.fork, self._registry.faults_path)),
             asyncio.create_task(self._start(progress, launched_at)),
-            asyncio.create_task(self._keep_trend()),
+            asyncio.create_task(self._sample_forever()),
             asyncio.create_task(dashboard.reopen()),
         ]
         for helper in helpers:
-            helper.add_done_callback(_raise)
+            helper.add_done_callback(_report_task_error)
         await self._stopped.wait()
         for helper in helpers:
             helper.cancel()
@@ -244,12 +244,12 @@ class Daemon:
             await self._member_commands.compare()
         await self._services.resume_all()
 
-    async def _keep_trend(self) -> None:
+    async def _sample_forever(self) -> None:
         while True:
             await asyncio.sleep(EVERY_S)
             self._take_sample()
             self.events.keep()
-            self._keep_log()
+            self._reopen_log()
             managed = [*self.supervisor.nodes, *self._services]
             self._orphans.reap([self._forker.pid, *(e.child.pid for e in managed if e.child)])
             self._check_data()
@@ -261,7 +261,7 @@ class Daemon:
         except Exception:
             traceback.print_exc()
 
-    def _keep_log(self) -> None:
+    def _reopen_log(self) -> None:
         """Reopen a log that was deleted or rotated. A supervisor that was started by hand has no
         log file."""
         with suppress(OSError):
@@ -498,7 +498,7 @@ class Daemon:
 
     # Parts.
 
-    def _post_faults(self, document: bytes) -> None:
+    def _publish_faults(self, document: bytes) -> None:
         self._shared_faults.post(document)
         self._engine.publish(entry.fault for entry in self.supervisor.faults)
 
@@ -515,7 +515,7 @@ class Daemon:
     def _log_zygote(self, kind: str, pid: int | None) -> None:
         self.events.append(kind, pid=pid)
 
-    async def _probe(self, endpoint: str) -> float:
+    async def _commit_probe_write(self, endpoint: str) -> float:
         """Commit a write, however long it takes; returns milliseconds.
 
         The write goes through the member at `endpoint`. If that cannot be reached, it goes through
@@ -587,7 +587,7 @@ def _run_locked(
     paths = directories.paths
     wipe, failure = wanted.ephemeral, ""
     try:
-        config, identity, new_base = _settle(wanted, paths)
+        config, identity, new_base = _resolve_config(wanted, paths)
         reach = reach_of(config)
         credentials = _credentials(config, paths, reach)
         names = [name for name, _ in identity.members] if identity else config.names
@@ -622,7 +622,7 @@ def _credentials(config: ClusterConfig, paths: ClusterPaths, reach: Reach) -> Cr
     return prepare(config.tls, paths.for_members().data, config.name, config.host, reach.names)
 
 
-def _settle(
+def _resolve_config(
     wanted: ClusterConfig, paths: ClusterPaths
 ) -> tuple[ClusterConfig, Identity | None, int]:
     """The configuration to run, the stored identity (None = new cluster), and the first port to
@@ -660,7 +660,7 @@ def describe_defect(error: BaseException, paths: ClusterPaths) -> str:
     return f"a defect in conclave ended the supervisor ({text}), see {paths.supervisor_log}"
 
 
-def _raise(task: asyncio.Task[None]) -> None:
+def _report_task_error(task: asyncio.Task[None]) -> None:
     """Pass an unexpected error of a task to the event loop's exception handler."""
     if not task.cancelled() and (error := task.exception()) is not None:
         raise error

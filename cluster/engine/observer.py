@@ -51,8 +51,8 @@ NOT_PERMITTED: Final = (Status.INVALID_ARGUMENT, Status.PERMISSION_DENIED)
 Source: etcd server/etcdserver/v3_server.go (Range)."""
 
 
-class Tell(Protocol):
-    """Takes a report with its facts."""
+class ReportCallback(Protocol):
+    """Receives a report: the name of an event, and its fields."""
 
     def __call__(self, event: str, **facts: object) -> None: ...
 
@@ -111,7 +111,7 @@ class Observed:
 class Observer:
     """Observes one process from its start to its end; then `run` is cancelled."""
 
-    def __init__(self, observed: Observed, tell: Tell, tls: Tls | None) -> None:
+    def __init__(self, observed: Observed, tell: ReportCallback, tls: Tls | None) -> None:
         """`tell` takes the reports that etcd does not write."""
         self.pid = observed.pid
         self._observed = observed
@@ -200,7 +200,7 @@ class Observer:
                 async with asyncio.timeout(self._observed.silence_s):
                     status = rpc.StatusResponse.FromString(await _ask(connection, STATUS))
                 self._connected = True
-                self._take(status)
+                self._handle_status(status)
                 self._take_refusal("")
                 if outsider is not None:
                     outsider.answered(status)
@@ -231,7 +231,7 @@ class Observer:
             self._listed = listed
             self._tell("members", learners=list(listed.items()))
 
-    def _take(self, answer: rpc.StatusResponse) -> None:
+    def _handle_status(self, answer: rpc.StatusResponse) -> None:
         observed, before = self._observed, self._last
         page = figures.page_of(
             answer,
@@ -253,7 +253,7 @@ class Observer:
             return
         self._last = page
         self._page.publish(page)
-        if _follows(page):
+        if _is_follower(page):
             self._followed.set()
         self._report_changes(before, page)
 
@@ -294,7 +294,7 @@ class Observer:
         await self._followed.wait()
         connection = await self._connect()
         try:
-            while (page := self._last) and _follows(page) and not self._observed.leaving():
+            while (page := self._last) and _is_follower(page) and not self._observed.leaving():
                 began_ns = time.monotonic_ns()
                 # A stopping etcd waits for open requests, so none may stay open for long.
                 async with asyncio.timeout(READ_S_MAX):
@@ -328,7 +328,7 @@ class Observer:
         self._take_start(figures.gauge(text, figures.STARTED))
         with suppress(ValueError):  # another release may have another format
             self._take_syncs(figures.buckets(text, figures.SYNCS).get("", {}))
-            self._take_trips(figures.buckets(text, figures.ROUND_TRIPS))
+            self._take_round_trips(figures.buckets(text, figures.ROUND_TRIPS))
 
     def _take_start(self, start: float | None) -> None:
         """Another start time shows another process. While the connection lasts, it only shows that
@@ -349,7 +349,7 @@ class Observer:
             self._syncs = now
             self._sync_p99_ns = figures.percentile_ns(counted, 0.99)
 
-    def _take_trips(self, now: dict[str, dict[float, int]]) -> None:
+    def _take_round_trips(self, now: dict[str, dict[float, int]]) -> None:
         """Update the round trips. etcd probes each peer only every few seconds."""
         for peer, counts in now.items():
             link = self._page.link(int(peer, 16))
@@ -359,7 +359,7 @@ class Observer:
         self._trips = now
 
 
-def _follows(page: Page) -> bool:
+def _is_follower(page: Page) -> bool:
     return page.leader != 0 and page.role != Role.LEADER
 
 

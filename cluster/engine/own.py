@@ -144,7 +144,7 @@ class Engine(Protocol):
         """Called after a node's fork, to add what the node does not do itself."""
 
     def on_spawned(self, node: Node, page_path: str) -> None:
-        """Called when a life of an outside process begins."""
+        """Called when an incarnation of an outside process begins."""
         return
 
     async def work(self, fork: Fork, faults_path: str) -> None:

@@ -95,7 +95,7 @@ class TargetCluster(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ObservedMember:
-    """What the observer of one life of a member needs, and what it finds."""
+    """The login of one incarnation of a member for its observer, and the observer's findings."""
 
     def __init__(
         self,

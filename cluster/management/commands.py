@@ -45,7 +45,7 @@ OPTIONS_OF_NODES = {"power_loss": "--power-loss", "rolling": "--rolling", "gap_m
 
 
 def together(processes: Sequence[Process]) -> Waves[Process]:
-    """All at the same time."""
+    """Put all nodes into one wave, so that a command acts on them at the same time."""
     return [list(processes)]
 
 
@@ -335,7 +335,8 @@ def check_led(node: Node) -> None:
 
 
 def one_by_one(nodes: Sequence[P]) -> Waves[P]:
-    """One after the other. The quorum may need those that are down, so they are first."""
+    """Put each node into its own wave. Nodes that are down go first, because the quorum may need
+    them."""
     return [[node] for node in sorted(nodes, key=lambda node: node.live)]
 
 

@@ -113,7 +113,7 @@ class MemberCommands:
         async with self.lock:
             node = await self._join(self._registry.free_name(), deadline)
             if not params.learner:
-                await self._give_vote(node, deadline)
+                await self._promote_learner(node, deadline)
         return {
             "node": node.name,
             "id": f"{node.member_id:x}",
@@ -156,7 +156,7 @@ class MemberCommands:
     async def _promote(self, node: Node, deadline: float) -> bool:
         if not node.learner:
             return False
-        await self._give_vote(node, deadline)
+        await self._promote_learner(node, deadline)
         return True
 
     async def _remove(self, node: Node, deadline: float) -> bool:
@@ -184,7 +184,7 @@ class MemberCommands:
                 error.hint = "conclave add"
             raise
         if not learner:
-            await self._give_vote(successor, deadline)
+            await self._promote_learner(successor, deadline)
         return True
 
     # Steps.
@@ -264,7 +264,7 @@ class MemberCommands:
         page = node.page.status()
         return page is not None and page.member_id == node.member_id and page.applied > 0
 
-    async def _give_vote(self, node: Node, deadline: float) -> None:
+    async def _promote_learner(self, node: Node, deadline: float) -> None:
         down = node.state in DOWN - COMING and not node.timers
         if down:  # waiting does not help it to catch up
             deadline = min(deadline, _deadline(DOWN_MS))

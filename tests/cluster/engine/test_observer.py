@@ -37,6 +37,6 @@ def test_election_is_reported_once_with_its_term(tmp_path: Path, statuses) -> No
 
     for leader, term in statuses:
         header = rpc.ResponseHeader(member_id=OWN)
-        observer._take(rpc.StatusResponse(header=header, leader=leader, raftTerm=term))
+        observer._handle_status(rpc.StatusResponse(header=header, leader=leader, raftTerm=term))
 
     assert [facts["term"] for event, facts in told if event == "leader.elected"] == [5]
