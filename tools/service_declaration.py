@@ -1,5 +1,7 @@
-"""A service as its user declares it. Drill files, `conclave.toml`, Python and the command line all
-end here, so they have the same keys.
+"""The keys that declare a service, a program of the user, and their conversion to settings.
+
+Drill files, `conclave.toml`, Python and the command line all use `ServicePlan`, so they have the
+same keys.
 
     drill file ───────────────────────────► ServicePlan ──settings_of──► ServiceSettings
     conclave.toml, Python, options ──declare──┘
@@ -120,7 +122,7 @@ class ServicePlan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     ready: ReadyPlan | None = None
     """When the service is ready."""
     probe: ProbePlan | None = None
-    """What its users ask of it. It is answered if any replica answers."""
+    """A check that stands for the requests of its users. It succeeds if any replica answers."""
     probes: dict[str, ProbePlan] = {}
     """Several probes by name, such as `read` and `write`, instead of `probe`. The budget holds for
     each."""
@@ -140,7 +142,7 @@ class ServicePlan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
 
 
 def settings_of(name: str, plan: ServicePlan) -> ServiceSettings:
-    """Return what the supervisor takes. `validate` checks the rest.
+    """Convert a plan to the supervisor's settings. Only commands and checks are validated here.
 
     Raises:
         BadRequest: a command or a check cannot be read.
@@ -208,10 +210,10 @@ def declare(
     """
     words = keys.get("run") if isinstance(keys.get("run"), list | tuple) else None
     try:
-        given = _with_units({**keys, "run": None} if words is not None else keys, milliseconds)
+        given = _as_fields({**keys, "run": None} if words is not None else keys, milliseconds)
         ready_ms = given.pop("ready_timeout_ms", ReadyPlan().timeout_ms)
         plan = msgspec.convert(
-            _written_out(given, ready_ms, milliseconds), ServicePlan, strict=False
+            _expand_short_forms(given, ready_ms, milliseconds), ServicePlan, strict=False
         )
     except (ValueError, TypeError) as error:
         raise BadRequest(f"service {name}: {error}") from error
@@ -223,8 +225,9 @@ def declare(
     )
 
 
-def _with_units(keys: Mapping[str, Any], milliseconds: Callable[[Any], float]) -> dict[str, Any]:
-    """Return keys as the fields are called: `ready-timeout = "2s"` is `ready_timeout_ms`."""
+def _as_fields(keys: Mapping[str, Any], milliseconds: Callable[[Any], float]) -> dict[str, Any]:
+    """Rename keys to field names, and parse durations: `ready-timeout = "2s"` becomes
+    `ready_timeout_ms = 2000`."""
     given = {str(key).replace("-", "_"): value for key, value in keys.items() if value is not None}
     return {
         f"{key}_ms" if key in DURATIONS else key: milliseconds(value) if key in DURATIONS else value
@@ -232,7 +235,7 @@ def _with_units(keys: Mapping[str, Any], milliseconds: Callable[[Any], float]) -
     }
 
 
-def _written_out(
+def _expand_short_forms(
     given: dict[str, Any], ready_ms: float, milliseconds: Callable[[Any], float]
 ) -> dict[str, Any]:
     """Return the fields of a `ServicePlan`, without short forms."""
@@ -241,13 +244,13 @@ def _written_out(
         "timeout_ms": given.pop("probe_timeout_ms", ProbePlan().timeout_ms),
     }
 
-    def check(value: object, usual: Mapping[str, float]) -> object:
+    def check(value: object, defaults: Mapping[str, float]) -> object:
         value = check_keys(value) if isinstance(value, str) else value
         return (
-            {**usual, **_with_units(value, milliseconds)} if isinstance(value, Mapping) else value
+            {**defaults, **_as_fields(value, milliseconds)} if isinstance(value, Mapping) else value
         )
 
-    if _has_names(given.get("probe")):
+    if _is_probes_by_name(given.get("probe")):
         given["probes"] = dict(given.pop("probe"))
         if "" in given["probes"]:
             given["probe"] = given["probes"].pop("")
@@ -259,18 +262,19 @@ def _written_out(
         elif key == "probes" and isinstance(value, Mapping):
             given[key] = {each: check(probe, times) for each, probe in value.items()}
         elif key == "budget" and isinstance(value, Mapping):
-            given[key] = _with_units(value, milliseconds)
+            given[key] = _as_fields(value, milliseconds)
             if isinstance(share := value.get("failed_max"), str) and share.endswith("%"):
                 given[key]["failed_max"] = float(share[:-1]) / 100
     return given
 
 
-def _has_names(probe: object) -> bool:
+def _is_probes_by_name(probe: object) -> bool:
     """Return whether `probe` is several probes by name, and not the keys of one."""
     if not isinstance(probe, Mapping):
         return False
     if not probe.keys() <= {*CHECK_KEYS, "every", "timeout"}:
         return True
+    # A probe may be named like a key. {"http": URL} alone counts as a probe named "http".
     return sum(key in probe for key in CHECK_KEYS) != 1 or (
         len(probe) == 1 and all(URL.match(str(text)) for text in probe.values())
     )

@@ -1,9 +1,12 @@
-"""Carries the connections between services, so that a partition can cut them without root.
+"""A TCP proxy between services, so that a partition can cut their connections without root.
 
-    db-2 ──► {announce.pg} of db-1 │ links db-2:db-1 and db-1:db-2 │ ──► {port.pg} of db-1
+    db-2 ──► relay, on {announce.pg} of db-1 ──► db-1, on its {port.pg}
 
-It runs in the supervisor, with the connections of `cluster.engine.relay`. The kernel tells which
-service has opened a connection (`node.faults.service_sockets`). Other programs pass unharmed.
+A service listens on `{port.NAME}`, but tells other services `{announce.NAME}`, where the relay
+listens. In the example, the relay applies the faults of the links db-2:db-1 and db-1:db-2.
+
+The relay runs in the supervisor. The kernel tells which service has opened a connection
+(`node.faults.service_sockets`). Connections of other programs get no faults.
 """
 
 from __future__ import annotations
@@ -35,7 +38,7 @@ class ServiceRelay:
         self._open: dict[RelayedConnection, str] = {}
         """Open connections, with the service to which they lead."""
         self._sockets: dict[str, frozenset[int]] = {}
-        """Sockets of the services with a fault, as far as they were looked up for this change."""
+        """Cache of each service's sockets. A new connection or a change of faults clears it."""
         self._tasks = Tasks()
         services.events.follow(self._on_event)
 
@@ -50,7 +53,7 @@ class ServiceRelay:
             for connection in [each for each, to in self._open.items() if to == name]:
                 connection.dialler.close()
         elif kind in ("fault.set", "fault.cleared", "fault.expired") and self._open:
-            # Later, because a hit is an event, and followers of events must not append events.
+            # Deferred: a fault that acts appends an event, which an event handler must not do.
             asyncio.get_running_loop().call_soon(self._impair_all)
 
     async def _listen(self, name: str) -> None:
@@ -95,8 +98,8 @@ class ServiceRelay:
             connection.impair()
 
     def _faults_of(self, name: str, connection: RelayedConnection) -> BothWays:
-        """The faults on the way to a service, and on the way back."""
-        ways = list[LinkFault](), list[LinkFault]()
+        """Return the faults of a connection to the service `name`: towards it, and back."""
+        ways = list[LinkFault](), list[LinkFault]()  # [0] towards `name`, [1] from it
         for entry in self._faults:
             sender, _, to = entry.target.partition(":")
             if isinstance(entry.fault, LinkFault) and name in (sender, to):

@@ -1,7 +1,7 @@
 """The kinds of faults, and their description. Pure.
 
-Nodes apply most faults themselves (`node.faults.schema`). The two here affect a node's process from
-outside, so nodes do not know them.
+Nodes apply most faults themselves (`node.faults.schema`). The supervisor applies `CpuFault` and
+`PauseFault` from outside, with signals, so nodes do not know them.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ class CpuFault(Fault, frozen=True, tag="cpu"):
     """A member or a service gets only a share of the processor."""
 
     member: int
-    """`CLIENTS` = a service, which the target names."""
+    """The member's ID. A service has none, and gets `CLIENTS` (0). Its name is in `NewFault`."""
     share: float
     """Share of a core that is left, between 0 and 1."""
 
@@ -39,16 +39,16 @@ class PauseFault(Fault, frozen=True, tag="pause"):
     """The processes of a node or a service are suspended."""
 
     member: int
-    """`CLIENTS` for a service."""
+    """As `CpuFault.member`."""
 
 
 InjectedFault: TypeAlias = AnyFault | CpuFault | PauseFault
 NewFault: TypeAlias = tuple[str, InjectedFault]
-"""(target, fault); the target is a node or a link by name."""
+"""A fault to inject, after the name of its target: a node, a service, or a link such as n1:n2."""
 
 
 def kind_of(fault: InjectedFault) -> FaultKind:
-    """The kind of a fault, as in documents."""
+    """The kind of a fault, as JSON output names it."""
     kind: FaultKind = fault.__struct_config__.tag  # type: ignore[assignment]
     return kind
 

@@ -1,4 +1,8 @@
-"""Faults on the links of services: which ones can act, and wrong answers to their writes."""
+"""Checks and builds the link faults that involve services, the programs of the user.
+
+A link fault needs connections that a member or the supervisor can attribute to a service. A *wrong
+answer* (`conclave link --answer`) is an injected error of etcd in reply to a client's write.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +28,7 @@ WAYS_SHOWN = 6
 
 
 def check_links(service: Service) -> None:
-    """Check that members can tell the connections of a service.
+    """Check that members can distinguish the connections of a service from those of other clients.
 
     Raises:
         BadRequest: they cannot.
@@ -48,10 +52,11 @@ def check_links(service: Service) -> None:
 def cut_services(
     links: Iterable[LinkDirection], services: Services, nodes: Container[str]
 ) -> tuple[list[LinkDirection], str]:
-    """Return the links of a partition that can be cut, and which ways between services stay open;
-    "" = none.
+    """Return the links of a partition that can be cut, and a warning that names the services
+    that still reach each other; "" = no warning.
 
-    Only connections to the announced ports of a service lead through the supervisor.
+    The supervisor can cut only the connections that it relays: those to the announced ports of a
+    service (`cluster.engine.service_relay`).
     """
     cut, ways = list[LinkDirection](), list[str]()
     for link in links:
@@ -77,8 +82,8 @@ def cut_services(
 
 
 def _direct_ports(sender: Service, to: Service) -> list[int]:
-    """The ports of a service that another one reaches without the supervisor: those without a
-    name, and named ones to which it is connected."""
+    """Return the ports of `to` that `sender` reaches without the relay: listening ports that are
+    not declared in `ports`, and declared ones to which `sender` has connected directly."""
     named = {port["listen"] for port in to.ports.values()}
     sockets, own, others = psutil.net_connections("tcp"), to.processes(), sender.processes()
     listening = {
@@ -111,7 +116,10 @@ def check_answer(params: Link, link: LinkDirection) -> None:
 
 
 def wrong_answers(links: Sequence[NewFault], answer: WrongAnswer) -> list[NewFault]:
-    """Return one fault for each pair of a client and a member. All share one count."""
+    """Return one fault for each pair of a client and a member, directed from client to member.
+
+    All faults share one `--count`, through a common name of tickets (`node.faults.tickets`).
+    """
     tickets, faults = token_hex(8), dict[str, LinkFault]()
     for target, fault in links:
         assert isinstance(fault, LinkFault)

@@ -1,7 +1,8 @@
 """Forks nodes through the zygote without blocking the event loop, and replaces a dead zygote.
 
-Nodes survive the zygote: the supervisor adopts them (`cluster.process.zygote`). A zygote that does
-not answer, because it was suspended for example, is killed and replaced.
+The zygote is a fork server, a process with all modules loaded (`cluster.process.zygote`). Nodes
+survive it: the supervisor adopts them. A zygote that does not answer, because it was suspended for
+example, is killed and replaced.
 """
 
 from __future__ import annotations
@@ -21,10 +22,10 @@ from conclave.cluster.process.child import wait_exit
 from conclave.cluster.process.zygote import EntryPoint, ForkedChild, Zygote
 
 ANSWER_TIMEOUT_S = 10.0
-"""For a zygote that has loaded."""
+"""Timeout of a fork by a zygote that has forked before."""
 LOADING_TIMEOUT_S = 60.0
-"""For a zygote that still loads. On a busy machine with two cores this takes more than ten
-seconds."""
+"""Timeout of a zygote's first fork, which waits for its imports. On a busy machine with two cores
+they take more than ten seconds."""
 ATTEMPTS = 2
 REPLACE_PAUSE_S = 0.1
 REPLACE_PAUSE_MAX_S = 30.0
@@ -41,6 +42,7 @@ class Forker:
         self._on_event = on_event
         self._thread = ThreadPoolExecutor(1, "zygote")
         self._warm_pid: int | None = None
+        """The zygote that has last forked, and so has finished its imports."""
         self.warm_at: float | None = None
         """When the first fork succeeded, on the monotonic clock."""
 
@@ -68,8 +70,8 @@ class Forker:
             if not answered:
                 self._kill_zygote()
             try:
-                # The end of the zygote ends the request. An answer that was already sent counts:
-                # that node runs, and would hold its directory against the next.
+                # Killing the zygote ends the request. If it had already answered, use that child:
+                # it runs and locks the data directory, so a second fork could not start.
                 child = await asyncio.shield(request)
             except (OSError, EOFError) as error:
                 if answered:
@@ -88,7 +90,7 @@ class Forker:
     async def watch(self) -> None:
         """Replace the zygote whenever it ends, until cancelled.
 
-        After one that ended soon, wait for a growing time. `fork` does not wait.
+        If zygotes end soon after their start, back off exponentially. `fork` does not back off.
         """
         pause_s = 0.0
         while True:

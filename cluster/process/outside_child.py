@@ -1,7 +1,10 @@
-"""The supervisor's handle for an outside process, one that another program runs.
+"""The supervisor's handle for an outside process: one that Docker or systemd runs, for example.
 
-An attendant (`cluster.process.attendant`) controls the process and outlives it. So one handle
-serves one incarnation after the other: `begin`, signals, `ended`, `begin`, … , `leave`.
+The supervisor does not signal such a process itself. It sends *orders* (start, or a signal) to an
+*attendant*, a child process that runs the matching commands (`cluster.process.attendant`).
+
+An *incarnation* is one run of the process, from start to end. The attendant outlives it, so one
+handle serves all incarnations: `begin`, signals, `ended`, `begin`, … , `leave`.
 """
 
 from __future__ import annotations
@@ -25,7 +28,7 @@ Order = asyncio.Future[str]
 
 
 class OutsideChild(ChildProcess):
-    """One attendant.
+    """Makes an attendant and its outside process look like a child of the supervisor.
 
     Args:
         on_return: called when the process runs again without an order.
@@ -37,7 +40,7 @@ class OutsideChild(ChildProcess):
         self._orders: defaultdict[int, deque[Order]] = defaultdict(deque)
         """Orders without an answer, by signal."""
         self._last_order: Order = self._future()
-        self._over: Order = self._future()
+        self._incarnation_end: Order = self._future()
         """The end of the current incarnation. Cancelled when the process is left alone."""
         self._reports = list[dict[str, Any]]()
         self._arrived = asyncio.Event()
@@ -51,7 +54,7 @@ class OutsideChild(ChildProcess):
     def begin(self) -> None:
         """Begin the next incarnation: find the process running, or start it."""
         self._reports.clear()
-        self._over = self._future()
+        self._incarnation_end = self._future()
         self.forward(START)
 
     def forward(self, number: int) -> bool:
@@ -67,15 +70,15 @@ class OutsideChild(ChildProcess):
         super().forward(REPLACED)
 
     def notify(self) -> None:
-        """Nothing to do: it does not know conclave's faults."""
+        """Do nothing: an outside process does not read the faults that the supervisor publishes."""
 
     def tell(self, event: str, **facts: object) -> None:
-        """Add a report that the process would write if it were conclave's."""
+        """Queue a report for `read_reports`. An outside process writes no reports itself."""
         self._reports.append({"event": event, **facts})
         self._arrived.set()
 
     async def prepare(self, number: int) -> None:
-        """Arm the undo of a signal that will be sent soon, so that it takes effect at once.
+        """Have the attendant prepare to undo a signal, so that sending it later has no delay.
 
         Raises:
             ClusterError: it cannot be undone, so it must not be sent.
@@ -98,7 +101,7 @@ class OutsideChild(ChildProcess):
 
     async def ended(self) -> None:
         """Wait for the end of the process."""
-        await asyncio.shield(self._over)
+        await asyncio.shield(self._incarnation_end)
 
     async def status(self) -> int:
         """The attendant's exit status; 0 = it still runs, and has reported the status of the
@@ -122,7 +125,7 @@ class OutsideChild(ChildProcess):
 
     async def leave(self) -> None:
         """Have the attendant undo its faults and end. The process runs on."""
-        self._over.cancel()
+        self._incarnation_end.cancel()
         self.close_lifeline()
         with suppress(TimeoutError):
             await asyncio.wait_for(self._reading, LEAVE_S)
@@ -139,7 +142,7 @@ class OutsideChild(ChildProcess):
                 self._handle_report(report)
         for order in (order for orders in self._orders.values() for order in orders):
             _resolve(order, NO_ATTENDANT)
-        _resolve(self._over, NO_ATTENDANT)
+        _resolve(self._incarnation_end, NO_ATTENDANT)
 
     def _handle_report(self, report: dict[str, Any]) -> None:
         match report["event"]:
@@ -149,9 +152,9 @@ class OutsideChild(ChildProcess):
             case "obeyed":
                 _resolve(self._orders[report["signal"]].popleft(), report["error"])
                 if not report["error"] or report["signal"] == START:
-                    return  # a failed start is an end too
+                    return  # the attendant has already reported a failed start as `ended`
             case "ended":
-                _resolve(self._over, "")
+                _resolve(self._incarnation_end, "")
         self.tell(**report)
 
     @staticmethod

@@ -3,9 +3,9 @@ every period.
 
     running ▇▇▁▁▁▁▁▁▁▁▇▇▁▁▁▁▁▁▁▁   at 20 %
 
-This needs no privileges and works with any program. Only starting and running ones are limited. A
-paused one stays paused, and a stopping one gets the whole processor, because it has a timeout. The
-limit also applies to the next process.
+This needs no privileges and works with any program. A node or service is limited only while it
+starts or runs. If paused, it stays paused. While it stops, it gets the whole processor, because the
+stop has a timeout. The limit stays in force after a restart.
 """
 
 from __future__ import annotations
@@ -40,8 +40,9 @@ class Throttle:
     """Suspends processes. Only the supervisor's event loop uses it.
 
     Args:
-        find: returns a node or a service by name; None = it has another throttle.
-        share_of: its share of the processor; None = no limit.
+        find: returns a node or a service by name; None = not one of this throttle's. There is one
+            throttle for all nodes, and one for all services.
+        share_of: returns the share of the processor for a name, 0 to 1; None = no limit.
     """
 
     def __init__(

@@ -6,6 +6,9 @@ All compares, including those of nested txns, see the store as it was before the
 run in order, and each sees the effects of the earlier ones. A txn is refused as a whole, before any
 effect.
 
+Long work is a generator: each bare `yield` lets the member do other work (`node.machine.steps`).
+Responses are encoded by hand, so the numbers in `field(…)` are protobuf field numbers of rpc.proto.
+
 Source: etcd server/etcdserver/txn/txn.go.
 """
 
@@ -47,7 +50,8 @@ _NUMBERS: dict[int, tuple[str, Callable[[bytes], int]]] = {
     rpc.Compare.MOD: ("mod_revision", main_of),
     rpc.Compare.LEASE: ("lease", lease_of),
 }
-"""The other targets: the compare's field with the operand, and the number in a version record."""
+"""Numeric target → the field of `Compare` with the operand, and a function that reads the target
+from a key's stored record."""
 
 Operation = rpc.PutRequest | rpc.RangeRequest | rpc.DeleteRangeRequest
 
@@ -95,7 +99,8 @@ def plan(view: View, request: rpc.TxnRequest) -> Steps[Plan]:
 
 
 def initial_reads(chosen: Plan) -> int:
-    """Number of reads before the first operation, for the metric of ranges."""
+    """Number of reads before the first operation, for the metric of ranges: one for each compare,
+    and one for each put with `ignore_value` or `ignore_lease`."""
     reads = chosen.compares
     for operation in chosen.operations:
         reads += isinstance(operation, rpc.PutRequest) and kv.keeps(operation)
@@ -132,6 +137,8 @@ def check(change: Change, chosen: Plan) -> Refusal | None:
 
 def run(change: Change, chosen: Plan) -> Steps[list[Part]]:
     """Execute a checked plan. Returns the TxnResponse without its header."""
+    # TxnResponse: 2 = succeeded, 3 = responses. ResponseOp: 1 = range, 2 = put, 3 = delete,
+    # 4 = txn.
     fields = [b"\x10\x01"] if chosen.succeeded else []
     body: Body | None = None
     for place, step in enumerate(chosen.steps):
@@ -182,7 +189,7 @@ def _operation(chosen: rpc.RequestOp) -> Operation | rpc.TxnRequest:
 def _execute(
     change: Change, step: rpc.RangeRequest | rpc.DeleteRangeRequest | Plan
 ) -> Steps[tuple[int, list[Part]]]:
-    """Execute one operation. Returns its response, and the response's field in ResponseOp."""
+    """Execute one operation. Returns its field number in ResponseOp, and its response."""
     if isinstance(step, rpc.RangeRequest):
         view = change.before() if step.revision > 0 else change
         parts = yield from read(Moment(view), step, change.now)
@@ -210,8 +217,8 @@ def _holds(view: View, compare: rpc.Compare, records: Sequence[bytes]) -> bool:
     """Whether all versions satisfy a compare.
 
     If there is no key, all numbers count as 0, and a compare of the value is false. A missing or
-    mismatched operand counts as 0, and so do both sides of an unknown target. etcd accepts unknown
-    results.
+    mismatched operand counts as 0, and so do both sides of an unknown target. As in etcd, an
+    unknown operator (`result`) holds.
     """
     target, result = compare.target, _RESULTS.get(compare.result)
     if result is None:

@@ -136,15 +136,16 @@ class VoteReply(PeerMessage, frozen=True, array_like=True, tag=4, gc=False):
 
 
 class Append(PeerMessage, frozen=True, array_like=True, tag=5):
-    """AppendEntries. Without entries, it is a probe or carries news."""
+    """AppendEntries. Without entries, it probes the follower's log, or carries a new `commit` or
+    `stored`."""
 
     prev_index: Number
     prev_term: Number
     commit: Number
     entries: list[Entry]
     stored: Number = 0
-    """Not 0: this is news that needs no reply. The leader has everything up to this index on
-    disk."""
+    """If not 0, the leader has its log on disk up to this index, and the message needs no reply.
+    See `node.raft.early_commit`."""
 
 
 class AppendReply(PeerMessage, frozen=True, array_like=True, tag=6, gc=False):
@@ -161,7 +162,7 @@ class AppendReply(PeerMessage, frozen=True, array_like=True, tag=6, gc=False):
     hint_index: Number = 0
     hint_term: Number = 0
     wants_commits: bool = True
-    """Whether the sender wants to receive commits at once, see `node.raft.progress`."""
+    """Whether the sender wants each new commit index at once, see `node.raft.progress`."""
 
 
 class Heartbeat(PeerMessage, frozen=True, array_like=True, tag=7, gc=False):
@@ -198,8 +199,8 @@ class Propose(PeerMessage, frozen=True, array_like=True, tag=11):
     """Proposals forwarded to the leader of `term`. Each element of `data` becomes one entry of
     `kind`.
 
-    `number` grows with each forward of a sender, and `incarnation` identifies the sender's process.
-    So the leader accepts each forward at most once.
+    One such message is a *forward*. `number` grows with each forward of a sender, and `incarnation`
+    identifies the sender's process. So the leader accepts each forward at most once.
     """
 
     kind: int

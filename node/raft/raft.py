@@ -2,10 +2,12 @@
 
     follower ──timeout──► pre-candidate ──quorum would vote──► candidate ──quorum votes──► leader
         ▲                      │                                  │                         │
-        └──────── leader heard, lost, higher term ────────────────┴──── quorum lost, higher ┘
+        └── leader heard, election lost, higher term ─────────────┴─ no quorum, higher term ┘
 
 `step` dispatches a message to `follower`, `election` or `leader`, which change this state. Outgoing
 messages and other effects wait here until `Core.ready` takes them.
+
+A *forward* is a `Propose` message, with which a follower passes proposals on to the leader.
 """
 
 from __future__ import annotations
@@ -116,11 +118,13 @@ class Raft:
         self.election_timeout = 0
         self.heartbeat_elapsed = 0
         self.host_busy = False
-        """Whether messages may be late, so that rare heartbeats would risk elections."""
+        """Whether the host is so busy that messages may be late. An idle leader then does not
+        slow down its heartbeats (`leader.heartbeat_period`)."""
         self.leader_stored = 0
-        """On a follower: the leader of this term has this log up to this index on disk."""
+        """On a follower: up to this index, its log matches what the leader has on disk. See
+        `node.raft.early_commit`."""
         self.wants_commits = True
-        """Whether this member wants to receive commits at once, see `node.raft.progress`."""
+        """Whether this member wants each new commit index at once, see `node.raft.progress`."""
         self.incarnation = random.randrange(1, INCARNATIONS)
         """Identifies this process in forwarded proposals; drawn at every start."""
         self.forwards = 0
@@ -129,6 +133,7 @@ class Raft:
         self.messages_after_append: list[Message] = []
         self.read_states: list[ReadState] = []
         self.notes: list[Note] = []
+        """Events to report, such as a change of role or an ignored message."""
         self.dropped: list[int] = []
         """Numbers of forwards that the leader has not accepted."""
         # The fields below are used by the leader only.
@@ -136,6 +141,7 @@ class Raft:
         self.first_of_term = 0
         """Index of the no-op entry that started the leader's term."""
         self.last_index_at_tick = 0
+        """The last index of the log at the latest tick."""
         self.announced = 0
         """Followers were told that the leader has everything up to this index on disk."""
         self.pending_conf_index = 0

@@ -1,4 +1,8 @@
-"""What a restart trusts: first starts, foreign directories, and every kind of damaged file."""
+"""Opening a store: first starts, another member's data, and every kind of damaged file.
+
+The mark is a file beside the database with the number of the last synced batch (`store.mark`).
+`Quarantined` means that the store refuses to open, because it cannot trust its data.
+"""
 
 import contextlib
 import random
@@ -63,7 +67,7 @@ def test_undamaged_copy_opens(written: Written, tmp_path: Path) -> None:
     store.close()
 
 
-def test_first_start_creates_and_later_ones_keep(tmp_path: Path) -> None:
+def test_first_start_creates_the_store_and_a_restart_keeps_it(tmp_path: Path) -> None:
     first = open_at(tmp_path / "n1")
     write_and_wait(first, appended(1, 4))
     first.close()
@@ -84,7 +88,7 @@ def test_start_without_data_or_membership_is_refused(tmp_path: Path) -> None:
 def test_interrupted_first_start_begins_again(tmp_path: Path) -> None:
     store = open_at(tmp_path / "n1")
     store.close()
-    Mark.create(tmp_path / "n1.mark", bytes(16), MEMBER).close()  # as if the mark never moved
+    Mark.create(tmp_path / "n1.mark", bytes(16), MEMBER).close()  # as before the first batch
     for file in (tmp_path / "n1").glob("MANIFEST*"):
         file.unlink()
     again = open_at(tmp_path / "n1")
@@ -109,7 +113,7 @@ def test_data_of_another_member_is_refused(
     directory = DataDirectory(written.copy(tmp_path))
     with pytest.raises(Quarantined, match="the data belongs to member a1 of cluster c1"):
         open_store(directory, cluster, member, SMALL, first_conf=CONF)
-    directory.acquire()  # refused means released
+    directory.acquire()  # the refused start has released the lock
     directory.release()
 
 
@@ -147,9 +151,7 @@ def test_older_mark_does_not_block_a_good_database(written: Written, tmp_path: P
     assert Mark(tmp_path / "n1.mark").figures.write_seq == again.image.write_seq + 1
 
 
-def test_mark_that_is_behind_is_brought_up_to_what_was_read(
-    written: Written, tmp_path: Path
-) -> None:
+def test_start_advances_an_older_mark_to_the_database(written: Written, tmp_path: Path) -> None:
     """Without another write, because a reader may already have seen the data."""
     path = written.copy(tmp_path)
     store = open_at(path)
@@ -212,17 +214,17 @@ def test_mark_that_cannot_be_made_is_a_failed_disk(tmp_path: Path) -> None:
     open_at(tmp_path / "n1").close()
 
 
-def only(path: Path, pattern: str) -> Path:
+def largest_file(path: Path, pattern: str) -> Path:
     return max(path.glob(pattern), key=lambda file: file.stat().st_size)
 
 
 def delete(pattern: str) -> Callable[[Path], None]:
-    return lambda path: only(path, pattern).unlink()
+    return lambda path: largest_file(path, pattern).unlink()
 
 
 def truncate(pattern: str, keep: float) -> Callable[[Path], None]:
     def change(path: Path) -> None:
-        file = only(path, pattern)
+        file = largest_file(path, pattern)
         content = file.read_bytes()
         file.write_bytes(content[: int(len(content) * keep)])
 
@@ -231,7 +233,7 @@ def truncate(pattern: str, keep: float) -> Callable[[Path], None]:
 
 def flip(pattern: str, at: float) -> Callable[[Path], None]:
     def change(path: Path) -> None:
-        file = only(path, pattern)
+        file = largest_file(path, pattern)
         content = bytearray(file.read_bytes())
         content[int(len(content) * at)] ^= 0x04
         file.write_bytes(content)
@@ -241,7 +243,7 @@ def flip(pattern: str, at: float) -> Callable[[Path], None]:
 
 def zero_block(pattern: str) -> Callable[[Path], None]:
     def change(path: Path) -> None:
-        file = only(path, pattern)
+        file = largest_file(path, pattern)
         content = bytearray(file.read_bytes())
         middle = len(content) // 2
         content[middle : middle + 4096] = bytes(len(content[middle : middle + 4096]))
@@ -252,7 +254,7 @@ def zero_block(pattern: str) -> Callable[[Path], None]:
 
 def zero_front(pattern: str, size: int) -> Callable[[Path], None]:
     def change(path: Path) -> None:
-        file = only(path, pattern)
+        file = largest_file(path, pattern)
         file.write_bytes(bytes(size) + file.read_bytes()[size:])
 
     return change
@@ -373,7 +375,8 @@ def read_everything(path: Path, records: dict[bytes, bytes]) -> None:
 def test_damage_that_only_the_sweeper_meets_is_quarantined(
     written: Written, tmp_path: Path
 ) -> None:
-    """Looking for leftover generations, it seeks to the first state records."""
+    """At the start, the sweeper looks for obsolete records to delete. It reads the first records
+    of the state."""
     path = written.copy(tmp_path)
     first = record.STATE + b"\x01key 000001"
     (table,) = (file for file in path.glob("*.ldb") if first in file.read_bytes())

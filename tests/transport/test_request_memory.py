@@ -12,35 +12,35 @@ from conclave.transport.request_memory import RequestMemory
 
 DEADLINE_S = 60.0
 BODY = 200_000
-ROOM = 3 * BODY
+BUDGET = 3 * BODY
 
 
-class Site:
-    """A server of many connections, which notes how much of their requests it holds at a time."""
+class Server:
+    """A server of many connections, which records the most reservations at one time."""
 
-    def __init__(self, patience_s: float) -> None:
-        self.places = RequestMemory(ROOM, patience_s)
+    def __init__(self, timeout_s: float) -> None:
+        self.memory = RequestMemory(BUDGET, timeout_s)
         self.connections: list[Http1Protocol] = []
-        self.most_placed = 0
-        self.whole = 0
+        self.reservations_max = 0
+        self.handled = 0
 
     def connect(self) -> Http1Protocol:
         limits = Limits(body_bytes_max=BODY, head_bytes_max=100_000)
-        self.connections.append(Http1Protocol(self.handle, limits, self.places))
+        self.connections.append(Http1Protocol(self.handle, limits, self.memory))
         return self.connections[-1]
 
     def handle(self, request: Request, responder: Responder) -> None:
-        self.most_placed = max(self.most_placed, len(self.places._reserved))
-        self.whole += 1
+        self.reservations_max = max(self.reservations_max, len(self.memory._reserved))
+        self.handled += 1
         responder.respond(200, body=str(len(request.body)).encode())
 
 
-def run(scenario: Callable[[Site, int], Awaitable[None]], patience_s: float = 600.0) -> None:
+def run(scenario: Callable[[Server, int], Awaitable[None]], timeout_s: float = 600.0) -> None:
     async def main() -> None:
-        site = Site(patience_s)
-        server = await asyncio.get_running_loop().create_server(site.connect, "127.0.0.1", 0)
+        http_server = Server(timeout_s)
+        server = await asyncio.get_running_loop().create_server(http_server.connect, "127.0.0.1", 0)
         async with asyncio.timeout(DEADLINE_S):
-            await scenario(site, server.sockets[0].getsockname()[1])
+            await scenario(http_server, server.sockets[0].getsockname()[1])
         server.close()
 
     asyncio.run(main())
@@ -51,7 +51,7 @@ def head(chunked: bool = False) -> bytes:
     return b"POST / HTTP/1.1\r\nhost: x\r\nconnection: close\r\n" + how + b"\r\n\r\n"
 
 
-async def ask(port: int, chunked: bool = False) -> bytes:
+async def post(port: int, chunked: bool = False) -> bytes:
     """Post a large body."""
     reader, writer = await asyncio.open_connection("127.0.0.1", port)
     body = b"%x\r\n" % BODY + bytes(BODY) + b"\r\n0\r\n\r\n" if chunked else bytes(BODY)
@@ -62,12 +62,12 @@ async def ask(port: int, chunked: bool = False) -> bytes:
 
 
 def test_many_large_requests_at_once_are_all_answered() -> None:
-    async def scenario(site: Site, port: int) -> None:
-        answers = await asyncio.gather(*(ask(port, chunked=bool(n % 2)) for n in range(40)))
+    async def scenario(http_server: Server, port: int) -> None:
+        answers = await asyncio.gather(*(post(port, chunked=bool(n % 2)) for n in range(40)))
 
         assert all(answer.endswith(b"%d" % BODY) for answer in answers)
-        assert site.most_placed <= ROOM // BODY
-        assert site.places._free == ROOM
+        assert http_server.reservations_max <= BUDGET // BODY
+        assert http_server.memory._free == BUDGET
 
     run(scenario)
 
@@ -75,47 +75,47 @@ def test_many_large_requests_at_once_are_all_answered() -> None:
 @pytest.mark.parametrize(
     "sent", [head() + bytes(BODY - 1), b"GET / HTTP/1.1\r\na: " + b"x" * 90_000]
 )
-def test_half_sent_requests_take_no_more_than_the_budget_and_yield(sent: bytes) -> None:
-    async def scenario(site: Site, port: int) -> None:
+def test_half_sent_requests_time_out_when_others_wait_for_memory(sent: bytes) -> None:
+    async def scenario(http_server: Server, port: int) -> None:
         held = []
         for _ in range(30):
             reader, writer = await asyncio.open_connection("127.0.0.1", port)
             writer.write(sent)
             held.append((reader, writer))
-        while not site.places._waiting:
+        while not http_server.memory._waiting:
             await asyncio.sleep(0.01)
 
-        answer = await ask(port)
+        answer = await post(port)
 
         assert answer.endswith(b"%d" % BODY)
         assert (await held[0][0].read()).startswith(b"HTTP/1.1 408")
         for _, writer in held:
             writer.close()
 
-    run(scenario, patience_s=0.05)
+    run(scenario, timeout_s=0.05)
 
 
 def test_half_sent_request_stays_while_no_other_needs_its_memory() -> None:
-    async def scenario(site: Site, port: int) -> None:
+    async def scenario(http_server: Server, port: int) -> None:
         reader, writer = await asyncio.open_connection("127.0.0.1", port)
         writer.write(head() + bytes(BODY - 1))
-        while not site.places._reserved:
+        while not http_server.memory._reserved:
             await asyncio.sleep(0.01)
-        await ask(port)
+        await post(port)
         writer.write(b"\0")
 
         assert (await reader.read()).endswith(b"%d" % BODY)
         writer.close()
 
-    run(scenario, patience_s=0.0)
+    run(scenario, timeout_s=0.0)
 
 
 def test_small_requests_need_no_reservation() -> None:
-    async def scenario(site: Site, port: int) -> None:
-        held = [await asyncio.open_connection("127.0.0.1", port) for _ in range(ROOM // BODY + 1)]
+    async def scenario(http_server: Server, port: int) -> None:
+        held = [await asyncio.open_connection("127.0.0.1", port) for _ in range(BUDGET // BODY + 1)]
         for _, writer in held:
             writer.write(head() + bytes(BODY - 1))
-        while not site.places._waiting:
+        while not http_server.memory._waiting:
             await asyncio.sleep(0.01)
         reader, writer = await asyncio.open_connection("127.0.0.1", port)
         small = SMALL_BYTES // 2

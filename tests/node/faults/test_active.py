@@ -1,4 +1,7 @@
-"""How a member applies the faults that its supervisor publishes."""
+"""How a member applies the faults that its supervisor publishes.
+
+A hit is one time that a fault acts. The member counts hits by fault ID, and publishes the counts.
+"""
 
 from __future__ import annotations
 
@@ -43,19 +46,19 @@ class Member:
     """The active faults of a member, and everything that they publish and report."""
 
     def __init__(self, hits: dict[int, int] | None = None) -> None:
-        self.board = PublishedFaults()
+        self.published = PublishedFaults()
         self.now_ns = 1_000
-        self.shown: list[dict[int, int]] = []
+        self.published_hits: list[dict[int, int]] = []
         self.reported: list[object] = []
-        self.sheets: list[FaultSet] = []
+        self.notified: list[FaultSet] = []
         self.faults = ActiveFaults(
-            self.board,
+            self.published,
             hits or {},
-            lambda hits: self.shown.append(dict(hits)),
+            lambda hits: self.published_hits.append(dict(hits)),
             lambda event, **facts: self.reported.append((event, facts)),
             lambda: self.now_ns,
         )
-        self.faults.subscribe(self.sheets.append)
+        self.faults.subscribe(self.notified.append)
 
 
 def link(number: int, sender: int, to: int, ends_ns: int = 0) -> LinkFault:
@@ -65,47 +68,47 @@ def link(number: int, sender: int, to: int, ends_ns: int = 0) -> LinkFault:
 def test_subscribers_are_called_when_faults_change() -> None:
     member = Member()
     member.faults.check()
-    assert member.sheets == []
+    assert member.notified == []
     clock, point = (
         ClockFault(id=1, member=ME),
         PointFault(id=2, member=ME, point="p", action="error"),
     )
-    member.board.post(clock, point)
+    member.published.post(clock, point)
     member.faults.check()
     member.faults.check()
 
-    assert member.sheets == [(clock, point)]
+    assert member.notified == [(clock, point)]
 
 
 def test_unfinished_publication_is_read_again() -> None:
     member = Member()
-    member.board.new = True
+    member.published.new = True
     member.faults.check()
-    assert member.sheets == []
-    member.board.post()
+    assert member.notified == []
+    member.published.post()
     member.faults.check()
 
-    assert member.sheets == [()]
+    assert member.notified == [()]
 
 
 def test_fault_ends_at_its_own_time() -> None:
     member = Member()
     short, long, lasting = link(1, ME, OTHER, 2_000), link(2, ME, OTHER, 3_000), link(3, ME, OTHER)
-    member.board.post(short, long, lasting)
+    member.published.post(short, long, lasting)
     for now_ns in (1_000, 1_999, 2_000, 2_500, 3_000, 9_000):
         member.now_ns = now_ns
         member.faults.check()
 
-    assert member.sheets == [(short, long, lasting), (long, lasting), (lasting,)]
+    assert member.notified == [(short, long, lasting), (long, lasting), (lasting,)]
 
 
 def test_expired_fault_is_ignored_at_the_start() -> None:
     """The member started, or was paused, while the fault was published."""
     member = Member()
-    member.board.post(link(1, ME, OTHER, ends_ns=999))
+    member.published.post(link(1, ME, OTHER, ends_ns=999))
     member.faults.check()
 
-    assert member.sheets == [()]
+    assert member.notified == [()]
 
 
 def test_first_hit_is_reported_and_all_are_published() -> None:
@@ -116,12 +119,12 @@ def test_first_hit_is_reported_and_all_are_published() -> None:
     member.faults.tick()
     member.faults.tick()
 
-    assert member.shown == [{7: 4, 8: 1}, {7: 4, 8: 2}]
+    assert member.published_hits == [{7: 4, 8: 1}, {7: 4, 8: 2}]
 
 
 def test_hits_of_ended_faults_are_dropped_when_there_are_too_many() -> None:
     member = Member(dict.fromkeys(range(1, FAULTS_MAX + 11), 1))
-    member.board.post(link(3, ME, OTHER))
+    member.published.post(link(3, ME, OTHER))
     member.faults.check()
 
     assert set(member.faults.hits) == {3, *range(12, FAULTS_MAX + 11)}

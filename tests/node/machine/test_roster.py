@@ -1,4 +1,4 @@
-"""The members' records: valid changes, removed IDs, and restarts."""
+"""The roster, the state machine's list of members: valid changes, removed IDs, and restarts."""
 
 from __future__ import annotations
 
@@ -24,14 +24,14 @@ ADD, REMOVE, PROMOTE = (
 FIRST, SECOND, LEARNER = 1, 2, 3
 
 
-class Kept:
-    """A roster with a view. Two voters have published their names."""
+class StoredRoster:
+    """A roster, and the memory that stores its changes. Two voters have published their names."""
 
     def __init__(self) -> None:
         self.view = MemoryView()
         self.roster = Roster(self.view)
         for number in (FIRST, SECOND):
-            self.stage(self.roster.publish(entry(number, f"n{number}")))
+            self.stage(self.roster.publish(member_of(number, f"n{number}")))
 
     def stage(self, operations: list[Operation] | Refusal) -> None:
         assert isinstance(operations, list)
@@ -41,67 +41,67 @@ class Kept:
         return self.roster.check(kind, member, (FIRST, SECOND), learners)
 
 
-def entry(number: int, name: str = "", *, url: str = "", learner: bool = False) -> rpc.Member:
+def member_of(number: int, name: str = "", *, url: str = "", learner: bool = False) -> rpc.Member:
     urls = [url or f"unix://n{number}"]
     return rpc.Member(ID=number, name=name, peerURLs=urls, isLearner=learner)
 
 
 def test_new_member_is_checked() -> None:
-    kept = Kept()
+    stored = StoredRoster()
 
-    assert kept.check(ADD, entry(LEARNER)) is None
-    assert kept.check(ADD, entry(SECOND)) == MemberExists()
-    assert kept.check(ADD, entry(LEARNER, url="unix://n1")) == PeerUrlExists()
-    assert kept.check(ADD, entry(4, learner=True), (LEARNER,)) == TooManyLearners()
-    assert kept.check(ADD, entry(4), (LEARNER,)) is None
+    assert stored.check(ADD, member_of(LEARNER)) is None
+    assert stored.check(ADD, member_of(SECOND)) == MemberExists()
+    assert stored.check(ADD, member_of(LEARNER, url="unix://n1")) == PeerUrlExists()
+    assert stored.check(ADD, member_of(4, learner=True), (LEARNER,)) == TooManyLearners()
+    assert stored.check(ADD, member_of(4), (LEARNER,)) is None
 
 
 def test_change_of_an_unknown_member_is_refused() -> None:
-    kept = Kept()
+    stored = StoredRoster()
 
-    assert kept.check(REMOVE, entry(9)) == MemberNotFound()
-    assert kept.check(PROMOTE, entry(9)) == MemberNotFound()
-    assert kept.check(PROMOTE, entry(FIRST)) == MemberNotLearner()
-    assert kept.check(PROMOTE, entry(LEARNER), (LEARNER,)) is None
-    assert kept.roster.update(entry(9)) == MemberNotFound()
-    assert kept.roster.update(entry(FIRST, url="unix://n2")) == PeerUrlExists()
+    assert stored.check(REMOVE, member_of(9)) == MemberNotFound()
+    assert stored.check(PROMOTE, member_of(9)) == MemberNotFound()
+    assert stored.check(PROMOTE, member_of(FIRST)) == MemberNotLearner()
+    assert stored.check(PROMOTE, member_of(LEARNER), (LEARNER,)) is None
+    assert stored.roster.update(member_of(9)) == MemberNotFound()
+    assert stored.roster.update(member_of(FIRST, url="unix://n2")) == PeerUrlExists()
 
 
 def test_removed_member_never_comes_back_also_after_a_restart() -> None:
-    kept = Kept()
-    kept.stage(kept.roster.remove(SECOND))
+    stored = StoredRoster()
+    stored.stage(stored.roster.remove(SECOND))
 
-    for roster in (kept.roster, Roster(kept.view)):
+    for roster in (stored.roster, Roster(stored.view)):
         assert [record.id for record in roster.members()] == [FIRST]
-        assert roster.check(ADD, entry(SECOND), (FIRST,), ()) == MemberNotFound()
-        assert roster.publish(entry(SECOND, "n2")) == []
-        assert roster.check(ADD, entry(7, url="unix://n2"), (FIRST,), ()) is None
+        assert roster.check(ADD, member_of(SECOND), (FIRST,), ()) == MemberNotFound()
+        assert roster.publish(member_of(SECOND, "n2")) == []
+        assert roster.check(ADD, member_of(7, url="unix://n2"), (FIRST,), ()) is None
 
 
 def test_member_publishes_its_name_and_keeps_the_urls_it_was_given() -> None:
-    kept = Kept()
-    kept.stage(kept.roster.add(entry(LEARNER, "ignored", url="http://h:1")))
-    unstarted = kept.roster.members()[-1]
-    kept.stage(kept.roster.publish(entry(LEARNER, "n3")))
-    started = kept.roster.members()[-1]
-    kept.stage(kept.roster.update(entry(LEARNER, url="http://h:2")))
+    stored = StoredRoster()
+    stored.stage(stored.roster.add(member_of(LEARNER, "ignored", url="http://h:1")))
+    unstarted = stored.roster.members()[-1]
+    stored.stage(stored.roster.publish(member_of(LEARNER, "n3")))
+    started = stored.roster.members()[-1]
+    stored.stage(stored.roster.update(member_of(LEARNER, url="http://h:2")))
 
     assert (unstarted.name, unstarted.peer_urls) == ("", ("http://h:1",))
     assert (started.name, started.peer_urls) == ("n3", ("http://h:1",))
-    assert kept.roster.members()[-1].peer_urls == ("http://h:2",)
-    assert Roster(kept.view).members() == kept.roster.members()
+    assert stored.roster.members()[-1].peer_urls == ("http://h:2",)
+    assert Roster(stored.view).members() == stored.roster.members()
 
 
-def test_sockets_are_where_the_member_says_and_a_port_is_where_it_was_given() -> None:
+def test_published_peer_url_replaces_a_unix_socket_but_not_a_tcp_address() -> None:
     view = MemoryView()
     roster = Roster(view)
-    for url, said, kept in (
+    for url, published, expected in (
         ("unix://n7", "unix:///run/a/7", "unix:///run/a/7"),
         ("unix:///run/a/7", "unix:///run/b/7", "unix:///run/b/7"),
         ("http://127.0.0.1:7", "http://127.0.0.1:8", "http://127.0.0.1:7"),
     ):
         roster.add(rpc.Member(ID=7, peerURLs=[url]))
 
-        roster.publish(rpc.Member(ID=7, name="n7", peerURLs=[said], clientURLs=["http://c"]))
+        roster.publish(rpc.Member(ID=7, name="n7", peerURLs=[published], clientURLs=["http://c"]))
 
-        assert roster.members()[0].peer_urls == (kept,)
+        assert roster.members()[0].peer_urls == (expected,)

@@ -11,15 +11,15 @@ from conclave.node.metrics.counters import SAMPLES_MAX, Histogram, OperationCoun
     ("done", "txns"),
     [((0, 0, 0), 0), ((1, 0, 0), 0), ((0, 1, 0), 0), ((1, 1, 0), 1), ((0, 0, 2), 1)],
 )
-def test_view_used_more_than_once_is_a_txn(done: tuple[int, int, int], txns: int) -> None:
-    tally = OperationCounters()
+def test_several_operations_at_once_count_as_a_txn(done: tuple[int, int, int], txns: int) -> None:
+    counters = OperationCounters()
 
-    tally.operations(*done)
+    counters.operations(*done)
 
-    assert (tally.ranges, tally.puts, tally.deletes, tally.txns) == (*done, txns)
+    assert (counters.ranges, counters.puts, counters.deletes, counters.txns) == (*done, txns)
 
 
-def test_histogram_counts_a_bound_below_itself() -> None:
+def test_histogram_bucket_includes_its_upper_bound() -> None:
     histogram = Histogram((0.1, 0.2))
 
     for seconds in (0.0, 0.1, 0.15, 0.2, 5.0):

@@ -1,6 +1,6 @@
-"""Writes one record to the history for each operation, when it ends.
+"""Sends the requests of a drill's probe, and writes one record to the history when each ends.
 
-It keeps only figures of the last seconds in memory, so a probe may run for days.
+The recorder keeps only figures of the last seconds in memory, so a probe may run for days.
 """
 
 from __future__ import annotations
@@ -143,13 +143,15 @@ def _refused(answer: CallResult) -> bool:
 
 
 class RecentFigures:
-    """Operations of the last seconds: end, latency (-1 = failed), whether it was a write, send
-    delay."""
+    """Computes the live figures of a drill from the operations of the last seconds."""
 
     def __init__(self) -> None:
         self._ended: deque[tuple[int, int, bool, int]] = deque(maxlen=LIVE_MAX)
-        self._waits: deque[int | None] = deque([None], maxlen=SERVED)
-        self._served_ns = self._acked_ns = monotonic_ns()
+        """For each operation: end, latency (-1 = failed), whether it was a write, send delay."""
+        self._failover_latencies_ns: deque[int | None] = deque([None], maxlen=SERVED)
+        """Latencies of the last writes of the client that fails over; None = failed, or no write
+        yet."""
+        self._last_write_ns = self._last_ack_ns = monotonic_ns()
 
     def add(self, operation: Operation) -> None:
         """Add an operation that has ended."""
@@ -159,10 +161,12 @@ class RecentFigures:
         writes = isinstance(operation.request, Put | DeleteRange | Txn)
         self._ended.append((end_ns, latency_ns, writes, operation.start_ns - intended_ns))
         if writes and operation.client == FAILOVER:
-            self._waits.append(end_ns - operation.start_ns if latency_ns >= 0 else None)
-            self._served_ns = end_ns
+            self._failover_latencies_ns.append(
+                end_ns - operation.start_ns if latency_ns >= 0 else None
+            )
+            self._last_write_ns = end_ns
             if latency_ns >= 0:
-                self._acked_ns = end_ns
+                self._last_ack_ns = end_ns
 
     def sum_up(self, now_ns: int) -> Live:
         """Return the figures, and drop older operations."""
@@ -177,7 +181,9 @@ class RecentFigures:
             write_p99_ms=percentile(sorted(writes), 0.99) / 1e6 if writes else None,
             failed_per_s=(len(ended) - acked) * 1e9 / LIVE_NS,
             late_p99_ms=percentile(late, 0.99) / 1e6 if late else 0.0,
-            served_ms=None if None in self._waits else max(filter(None, self._waits)) / 1e6,
-            silent_ms=(now_ns - self._served_ns) / 1e6,
-            unavailable_ms=(now_ns - self._acked_ns) / 1e6,
+            served_ms=None
+            if None in self._failover_latencies_ns
+            else max(filter(None, self._failover_latencies_ns)) / 1e6,
+            silent_ms=(now_ns - self._last_write_ns) / 1e6,
+            unavailable_ms=(now_ns - self._last_ack_ns) / 1e6,
         )

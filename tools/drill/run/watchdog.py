@@ -1,8 +1,10 @@
-"""Ends a drill early if it costs more than its key `abort` allows.
+"""Aborts a drill when a limit under the drill file's key `abort` is exceeded.
 
-    clients cannot write ──┐
-    the target objects ────┤
-    monitoring says no ────┴─► no further step, and all faults are undone at once
+    clients cannot write for too long ───┐
+    a target's supervisor vetoes it ─────┤
+    a command of `abort` fails ──────────┴─► no further step, and all faults are undone at once
+
+A target is an existing cluster that conclave did not start.
 
 The watchdog has a thread of its own, because a step may wait for half a minute.
 """
@@ -25,7 +27,7 @@ POLL_S: Final = 0.25
 
 
 class Watchdog:
-    """Watches inside of its context.
+    """A context manager that checks the limits from entry to exit.
 
     Args:
         unavailable_ms: returns for how long clients could not write.
@@ -47,7 +49,7 @@ class Watchdog:
         self._unavailable_ms = unavailable_ms
         self._environment = environment
         self._end = end
-        self._over = Event()
+        self._exited = Event()
         self._thread = Thread(target=self._watch, daemon=True)
         self.reason = ""
         """Why the drill was ended; "" = it was not."""
@@ -58,38 +60,38 @@ class Watchdog:
         Raises:
             StepFailed: a command fails already. No step was executed.
         """
-        if reason := self._objection():
+        if reason := self._run_abort_commands():
             raise StepFailed(f"no step was executed: {reason}")
         if self._limits != Abort() or self._target_objection is not None:
             self._thread.start()
         return self
 
     def __exit__(self, *_: object) -> None:
-        self._over.set()
+        self._exited.set()
         if self._thread.is_alive():
             self._thread.join()
 
     def _watch(self) -> None:
         limit_ms, asked_s = self._limits.unavailable_ms, time.monotonic()
-        while not self._over.wait(POLL_S):
+        while not self._exited.wait(POLL_S):
             if self._target_objection is not None and (text := self._target_objection()):
                 self.reason = text
             elif limit_ms is not None and (found_ms := self._unavailable_ms()) > limit_ms:
                 self.reason = f"clients could not write for {format_duration(found_ms)}"
             elif time.monotonic() - asked_s >= self._limits.every_ms / 1e3:
                 asked_s = time.monotonic()
-                self.reason = self._objection()
+                self.reason = self._run_abort_commands()
             if self.reason:
                 self._end()
                 return
 
-    def _objection(self) -> str:
+    def _run_abort_commands(self) -> str:
         """Run the commands. Return why one of them ends the drill; "" = none does."""
         for command in self._limits.command:
             words, timeout_s = shell_command(for_shell(command)), self._limits.every_ms / 1e3
             environment = {**self._environment(), **variables_in(command)}
             try:
-                execute(words, environment, timeout_s, self._over.is_set)
+                execute(words, environment, timeout_s, self._exited.is_set)
             except ExecFailed as error:
-                return "" if self._over.is_set() else f"{as_written(command)}: {error.message}"
+                return "" if self._exited.is_set() else f"{as_written(command)}: {error.message}"
         return ""

@@ -1,14 +1,15 @@
-"""Tracks which fake nodes are killed, paused or cut off from Kubernetes, and takes the commands for
-that.
+"""Tracks which fake Kubernetes nodes are broken: killed, paused or partitioned. The supervisor
+breaks and repairs them over HTTP.
 
     conclave kill fake-2 ──► supervisor ──POST /kill/fake-2──► Machines ──► heartbeats, kubelet
 
 A broken node sends no heartbeats and handles no pods, so Kubernetes finds it lost, as with a real
 machine. The supervisor's side is `cluster.management.parts`.
 
-Kubernetes needs minutes for that. Shorter waits would also make it evict pods after an outage of
-etcd, because it cannot tell why heartbeats are missing. This process can, so `--node-timeout` is
-its job: it marks a broken node as lost, and evicts its pods.
+Kubernetes waits minutes before it evicts the pods of a lost node. With shorter timeouts it would
+also evict pods after an outage of etcd, because it cannot tell why heartbeats are missing. The
+process of the fake nodes knows which are broken. So it applies `--node-timeout` itself: it marks a
+broken node as lost, and evicts its pods.
 """
 
 from __future__ import annotations
@@ -22,12 +23,14 @@ from conclave.transport.http1 import Http1Protocol, Request, Responder
 
 HOST: Final = "127.0.0.1"
 BREAKS: Final = {"kill": "killed", "stop": "killed", "pause": "paused", "partition": "cut"}
+"""Command → the condition that it adds. A node works while it has no condition."""
 MENDS: Final = {
     "start": {"killed"},
     "restart": {"killed", "paused"},
     "resume": {"paused"},
     "heal": {"cut", "paused"},
 }
+"""Command → the conditions that it removes."""
 OPPOSITE: Final = {"kill": "start", "pause": "resume", "partition": "heal"}
 
 
@@ -72,14 +75,14 @@ class Machines:
             if timer := self._timers.pop(name, None):
                 timer.cancel()
             self._lost.discard(name)
-            self._tell(name, *self._lost)  # their pods have a node to go to now
+            self._notify(name, *self._lost)  # pods of lost nodes can move to this one now
         return broken != before or verb == "restart"
 
     def _lose(self, name: str) -> None:
         self._lost.add(name)
-        self._tell(name)
+        self._notify(name)
 
-    def _tell(self, *names: str) -> None:
+    def _notify(self, *names: str) -> None:
         for listener in self.listeners:
             for name in names:
                 listener(name)
