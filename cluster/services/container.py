@@ -23,7 +23,7 @@ from conclave.cluster.host.places import parse_json
 from conclave.cluster.model.errors import BadRequest
 from conclave.cluster.process.attendant import SINCE, Outside
 from conclave.cluster.process.shell import CommandFailed, Shell
-from conclave.cluster.services.published_port import first_port
+from conclave.cluster.services.published_port import first_port, unordered_ports
 from conclave.cluster.settings.reach import ENGINE_NAMES
 
 ENGINES = ("docker", "podman")
@@ -59,6 +59,8 @@ class Container(msgspec.Struct, frozen=True):
     own."""
     port: int
     """The first port that it publishes on this machine; 0 = none."""
+    unordered_ports: tuple[int, ...] = ()
+    """All that it publishes, if nothing tells their order. `port` is then a guess."""
 
 
 class Engine(NamedTuple):
@@ -136,7 +138,7 @@ async def find_container(text: str, environment: Mapping[str, str]) -> Container
             hint=f"name the engine: {engines[0]}:{name}",
         )
     ((engine, answer),) = found.values()
-    return await _running(shell, engine, answer)
+    return await _running(shell, engine, await _with_order(environment, engine, answer))
 
 
 def installed_engines(environment: Mapping[str, str], wanted: str | None = None) -> list[str]:
@@ -176,6 +178,18 @@ async def _inspect(shell: Shell, engine: str, name: str) -> dict[str, Any] | str
     return dict(found)
 
 
+async def _with_order(
+    environment: Mapping[str, str], engine: str, found: dict[str, Any]
+) -> dict[str, Any]:
+    """Add the command of `podman run`, which podman's socket does not tell docker's program."""
+    has_podman = shutil.which("podman", path=environment.get("PATH"))
+    if engine != "podman" and has_podman and unordered_ports(found):
+        same = await _inspect(Shell(environment=environment), "podman", found["Id"])
+        if isinstance(same, dict):
+            return found | {"Config": same.get("Config")}
+    return found
+
+
 async def _running(shell: Shell, engine: str, found: Mapping[str, Any]) -> Container:
     name, status = found["Name"].removeprefix("/"), found["State"]["Status"]
     if status != "running":
@@ -194,13 +208,16 @@ async def _running(shell: Shell, engine: str, found: Mapping[str, Any]) -> Conta
         removed_at_end=found["HostConfig"]["AutoRemove"],
         rootless=rootless,
         port=first_port(found),
+        unordered_ports=unordered_ports(found),
     )
 
 
 async def present_port(container: Container, environment: Mapping[str, str]) -> int:
     """The first published port now; 0 = unknown. docker chooses a random one at each start."""
     found = await _inspect(Shell(environment=environment), container.engine, container.name)
-    return first_port(found) if isinstance(found, dict) else 0
+    if not isinstance(found, dict):
+        return 0
+    return first_port(await _with_order(environment, container.engine, found))
 
 
 def commands_of(container: Container) -> Outside:

@@ -32,16 +32,33 @@ def first_port(container: Mapping[str, Any]) -> int:
     Args:
         container: as `inspect` prints it.
     """
-    ports = {
+    ports = _published(container)
+    order = [*_written(container), *sorted(ports)]
+    return ports[order[0]] if order else 0
+
+
+def unordered_ports(container: Mapping[str, Any]) -> tuple[int, ...]:
+    """The ports of this machine among which the first one is unknown; () = it is known."""
+    ports = _published(container)
+    is_known = len(ports) <= 1 or _written(container)
+    return () if is_known else tuple(ports[inner] for inner in sorted(ports))
+
+
+def _published(container: Mapping[str, Any]) -> dict[int, int]:
+    """TCP port inside → port of this machine."""
+    return {
         int(inner.removesuffix("/tcp")): int(outer[0]["HostPort"])
         for inner, outer in (container["NetworkSettings"]["Ports"] or {}).items()
         if outer and inner.endswith("/tcp")
     }
-    config = container.get("Config") or {}
+
+
+def _written(container: Mapping[str, Any]) -> list[int]:
+    """The published ports inside, in the user's order, as far as that is known."""
+    ports, config = _published(container), container.get("Config") or {}
     written = _in_compose_files(config.get("Labels") or {}) if len(ports) > 1 else ()
     matches = map(INNER_PORT.fullmatch, (*written, *_in_command(config.get("CreateCommand") or ())))
-    order = [*(int(match[1]) for match in matches if match), *sorted(ports)]
-    return next((ports[inner] for inner in order if inner in ports), 0)
+    return [int(match[1]) for match in matches if match and int(match[1]) in ports]
 
 
 def files_of(labels: Mapping[str, str]) -> Iterator[Path]:

@@ -17,7 +17,7 @@ Install = Callable[..., dict[str, str]]
 ENGINE = """#!/bin/sh
 echo "WARNING: something is deprecated" >&2
 case "$*" in
-"container inspect shop") printf '%s' '{found}' ;;
+"container inspect shop" | "container inspect a") printf '%s' '{found}' ;;
 "container ls"*) echo shop; echo db ;;
 "info "*) echo "{info}" ;;
 *) exit 1 ;;
@@ -30,7 +30,7 @@ exit 1
 PORTS = {"9000/tcp": None, "8080/tcp": [{"HostIp": "", "HostPort": "80"}], "53/udp": [{}]}
 
 
-def engine(identity: str, status: str = "running", info: str = "false") -> str:
+def engine(identity: str, status: str = "running", info: str = "false", **more: object) -> str:
     """The command of an engine that has the containers `shop` and `db`."""
     facts = {
         "Id": identity,
@@ -39,7 +39,7 @@ def engine(identity: str, status: str = "running", info: str = "false") -> str:
         "HostConfig": {"AutoRemove": False},
         "NetworkSettings": {"Ports": PORTS},
     }
-    return ENGINE.replace("{found}", json.dumps([facts])).replace("{info}", info)
+    return ENGINE.replace("{found}", json.dumps([facts | more])).replace("{info}", info)
 
 
 @pytest.fixture
@@ -64,6 +64,21 @@ def test_container_is_found_with_its_first_port(install: Install) -> None:
     found = find("shop", install(docker=DEAD, podman=engine("a", info="true")))
 
     assert (found.engine, found.name, found.port, found.rootless) == ("podman", "shop", 80, True)
+
+
+@pytest.mark.parametrize("text", ["shop", "docker:shop"])
+def test_order_of_ports_comes_from_podman_behind_dockers_program(
+    install: Install, text: str
+) -> None:
+    ports = {"Ports": {**PORTS, "22/tcp": [{"HostPort": "2222"}]}}
+    command = {"CreateCommand": ["podman", "run", "-p", "80:8080", "-p", "2222:22", "shop"]}
+    docker = engine("a", NetworkSettings=ports)
+
+    alone = find(text, install(docker=docker))
+    found = find(text, install(podman=engine("a", NetworkSettings=ports, Config=command)))
+
+    assert (alone.port, alone.unordered_ports) == (2222, (2222, 80))
+    assert (found.engine, found.port, found.unordered_ports) == ("docker", 80, ())
 
 
 def test_docker_may_be_another_name_of_podman(install: Install) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -157,6 +158,21 @@ def add(
     ]
     facts = {"services": added} if compose else added[0]
     session.done({"schema": "conclave/service-add.v1", **facts}, list(map(printable, lines)))
+    if container and not keys["port"]:
+        _warn_of_guessed_port(session, container)
+
+
+def _warn_of_guessed_port(session: Session, container: str) -> None:
+    # Imported here: only this command needs it.
+    from conclave.cluster.services.container import find_container
+
+    with suppress(ClusterError):
+        found = asyncio.run(find_container(container, os.environ))
+        if ports := ", ".join(map(str, found.unordered_ports)):
+            session.note(
+                f"warning: the engine does not know which of the ports {ports} was published "
+                f"first. {{port}} is {found.port}; --port chooses another"
+            )
 
 
 def _keys(options: dict[str, Any]) -> dict[str, Any]:
