@@ -150,6 +150,11 @@ def _peer_address(urls: Sequence[Url], on_network: bool) -> str:
     [url] = urls
     if on_network and url.scheme == "http" and url.port:
         return url.address
+    if on_network and url.secure:
+        raise Refused(
+            f"--listen-peer-urls {url.text} is not served: members speak to each other without TLS",
+            "write http:// in all URLs of peers, and do not publish their ports",
+        )
     host = "127.0.0.1" if url.host in ANY_ADDRESS else url.host
     address = "" if url.secure else loopback_address(host, url.port or ANY_PORT)
     if not address:
