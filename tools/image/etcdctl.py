@@ -15,6 +15,7 @@ from collections.abc import Callable, Sequence
 from conclave.node.client.etcd_client import ClientError, EtcdClient
 from conclave.node.config import ETCD_VERSION
 from conclave.node.options.go_duration import go_duration
+from conclave.tools.cli.kv_output import document, json_line
 from conclave.tools.image.health import USUAL_ENDPOINT, check_health
 from conclave.transport.tls.files import ClientFiles
 
@@ -22,6 +23,13 @@ OF_KEYS = ("get", "put", "del", "watch")
 PASSED_ON = ("user", "password", "cacert", "cert", "key")
 """Flags that `conclave kv` has too."""
 SERVED = "get, put, del, watch, endpoint health, endpoint status, member list, version"
+SIMPLE = ("", "simple")
+HEALTH_COLUMNS = ("ENDPOINT", "HEALTH", "TOOK", "ERROR")
+STATUS_COLUMNS = (
+    *("ENDPOINT", "ID", "VERSION", "DB SIZE", "IS LEADER", "IS LEARNER"),
+    *("RAFT TERM", "RAFT INDEX", "RAFT APPLIED INDEX", "ERRORS"),
+)
+MEMBER_COLUMNS = ("ID", "STATUS", "NAME", "PEER ADDRS", "CLIENT ADDRS", "IS LEARNER")
 
 
 def main(arguments: Sequence[str]) -> int:
@@ -36,11 +44,11 @@ def main(arguments: Sequence[str]) -> int:
         _print(f"etcdctl version: {ETCD_VERSION}\nAPI version: {ETCD_VERSION.rpartition('.')[0]}")
         return 0
     command = COMMANDS.get(" ".join(words))
-    if command is None or flags.write_out not in ("", "simple"):
+    if command is None or flags.write_out not in (*SIMPLE, "json", "table"):
         typed = " ".join([*words, *(["-w", flags.write_out] if flags.write_out else [])])
         return _fail(
-            f"the etcdctl of this image has no command {typed!r}. It has {SERVED}, and formats "
-            "(-w) only for keys. A real etcdctl can do the rest, from the host or another container"
+            f"the etcdctl of this image has no command {typed!r}. It has {SERVED}. A real "
+            "etcdctl can do the rest, from the host or another container"
         )
     try:
         if flags.cluster:
@@ -96,51 +104,90 @@ def _client(flags: Namespace, endpoints: Sequence[str]) -> EtcdClient:
 
 
 def _health(flags: Namespace, endpoints: Sequence[str]) -> int:
-    healthy = 0
+    found: list[dict[str, object]] = []
     for endpoint in endpoints:
-        began = time.monotonic()
+        began, failure = time.monotonic(), {}
         try:
             with _client(flags, [endpoint]):  # a wrong password is a failure too
                 check_health(endpoint, _tls(flags), flags.command_timeout)
         except ClientError as error:
-            sys.stderr.write(f"{endpoint} is unhealthy: failed to commit proposal: {error}\n")
-        else:
-            healthy += 1
-            took = f"{(time.monotonic() - began) * 1_000:.3f}ms"
+            failure = {"error": str(error)}
+        took = f"{(time.monotonic() - began) * 1_000:.3f}ms"
+        found.append({"endpoint": endpoint, "health": not failure, "took": took, **failure})
+        if flags.write_out in SIMPLE and failure:
+            reason = failure["error"]
+            sys.stderr.write(f"{endpoint} is unhealthy: failed to commit proposal: {reason}\n")
+        elif flags.write_out in SIMPLE:
             _print(f"{endpoint} is healthy: successfully committed proposal: took = {took}")
-    return 0 if healthy == len(endpoints) else _fail("unhealthy cluster")
+    if flags.write_out not in SIMPLE:
+        rows = [[each.get(name.lower(), "") for name in HEALTH_COLUMNS] for each in found]
+        _show(flags.write_out, HEALTH_COLUMNS, rows, found)
+    return 0 if all(each["health"] for each in found) else _fail("unhealthy cluster")
 
 
 def _status(flags: Namespace, endpoints: Sequence[str]) -> int:
     """Print the columns of etcdctl 3.5, which scripts count on."""
+    rows, documents = [], []
     for endpoint in endpoints:
-        with _client(flags, [endpoint]) as client:
-            found = client.status()
+        try:
+            with _client(flags, [endpoint]) as client:
+                found = client.status()
+        except ClientError as error:
+            sys.stderr.write(f"Failed to get the status of endpoint {endpoint} ({error})\n")
+            continue
         member = found.header.member_id
-        _print(
-            *(endpoint, f"{member:x}", found.version, f"{found.dbSize / 1_000:.0f} kB"),
-            *(found.leader == member, found.isLearner),
-            *(found.raftTerm, found.raftIndex, found.raftAppliedIndex, ", ".join(found.errors)),
+        documents.append({"Endpoint": endpoint, "Status": document(found)})
+        rows.append(
+            (
+                *(endpoint, f"{member:x}", found.version, f"{found.dbSize / 1_000:.0f} kB"),
+                *(found.leader == member, found.isLearner),
+                *(found.raftTerm, found.raftIndex, found.raftAppliedIndex, ", ".join(found.errors)),
+            )
         )
-    return 0
+    _show(flags.write_out, STATUS_COLUMNS, rows, documents)
+    return 0 if len(rows) == len(endpoints) else 1
 
 
 def _members(flags: Namespace, endpoints: Sequence[str]) -> int:
     with _client(flags, endpoints) as client:
-        for member in client.members():
-            _print(
-                *(f"{member.ID:x}", "started" if member.name else "unstarted", member.name),
-                *(",".join(member.peerURLs), ",".join(member.clientURLs), member.isLearner),
-            )
+        members, header = client.members(), client.status().header
+    header.ClearField("revision")  # a list of members has none
+    rows = [
+        (
+            *(f"{member.ID:x}", "started" if member.name else "unstarted", member.name),
+            *(",".join(member.peerURLs), ",".join(member.clientURLs), member.isLearner),
+        )
+        for member in members
+    ]
+    answer = {"header": document(header), "members": list(map(document, members))}
+    _show(flags.write_out, MEMBER_COLUMNS, rows, answer)
     return 0
 
 
 COMMANDS = {"endpoint health": _health, "endpoint status": _status, "member list": _members}
 
 
-def _print(*columns: object) -> None:
-    texts = (str(each).lower() if isinstance(each, bool) else str(each) for each in columns)
-    sys.stdout.write(", ".join(texts) + "\n")
+def _show(
+    form: str, titles: Sequence[str], rows: Sequence[Sequence[object]], answer: object
+) -> None:
+    """Print an answer as JSON, or its rows as lines or as a table."""
+    texts = [
+        [str(each).lower() if isinstance(each, bool) else str(each) for each in row] for row in rows
+    ]
+    if form == "json":
+        sys.stdout.write(json_line(answer).decode())
+    elif form == "table":
+        widths = [max(map(len, column)) for column in zip(titles, *texts, strict=True)]
+        rule = f"+-{'-+-'.join('-' * width for width in widths)}-+"
+        head = f"| {' | '.join(map(str.center, titles, widths))} |"
+        body = (f"| {' | '.join(map(str.rjust, row, widths))} |" for row in texts)
+        _print(rule, head, rule, *body, rule)
+    else:
+        _print(*map(", ".join, texts))
+
+
+def _print(*lines: str) -> None:
+    sys.stdout.writelines(f"{line}\n" for line in lines)
 
 
 def _fail(reason: str) -> int:
