@@ -27,10 +27,11 @@ RUN mkdir -p /opt/conclave/image /opt/bitnami/etcd/bin /opt/bitnami/scripts/etcd
       /usr/local/bin/etcd /usr/local/bin/etcdctl /opt/bitnami/etcd/bin/etcd /opt/bitnami/etcd/bin/etcdctl \
       /opt/bitnami/scripts/etcd/run.sh /opt/bitnami/scripts/etcd/healthcheck.sh; \
     do ln -s /opt/conclave/image/start "$name"; done \
- && install -d -m 1777 /data /bitnami/etcd
+ && install -d -m 1777 /data /bitnami/etcd \
+ && install -D -o 1000 -g 1000 -m 4510 /usr/bin/env /opt/conclave/usual-user/env
 # /dev/shm is the only folder that every engine makes writable in a read-only container.
 ENV PATH=/opt/conclave/image:/opt/conclave/bin:$PATH HOME=/data XDG_DATA_HOME=/data XDG_RUNTIME_DIR=/dev/shm
-# The volumes of etcd images often belong to root. The programs leave root where they can.
+# The volumes of etcd images often belong to root. The programs leave root where they can: see tools/image/account.py.
 USER 0:1000
 VOLUME /data
 WORKDIR /data

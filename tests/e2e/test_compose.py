@@ -65,9 +65,13 @@ class Project:
         return self._podman("exec", self.container(service), "etcdctl", *words)
 
     def renew(self) -> None:
+        """Replace the container. `down` leaves the image's own volume, which no file names."""
         self("stop", "--timeout=60")
-        assert self._podman.inspect(self.container())["State"]["ExitCode"] == 0
+        ended = self._podman.inspect(self.container())
+        (unnamed,) = (each["Name"] for each in ended["Mounts"] if each["Destination"] == "/data")
+        assert ended["State"]["ExitCode"] == 0
         self("down")
+        self._podman("volume", "rm", unnamed)
         self("up", "--detach")
         self.wait_healthy()
 
@@ -95,6 +99,9 @@ def test_command_and_variables_are_obeyed_and_the_data_outlives_the_container(
     assert project.etcdctl("get", "greeting", "--print-value-only") == "-hello\n"
     assert (project.folder / "volumes/etcd/member/conclave.json").exists()
     assert "http://etcd:2379" in project.etcdctl("member", "list")
+    as_json = ("member", "list", "-w", "json")
+    assert json.loads(project.etcdctl(*as_json)) == json.loads(HOST.done(*as_json))
+    assert "| IS LEADER |" in project.etcdctl("endpoint", "status", "-w", "table")
     assert "too many operations" in HOST.run(["txn"], "\nget a\nget b\nget c\n\n\n").error
 
 

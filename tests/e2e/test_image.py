@@ -113,6 +113,19 @@ def test_volume_of_another_user_is_refused_with_a_way_out(
     assert "chown -R 1000 FOLDER, the one that is mounted at /data" in ran.stderr
 
 
+def test_folder_of_the_usual_user_serves_without_any_capability(
+    podman: Podman, image: str, tmp_path: Path
+) -> None:
+    os.chown(tmp_path, int(USER), int(USER))
+    tmp_path.chmod(0o700)
+    options = f"--cap-drop=ALL --network=none --volume={tmp_path}:/data"
+    with podman.running("--nodes", "1", image=image, options=options) as name:
+        wait_ready(podman, name)
+
+        podman("healthcheck", "run", name)
+        assert podman("exec", name, "ps", "-o", "ruid=,euid=,suid=", "1").split() == [USER] * 3
+
+
 def test_command_may_be_a_drill(podman: Podman, image: str, tmp_path: Path) -> None:
     (tmp_path / "mine.yaml").write_text(DRILL)
     tmp_path.chmod(0o755)
@@ -193,7 +206,7 @@ def test_data_of_a_real_etcd_stays_as_it_is_and_is_imported_as_the_message_says(
             Etcdctl([client]).done("snapshot", "save", str(saved / "old.db"))
         finally:
             os.killpg(etcd.pid, signal.SIGKILL)
-    (saved / "old.db").chmod(0o644)
+    assert (saved / "old.db").stat().st_mode & 0o077 == 0  # only root reads it
     before = {path: path.is_file() and path.read_bytes() for path in old.rglob("*")}
 
     refused = podman.run("run", "--rm", "--network=none", f"--volume={old}:/bitnami/etcd", image)

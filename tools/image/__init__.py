@@ -4,7 +4,8 @@ start       the entry point: chooses what the container runs
 member      `etcd`: one member, with the defaults of the usual etcd images
 variables   the environment variables of Bitnami's image
 root_user   ETCD_ROOT_PASSWORD
-container   volumes, the account and the address of this container
+container   the volumes and the address of this container
+account     the user under which a program runs
 etcdctl     the commands of `etcdctl` that health checks and scripts use
 health      the image's own health check
 """

@@ -1,15 +1,9 @@
-"""What a program can find out about its container: volumes, its address, and its account.
-
-The image starts as user 0 in group 1000. No engine chooses this pair by itself, so it means that
-the user has chosen no account. The programs then leave root where the volumes allow it.
-"""
+"""What a program can find out about its container: its volumes and its address."""
 
 from __future__ import annotations
 
 import os
 import re
-import stat
-from contextlib import suppress
 from glob import glob
 from pathlib import Path
 
@@ -18,8 +12,6 @@ DATA = Path("/data")
 BITNAMI_DATA = Path("/bitnami/etcd/data")
 WORKING_DIRECTORIES = (Path("/var/lib/etcd"), Path("/"))
 """Those of etcd's own images, newer and older ones. Relative data directories are below them."""
-USUAL_ID = 1000
-"""User and group of conclave's commands."""
 
 
 def mount_points() -> set[Path]:
@@ -65,21 +57,6 @@ def own_address() -> str:
     if not address or Path("/sys/class/net", own[address], "tun_flags").exists():
         return "localhost"
     return f"[{address}]" if ":" in address else address
-
-
-def owner_of(directory: Path) -> tuple[int, int]:
-    """Return the user and the group that can write a directory, which may not exist yet."""
-    found = next(each for each in (directory, *directory.parents) if os.path.exists(each)).stat()
-    return (USUAL_ID, USUAL_ID) if found.st_mode & stat.S_IWOTH else (found.st_uid, found.st_gid)
-
-
-def become(user: int = USUAL_ID, group: int = USUAL_ID) -> None:
-    """Continue as this account, unless the container was started with `--user`."""
-    if (os.geteuid(), os.getegid()) == (0, USUAL_ID):
-        with suppress(OSError):  # the container lacks the capability, or this ID
-            os.setgroups([each for each in os.getgroups() if each not in (0, USUAL_ID)])
-            os.setgid(group)
-            os.setuid(user)
 
 
 def private_folder() -> Path:

@@ -9,7 +9,7 @@ from http import HTTPStatus
 from conclave.cluster.model.errors import ClusterError
 from conclave.node.client.connection import Address, ClientError
 from conclave.node.client.http import http_get
-from conclave.tools.image import container
+from conclave.tools.image import account, container
 from conclave.transport.tls.files import ClientFiles
 
 CLIENT_URLS = "client-urls"
@@ -53,8 +53,11 @@ def _endpoints() -> tuple[list[str], ClientFiles | None]:
     Raises:
         OSError: the member's port is closed.
     """
+    folder = container.private_folder()
+    if folder.exists():
+        account.become(*account.owner_of(folder))
     with suppress(FileNotFoundError):
-        first, *_, private = (container.private_folder() / CLIENT_URLS).read_text().splitlines()
+        first, *_, private = (folder / CLIENT_URLS).read_text().splitlines()
         if not first.startswith(("https:", "unixs:")):
             return [first], None
         # The check has no certificate. So it only connects to this port.
@@ -65,7 +68,7 @@ def _endpoints() -> tuple[list[str], ClientFiles | None]:
     from conclave.cluster.directories.known_clusters import known_clusters
     from conclave.cluster.settings.tls import files_of
 
-    container.become()
+    account.become()
     for known in known_clusters():
         with suppress(ClusterError):
             status = ClusterClient(known.name).status()

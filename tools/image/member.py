@@ -9,7 +9,8 @@ from __future__ import annotations
 
 import os
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -19,13 +20,14 @@ from conclave.cluster.host.ownership import private_folder
 from conclave.tools.etcd import program as etcd
 from conclave.tools.etcd.data_directory import DataDirectory
 from conclave.tools.etcd.errors import Refused
-from conclave.tools.etcd.flag import ParsedFlags, Value
+from conclave.tools.etcd.flag import ParsedFlags, Value, file_of
+from conclave.tools.etcd.flag_table import FLAGS
 from conclave.tools.etcd.journal import Journal
 from conclave.tools.etcd.settings import Settings, build_settings
 from conclave.tools.etcd.url import read_url, read_urls, texts
-from conclave.tools.image import container
+from conclave.tools.image import account, container
 from conclave.tools.image.health import CLIENT_URLS
-from conclave.tools.image.variables import Variables, member_variables, read_variables
+from conclave.tools.image.variables import OF_ETCD, Variables, member_variables, read_variables
 from conclave.transport.tcp_socket import ANY_ADDRESS
 
 IMPORT = (
@@ -46,27 +48,31 @@ def main(arguments: Sequence[str], *, for_others: bool = False) -> NoReturn:
         variables = read_variables(os.environ)
     except Refused as error:
         sys.exit(etcd.refuse(journal, "failed to verify variables", error))
-    etcd.main(arguments, variables.of_etcd, partial(_prepare, variables, for_others, journal))
+    etcd.main(
+        arguments, variables.of_etcd, partial(_prepare, arguments, variables, for_others, journal)
+    )
 
 
 def _prepare(
-    variables: Variables, for_others: bool, journal: Journal, parsed: ParsedFlags
+    arguments: Sequence[str],
+    variables: Variables,
+    for_others: bool,
+    journal: Journal,
+    parsed: ParsedFlags,
 ) -> Settings:
     """Return the member's settings, and continue as the owner of its data.
 
     Raises:
         Refused, OSError: the member must not start.
     """
-    directory = _data_directory(parsed, os.environ)
+    directory = _data_directory(parsed, os.environ, of_bitnami=variables.of_bitnami)
     _set(parsed, "data-dir", str(directory))
     _default_urls(parsed, for_others or variables.of_bitnami or directory == container.BITNAMI_DATA)
     settings = build_settings(parsed, peers_on_network=True)
-    if not container.is_in_volume(directory, container.mount_points()):
-        facts = {"data-dir": str(directory)}
-        journal.write("warn", "the data is in no volume, and ends with the container", facts)
-    container.become(*container.owner_of(directory))
-    if DataDirectory(directory).is_of_etcd:
-        raise Refused(f"{directory} has the data of a real etcd, in another format", IMPORT)
+    account.become(*account.owner_of(directory), needs=_files(settings, variables))
+    _check_data(directory)
+    for message, facts in warnings_for(variables, arguments, directory):
+        journal.write("warn", message, facts)
     folder = container.private_folder()
     private_folder(folder)
     own = read_url(f"unix://{folder}/client.sock")
@@ -84,11 +90,64 @@ def _prepare(
     )
 
 
-def _data_directory(parsed: ParsedFlags, environment: Mapping[str, str]) -> Path:
+def _files(settings: Settings, variables: Variables) -> dict[Path, int]:
+    """Return the files that a member uses besides its data, each with the access that it needs."""
+    tls = settings.tls
+    read = (tls.cert_file, tls.key_file, tls.trusted_ca_file, tls.crl_file) if tls else ()
+    logs = (Path(each) for each in settings.log_outputs if each.startswith("/"))
+    return {Path(each): os.R_OK for each in (*read, variables.snapshot) if each} | {
+        account.existing(each): os.W_OK for each in logs
+    }
+
+
+def _check_data(directory: Path) -> None:
+    """Raises Refused if the directory is that of a real etcd, or of another account."""
+    with suppress(PermissionError):
+        if DataDirectory(directory).is_of_etcd:
+            raise Refused(f"{directory} has the data of a real etcd, in another format", IMPORT)
+    folder = account.existing(directory)
+    owner = folder.stat().st_uid
+    if owner != os.geteuid() and not os.access(folder, os.W_OK | os.X_OK):
+        raise Refused(
+            f"{folder} belongs to uid {owner}, and uid {os.geteuid()} cannot write there",
+            f"start the container with --user {owner}, or give the folder to uid {os.geteuid()}",
+        )
+
+
+def warnings_for(
+    variables: Variables, arguments: Sequence[str], directory: Path
+) -> Iterator[tuple[str, dict[str, str]]]:
+    """Name what differs from the wishes that the container's settings express."""
+    if not container.is_in_volume(directory, container.mount_points()):
+        yield "the data is in no volume, and ends with the container", {"data-dir": str(directory)}
+    is_bitnami_data = directory == container.BITNAMI_DATA
+    if is_bitnami_data and Path(variables.of_etcd.get("ETCD_DATA_DIR") or directory) != directory:
+        yield "ETCD_DATA_DIR has no effect: the data is in the volume", {"data-dir": str(directory)}
+    if is_bitnami_data and not (variables.root_password or variables.allows_no_password):
+        yield "ETCD_ROOT_PASSWORD is not set: a new cluster asks for no password", {}
+    if file_of(arguments, variables.of_etcd, FLAGS):
+        ignored = sorted(OF_ETCD.intersection(variables.of_etcd) - {"ETCD_CONFIG_FILE"})
+        if ignored:
+            yield (
+                "variables have no effect beside a configuration file",
+                {"names": " ".join(ignored)},
+            )
+
+
+def _data_directory(
+    parsed: ParsedFlags, environment: Mapping[str, str], *, of_bitnami: bool
+) -> Path:
     """Raises Refused if a new member would hide a cluster that the volume holds."""
     given, name = parsed.text("data-dir"), parsed.text("name")
-    directory = container.volume_for(given, name, container.mount_points())
+    mounts = container.mount_points()
+    directory = container.volume_for(given, name, mounts)
     directory = directory or Path(given or f"{name}.etcd").absolute()
+    # Bitnami's image ignores ETCD_DATA_DIR. So files with a stale value keep their data there.
+    is_stale = given == environment.get("ETCD_DATA_DIR") and not container.is_in_volume(
+        directory, mounts
+    )
+    if of_bitnami and is_stale and container.is_in_volume(container.BITNAMI_DATA, mounts):
+        directory = container.BITNAMI_DATA
     named = member_variables(environment)
     if named and container.has_cluster() and not os.path.exists(directory):
         raise Refused(

@@ -18,7 +18,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import NoReturn
 
-from conclave.tools.image import container
+from conclave.tools.image import account, container
 from conclave.tools.image.variables import member_variables
 
 COMMON_OPTION = re.compile(r"-[vq]+|--(json|verbose|quiet|cluster=.*|color=.*)")
@@ -28,6 +28,7 @@ MEMBER_FLAGS = ("listen-client-urls", "advertise-client-urls", "config-file")
 
 def main() -> NoReturn:
     """Run the program that has the name of this process."""
+    account.finish_becoming()
     program, arguments = Path(sys.argv[0]).name, sys.argv[1:]
     if program in ("etcd", "conclave-etcd", "run.sh"):
         _member(arguments, for_others=program == "run.sh")
@@ -106,7 +107,7 @@ def _member(arguments: Sequence[str], *, for_others: bool) -> NoReturn:
 
 
 def _conclave(arguments: Sequence[str]) -> NoReturn:
-    container.become()
+    account.become()
     program = str(Path(sys.executable).with_name("conclave"))
     os.execv(program, [program, *arguments])  # noqa: S606
 

@@ -35,6 +35,8 @@ OF_FILE = "ETCD_CFG_"
 """Bitnami's image writes variables with this prefix into a configuration file."""
 KNOWN = OF_ETCD | SERVED | NOT_SERVED.keys()
 CONFIG_FILES = ("/opt/bitnami/etcd/conf/etcd.yaml", "/opt/bitnami/etcd/conf/etcd.conf.yml")
+OF_PASSWORD = ("ETCD_ROOT_PASSWORD", "ETCD_ROOT_PASSWORD_FILE", "ALLOW_NONE_AUTHENTICATION")
+"""These count even if they are empty, as compose leaves `${PASSWORD}` when that is not set."""
 YES = ("yes", "true", "1")
 
 
@@ -47,6 +49,7 @@ class Variables:
     of_bitnami: bool
     """Whether it was written for Bitnami's image."""
     root_password: str
+    allows_no_password: bool
     snapshot: Path | None
     """The data with which a new member begins."""
 
@@ -59,7 +62,8 @@ def member_variables(environment: Mapping[str, str]) -> list[str]:
     return sorted(
         name
         for name, value in environment.items()
-        if value and ({name, name.removesuffix("_FILE")} & KNOWN or name.startswith(OF_FILE))
+        if name in OF_PASSWORD
+        or (value and ({name, name.removesuffix("_FILE")} & KNOWN or name.startswith(OF_FILE)))
     )
 
 
@@ -76,16 +80,20 @@ def read_variables(environment: Mapping[str, str]) -> Variables:
         if name.startswith(OF_FILE):
             raise Refused(f"{name} is not served", f"write ETCD_{name.removeprefix(OF_FILE)}")
     password = given.get("ETCD_ROOT_PASSWORD", "")
-    if not password and (given.get("ALLOW_NONE_AUTHENTICATION") or "yes").lower() not in YES:
+    asking = [name for name in OF_PASSWORD if name in environment]
+    allows_no_password = given.get("ALLOW_NONE_AUTHENTICATION", "").lower() in YES
+    if not password and not allows_no_password and asking:
         raise Refused(
-            "ALLOW_NONE_AUTHENTICATION asks for a password, and there is none",
-            "set ETCD_ROOT_PASSWORD, or ALLOW_NONE_AUTHENTICATION=yes",
+            f"{asking[0]} asks for a password, and there is none",
+            "give ETCD_ROOT_PASSWORD a value, or set ALLOW_NONE_AUTHENTICATION=yes",
         )
     of_etcd = {name: value for name, value in given.items() if name not in KNOWN - OF_ETCD}
     mounted = next((path for path in CONFIG_FILES if Path(path).exists()), "")
     if config_file := given.get("ETCD_CONF_FILE") or mounted:
         of_etcd.setdefault("ETCD_CONFIG_FILE", config_file)
-    return Variables(of_etcd, not SERVED.isdisjoint(given), password, _snapshot(given))
+    return Variables(
+        of_etcd, not SERVED.isdisjoint(given), password, allows_no_password, _snapshot(given)
+    )
 
 
 def _with_files(environment: Mapping[str, str]) -> dict[str, str]:

@@ -1,10 +1,13 @@
 """A variable of an etcd image has its effect, or is refused by its name."""
 
+import re
 from pathlib import Path
 
 import pytest
 
 from conclave.tools.etcd.errors import Refused
+from conclave.tools.image.container import BITNAMI_DATA
+from conclave.tools.image.member import warnings_for
 from conclave.tools.image.variables import member_variables, read_variables
 
 
@@ -35,6 +38,9 @@ def test_password_comes_from_a_file_and_is_not_passed_on(tmp_path):
         ("ETCD_CLUSTER_DOMAIN", "etcd.example"),
         ("ETCD_CFG_NAME", "a"),
         ("ALLOW_NONE_AUTHENTICATION", "no"),
+        ("ALLOW_NONE_AUTHENTICATION", ""),
+        ("ETCD_ROOT_PASSWORD", ""),
+        ("ETCD_ROOT_PASSWORD_FILE", ""),
         ("ETCD_START_FROM_SNAPSHOT", "yes"),
         ("ETCD_ROOT_PASSWORD_FILE", "/no/such/file"),
         ("ETCD_ROOT_PASSWORD_FILE", "/dev/null"),
@@ -43,6 +49,28 @@ def test_password_comes_from_a_file_and_is_not_passed_on(tmp_path):
 def test_variable_without_its_effect_is_refused(name, value):
     with pytest.raises(Refused, match=name):
         read_variables({name: value})
+    assert member_variables({name: value}) == [name]
+
+
+def test_empty_password_may_be_allowed():
+    found = read_variables({"ETCD_ROOT_PASSWORD": "", "ALLOW_NONE_AUTHENTICATION": "yes"})
+
+    assert (found.root_password, found.allows_no_password) == ("", True)
+
+
+@pytest.mark.parametrize(
+    ("environment", "arguments", "named"),
+    [
+        ({}, [], {"ETCD_ROOT_PASSWORD"}),
+        ({"ALLOW_NONE_AUTHENTICATION": "yes", "ETCD_NAME": "a"}, [], set()),
+        ({"ETCD_ROOT_PASSWORD": "a", "ETCD_DATA_DIR": "/stale"}, [], {"ETCD_DATA_DIR"}),
+        ({"ETCD_ROOT_PASSWORD": "a", "ETCD_NAME": "a"}, ["--config-file=/a"], {"ETCD_NAME"}),
+    ],
+)
+def test_warning_names_the_variable(environment, arguments, named):
+    found = warnings_for(read_variables(environment), arguments, BITNAMI_DATA)
+
+    assert set(re.findall(r"ETCD_\w+", str(list(found)))) == named
 
 
 def test_variable_that_says_no_is_accepted():
