@@ -99,8 +99,9 @@ _PACKAGES = {
     ("tools.drill", "tools.drill.report"): "archive document",
     ("tools.drill", "tools.drill.run"): (
         "campaign=batch chance=selectors gate leak=footprint ledger=injections perform "
-        "recorded=rejudge runner script site=target surroundings=environment undo"
+        "recorded=rejudge runner script site=cluster surroundings=environment undo"
     ),
+    ("tools.drill.run", "tools.drill.run"): "target=cluster",
     ("tools.drill.judge", "tools.drill.run"): "rejudge",
     ("tools.drill.probe", "tools.drill.probe"): (
         "crew=clients ending=final_read link=connection mix=operations pace=rate"

@@ -82,9 +82,9 @@ def run_all(session: Session, drills: list[Drill], options: Mapping[str, Any]) -
         Failure: a drill did not pass; the worst one decides the exit code.
     """
     from conclave.tools.drill.run.batch import run_drills, with_seed
+    from conclave.tools.drill.run.cluster import open_cluster
     from conclave.tools.drill.run.footprint import footprint, growth_lines
     from conclave.tools.drill.run.secret import naming_variables
-    from conclave.tools.drill.run.target import open_target
 
     drills = [
         with_services(with_seed(drill, options["seed"]), options["services"], options["more"])
@@ -101,7 +101,7 @@ def run_all(session: Session, drills: list[Drill], options: Mapping[str, Any]) -
         drills, opened, target_state = open_outside(session, drills, options)
     else:
         running = None if options["own"] else running_cluster(session)
-        opened = open_target(drills[0], running, session.note)
+        opened = open_cluster(drills[0], running, session.note)
     ended: list[tuple[Path, Report]] = []
     try:
         with naming_variables(*drills), opened as (client, root):

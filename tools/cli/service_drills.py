@@ -16,7 +16,7 @@ from conclave.tools.cli.framework.session import Session
 from conclave.tools.drill.judge.weakness import Finding, not_testable
 from conclave.tools.drill.library.weakness import USUAL, WEAKNESSES, service_drill
 from conclave.tools.drill.run.batch import with_seed
-from conclave.tools.drill.run.target import lock_cluster
+from conclave.tools.drill.run.cluster import lock_cluster
 from conclave.tools.drill.run.weakness import find_weaknesses, subject_of
 from conclave.tools.drill.view.word import short
 from conclave.tools.progress_bar import ProgressBar

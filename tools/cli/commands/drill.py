@@ -157,9 +157,9 @@ def validate_command(session: Session, name: str, nodes: int) -> None:
     """Check the file of a drill, and whether its steps are possible, without running it."""
     from conclave.tools.drill.plan.drill import ClusterPlan
     from conclave.tools.drill.plan.validate import validate_drill, validate_new_cluster
+    from conclave.tools.drill.run.cluster import cluster_config, unique_cluster_name
     from conclave.tools.drill.run.requirements import require_kubernetes
     from conclave.tools.drill.run.secret import naming_variables
-    from conclave.tools.drill.run.target import cluster_config, unique_cluster_name
 
     drill = find_drill(session, name)
     plan, judges = drill.cluster or ClusterPlan(nodes=nodes), bool(drill.services)

@@ -25,7 +25,7 @@ from conclave.tools.drill.plan.drill import Drill, Steady, Workload
 from conclave.tools.drill.report.archive import standalone_reports
 from conclave.tools.drill.report.document import FAILOVER, Outcome, Report
 from conclave.tools.drill.run.batch import run_drills
-from conclave.tools.drill.run.target import open_target
+from conclave.tools.drill.run.cluster import open_cluster
 from conclave.tools.signals import Terminated
 from conclave.tools.view.table import columns
 
@@ -57,7 +57,7 @@ def run(runs: int, seed: int, root: Path) -> Iterator[Report]:
     for first in range(0, runs, BATCH):
         drills = [short_drill(number, seed) for number in range(first, min(runs, first + BATCH))]
         try:
-            with open_target(drills[0], None, ignore_progress) as (client, _):
+            with open_cluster(drills[0], None, ignore_progress) as (client, _):
                 for folder, report in run_drills(drills, client, root, lambda _: ignore_event):
                     if report.exit_code == Outcome.PASSED:
                         shutil.rmtree(folder)

@@ -17,7 +17,7 @@ from conclave.cluster.engine.target import PASSWORD, TargetCluster, TargetMember
 from conclave.cluster.process.attendant import Outside
 from conclave.cluster.settings.config import ANY_PORTS, ClusterConfig
 from conclave.tools.drill.report.archive import standalone_reports
-from conclave.tools.drill.run.target import lock_cluster, own_cluster, unique_cluster_name
+from conclave.tools.drill.run.cluster import lock_cluster, own_cluster, unique_cluster_name
 from conclave.tools.drill.target.commands import commands_of, shell_of, start_timeout_s
 from conclave.tools.drill.target.file import Target
 from conclave.tools.drill.target.preset import OF_PROCESS

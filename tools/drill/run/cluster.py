@@ -57,7 +57,7 @@ def cluster_config(plan: ClusterPlan, name: str, *, judges_service: bool = False
 
 
 @contextmanager
-def open_target(
+def open_cluster(
     drill: Drill, running: ClusterClient | None, on_progress: Callable[[str], None]
 ) -> Iterator[tuple[ClusterClient, Path]]:
     """Provide the cluster for a drill, and the folder for its reports.

@@ -3,7 +3,7 @@
 import pytest
 
 from conclave.tools.drill.plan.drill import ClusterPlan
-from conclave.tools.drill.run.target import cluster_config
+from conclave.tools.drill.run.cluster import cluster_config
 
 
 @pytest.mark.parametrize(
