@@ -84,7 +84,11 @@ _PACKAGES = {
         "bench check cluster=up dashboard drill fault=partition kv look=status membership=add "
         "mirror node=nodes record=logs run tool=version top"
     ),
-    ("tools.cli", "tools.cli.framework"): "completion exit session settings target verb=command",
+    (
+        "tools.cli",
+        "tools.cli.framework",
+    ): "completion exit session settings target=chosen_cluster verb=command",
+    ("tools.cli.framework", "tools.cli.framework"): "target=chosen_cluster",
     ("tools.cli", "tools.cli.options"): "connection tls_options user_options",
     ("tools.cli", "tools.cluster_options"): "limit_options=limits",
     ("tools.cli", "tools.reference"): "reference=command_line",

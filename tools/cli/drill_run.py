@@ -13,9 +13,9 @@ import click
 
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.model.errors import NotRunning
+from conclave.tools.cli.framework.chosen_cluster import connect
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session
-from conclave.tools.cli.framework.target import connect
 from conclave.tools.cli.launch_progress import tilde
 from conclave.tools.cli.options.connection import load_token
 from conclave.tools.cli.options.tls_options import client_files

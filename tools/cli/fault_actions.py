@@ -11,8 +11,8 @@ from typing import Any, cast
 import click
 
 from conclave.cluster.model.document import FaultsChanged
+from conclave.tools.cli.framework.chosen_cluster import connect
 from conclave.tools.cli.framework.session import Session
-from conclave.tools.cli.framework.target import connect
 from conclave.tools.click_types import whole_duration
 from conclave.tools.view.fault_view import changed_lines
 

@@ -8,10 +8,10 @@ from typing import TYPE_CHECKING
 
 import click
 
+from conclave.tools.cli.framework.chosen_cluster import connect
 from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session, pass_session
-from conclave.tools.cli.framework.target import connect
 from conclave.tools.click_types import duration
 
 if TYPE_CHECKING:

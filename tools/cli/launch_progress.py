@@ -18,8 +18,8 @@ from typing import TYPE_CHECKING, cast
 from conclave.cluster.client.client import launch
 from conclave.cluster.model.document import Progress, StatusDocument
 from conclave.cluster.settings.variables import etcdctl_variables
+from conclave.tools.cli.framework.chosen_cluster import DEFAULT
 from conclave.tools.cli.framework.session import Session
-from conclave.tools.cli.framework.target import DEFAULT
 from conclave.tools.own_program import conclave_command
 from conclave.tools.progress_bar import ProgressBar
 from conclave.tools.view.colour import PLAIN, Paint

@@ -13,10 +13,10 @@ import click
 
 from conclave.cluster.model.document import Affected
 from conclave.cluster.model.errors import ClusterError, NoSuchNode
+from conclave.tools.cli.framework.chosen_cluster import connect
 from conclave.tools.cli.framework.completion import complete_selector
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session
-from conclave.tools.cli.framework.target import connect
 from conclave.tools.click_types import whole_duration
 from conclave.tools.quantity import format_duration
 from conclave.tools.view.table import printable

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import click
 
+from conclave.tools.cli.framework.chosen_cluster import connect
 from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.session import Session, pass_session
-from conclave.tools.cli.framework.target import connect
 from conclave.tools.cli.node_actions import member_timeout_option
 from conclave.tools.quantity import format_duration
 from conclave.tools.view.table import printable

@@ -8,10 +8,10 @@ from typing import Any
 import click
 
 from conclave.tools.cli.drill_run import announcer, report_document
+from conclave.tools.cli.framework.chosen_cluster import connect
 from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session, pass_session
-from conclave.tools.cli.framework.target import connect
 from conclave.tools.cli.options.connection import endpoints_option, load_token, status_command
 from conclave.tools.cli.options.tls_options import client_tls_options, destination
 from conclave.tools.cli.options.user_options import user_options

@@ -10,9 +10,9 @@ import click
 
 from conclave.cluster.directories.known_clusters import describe
 from conclave.cluster.host.ownership import Untrusted, open_new, open_trusted
+from conclave.tools.cli.framework.chosen_cluster import connect
 from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.session import Session, pass_session
-from conclave.tools.cli.framework.target import connect
 from conclave.tools.click_types import PathType
 
 DISPLAYS = ("DISPLAY", "WAYLAND_DISPLAY")

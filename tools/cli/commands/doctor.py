@@ -9,10 +9,10 @@ from typing import TYPE_CHECKING
 
 import click
 
+from conclave.tools.cli.framework.chosen_cluster import created_name
 from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.exit import Failure
 from conclave.tools.cli.framework.session import Session, pass_session
-from conclave.tools.cli.framework.target import created_name
 from conclave.tools.click_types import PathType
 from conclave.tools.view.colour import Paint
 from conclave.tools.view.table import columns, printable

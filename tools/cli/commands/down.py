@@ -8,10 +8,10 @@ import click
 
 from conclave.cluster.client.client import known_clusters
 from conclave.tools.cli.deletion import confirm_deletion, take_down
+from conclave.tools.cli.framework.chosen_cluster import chosen_name
 from conclave.tools.cli.framework.command import CONTEXT_SETTINGS, Command
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session, pass_session
-from conclave.tools.cli.framework.target import target_name
 from conclave.tools.click_types import duration
 
 
@@ -43,7 +43,7 @@ def down_command(session: Session, wipe: bool, yes: bool, every: bool, timeout: 
         )
     if wipe and not every and session.cluster is None:
         session.require_settings()  # they may name the cluster
-    names = running_names() if every else [target_name(session)]
+    names = running_names() if every else [chosen_name(session)]
     if wipe and names:
         confirm_deletion(session, ", ".join(names), yes)
     stopped = [name for name in names if take_down(name, wipe, timeout)]

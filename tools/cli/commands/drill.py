@@ -27,11 +27,11 @@ from conclave.tools.cli.drill_run import (
     running_cluster,
     summary,
 )
+from conclave.tools.cli.framework.chosen_cluster import connect
 from conclave.tools.cli.framework.command import CommandGroup, option_group
 from conclave.tools.cli.framework.completion import complete_service
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session, pass_session
-from conclave.tools.cli.framework.target import connect
 from conclave.tools.cli.options.tls_options import client_tls_options
 from conclave.tools.cli.options.user_options import user_options
 from conclave.tools.click_types import PathType, duration

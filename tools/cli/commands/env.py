@@ -13,8 +13,8 @@ from conclave.cluster.settings.variables import (
     cluster_variables,
     elsewhere_variables,
 )
+from conclave.tools.cli.framework.chosen_cluster import connect
 from conclave.tools.cli.framework.session import Session, pass_session
-from conclave.tools.cli.framework.target import connect
 from conclave.tools.cli.options.tls_options import warn_about_byte_order_marks
 from conclave.tools.cli.shell_variables import (
     VariablesCommand,

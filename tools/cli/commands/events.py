@@ -8,10 +8,10 @@ import click
 
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.model.document import Event
+from conclave.tools.cli.framework.chosen_cluster import chosen_name
 from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.completion import complete_event_type
 from conclave.tools.cli.framework.session import Session, encode
-from conclave.tools.cli.framework.target import target_name
 from conclave.tools.cli.recorded import moment_before, recorded_events
 from conclave.tools.click_types import duration
 from conclave.tools.view.event_view import event_line, wanted
@@ -48,7 +48,7 @@ def events_command(
     """Print events, oldest first, also while the cluster is stopped."""
     session = ctx.ensure_object(Session)
     moment = moment_before(since)
-    name = target_name(session)
+    name = chosen_name(session)
     past = [event for event in recorded_events(name) if event["seq"] > after]
     chosen = [event for event in past if wanted(event, types, moment)]
     show_events(session, chosen[-lines:] if lines else chosen)

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import click
 
+from conclave.tools.cli.framework.chosen_cluster import connect
 from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.session import Session, pass_session
-from conclave.tools.cli.framework.target import connect
 from conclave.tools.view.fault_view import fault_lines
 
 

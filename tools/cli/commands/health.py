@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import click
 
+from conclave.tools.cli.framework.chosen_cluster import connect
 from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.exit import Exit
 from conclave.tools.cli.framework.session import Session
-from conclave.tools.cli.framework.target import connect
 from conclave.tools.view.health_view import health_lines
 
 EXITS = {"healthy": Exit.DONE, "degraded": Exit.PARTLY_DONE, "unavailable": Exit.DEGRADED}

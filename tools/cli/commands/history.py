@@ -7,9 +7,9 @@ import click
 from conclave.cluster.model.document import HISTORY_SCHEMA, HistoryDocument
 from conclave.cluster.model.errors import NotRunning
 from conclave.cluster.supervisor.leadership import reigns
+from conclave.tools.cli.framework.chosen_cluster import connect
 from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.session import Session, pass_session
-from conclave.tools.cli.framework.target import connect
 from conclave.tools.cli.recorded import recorded_events
 from conclave.tools.view.event_view import history_lines
 

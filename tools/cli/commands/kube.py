@@ -10,9 +10,9 @@ from typing import TYPE_CHECKING
 import click
 
 from conclave.cluster.client.client import ClusterClient
+from conclave.tools.cli.framework.chosen_cluster import chosen_name, connect
 from conclave.tools.cli.framework.command import CONTEXT_SETTINGS, Command, CommandGroup
 from conclave.tools.cli.framework.session import Session, pass_session
-from conclave.tools.cli.framework.target import connect, target_name
 from conclave.tools.cli.kube_pod import pod_command
 from conclave.tools.cli.kube_probe import probe_command
 from conclave.tools.cli.shell_variables import (
@@ -219,7 +219,7 @@ def start(session: Session, wanted: Wanted) -> None:
     from conclave.tools.cluster_options.config import config_from
     from conclave.tools.kube.control_plane import plane
 
-    config = config_from(target_name(session), [])
+    config = config_from(chosen_name(session), [])
     is_new = not paths_of(config).config.exists()
     launched = launch_cluster(session, config, timeout_s=wanted.ready_timeout_ms / 1e3)
     client = ClusterClient(config.name)

@@ -12,11 +12,11 @@ from pathlib import Path
 import click
 
 from conclave.cluster.model.errors import NotRunning
+from conclave.tools.cli.framework.chosen_cluster import connect
 from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.completion import complete_selector
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session, encode
-from conclave.tools.cli.framework.target import connect
 from conclave.tools.cli.recorded import directory_of, moment_before
 from conclave.tools.click_types import duration
 from conclave.tools.view.log_view import LogLine, Tail, log_text, merged

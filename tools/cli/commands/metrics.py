@@ -6,9 +6,9 @@ from math import isfinite
 
 import click
 
+from conclave.tools.cli.framework.chosen_cluster import connect
 from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.session import Session, pass_session
-from conclave.tools.cli.framework.target import connect
 
 
 @click.command("metrics", cls=Command, short_help="Print metrics in the format of Prometheus.")

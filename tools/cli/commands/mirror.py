@@ -17,10 +17,10 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from conclave.cluster.model.errors import ClusterError
+from conclave.tools.cli.framework.chosen_cluster import connect, failure_from
 from conclave.tools.cli.framework.command import Command, Function, option_group
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session, encode, pass_session
-from conclave.tools.cli.framework.target import connect, failure_from
 from conclave.tools.cli.options.connection import argument_bytes, call_failure
 from conclave.tools.cli.options.tls_options import client_files
 from conclave.tools.cli.options.user_options import read_login, warn_about_ps

@@ -6,11 +6,11 @@ import click
 
 from conclave.cluster.client.client import known_clusters
 from conclave.tools.cli.deletion import confirm_deletion, take_down
+from conclave.tools.cli.framework.chosen_cluster import checked_name, chosen_name
 from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.completion import complete_cluster
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session, pass_session
-from conclave.tools.cli.framework.target import checked_name, target_name
 
 STOP_TIMEOUT_MS = 1_000
 
@@ -27,7 +27,7 @@ def rm_command(session: Session, victim: str | None, force: bool, yes: bool) -> 
     """
     if not victim and session.cluster is None:
         session.require_settings()  # they may name the cluster
-    name = checked_name(victim) if victim else target_name(session)
+    name = checked_name(victim) if victim else chosen_name(session)
     known = next((k for k in known_clusters() if k.name == name), None)
     if known is not None:
         if known.state == "running" and not force:

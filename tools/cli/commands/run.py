@@ -24,10 +24,10 @@ from conclave.cluster.model.service_settings import PORT
 from conclave.cluster.settings.variables import TLS_VARIABLES, program_variables
 from conclave.start import python_command
 from conclave.tools.cli.drill_run import complete_drill, find_drill
+from conclave.tools.cli.framework.chosen_cluster import created_name
 from conclave.tools.cli.framework.command import CONTEXT_SETTINGS, Command
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import STEPS, Session
-from conclave.tools.cli.framework.target import created_name
 from conclave.tools.cli.jobs import run_together
 from conclave.tools.cli.launch_progress import launch_cluster
 from conclave.tools.cli.options.probe_option import budget_of, probe_option

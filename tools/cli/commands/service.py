@@ -11,10 +11,10 @@ from typing import Any
 import click
 
 from conclave.cluster.model.errors import ClusterError
+from conclave.tools.cli.framework.chosen_cluster import connect
 from conclave.tools.cli.framework.command import Command, CommandGroup
 from conclave.tools.cli.framework.completion import complete_service
 from conclave.tools.cli.framework.session import Session, pass_session
-from conclave.tools.cli.framework.target import connect
 from conclave.tools.cli.options.probe_option import budget_of, probe_option
 from conclave.tools.click_types import PathType, duration
 from conclave.tools.service_declaration import check_keys, declare

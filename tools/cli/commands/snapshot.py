@@ -12,10 +12,10 @@ from typing import Any
 import click
 
 from conclave.tools.cli.deletion import confirm
+from conclave.tools.cli.framework.chosen_cluster import connect
 from conclave.tools.cli.framework.command import Command, CommandGroup
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session, pass_session, write_bytes
-from conclave.tools.cli.framework.target import connect
 from conclave.tools.cli.options.connection import connected, connection_options, load_token
 from conclave.tools.click_types import PathType
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import click
 
+from conclave.tools.cli.framework.chosen_cluster import connect
 from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.completion import complete_node
 from conclave.tools.cli.framework.session import Session, pass_session
-from conclave.tools.cli.framework.target import connect
 from conclave.tools.click_types import duration
 from conclave.tools.quantity import format_duration
 

@@ -17,10 +17,10 @@ from conclave.cluster.settings.config import (
     load,
     paths_of,
 )
+from conclave.tools.cli.framework.chosen_cluster import created_name
 from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session
-from conclave.tools.cli.framework.target import created_name
 from conclave.tools.cli.launch_progress import launch_cluster, ready_lines, up_document
 from conclave.tools.cli.options.tls_options import warn_about_byte_order_marks
 from conclave.tools.cluster_options.config import cluster_config, up_options

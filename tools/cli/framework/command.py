@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 import click
 from click.shell_completion import shell_complete
 
+from conclave.tools.cli.framework.chosen_cluster import DEFAULT, checked_name
 from conclave.tools.cli.framework.completion import complete_cluster
 from conclave.tools.cli.framework.errors import (
     PROGRAM,
@@ -33,7 +34,6 @@ from conclave.tools.cli.framework.settings import (
     named_by_parameter,
     settings_paths,
 )
-from conclave.tools.cli.framework.target import DEFAULT, checked_name
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping, Sequence

@@ -13,9 +13,9 @@ from click.core import ParameterSource
 
 from conclave.cluster.host.refusal import KNOWN, limit_behind, refusal
 from conclave.cluster.model.errors import ClusterError
+from conclave.tools.cli.framework.chosen_cluster import failure_from
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import DEBUG, Session, concerns_output, discard
-from conclave.tools.cli.framework.target import failure_from
 from conclave.tools.signals import Terminated
 
 PROGRAM = "conclave"

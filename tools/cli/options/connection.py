@@ -10,10 +10,10 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from conclave.cluster.model.errors import USER_NAME_EMPTY
+from conclave.tools.cli.framework.chosen_cluster import connect
 from conclave.tools.cli.framework.command import option_group
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session
-from conclave.tools.cli.framework.target import connect
 from conclave.tools.cli.options.tls_options import client_tls_options, destination
 from conclave.tools.cli.options.user_options import read_login, user_options
 from conclave.tools.click_types import duration

@@ -10,9 +10,9 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from conclave.cluster.model.document import endpoints_of
+from conclave.tools.cli.framework.chosen_cluster import connect
 from conclave.tools.cli.framework.command import option_group
 from conclave.tools.cli.framework.session import Session
-from conclave.tools.cli.framework.target import connect
 from conclave.tools.click_types import FILE
 
 if TYPE_CHECKING:

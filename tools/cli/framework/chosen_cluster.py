@@ -20,7 +20,7 @@ DEFAULT = "default"
 LOG_LINES_SHOWN = 8
 
 
-def target_name(session: Session) -> str:
+def chosen_name(session: Session) -> str:
     """The name of the chosen cluster.
 
     Raises:
@@ -74,7 +74,7 @@ def sole_running(known: Sequence[KnownCluster]) -> str:
 
 def connect(session: Session) -> ClusterClient:
     """A client of the chosen cluster. It connects on its first call."""
-    return ClusterClient(target_name(session))
+    return ClusterClient(chosen_name(session))
 
 
 def failure_from(error: ClusterError, session: Session) -> Failure:
