@@ -60,7 +60,7 @@ class Watchdog:
         Raises:
             StepFailed: a command fails already. No step was executed.
         """
-        if reason := self._run_abort_commands():
+        if reason := self._run_abort_commands(self._exited.is_set):
             raise StepFailed(f"no step was executed: {reason}")
         if self._limits != Abort() or self._target_objection is not None:
             self._thread.start()
@@ -72,26 +72,32 @@ class Watchdog:
             self._thread.join()
 
     def _watch(self) -> None:
-        limit_ms, asked_s = self._limits.unavailable_ms, time.monotonic()
+        asked_s = time.monotonic()
         while not self._exited.wait(POLL_S):
-            if self._target_objection is not None and (text := self._target_objection()):
-                self.reason = text
-            elif limit_ms is not None and (found_ms := self._unavailable_ms()) > limit_ms:
-                self.reason = f"clients could not write for {format_duration(found_ms)}"
-            elif time.monotonic() - asked_s >= self._limits.every_ms / 1e3:
+            if not self._is_over() and time.monotonic() - asked_s >= self._limits.every_ms / 1e3:
                 asked_s = time.monotonic()
-                self.reason = self._run_abort_commands()
+                failure = self._run_abort_commands(self._is_over)
+                self.reason = self.reason or failure
             if self.reason:
                 self._end()
                 return
 
-    def _run_abort_commands(self) -> str:
+    def _is_over(self) -> bool:
+        """Check all limits but the commands, and set `reason`. Also called while a command runs."""
+        if not self.reason and self._target_objection is not None:
+            self.reason = self._target_objection()
+        limit_ms = self._limits.unavailable_ms
+        if not self.reason and limit_ms is not None and (ms := self._unavailable_ms()) > limit_ms:
+            self.reason = f"clients could not write for {format_duration(ms)}"
+        return bool(self.reason) or self._exited.is_set()
+
+    def _run_abort_commands(self, stopped: Callable[[], bool]) -> str:
         """Run the commands. Return why one of them ends the drill; "" = none does."""
         for command in self._limits.command:
             words, timeout_s = shell_command(for_shell(command)), self._limits.every_ms / 1e3
             environment = {**self._environment(), **variables_in(command)}
             try:
-                execute(words, environment, timeout_s, self._exited.is_set)
+                execute(words, environment, timeout_s, stopped)
             except ExecFailed as error:
                 return "" if self._exited.is_set() else f"{as_written(command)}: {error.message}"
         return ""

@@ -46,3 +46,16 @@ def test_drill_within_its_limits_goes_on() -> None:
     with watchdog:
         pass
     assert watchdog.reason == ""
+
+
+def test_long_outage_ends_a_drill_while_its_command_runs(tmp_path) -> None:
+    hangs = tmp_path / "hangs"
+    command = f"mkdir {tmp_path}/seen && exit; touch {hangs}; sleep 60"
+    limits, over = Abort(unavailable_ms=1_000, command=(command,), every_ms=2_000), Event()
+
+    with Watchdog(
+        limits, lambda: 12_000 * hangs.exists(), lambda: {"PATH": "/usr/bin:/bin"}, over.set
+    ) as watchdog:
+        assert over.wait(DEADLINE_S)
+
+    assert watchdog.reason == "clients could not write for 12s"
