@@ -31,7 +31,6 @@ MENDS: Final = {
     "heal": {"cut", "paused"},
 }
 """Command → the conditions that it removes."""
-OPPOSITE: Final = {"kill": "start", "pause": "resume", "partition": "heal"}
 
 
 class Machines:
@@ -47,6 +46,8 @@ class Machines:
         self._broken: dict[str, set[str]] = {name: set() for name in names}
         self._timeout_s = timeout_s
         self._timers: dict[str, asyncio.TimerHandle] = {}
+        self._undos: dict[tuple[str, str], asyncio.TimerHandle] = {}
+        """By node and condition."""
         self._lost: set[str] = set()
 
     def __iter__(self) -> Iterator[str]:
@@ -60,14 +61,28 @@ class Machines:
         """Whether a name is that of a fake node that was broken for longer than the timeout."""
         return name in self._lost
 
-    def act(self, verb: str, name: str) -> bool:
-        """Run a command on one node; returns whether it has changed something."""
-        broken = self._broken[name]
-        before = set(broken)
-        if verb in BREAKS:
-            broken.add(BREAKS[verb])
-        else:
-            broken -= MENDS[verb]
+    def act(self, verb: str, name: str, undo_s: float = 0.0) -> bool:
+        """Run a command on one node; returns whether it has changed something.
+
+        Args:
+            undo_s: the condition that the command adds ends after this time; 0 = it lasts.
+        """
+        before = self._broken[name]
+        after = before | {BREAKS[verb]} if verb in BREAKS else before - MENDS[verb]
+        self._change(name, after)
+        if undo_s and after > before:
+            loop, condition = asyncio.get_running_loop(), BREAKS[verb]
+            self._undos[name, condition] = loop.call_later(undo_s, self._undo, name, condition)
+        return after != before or verb == "restart"
+
+    def _undo(self, name: str, condition: str) -> None:
+        self._change(name, self._broken[name] - {condition})
+
+    def _change(self, name: str, broken: set[str]) -> None:
+        before, self._broken[name] = self._broken[name], broken
+        for condition in before - broken:
+            if undo := self._undos.pop((name, condition), None):
+                undo.cancel()
         if broken and not before and self._timeout_s:
             loop = asyncio.get_running_loop()
             self._timers[name] = loop.call_later(self._timeout_s, self._lose, name)
@@ -76,7 +91,6 @@ class Machines:
                 timer.cancel()
             self._lost.discard(name)
             self._notify(name, *self._lost)  # pods of lost nodes can move to this one now
-        return broken != before or verb == "restart"
 
     def _lose(self, name: str) -> None:
         self._lost.add(name)
@@ -104,10 +118,6 @@ class Machines:
         if request.method != "POST" or not known or not {*names} <= self._broken.keys():
             responder.respond(HTTPStatus.NOT_FOUND)
             return
-        changed = [each for each in names if self.act(verb, each)]
         undo_s = int(request.query.get("undo_ms", ["0"])[0]) / 1e3
-        if undo_s and verb in OPPOSITE:
-            loop = asyncio.get_running_loop()
-            for each in changed:
-                loop.call_later(undo_s, self.act, OPPOSITE[verb], each)
+        changed = [each for each in names if self.act(verb, each, undo_s)]
         responder.respond(HTTPStatus.OK if changed else HTTPStatus.NO_CONTENT)
