@@ -75,7 +75,7 @@ class Forker:
                 child = await asyncio.shield(request)
             except (OSError, EOFError) as error:
                 if answered:
-                    reason = f"the zygote ended: {error or type(error).__name__}"
+                    reason = f"the zygote ended: {str(error) or type(error).__name__}"
             else:
                 self.warm_at = self.warm_at or time.monotonic()
                 self._warm_pid = self._zygote.pid
