@@ -4,9 +4,9 @@ r"""Types the commands of a documentation page like a newcomer, and compares wha
     kill leader → n1 (11 ms)        its output; numbers may differ, and the order of lines
     …                               any lines, or any text within a line
 
-Commands whose output the page leaves out, and those in blocks of `sh`, must succeed. All commands
-share one shell. A drill may take longer than its budget allows, because that depends on the
-machine. The rest of its output has to be as the page shows it.
+Commands whose output the page leaves out or shows only as `…`, and those in blocks of `sh`, must
+succeed. All commands share one shell. A drill may take longer than its budget allows, because that
+depends on the machine. The rest of its output has to be as the page shows it.
 
 `<!-- needs jq -->` before a block leaves it out on machines without this program. The page's test
 then names the block in a skip. `NO_TEST_HAS` lists the needs that no machine meets.
@@ -35,6 +35,8 @@ from tests.support.process_end import end_all
 
 DEADLINE_S = 240
 """Only ends a hang."""
+HANGS = "IT DOES NOT END"
+ENDED_BY_TIMEOUT = 124
 ROOT = Path(__file__).parents[2]
 NO_TEST_HAS = {
     "the-submodule": "a project with conclave as its git submodule",
@@ -157,8 +159,11 @@ def is_only_slow(code: int, lines: list[str]) -> bool:
 def stumbles(typed: Typed, code: int, lines: list[str]) -> list[str]:
     """Return what is wrong with the result of a command; [] = it is what the page shows."""
     whole, slow = lines or ["no output"], is_only_slow(code, lines)
-    if not typed.output:
-        return [] if code == Exit.DONE or slow else whole
+    if HANGS in lines:
+        return whole
+    if all(line.strip() in ("", "…") for line in typed.output):
+        stopped = code == ENDED_BY_TIMEOUT and typed.command.startswith("timeout ")
+        return [] if code == Exit.DONE or slow or stopped else whole
     if code in (Exit.VIOLATED, Exit.ABORTED) and Exit(code).name not in "".join(typed.output):
         return whole
     differs = difference(typed.output, lines)
@@ -222,7 +227,7 @@ class Newcomer:
                 assert part, f"the shell has ended after {command!r}: {seen.decode()}"
                 seen += part
             else:
-                seen += b"\nIT DOES NOT END\n"
+                seen += f"\n{HANGS}\n".encode()
                 end_all(psutil.Process(self._shell.pid).children(recursive=True))
         output, code, *_ = seen.split(b"\0")
         return int(code), output.decode().splitlines()

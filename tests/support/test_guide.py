@@ -3,7 +3,7 @@
 import pytest
 
 from conclave.tools.cli.framework.exit import Exit
-from tests.support.guide import Newcomer, Typed, hurried, stumbles
+from tests.support.guide import HANGS, Newcomer, Typed, hurried, stumbles
 
 PASSED = "mine  ✓ PASSED  seed 9  5 faults"
 BUSY = "mine  ? VOID  the machine was too busy: load 18 on 2 processors"
@@ -42,6 +42,24 @@ def test_busy_machine_excuses_no_other_line():
 
 def test_broken_promise_is_not_hidden_by_an_ellipsis():
     assert stumbles(SHOWN._replace(output=["…"]), Exit.VIOLATED, ["1 write was lost"])
+
+
+@pytest.mark.parametrize(
+    ("command", "code", "passes"),
+    [
+        ("kubectl rollout status", 0, True),
+        ("kubectl rollout status", 1, False),
+        ("kubectl rollout status", 124, False),
+        ("timeout 5 conclave mirror", 124, True),
+        ("timeout 5 conclave mirror", 2, False),
+    ],
+)
+def test_command_that_shows_only_an_ellipsis_must_succeed(command, code, passes):
+    assert (not stumbles(Typed(1, command, ["…"], []), code, ["some text"])) == passes
+
+
+def test_hang_is_not_hidden_by_an_ellipsis():
+    assert HANGS in stumbles(SHOWN._replace(output=[PASSED, "…"]), 137, [PASSED, HANGS])
 
 
 def test_page_that_types_nothing_is_trouble(tmp_path):
