@@ -1,6 +1,7 @@
 """A pytest plug-in for CI: `--allowed-skips FILE` fails the run at a skip that the file lacks.
 
 Each line of the file is a part of a skip's reason. Lines with `#` are comments.
+An expected failure (`xfail`) counts as a skip.
 """
 
 from __future__ import annotations
@@ -30,6 +31,7 @@ def forbidden_skips(config: pytest.Config) -> list[str]:
     lines = map(str.strip, file.read_text().splitlines())
     allowed = [line for line in lines if line and not line.startswith("#")]
     reasons = {report.nodeid: report.longrepr[2] for report in reporter.getreports("skipped")}
+    reasons |= {report.nodeid: report.wasxfail for report in reporter.getreports("xfailed")}
     return [
         f"{name}: {reason}"
         for name, reason in reasons.items()

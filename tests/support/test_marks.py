@@ -56,6 +56,10 @@ def test_cluster_without_mark():
 
 def test_skipped():
     pytest.skip("needs a tape drive")
+
+
+def test_excused():
+    pytest.xfail("needs a tape drive")
 """
 
 
@@ -91,13 +95,21 @@ def test_cluster_needs_the_mark_which_its_fixture_gives(output: str) -> None:
     assert "test_cluster_without_mark FAILED" in output
 
 
-@pytest.mark.parametrize(("listed", "exit_code"), [("a tape drive", 0), ("a printer", 1)])
+@pytest.mark.parametrize(
+    ("name", "listed", "exit_code"),
+    [
+        ("test_skipped", "a tape drive", 0),
+        ("test_skipped", "a printer", 1),
+        ("test_excused", "a tape drive", 0),
+        ("test_excused", "a printer", 1),
+    ],
+)
 def test_skip_fails_the_run_unless_it_is_listed(
-    tmp_path: Path, listed: str, exit_code: int
+    tmp_path: Path, name: str, listed: str, exit_code: int
 ) -> None:
     (tmp_path / "skips").write_text(f"# reasons\n\n{listed}\n")
 
-    ended = run(tmp_path, "-k", "skipped", f"--allowed-skips={tmp_path / 'skips'}")
+    ended = run(tmp_path, "-k", name, f"--allowed-skips={tmp_path / 'skips'}")
 
     assert ended.returncode == exit_code
     assert ("needs a tape drive" in ended.stdout.partition("skips that")[2]) == bool(exit_code)
