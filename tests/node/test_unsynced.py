@@ -5,6 +5,8 @@ from __future__ import annotations
 import subprocess
 import sys
 
+import pytest
+
 PROGRAM = """
 import errno, os, sys
 from conclave.node.unsynced import skip_syncs
@@ -25,4 +27,6 @@ print("served")
 def test_filter_answers_syncs_and_nothing_else() -> None:
     ran = subprocess.run([sys.executable, "-c", PROGRAM], capture_output=True, text=True)
 
-    assert ran.stdout == "served\n" or ran.stderr == "refused\n", ran.stderr
+    if ran.stderr == "refused\n":
+        pytest.skip("this system refuses the seccomp filter")
+    assert ran.stdout == "served\n", ran.stderr

@@ -295,7 +295,10 @@ def test_observer_asks_once(served: ServedMember) -> None:
         call_id = client.grpc.start(OBSERVE)
         for _ in range(5):
             client.grpc.send(call_id, request)
-        client.flush()
+        client.unary(LEADER, request)  # its answer comes after all of them were read
+        client.wait(lambda events: any(isinstance(event, CallEnded) for event in events))
         served.wait(lambda: served.member.open_watches > 0)
+
+        assert served.member.open_watches == 1
 
     served.wait(lambda: served.member.open_watches == 0)

@@ -11,7 +11,16 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from conclave.store.bolt import BoltReader, BoltWriter
-from conclave.store.bolt.page import Meta, decode_meta, encode_meta
+from conclave.store.bolt.page import (
+    BRANCH,
+    BRANCH_ELEMENT,
+    BUCKET,
+    HEADER,
+    LEAF_ELEMENT,
+    Meta,
+    decode_meta,
+    encode_meta,
+)
 from conclave.store.errors import Damaged, InvariantViolated
 from tests.support.etcdutl import snapshot_status
 
@@ -41,6 +50,20 @@ def read(content: bytes) -> dict[bytes, dict[bytes, bytes]]:
     return {name: dict(reader.items(name)) for name in reader.buckets()}
 
 
+def height(content: bytes) -> int:
+    """The pages from the root of the only bucket down to its first leaf."""
+    meta = decode_meta(content)
+    assert meta
+    element = meta.root * PAGE + HEADER.size
+    _, position, name_bytes, _ = LEAF_ELEMENT.unpack_from(content, element)
+    page, _ = BUCKET.unpack_from(content, element + position + name_bytes)
+    levels = 1
+    while HEADER.unpack_from(content, page * PAGE)[1] == BRANCH:
+        *_, page = BRANCH_ELEMENT.unpack_from(content, page * PAGE + HEADER.size)
+        levels += 1
+    return levels
+
+
 def many(count: int, value: bytes = b"v") -> Contents:
     return {b"key": {b"%08d" % number: value for number in range(count)}}
 
@@ -50,13 +73,17 @@ def test_file_gives_back_what_was_written(buckets: Contents) -> None:
     assert read(written(buckets)) == buckets
 
 
-@pytest.mark.parametrize("count", [0, 1, 1_000, 60_000])
-def test_tree_is_as_high_as_it_needs_to_be(count: int) -> None:
+@pytest.mark.parametrize(
+    ("count", "levels"), [(0, 1), (1, 1), (12, 1), (13, 2), (2_040, 2), (2_041, 3), (60_000, 3)]
+)
+def test_tree_is_as_high_as_it_needs_to_be(count: int, levels: int) -> None:
+    """A leaf holds 12 of these items, and a branch 170 children."""
     buckets = many(count, b"x" * 300)
 
-    reader = BoltReader(written(buckets))
+    content = written(buckets)
 
-    assert list(reader.items(b"key")) == list(buckets[b"key"].items())
+    assert height(content) == levels
+    assert list(BoltReader(content).items(b"key")) == list(buckets[b"key"].items())
 
 
 def test_items_come_in_the_order_of_their_keys() -> None:
