@@ -211,6 +211,7 @@ def test_node_that_leaves_during_a_rolling_restart_is_passed_over(cluster: LiveC
 
     _, complaint = rolling.communicate(timeout=DEADLINE_S)
     assert "n4: n4 has been removed" in complaint or not complaint
+    assert (rolling.returncode == Exit.DONE) == (not complaint)
     assert cluster.status()["supervisor"]["pid"] == supervisor
     assert rows(cluster).keys() == {"n1", "n2", "n3"}
 

@@ -4,9 +4,9 @@ r"""Types the commands of a documentation page like a newcomer, and compares wha
     kill leader → n1 (11 ms)        its output; numbers may differ, and the order of lines
     …                               any lines, or any text within a line
 
-Commands whose output the page leaves out or shows only as `…`, and those in blocks of `sh`, must
-succeed. All commands share one shell. A drill may take longer than its budget allows, because that
-depends on the machine. The rest of its output has to be as the page shows it.
+A command must succeed, unless the page shows an error or another verdict. All commands share one
+shell. A drill may take longer than its budget allows, because that depends on the machine. The rest
+of its output has to be as the page shows it.
 
 `<!-- needs jq -->` before a block leaves it out on machines without this program. The page's test
 then names the block in a skip. `NO_TEST_HAS` lists the needs that no machine meets.
@@ -21,7 +21,7 @@ import shutil
 import subprocess
 import sys
 import tempfile
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Container, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 from typing import NamedTuple
@@ -59,6 +59,12 @@ def test_cluster_is_there():
     assert os.environ["ETCDCTL_ENDPOINTS"]
 """
 VERDICT = re.compile(r"\S+\s+(✓ PASSED|✗ OVER BUDGET|\? VOID)")
+CODES = {
+    "VIOLATED": Exit.VIOLATED,
+    "ABORTED": Exit.ABORTED,
+    "OVER BUDGET": Exit.BUDGET,
+    "FOUND": Exit.BUDGET,
+}
 LIMIT = re.compile(r"the limit is (\S+)")
 DURATION = re.compile(r"([\d.]+(ms|s|m))+")
 NEEDS = re.compile(r"<!-- needs (.+?) -->")
@@ -75,6 +81,7 @@ os.execvp(sys.argv[1], sys.argv[1:])
 IN_OWN_NETWORK = ("unshare", "--map-root-user", "--net", sys.executable, "-c", OWN_NETWORK)
 UNIT = r"(?:\s?(?:ms|s|m|h|%|[kKMG]i?B?(?:/s)?)(?![a-zA-Z]))?"
 SHAPES = (
+    (re.compile(r"(?<=^exit code )\d+|\d+(?= lost · )"), lambda exact: "#" * int(exact[0])),
     (re.compile(r"\x1b\[[\d;]*m"), ""),
     (re.compile(r"-[0-9a-f]{8,10}-[0-9a-z]{5}\b"), "-0"),  # pods
     (re.compile(rf"(?<![a-zA-Z])[+-]?(?:\d[\d.,:]*(?:\s\d{{3}}(?!\d))*{UNIT}(?:-(?=\d))?)+"), "0"),
@@ -156,6 +163,16 @@ def is_only_slow(code: int, lines: list[str]) -> bool:
     return code == Exit.BUDGET and all(map(DURATION.match, LIMIT.findall(text)))
 
 
+def codes_shown(output: list[str]) -> Container[int]:
+    """Return the exit codes that fit the output that a page shows."""
+    text = "\n".join(output)
+    if "exit code" in text:  # the command ends with `echo`
+        return {Exit.DONE}
+    if re.search("^error: ", text, re.MULTILINE):
+        return range(Exit.FAILED, Exit.BUDGET)
+    return {next((code for word, code in CODES.items() if word in text), Exit.DONE)}
+
+
 def stumbles(typed: Typed, code: int, lines: list[str]) -> list[str]:
     """Return what is wrong with the result of a command; [] = it is what the page shows."""
     whole, slow = lines or ["no output"], is_only_slow(code, lines)
@@ -164,7 +181,7 @@ def stumbles(typed: Typed, code: int, lines: list[str]) -> list[str]:
     if all(line.strip() in ("", "…") for line in typed.output):
         stopped = code == ENDED_BY_TIMEOUT and typed.command.startswith("timeout ")
         return [] if code == Exit.DONE or slow or stopped else whole
-    if code in (Exit.VIOLATED, Exit.ABORTED) and Exit(code).name not in "".join(typed.output):
+    if not slow and code not in codes_shown(typed.output):
         return whole
     differs = difference(typed.output, lines)
     if differs and slow and any(map(VERDICT.match, typed.output)):

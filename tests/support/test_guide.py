@@ -58,6 +58,20 @@ def test_command_that_shows_only_an_ellipsis_must_succeed(command, code, passes)
     assert (not stumbles(Typed(1, command, ["…"], []), code, ["some text"])) == passes
 
 
+@pytest.mark.parametrize(
+    ("shown", "printed", "code", "passes"),
+    [
+        ("OK", "OK", 1, False),
+        ("error: denied", "error: denied", 1, True),
+        ("error: denied", "error: denied", 0, False),
+        ("exit code 5", "exit code 6", 0, False),
+        ("promises 0 lost · 0 stale", "promises 7 lost · 0 stale", 0, False),
+    ],
+)
+def test_exit_code_and_losses_are_as_shown(shown, printed, code, passes):
+    assert (not stumbles(Typed(1, "conclave kv", [shown], []), code, [printed])) == passes
+
+
 def test_hang_is_not_hidden_by_an_ellipsis():
     assert HANGS in stumbles(SHOWN._replace(output=[PASSED, "…"]), 137, [PASSED, HANGS])
 
