@@ -227,6 +227,9 @@ class PromisesDocument(TypedDict):
 
     leads: list[LeadsAnswer]
     """A replica, when it was asked, when its answer was known, and whether it leads."""
+    timeouts: list[tuple[str, float]]
+    """Questions of `leads` that a running replica did not answer in time, and when they were sent.
+    `leads` lists them as "does not lead"."""
     commits: list[tuple[int, float]]
     """The number of each value of `fresh`, and when etcd acknowledged it."""
     fresh: list[FreshAnswer]

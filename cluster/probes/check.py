@@ -28,6 +28,10 @@ class CheckFailed(Exception):
     """The service did not answer as it should; the text says how."""
 
 
+class CheckTimedOut(CheckFailed):
+    """The service did not answer in time."""
+
+
 async def ask(
     check: Check,
     port: int,
@@ -55,7 +59,7 @@ async def ask(
             (url,) = filled([check.url], port, places)
             return await (_connect(url) if url.startswith("tcp:") else _get(check, url))
     except TimeoutError:
-        raise CheckFailed(f"no answer within {check.timeout_ms:g} ms") from None
+        raise CheckTimedOut(f"no answer within {check.timeout_ms:g} ms") from None
     except OSError as error:
         # asyncio replaces the system's text for a refused connection. Failed look-ups of names have
         # negative numbers, which `os.strerror` does not know.

@@ -8,7 +8,7 @@ from collections.abc import Callable
 
 from conclave.cluster.model.document import LeadsAnswer
 from conclave.cluster.model.service_settings import Check
-from conclave.cluster.probes.check import CheckFailed
+from conclave.cluster.probes.check import CheckFailed, CheckTimedOut
 from conclave.cluster.probes.own_pause import OwnPauses
 from conclave.cluster.probes.prober import ANSWERS_KEPT
 from conclave.cluster.probes.replicas import Replicas
@@ -20,6 +20,8 @@ class LeadsProbe:
 
     def __init__(self, check: Check, replicas: Replicas, now_ms: Callable[[], float]) -> None:
         self.answers: deque[LeadsAnswer] = deque(maxlen=ANSWERS_KEPT * len(replicas.names))
+        self.timeouts: deque[tuple[str, float]] = deque(maxlen=self.answers.maxlen)
+        """Replicas that ran and did not answer in time, and when they were asked."""
         self._check = check
         self._replicas = replicas
         self._now_ms = now_ms
@@ -47,9 +49,12 @@ class LeadsProbe:
 
     async def _ask(self, replica: str) -> None:
         sent_ms, leads = round(self._now_ms(), 3), True
+        ran = replica in self._replicas.running
         try:
             await self._replicas.ask(replica, self._check, self._pauses)
-        except CheckFailed:
+        except CheckFailed as failure:
             leads = False
+            if isinstance(failure, CheckTimedOut) and ran and replica in self._replicas.running:
+                self.timeouts.append((replica, sent_ms))
         self.answers.append((replica, sent_ms, round(self._now_ms(), 3), leads))
         self._latest[replica] = max(self._latest.get(replica, (0.0, False)), (sent_ms, leads))

@@ -20,6 +20,10 @@ class Replicas(Protocol):
         """All replicas."""
 
     @property
+    def running(self) -> Sequence[str]:
+        """The replicas that are neither down nor paused."""
+
+    @property
     def leaders(self) -> Sequence[str]:
         """The running replicas that think they lead."""
 

@@ -94,11 +94,15 @@ class Group:
         return [] if self.settings.group else self.replicas
 
     @property
+    def running(self) -> list[str]:
+        """The replicas that are neither down nor paused."""
+        return [each.name for each in self.replicas if each.state is State.RUNNING]
+
+    @property
     def leaders(self) -> list[str]:
         """The running replicas that think they lead."""
         leads = self._leads
-        running = (each.name for each in self.replicas if each.state is State.RUNNING)
-        return [name for name in running if leads is not None and leads.leads(name)]
+        return [name for name in self.running if leads is not None and leads.leads(name)]
 
     def select(self, role: str) -> list[str]:
         """The replicas of a role; "" = all.
@@ -229,6 +233,7 @@ class Group:
         leads, fresh = self._leads, self._fresh
         found: PromisesDocument = {
             "leads": [each for each in (leads.answers if leads else ()) if each[1] >= since_ms],
+            "timeouts": [each for each in (leads.timeouts if leads else ()) if each[1] >= since_ms],
             "commits": [each for each in (fresh.commits if fresh else ()) if each[1] >= since_ms],
             "fresh": [each for each in (fresh.answers if fresh else ()) if each[1] >= since_ms],
             "writes": None,

@@ -6,7 +6,8 @@
 
 A replica has led at some moment between a question and its answer "yes". Between two such answers
 in a row, it is taken to lead all the time. So a hand-over never counts as two leaders, however late
-the last answer of the old leader arrives. A replica that does not answer does not lead.
+the last answer of the old leader arrives. A paused or dead replica does not lead. One that runs
+and does not answer may lead, and then two leaders cannot be ruled out.
 """
 
 from __future__ import annotations
@@ -14,7 +15,7 @@ from __future__ import annotations
 from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
-from itertools import combinations, pairwise
+from itertools import combinations, groupby, pairwise
 from math import inf
 from statistics import median
 from typing import Final, NamedTuple
@@ -39,6 +40,7 @@ class PromiseRun(msgspec.Struct, frozen=True, kw_only=True):
     since_ms: float = 0.0
     """When it was steady. Earlier answers are not judged."""
     leads: tuple[LeadsAnswer, ...] = ()
+    timeouts: tuple[tuple[str, float], ...] = ()
     commits: tuple[tuple[int, float], ...] = ()
     fresh: tuple[FreshAnswer, ...] = ()
     writes: tuple[WriteResult, ...] | None = None
@@ -116,6 +118,29 @@ def _overlaps(reigns: Sequence[Reign]) -> Iterator[ServiceSpan]:
             yield _span(
                 "two-leaders", began_ms, inf if lasts else ended_ms, one.replica, other.replica
             )
+
+
+def silent_leader(run: PromiseRun) -> str:
+    """Return a replica that may have been a second leader unseen; "" = none.
+
+    Its check timed out for `SILENCE_MS`, right after or before an answer "yes". Meanwhile, another
+    replica led or timed out too.
+    """
+    timeouts = set(run.timeouts)
+    asked = sorted((name, sent, yes) for name, sent, _, yes in run.leads if sent >= run.since_ms)
+    may_lead = [(name, sent) for name, sent, yes in asked if yes or (name, sent) in timeouts]
+    for replica, own in groupby(asked, key=lambda each: each[0]):
+        parts = [list(part) for _, part in groupby(own, key=lambda each: each[:2] in timeouts)]
+        for place, part in enumerate(parts):
+            began_ms, ended_ms = part[0][1], part[-1][1]
+            if part[0][:2] not in timeouts or ended_ms - began_ms < SILENCE_MS:
+                continue
+            led_before = place > 0 and parts[place - 1][-1][2]
+            may_lead_after = place + 1 == len(parts) or parts[place + 1][0][2]
+            others = (name != replica and began_ms <= sent <= ended_ms for name, sent in may_lead)
+            if (led_before or may_lead_after) and any(others):
+                return part[0][0]
+    return ""
 
 
 def stale_spans(run: PromiseRun, ended_ms: float) -> list[ServiceSpan]:

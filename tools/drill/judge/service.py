@@ -22,6 +22,7 @@ from conclave.tools.drill.judge.promise import (
     PromiseRun,
     leader_spans,
     listed_stale,
+    silent_leader,
     stale_spans,
     writes_of,
 )
@@ -160,9 +161,12 @@ def _with_promises(
         return _explained(msgspec.structs.replace(span, injection=cause), service, injections)
 
     spans = sorted([*(leads or ()), *listed_stale(stale or (), ended_ms)], key=lambda e: e.began_ms)
+    two_leaders_ms = longest_ms(leads, "two-leaders") if len(service.replicas) > 1 else None
+    silent = silent_leader(run) if two_leaders_ms == 0 else ""
     return msgspec.structs.replace(
         result,
-        two_leaders_max_ms=longest_ms(leads, "two-leaders") if len(service.replicas) > 1 else None,
+        two_leaders_max_ms=None if silent else two_leaders_ms,
+        silent_leader=silent,
         no_leader_max_ms=longest_ms(leads, "no-leader"),
         stale_max_ms=longest_ms(stale, "stale"),
         writes=None if run.writes is None else writes_of(run.writes),

@@ -207,6 +207,8 @@ def finding(
         or (costly and not lasting)
         or bool(result.replicas and "no-leader" in result.lasting)
     )
+    if result.silent_leader and not found:
+        return Finding(reason=f"'leads' of {result.silent_leader} timed out while another led")
     return msgspec.structs.replace(seen, found=found)
 
 

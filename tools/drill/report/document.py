@@ -308,6 +308,9 @@ class ServiceResult(msgspec.Struct, frozen=True, kw_only=True):
     """The services of a group."""
     restarts: int = 0
     """How often it ended by itself, and was started again."""
+    silent_leader: str = ""
+    """A running replica whose check `leads` timed out while it may have been a second leader. Two
+    leaders are then not tested."""
     two_leaders_max_ms: float | None = None
     """The longest time with two leaders. None = not tested, as for the next three."""
     no_leader_max_ms: float | None = None

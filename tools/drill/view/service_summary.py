@@ -67,7 +67,9 @@ def service_figures(service: ServiceResult) -> Items:
         "fresh": service.stale_max_ms,
     }
     missing = ["probe"] * (not service.probes) + [key for key in figures if figures[key] is None]
-    if service.no_leader_max_ms is not None and service.two_leaders_max_ms is None:
+    if service.silent_leader:
+        missing.append(f"two leaders ('leads' of {service.silent_leader} timed out)")
+    elif service.no_leader_max_ms is not None and service.two_leaders_max_ms is None:
         missing.append("replicas")
     items += [Item(f"{NOT_TESTED}: {', '.join(missing)}")] if missing else []
     return Items("service", [Item(service.name), *items])

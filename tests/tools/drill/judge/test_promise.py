@@ -3,7 +3,13 @@
 import pytest
 
 from conclave.tools.drill.judge.excerpt import excerpt, unusual
-from conclave.tools.drill.judge.promise import PromiseRun, leader_spans, stale_spans, writes_of
+from conclave.tools.drill.judge.promise import (
+    PromiseRun,
+    leader_spans,
+    silent_leader,
+    stale_spans,
+    writes_of,
+)
 
 
 def answers(replica, text, took_ms=5.0):
@@ -102,3 +108,21 @@ def test_excerpt_keeps_the_reason_when_a_shutdown_fills_the_log():
     lines = excerpt(log, cause_ms=15_000.0, began_ms=21_000.0)
 
     assert (lines[0], len(lines)) == (log[0][1], 20)
+
+
+@pytest.mark.parametrize(
+    ("a", "b", "silent"),
+    [
+        ("yy" + "t" * 12 + "nn", "nnnn" + "y" * 12, "a"),
+        ("nn" + "t" * 12 + "yy", "y" * 12 + "nnnn", "a"),
+        ("yy" + "t" * 12 + "nn", "n" * 15 + "y", ""),  # the other took over afterwards
+        ("nn" + "t" * 12 + "nn", "y" * 16, ""),  # a follower
+        ("yy" + "t" * 3 + "n" * 11, "nnn" + "y" * 13, ""),  # a moment
+        ("yy" + "n" * 14, "nnnn" + "y" * 12, ""),  # paused, or stepped down
+    ],
+)
+def test_leader_whose_check_times_out_may_be_a_second_leader(a, b, silent):
+    timeouts = tuple(("a", 100.0 * place) for place, letter in enumerate(a) if letter == "t")
+    run = PromiseRun(leads=(*answers("a", a), *answers("b", b)), timeouts=timeouts)
+
+    assert silent_leader(run) == silent
