@@ -2,6 +2,7 @@
 
 import json
 import shutil
+import time
 from urllib.error import HTTPError
 from urllib.request import urlopen
 
@@ -165,3 +166,20 @@ def test_other_answers_apply_nothing(cluster, answer):
     with caught.value as refusal:
         assert json.load(refusal)["message"] == f"etcdserver: {answer.replace('-', ' ')}"
     assert cluster.kv.get("not") is None
+
+
+def test_leader_whose_check_hangs_leaves_two_leaders_untested(cluster, tmp_path):
+    leads = "if [ -e hangs ]; then [ {replica} = 2 ] || sleep 60; else [ {replica} = 1 ]; fi"
+    check = {"command": leads, "every": 0.3, "timeout": 1}
+    with (
+        cluster.service("db", "sleep 600", replicas=2, leads=check, directory=tmp_path),
+        cluster.load(rate=30) as load,
+    ):
+        (tmp_path / "hangs").touch()
+        deadline = time.monotonic() + 60
+        while len(cluster.client.service_promises("db", 0)["timeouts"]) < 8:
+            assert time.monotonic() < deadline
+            time.sleep(0.1)
+
+    (service,) = load.report.services
+    assert (service.two_leaders_max_ms, service.silent_leader) == (None, "db-1")
