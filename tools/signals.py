@@ -6,12 +6,16 @@ import signal
 from types import FrameType
 
 
-class Terminated(BaseException):
-    """SIGTERM or SIGHUP arrived. Raised where the program was, as KeyboardInterrupt is."""
+class Terminated(SystemExit):
+    """SIGTERM or SIGHUP arrived. Raised where the program was, as KeyboardInterrupt is.
+
+    It is a SystemExit, because event loops log any other exception of a callback and go on.
+    """
+
+    code: int
 
     def __init__(self, number: int = signal.SIGTERM) -> None:
-        super().__init__(number)
-        self.code = 128 + number
+        super().__init__(128 + number)
 
 
 def take_signals() -> None:

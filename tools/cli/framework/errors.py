@@ -48,8 +48,6 @@ def exit_code_after(error: BaseException, session: Session) -> int:
         case KeyboardInterrupt() | click.Abort():
             session.note("")
             return Exit.INTERRUPTED
-        case Terminated():
-            return error.code
         case BrokenPipeError():
             discard(sys.stdout)
             return Exit.PIPE_CLOSED
