@@ -21,10 +21,9 @@ from pathlib import Path
 from typing import Final
 
 LOOK_INTERVAL_S: Final = 0.25
+"""Time between two calls of `look`. Files that are created and deleted in between are not held."""
 QUIET_INTERVAL_S: Final = 1.0
-"""Time between two checks while nothing changes. Files are deleted only after megabytes of
-writes."""
-"""Files that are created and deleted between two looks are not covered."""
+"""The same while nothing changes. Files are deleted only after megabytes of writes."""
 NICENESS: Final = 10
 """Niceness added to LevelDB's thread. Each step is about a fifth less of a contested processor."""
 _DESCRIPTORS_SHARE: Final = 8
@@ -44,9 +43,13 @@ class Background:
         """`path` is the directory of the database."""
         self._path = path
         self._known = _thread_ids()
+        """Threads that existed before the database, or whose priority is decided."""
         self._new: set[int] = set()
+        """Threads that were not in `_known` at the last look."""
         self._held: dict[str, int] = {}
+        """The descriptors of the open files, by name."""
         self._seen_ns = 0
+        """The directory's modification time at the last look, see `final_time`."""
         self._stopped = threading.Event()
         self._thread = threading.Thread(target=self._run, name="store-background", daemon=True)
 
@@ -102,8 +105,8 @@ class Background:
     def _lower_priority(self) -> None:
         """Lower the priority of LevelDB's thread, which LevelDB starts at its first compaction.
 
-        A new thread is judged at the second look. By then Python's and ZeroMQ's threads can be
-        recognized, and a priority cannot be raised again.
+        A new thread is judged only at the second look, when Python's and ZeroMQ's threads can be
+        recognized. A mistake would last, because a priority cannot be raised again.
         """
         new = _thread_ids() - self._known
         settled = new & self._new

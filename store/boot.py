@@ -1,5 +1,7 @@
 """Opens a data directory and decides whether its data can be trusted.
 
+The *mark* is a file beside the database with the number of the last synced batch (`store.mark`).
+
     no mark, no database                   first start: create, if the caller brings a membership
     mark at 0                              a first start was interrupted: begin again
     mark at n, database at m >= n          open and verify
@@ -8,7 +10,7 @@
     no mark, but a database                quarantine: nothing shows that the database is complete
 
 Verification reads the whole log once: checksums, gaps, terms that go back, and the relations of the
-indices. It also looks for group markers that a later group should have removed (`store.commit`).
+indices. It also detects a write that is missing between two others (`store.commit`, group markers).
 State records are verified when they are read, by LevelDB's block checksums.
 
 Nothing is repaired. LevelDB's repair keeps what it can read and drops the rest, and a Raft member

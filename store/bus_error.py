@@ -3,10 +3,11 @@
 LevelDB maps its tables, `store.mark` its file, and the system maps libraries. The kernel reports a
 failure there by a signal instead of an error, which by default ends the process without a reason.
 
-    mark or table is shorter than the page that was touched damaged, exit 71
-    the page cannot be read                                 the disk refused a read, exit 70
-    the page cannot be written (full copy-on-write disk)    the disk refused a write, exit 70
-    no file: broken memory, kill -BUS                       the process dies of the signal
+    cause                                                     result
+    the mark file or a table ends before the accessed page    damaged data, exit 71
+    the page cannot be read                                   the disk refused a read, exit 70
+    the page cannot be written (full copy-on-write disk)      the disk refused a write, exit 70
+    no file: broken memory, kill -BUS                         the process dies of the signal
 
 A handler of `signal.signal` runs only after the interrupted C code has returned, but that code
 would touch the same page again forever. So the handler is a C function made by ctypes. It may run

@@ -1,9 +1,13 @@
 """Turns batches into disk operations: checks them on submission, writes each group atomically.
 
+A *batch* holds changes that become durable together (`store.log.Batch`). A *group* is the batches
+that share one synced write. A *generation* is one complete set of state records: each snapshot
+install writes a new one.
+
 - `BatchValidator` runs on the loop's thread. It numbers a batch, checks that it continues the log,
   and refuses it if too much is waiting.
-- `Committer` runs on the writer's thread. It encodes a group of batches in order, adds a share of
-  the pending deletions (`store.sweep`), writes, and updates the mark.
+- `Committer` runs on the writer's thread. It encodes a group in order, adds a share of the pending
+  deletions (`store.sweep`), writes, and records the last batch number in `store.mark`.
 
 They share only the queued batches and two integers that the writer increases.
 

@@ -1,11 +1,12 @@
 """Copies the files of a member for a saved state, and restores them from it.
 
-    suspended member ──copy_member──► copy ──settle──► link_member ──► place_member ──► starts
+    to save:     copy_member (while the member is suspended or stopped), then settle
+    to restore:  link_member (another copy), then place_member (moves it into the member's place)
 
 A copy of a suspended member has the files that a kill at that moment would have left, and the
 store can start from these. `settle` moves its write-ahead log into tables. LevelDB begins a new log
 and a new manifest when it opens a database, and never changes a table. So many copies can share the
-files of a settled one. Each has its own mark, which is changed in place.
+files of a settled one. Each has its own mark file (`store.mark`), which is changed in place.
 """
 
 import errno
@@ -25,8 +26,8 @@ _TABLE: Final = ".ldb"
 def copy_member(source: Path, target: Path) -> None:
     """Copy database and mark of a member that does not run, or is suspended. Nothing is synced.
 
-    Tables are only linked, so that a large member is not suspended for long. `settle` has to
-    separate them.
+    Tables are only hard-linked, so that a large member is not suspended for long. `settle` replaces
+    the links by copies.
 
     Raises:
         OSError: a file cannot be read or written.

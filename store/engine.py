@@ -86,7 +86,8 @@ class Engine(Reader, Protocol):
         """Free the space of all deleted or overwritten records in `[lo, hi)`, whatever it costs.
 
         Blocks the caller, but not other threads. Any thread may call it, one at a time. `lo` and
-        `hi` are not empty, and no record is below `lo` + 00 or at `hi` - 1.
+        `hi` are not empty. No record has a key up to and including `lo`, or the key just below
+        `hi`, because the engine may delete these two keys.
         """
 
     def close(self) -> None:

@@ -1,5 +1,7 @@
 """Replaces the whole state by a snapshot from another member, safe against a crash at every step.
 
+A *generation* is one complete set of state records, below a key prefix of its own.
+
     add(records) …     written as a new generation, beside the current state
     finish(…)          one batch makes this generation current, begins the log after the
                        snapshot, and sets hard state and membership

@@ -1,17 +1,16 @@
 """The durable log: the content of a batch, and how the log is read back.
 
-A `Batch` contains everything that must become durable together: entries, hard state, the effects of
-applied entries *with* the applied index, a new compaction boundary, an installed snapshot. It is
-one atomic write, so no crash can separate an applied index from its effects or a vote from its
-term.
+A `Batch` contains everything that must become durable together: entries, hard state, the *effects*
+of applied entries (their changes to the state) with the applied index, a new compaction boundary,
+an installed snapshot. It is one atomic write, so no crash can separate an applied index from its
+effects or a vote from its term. Batches are numbered; `write_seq` is such a number.
 
 The log consists of the entries `first .. last`. `boundary` is the position before `first`: the last
 compacted entry or the snapshot, whose term Raft still needs. Entries below `first` may still be on
 disk until the writer deletes them. They are not read. `swept` is the first index that may still
 exist.
 
-    records   … 5   6   7 | 8   9  10  11
-              swept=5     boundary=7   last=11      first = 8
+    entries on disk   5  6  7 | 8  9  10  11      swept = 5, boundary = 7, first = 8, last = 11
 
 `store.commit` writes batches. This module only reads.
 
@@ -56,7 +55,8 @@ class StoredEntry(Protocol):
 
 
 class Install(Struct, frozen=True):
-    """The last step of a snapshot install: makes the generation with the new state current."""
+    """The last step of a snapshot install: makes the new set of state records, its generation,
+    current."""
 
     generation: int
     position: Position
@@ -87,7 +87,7 @@ class Batch(Struct, frozen=True):
     long_effects: Iterable[Operation] = ()
     """More effects, too many to be copied. Only the writer's thread iterates over them, once."""
     long_bytes: int = 0
-    """Their size."""
+    """The size of `long_effects` in bytes; 0 = there are none."""
 
 
 class LogImage(Struct, frozen=True):

@@ -1,4 +1,4 @@
-"""The mark: a small file beside the database with the last batch that was synced.
+"""The mark: a small file beside the database with the number of the last batch that was synced.
 
 LevelDB opens without an error if its write-ahead log was truncated or deleted, because it looks
 like the log of a crashed writer. Raft would then forget votes and acknowledged entries. So the
@@ -12,8 +12,8 @@ The file is a shared memory map with two slots, each with a CRC, written in turn
 killed during an update, the other slot is intact.
 
 Updates are not synced. They survive the process in the page cache. After a power cut, an older mark
-only detects less. `store.boot` syncs the mark before anything is acknowledged: if it returned at 0,
-the next start would replace the database.
+only detects less. `store.boot` syncs the mark before anything is acknowledged: if a power cut set
+it back to 0, the next start would replace the database.
 
 Source: etcd issues 13509 and 16220 show what happens without such a file.
 """

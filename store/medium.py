@@ -1,4 +1,4 @@
-"""The storage of one member, as `store.boot` sees it: a database and the mark beside it.
+"""The storage of one member, as `store.boot` sees it: a database and its mark (`store.mark`).
 
 `FileMedium` is a LevelDB directory and a mark file. `store.memory.MemoryEngine` has both in memory.
 `store.boot` applies the same checks to both.

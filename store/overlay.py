@@ -1,5 +1,6 @@
-"""State records as the applier sees them: the records on disk plus the effects that are not durable
-yet.
+"""The state machine's view of its records: those on disk, overlaid by changes not yet durable.
+
+These changes, the puts and deletes of applied entries, are called *effects*. They pass three steps:
 
     stage(operations)      visible to the next get or scan
     seal(write_seq)        returns the operations for the batch with this number
@@ -36,6 +37,7 @@ _NOT_STAGED = bytes(bytearray(b"not staged"))
 """Compared by identity, so that no stored value can equal it."""
 
 _DEAD_NAMES_MAX = 1024
+"""Retired keys that `_order` may hold, in addition to one for each key of `_latest`."""
 READ_RECORDS_MAX = 16_384
 READ_BYTES_MAX = 1024
 """Limits of the read cache: number of records, and size of one record. 16 MiB in total."""
@@ -47,9 +49,13 @@ class StateView:
     def __init__(self, engine: Engine, generation: int) -> None:
         self._engine = engine
         self._latest: dict[bytes, bytes | None] = {}
+        """The newest value of each key with an effect that is not durable; None = deleted."""
         self._read: dict[bytes, bytes | None] = {}
+        """Cache of the engine's records; None = absent."""
         self._staged: dict[bytes, bytes | None] = {}
+        """The effects since the last `seal`."""
         self._sealed: deque[tuple[int, dict[bytes, bytes | None]]] = deque()
+        """The effects of each batch that is not retired, with its number, oldest first."""
         # Invariant: every key of _latest is in _order or in _arrived; _names is the set of _order.
         self._order: list[bytes] = []
         self._names: set[bytes] = set()
@@ -144,7 +150,7 @@ class StateView:
         self._drop_dead_names()
 
     def adopt(self, generation: int) -> None:
-        """Show an installed snapshot or long effects, once their batch is durable."""
+        """Show an installed snapshot or `Batch.long_effects`, once their batch is durable."""
         check(not self._latest, "effects of the replaced state are not durable yet")
         self._use_generation(generation)
 

@@ -4,13 +4,14 @@ After a kill, everything that the process gave to the kernel still reaches the d
 cannot show a missing sync. A member that may lose power therefore records the synced length of its
 write-ahead log in a file beside the database. After the kill, `cut_power` truncates the log:
 
-    each synced write ──► `SyncRecord`: length of the log        kill -9 ──► `cut_power`
+    1. after each synced write, `SyncRecord` notes the length of the log
+    2. after kill -9, `cut_power` cuts the log to that length, or to a random greater one
 
 Only writes that ask for a sync count. A member with a bug that answers before its sync loses data,
 and the bug becomes visible.
 
-The mark is not synced after the start, so `cut_power` restores its content from the start. LevelDB
-syncs all its other files before it depends on them.
+The mark file (`store.mark`) is not synced after the start, so `cut_power` restores its content from
+the start. LevelDB syncs all its other files before it depends on them.
 
     n1.synced    pid u64 | mark at the start | for each of the last logs: number, synced length u64
 """

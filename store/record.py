@@ -1,14 +1,15 @@
-"""Encodes and decodes all records except the state records.
+"""Encodes and decodes all records of the database except those of the state machine.
 
-    M  meta          format version, database UUID, cluster ID, member ID
-    H  head          write sequence, term, vote, commit, last index and term
-    F  floor         boundary index and term, first index that may still be on disk
-    C  conf          index, membership as opaque bytes
-    A  applied       index, term, digest as opaque bytes
-    G  generation    one byte: the current generation of state records
-    B  + u64         marker of the newest group: write sequence in the key, empty value
-    L  + u64         one entry: term, kind, data
-    s  + generation  state records, encoded by the state machine
+    key              name        value
+    M                meta        format version, database UUID, cluster ID, member ID
+    H                head        number of the last batch, term, vote, commit, last index and term
+    F                floor       last compacted index and term, first index that may be on disk
+    C                conf        index, membership as opaque bytes
+    A                applied     index, term, digest as opaque bytes
+    G                generation  one byte: which set of state records is current
+    B + batch u64    marker      none; the key names the last batch of the newest synced write
+    L + index u64    entry       term, kind, data
+    s + generation   state       encoded by the state machine
 
 Numbers in keys are big-endian and of fixed length, so that byte order is number order. Every value
 here begins with the CRC-32 of the rest. LevelDB's block checksums protect the data on disk; this

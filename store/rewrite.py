@@ -1,11 +1,9 @@
-"""Reclaims disk space by compacting the whole database, when an operator asks for it, or
-some ranges of it.
+"""Reclaims disk space by compacting the whole database, when an operator asks for it, or some
+ranges of it.
 
-LevelDB keeps the space of deleted records until something is written above them. A rewrite compacts
+LevelDB keeps the space of deleted records until a compaction reaches them. A *rewrite* compacts
 everything, which takes many seconds for a large database. It runs on its own thread, inside LevelDB
 and without the GIL, so reads and writes continue.
-
-    idle ──begin──► running ──► idle
 
 Used by the loop's thread. A process that ends does not wait for a rewrite. LevelDB recovers from an
 interrupted one as from any crash.

@@ -1,8 +1,8 @@
 """Deletes obsolete records in small steps.
 
-Records become obsolete when the log is compacted, when a snapshot install replaces a generation,
-and when an install is abandoned. Deleting them is not urgent, so it does not happen in the same
-batch. Each group of the writer deletes a share, and the idle writer deletes the rest.
+Records become obsolete when the log is compacted, when a snapshot install replaces the set of state
+records (a *generation*), and when an install is abandoned. Deleting them is not urgent, so it does
+not happen in the same batch. Each synced write deletes a share, and the idle writer the rest.
 
 `Floor.swept` records how far the entries are deleted, so that a restart continues there. Otherwise
 it would have to pass over all tombstones: 72 ms for 200,000 of them, against 0.07 ms for a seek to
@@ -36,8 +36,11 @@ class Sweep:
         self._floor = floor
         self._compact_after = config.compact_after_records
         self._leftover: deque[bytes] = deque()
+        """The key prefixes of obsolete generations."""
         self._cursor = b""
+        """The key at which the deletion of the first of them continues."""
         self._ranges: deque[tuple[bytes, bytes]] = deque()
+        """Ranges of deleted keys that wait for a compaction."""
         self._range_lo = self._range_hi = b""
         self._range_records = 0
         for found in _generations(engine):

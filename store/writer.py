@@ -3,7 +3,7 @@
     loop thread                             writer thread
     submit(batch) ──► queue ──────────────► take all queued batches (group commit)
                                             one atomic, synced write
-                                            update the mark
+                                            note the batch number in `store.mark`
     take_durable() ◄── eventfd readable ◄── durable_seq, eventfd
 
 A sync takes as long for one batch as for a hundred. Batches that arrive during one sync share the

@@ -1,8 +1,8 @@
 """Decides whether a client runs on this machine, in one of its containers, or on another machine.
 
-Containers are *guests*. They connect through a bridge whose ports are all virtual cables into other
-network namespaces. Any other port may lead to another machine: a network card, a tunnel, or a tap
-device, which VPNs and virtual machines use alike.
+Containers are *guests*. They connect through a bridge whose ports are all "cables": veth or netkit
+devices with their other end in another network namespace. Any other port may lead to another
+machine: a network card, a tunnel, or a tap device, which VPNs and virtual machines use alike.
 
 Source: rtnetlink(7), linux/if_link.h, and proc_net_route(5).
 """
@@ -115,7 +115,7 @@ def _aligned(length: int) -> int:
 
 
 def _interface_to(address: IPv4Address, routes: Path = ROUTES) -> str:
-    """The interface of the network that has this address; "" = a router leads to it."""
+    """The interface whose own network has this address; "" = no route, or one through a gateway."""
     best, name = -1, ""
     for line in routes.read_text().splitlines()[1:]:
         interface, destination, gateway, *_, mask = line.split()[:8]

@@ -82,7 +82,7 @@ class Responder:
     def start(self, status: int, headers: Headers = (), *, finite: bool = False) -> None:
         """Begin a streamed answer: chunked, or until the connection ends for HTTP/1.0.
 
-        `finite`: it is complete already, and only waits for the client to read.
+        `finite`: the whole answer exists already, and is streamed only to keep the client's pace.
         """
         if self._protocol is not None:
             self._protocol.send_head(status, [*headers, *self.always], finite=finite)
@@ -195,7 +195,7 @@ class Http1Protocol(asyncio.Protocol):
         return True
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """Tell the request that is being handled."""
+        """Release the reserved memory, and tell the responder that the client has disconnected."""
         self._memory.release(self)
         responder, self._responder = self._responder, None
         if responder is not None:
@@ -322,7 +322,7 @@ class Http1Protocol(asyncio.Protocol):
             self._transport.pause_reading()
 
     def _first_line_fits(self) -> bool:
-        """Whether the first line ends within the length that clients use."""
+        """Whether the request line ends within the first `_small_bytes`."""
         return b"\n" in self._parser.trailing_data[0][: self._small_bytes]
 
     def memory_reserved(self) -> None:

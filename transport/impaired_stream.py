@@ -1,15 +1,15 @@
-"""One direction of a TCP connection, with the faults of its link.
+"""Applies injected link faults, *impairments*, to one direction of a TCP connection.
 
     source ──pass_on──► data that is held back ──deliver──► receiver
 
-TCP repairs a bad network: all data arrives, in order and once. So a fault can only delay it.
+On a bad network, TCP still delivers all data, in order and once. So a fault can only delay data:
 
     blocked         data waits until the fault ends
     delay, jitter   data arrives later
-    rate            data waits for its turn
+    rate            data waits until the data before it has been sent at that rate
     loss            a lost segment arrives when TCP sends it again, and later data waits for it
 
-The other faults of a link do not exist for TCP, see `HIDDEN`.
+The other impairments have no visible effect on TCP, see `HIDDEN`.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ RETRANSMIT_S: Final = 0.2
 """Time beyond a round trip after which Linux sends a lost segment again, if no later data shows the
 loss earlier. Doubled after each further loss."""
 SENT_MAX: Final = 10
-"""Times that a segment is sent until it arrives, which takes two minutes."""
+"""Most transmissions of one segment. The last one always arrives, after about 100 s."""
 HIDDEN: Final = {
     "duplicate": "drops data that arrives twice",
     "reorder": "puts data in order, so use --jitter",
@@ -87,7 +87,9 @@ class StreamFaults:
 
     impairment: Impairment
     ids: tuple[int, ...]
+    """The IDs of the faults that `impairment` combines."""
     count_hit: Callable[[int], None]
+    """Called with the ID of a fault each time it has an effect."""
 
     def hit(self) -> None:
         """Count a connection that is impaired now, or data that is held back."""
@@ -108,7 +110,7 @@ class ImpairedStream:
         self._accepting = True
         self._faults: StreamFaults | None = None
         self._held: deque[tuple[float, bytes | Callable[[], None]]] = deque()
-        """Data and the end of the connection, each with its time."""
+        """Data, or the callback that ends the connection, each with the time at which it is due."""
         self.held_bytes = 0
         self._delivering = False
         self._free_at = 0.0

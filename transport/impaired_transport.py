@@ -1,4 +1,4 @@
-"""Client connections whose links can be impaired while they are open.
+"""An asyncio transport that applies injected link faults (impairments) to an open connection.
 
     socket ◄──► ImpairedTransport ◄──► protocol
                   │ incoming, outgoing: `ImpairedStream`, while a link has a fault
@@ -19,15 +19,15 @@ from conclave.transport.impaired_stream import ImpairedStream, StreamFaults
 
 Connect: TypeAlias = Callable[[], asyncio.Protocol]
 GONE: Final = asyncio.Protocol()
-"""Takes the place of a protocol whose connection is lost, so that both can be freed."""
+"""Replaces a protocol whose connection is lost, so that it and its transport can be freed."""
 BothWays: TypeAlias = tuple[StreamFaults | None, StreamFaults | None]
-"""The faults on the way from the client, and on the way to it."""
+"""The faults of data from the client, and of data to the client; None = no faults."""
 FaultsOf: TypeAlias = Callable[[Sequence[asyncio.Transport]], list[BothWays]]
 """Returns the faults of each connection."""
 
 
 def round_trip_s(faults: BothWays) -> float:
-    """The delay of both ways together."""
+    """The sum of the delays in both directions."""
     return sum(way.impairment.delay_ms for way in faults if way is not None) / 1e3
 
 
@@ -62,7 +62,7 @@ class ImpairedConnections:
     def add(self, transport: ImpairedTransport) -> None:
         self._transports.add(transport)
         if self._faults_of is not None:
-            # Together with others, because each call may search the services' processes.
+            # New connections are looked up in one batch: `faults_of` may search processes.
             transport.keep_early_data()
             if not self._new:
                 asyncio.get_running_loop().call_soon(self._impair_new)
@@ -93,7 +93,7 @@ class ImpairedTransport(asyncio.Transport, asyncio.BaseProtocol):
         self._reading = True
         self._socket_full = self._outgoing_full = False
         self._writing = True
-        """Whether the protocol may write, as it was told."""
+        """False between the calls of the protocol's `pause_writing` and `resume_writing`."""
         self._closed = False
         """The protocol has closed the connection."""
         self._early: list[bytes] = []

@@ -16,7 +16,7 @@ def tcp_socket(address: str) -> socket.socket:
     """Return a socket that can be bound to this address, and for "::" to all IPv4 addresses too.
 
     The address may be missing at the moment: the bridge to containers exists only while there are
-    containers. Loopback always exists, or nothing works.
+    containers. A loopback address must exist.
     """
     six = ":" in address
     unbound = socket.socket(socket.AF_INET6 if six else socket.AF_INET, socket.SOCK_STREAM)

@@ -1,4 +1,4 @@
-"""Reads text files of users in any encoding that the file itself shows.
+"""Reads text files of users in any encoding that can be detected from their first bytes.
 
 Used for settings, drills, configuration files and certificates. Editors may save text with a
 byte-order mark, in UTF-16 or with CRLF. These are accepted. A legacy encoding such as Windows-1252

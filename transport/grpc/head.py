@@ -1,5 +1,7 @@
 """Converts between the headers of HTTP/2 and the fields of a gRPC call.
 
+A *head* is the first header list of a request, as opposed to its trailers.
+
 Each distinct header list is parsed once and shared by all calls that send it. Only the timeout is
 read for each call.
 

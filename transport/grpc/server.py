@@ -106,6 +106,7 @@ class GrpcServer:
         self._last_head = Head("", {}, None, unary=False)
         self._pings = PingLimiter(ping_seconds_min)
         self._partial_bytes = 0
+        """Bytes held for incomplete requests, in all calls."""
         self._inflated_bytes = 0
         """Decompressed bytes in the current `receive`."""
         self._events: list[ServerEvent] = []

@@ -29,6 +29,7 @@ _TABLE_BYTES: Final = 4096
 _CACHED_BLOCKS_MAX: Final = 64
 _CACHED_BLOCK_BYTES_MAX: Final = 1024
 _INTEGER_SHIFT_MAX: Final = 28
+"""Five continuation bytes of 7 bits each, which is enough for any 32-bit integer."""
 _BOMB_FACTOR: Final = 8
 """A header list that exceeds its limit by this factor ends the connection."""
 _FIELD_OVERHEAD_BYTES: Final = 32
@@ -106,7 +107,7 @@ class HeaderDecoder:
     def _decode_fields(self, block: bytes) -> Headers | None:
         fields: list[tuple[bytes, bytes]] = []
         position, size, end = 0, 0, len(block)
-        left = self._list_bytes_max // _FIELD_OVERHEAD_BYTES
+        left = self._list_bytes_max // _FIELD_OVERHEAD_BYTES  # fields that the list may still have
         table = self._table
         while position < end:
             octet = block[position]
@@ -145,8 +146,8 @@ class HeaderDecoder:
     def _string(self, block: bytes, position: int) -> tuple[bytes, int]:
         """Read a string literal (RFC 7541 §5.2). Returns it and the position after it.
 
-        A string longer than a whole list may be stays compressed: decoding is slow, and neither the
-        list nor the table has space for it.
+        A string that exceeds the limit of a whole list stays compressed: decoding is slow, and
+        neither the list nor the table has space for it.
         """
         huffman = block[position] & 0x80
         length, position = _integer(block, position, 0x7F)

@@ -37,6 +37,7 @@ class StreamTable:
         self._limits = limits
         self._sender = sender
         self._reset_ids: dict[int, None] = {}
+        """Streams that this side closed early, as an ordered set, oldest first."""
 
     def add(self, stream_id: int) -> Stream:
         """Open a stream."""

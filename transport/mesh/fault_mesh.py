@@ -1,4 +1,4 @@
-"""Wraps a mesh and injects faults into its links.
+"""Wraps a mesh, the transport between members, and injects faults into the payloads that it sends.
 
     send ──► any fault active? ──no──► mesh
                    └─yes─► combine the faults of the link ──► lost │ now │ held ──due──► mesh
@@ -98,7 +98,7 @@ class FaultMesh:
 
         Args:
             mesh: sends and receives. It is closed with this one.
-            look: called before each payload. It may call `impair`.
+            look: called before each payload, to check for changed faults. It may call `impair`.
             hit: called with the number of a fault each time it has an effect.
             later: calls a function after a number of seconds.
             wake: makes the loop call `receive` soon.
@@ -119,6 +119,7 @@ class FaultMesh:
         self._held_bytes = 0
         self._order = 0
         self._last_due: dict[tuple[int, Channel], int] = {}
+        """By peer and channel: the due time of the last delayed payload. Later ones wait for it."""
         self._wakes_ns = 0  # when `wake` is due for held payloads; 0 = not scheduled
 
     def impair(self, ways: ActiveImpairments) -> None:

@@ -1,8 +1,8 @@
 """The frame format between members: a fixed header, then the payload.
 
-A frame names its sender and receiver *and their incarnations*. A member draws a new incarnation at
-every start, and refuses frames meant for an earlier one. No field is used before the checksum over
-header and payload is verified. The payload is opaque here.
+An *incarnation* is one process of a member, identified by a random number. A frame names its sender
+and receiver and the incarnations of both. A member refuses frames meant for an earlier incarnation.
+No field is used before the checksum over header and payload is verified. The payload is opaque.
 
     offset  0  magic 4s | version u8 | channel u8 | flags u16, all zero
             8  cluster | sender | to | incarnation | to_incarnation          5 × u64

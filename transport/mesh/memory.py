@@ -1,9 +1,10 @@
-"""A mesh in memory, for tests and the simulator: members of one process exchange frames in lists.
+"""A mesh (the transport between members) within one process, for tests and the simulator.
 
-It behaves like `MeshPort`, including the checks of incarnations. Tests can also lose, delay, repeat
-and cut messages. There is no clock and no randomness: time moves when `advance` is called, and a
-function of the test decides about faults. Such a function may reorder and repeat messages, which
-the real mesh does not do, but Raft must tolerate.
+`MemoryMesh` implements `MeshPort`. Like the real mesh, it drops frames from or for an earlier
+incarnation (process) of a member. Tests can also lose, delay and repeat messages, and cut links.
+There is no clock and no randomness: time moves when `advance` is called, and the test's function
+`MemoryNetwork.fate` decides about faults. It may reorder and repeat messages, which the real mesh
+does not do, but Raft must tolerate.
 """
 
 from __future__ import annotations
@@ -107,7 +108,7 @@ class MemoryNetwork:
         return self._members.get(member)
 
     def post(self, packet: Packet) -> None:
-        """Accept a packet and decide about its copies."""
+        """Deliver or delay each copy of a packet, as `fate` decides. A cut link loses it."""
         if (packet.sender, packet.to) in self._cuts:
             return
         for delay in (0,) if self.fate is None else self.fate(packet):

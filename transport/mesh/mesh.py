@@ -1,8 +1,11 @@
-"""Sends messages to the peers of one member, and receives theirs.
+"""The mesh: sends messages to the peers of one member, and receives theirs.
 
-    send:    payload ──► frame ──┬── control, bulk ──► ZeroMQ ───────────────────┐
-                                 └── append ─────────► ring in shared memory ────┤
-    receive: payload ◄── cluster, recipient, sender, incarnations, order ◄── decode
+    send:    payload ──► frame ──► ZeroMQ (control, bulk) or a ring in shared memory (append)
+    receive: frame ──► check cluster, recipient, sender, incarnations and order ──► payload
+
+Control, append and bulk are the three channels (`Channel`). An *incarnation* is one process of a
+member. A *stranger* is a member that has connected but is not a peer. A *probe* is the empty
+message that begins each ZeroMQ connection, and tells the receiver the sender's incarnation.
 
 The mesh delivers a payload at most once, in the order of its channel, or not at all. A message that
 cannot be sent at once is refused. There are no retries and no acknowledgements, because Raft
@@ -117,7 +120,7 @@ class Mesh:
             self._open(undo)
             undo.pop_all()
         self._connections: dict[int, PeerConnection] = {}
-        self._strangers: dict[int, Identity] = {}  # by member, the latest last
+        self._strangers: dict[int, Identity] = {}  # by member, in the order of their last contact
         self._sequence = 0  # for all peers, so that it never goes back when a peer is added again
         self._dials = 0
         self._counters = Counters()
@@ -143,7 +146,7 @@ class Mesh:
         self._rings: IncomingRings | None = None
         if path := self._ring_socket(config.member_id):
             self._rings = IncomingRings(path, self._sockets, self._admit_ring, self._ring_failed)
-        self._dialled: dict[int, str] = {}  # by member
+        self._dialled: dict[int, str] = {}  # by member: the address of its control channel
 
     @property
     def counters(self) -> Counters:
@@ -328,7 +331,8 @@ class Mesh:
             return None
 
     def _admit_ring(self, greeting: bytes) -> bool:
-        """The greeting counts as a probe, because the ring may be faster than ZeroMQ's probe."""
+        """Check the identity that comes with a new ring. It counts as a probe, because the ring may
+        be faster than ZeroMQ's probe."""
         try:
             self._note_connection(Identity.decode(greeting))
         except FrameRejected as rejected:

@@ -1,19 +1,20 @@
 """The connection to one peer: its sockets, the ring to it, and its current incarnation.
 
-Frames go to exactly one *incarnation* of the peer, the newest known one:
+An *incarnation* is one process of the peer. Each connection from the peer begins with a *probe*, an
+empty message whose routing ID names its incarnation. Frames go only to the newest incarnation:
 
     unknown ──first probe──► known ──probe of a later incarnation──► known (reconnected)
 
 - While the incarnation is unknown, nothing is sent, because each frame must name it.
-- Each connection of a peer begins with a probe, so a restart is known within a millisecond. The
-  link then reconnects. This drops the frames queued for the former incarnation, and avoids ZeroMQ's
-  reconnect interval, which grows while a peer is down.
+- The probe makes a restart known within a millisecond. This side then reconnects. That drops the
+  frames queued for the former incarnation, and avoids ZeroMQ's reconnect interval, which grows
+  while a peer is down.
 - Only probes change the incarnation, because they have a start time. Incarnations are random, and
   frames of a dead one may arrive after frames of its successor. Frames of any other incarnation are
   refused.
 
-The append channel uses a ring if this incarnation takes one, and ZeroMQ if not. A channel never has
-frames on both ways, so it keeps its order.
+The append channel uses a ring (a queue in shared memory) if this incarnation accepts one, and
+ZeroMQ if not. A channel never has frames in both at once, so it keeps its order.
 """
 
 from __future__ import annotations
@@ -93,7 +94,7 @@ class PeerConnection:
         return self._stamps[channel].encode(payload, sequence)
 
     def send(self, channel: Channel, frame: bytes) -> Via | None:
-        """Send a frame and return its way; None = not accepted."""
+        """Send a frame and return the transport that carries it; None = not accepted."""
         ring = self._ring
         if channel is Channel.APPEND and ring is not None and ring.open:
             return Via.SHARED_MEMORY if ring.send(frame) else None

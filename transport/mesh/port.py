@@ -1,4 +1,6 @@
-"""The interface between a member and its peers.
+"""The interface of a mesh, the transport between a member and its peers.
+
+An *incarnation* is one process of a member, identified by a random number.
 
 `transport.mesh.mesh` implements it over sockets and shared memory, `transport.mesh.memory` within
 one process. `transport.mesh.fault_mesh` wraps either to inject faults.
@@ -30,7 +32,7 @@ class MeshPort(Protocol):
 
     @property
     def counters(self) -> Counters:
-        """The running totals; read, never written by others."""
+        """Running totals. Read-only."""
 
     def take_lost(self) -> Mapping[int, int]:
         """Return the peers that disconnected since the last call, with the incarnation of each.

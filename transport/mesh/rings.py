@@ -1,9 +1,10 @@
-"""Sets up the rings in shared memory between members, and ends them.
+"""Sets up and ends the rings between members. A ring is a one-way queue in shared memory.
 
-    writer ──connects to the reader's unix socket──► its identity, the ring's descriptors ──► reader
+The writer creates the ring, connects to the reader's unix socket, and sends one message: its
+identity (the *greeting*) and the ring's file descriptors.
 
-The connection carries this one message and no frame. It stays open so that each side notices the
-end of the other. So a ring belongs to two processes, and a restart of either brings a new one.
+The connection carries no frames. It stays open so that each side notices the end of the other. So a
+ring belongs to two processes, and a restart of either needs a new ring.
 """
 
 from __future__ import annotations
@@ -71,7 +72,7 @@ class IncomingRings:
         greeted: Callable[[bytes], bool],
         failed: Callable[[OSError], object],
     ) -> None:
-        """Listen at `path`. The caller holds the claim on it, so an existing file is a dead one.
+        """Listen at `path`. The caller holds its lock (`Claim`), so an existing file is stale.
 
         `greeted` gets the greeting of each new ring, and returns whether to accept the ring.
         `failed` gets the reason why a ring cannot be read.

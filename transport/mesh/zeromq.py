@@ -6,8 +6,9 @@ gives its reason. One exchange goes both ways: a future member can `ask` for the
 listener can `reply`.
 
 A ZeroMQ socket makes progress only while its owner calls it. Even a new connection is only a
-message in its mailbox, and its descriptor reports new messages once. So all sockets share one epoll
-set. The loop waits for its descriptor, and `Sockets.notice` visits the sockets that have news.
+command in the socket's internal mailbox, and its descriptor signals new commands only once. So all
+sockets share one epoll set. The loop waits for that set, and `Sockets.notice` lets each signalled
+socket read its mailbox.
 
 Create `Sockets` after the last fork, because ZeroMQ's I/O thread does not survive one. Use them
 from one thread.
@@ -137,7 +138,7 @@ class Dialer:
     def send(self, message: bytes) -> bool:
         """Send a message; False = not connected, or the queue is full.
 
-        This also reads the mailbox, so the news in it is not reported again.
+        Sending also reads the mailbox, so the descriptor does not signal those commands again.
         """
         try:
             self._socket.send(message, _NOBLOCK)
@@ -172,17 +173,17 @@ class Sockets:
         self._watched: dict[int, Callable[[], object]] = {}
 
     def fileno(self) -> int:
-        """Return the descriptor that is readable while a socket has news. Then call `notice`."""
+        """Return the descriptor that is readable while a socket is signalled; see `notice`."""
         return self._epoll.fileno()
 
     def notice(self) -> None:
-        """Let every socket with news read its mailbox."""
+        """Call the callback of each readable descriptor. A socket then reads its mailbox."""
         for descriptor, _ in self._epoll.poll(0):
             if (notice := self._watched.get(descriptor)) is not None:  # else closed by another one
                 notice()
 
     def watch(self, descriptor: int, notice: Callable[[], object]) -> None:
-        """Let `notice` be called while this descriptor is readable. It may be of another kind."""
+        """Let `notice` be called while this descriptor is readable. It need not be ZeroMQ's."""
         self._epoll.register(descriptor, select.EPOLLIN)
         self._watched[descriptor] = notice
 
@@ -282,7 +283,7 @@ class Sockets:
 
     def _watch(self, socket: zmq.Socket[bytes], watched: Listener | Dialer) -> None:
         self.watch(socket.fileno(), watched.notice)
-        # News that arrived before the registration is not reported again.
+        # The descriptor does not signal again what arrived before the registration.
         watched.notice()
 
 

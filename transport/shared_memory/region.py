@@ -1,4 +1,4 @@
-"""A file of fixed size that several processes map into memory. Basis of pages and documents.
+"""A region: a file of fixed size that several processes map. Basis of `page` and `document`.
 
 The supervisor reserves a region. Members and readers map it by path. The path may be a memfd of
 another process (`/proc/<pid>/fd/<n>`), which leaves no file in /dev/shm and ends with the last
@@ -76,7 +76,7 @@ def map_region(path: str, size_min: int, *, writable: bool) -> mmap.mmap:
 
 def _fill(descriptor: int, size: int) -> None:
     start = 0
-    while start < size:  # a write can be short at a limit; the next one names it
+    while start < size:  # a write can be short at a limit; the next one then raises the error
         start += os.pwrite(descriptor, bytes(min(_FILL_BYTES, size - start)), start)
 
 

@@ -1,6 +1,8 @@
-"""A queue of messages in shared memory, from one writing process to one reading process.
+"""A ring: a queue of messages in shared memory, from one writing process to one reading process.
 
-    memory    slot 0 … slot 1023 | bytes of the messages       slot: start u32 | length u32
+A ring consists of three files:
+
+    memory    1024 slots (start u32 | length u32), followed by the bytes of the messages
     written   an eventfd: the writer adds 1 for each message, and the reader waits for it
     taken     an eventfd: the reader adds the number of messages that it has copied
 
@@ -82,7 +84,7 @@ class RingWriter:
         self._allocated = 0
 
     def write(self, message: bytes) -> bool:
-        """Add a message, which is not empty; False = the ring is full, or the machine's memory."""
+        """Add a non-empty message; False = the ring is full, or the machine has no memory left."""
         size = len(message)
         start = self._find_room(size)
         if start is None or start > FRONT_BYTES:
@@ -152,10 +154,10 @@ class RingReader:
         """Number of messages that were noticed and not taken; 0 <= waiting <= SLOTS."""
 
     def notice(self) -> None:
-        """Learn of the messages that were written since the last call.
+        """Add the messages that were written since the last call to `waiting`.
 
         Raises:
-            OSError: the other end does not count as a `RingWriter` does.
+            OSError: the count exceeds the slots, so the other end is not a correct `RingWriter`.
         """
         waiting = self.waiting + _take_count(self.descriptors.written)
         if waiting > SLOTS:

@@ -99,6 +99,7 @@ class TlsConnection(asyncio.Protocol, asyncio.Transport):
         self._waits = False
         """The next step of the handshake is scheduled."""
         self._full = False
+        """The socket's write buffer is full."""
         self._held = False
         """The protocol has paused reading."""
         self._reading = True
@@ -131,8 +132,8 @@ class TlsConnection(asyncio.Protocol, asyncio.Transport):
         self._apply_backpressure()
 
     def eof_received(self) -> bool:
-        """End the connection, unless close_notify came first: without it, anyone could have cut
-        it."""
+        """Keep the connection half open only after close_notify. An end without it is not
+        authenticated, so it closes the connection."""
         return self._half_closed
 
     def connection_lost(self, exc: Exception | None) -> None:

@@ -1,4 +1,4 @@
-"""Compares the figures of a report with the budget of its drill. Pure."""
+"""Compares the figures of a report with the budget, the limits that its drill sets. Pure."""
 
 from __future__ import annotations
 
@@ -16,7 +16,8 @@ INFINITE: Final = inf
 SERVED_MS: Final = 15_000.0
 """A service has this long to recover after the last fault, unless its budget allows more."""
 TWO_LEADERS_MS: Final = 1_000.0
-"""A leader that was suspended needs a moment to notice that its lease has ended."""
+"""Default limit of the time with two leaders. A leader that was suspended needs a moment to notice
+that its lease has ended."""
 
 
 def budget_lines(budget: Budget, report: Report) -> Iterator[BudgetLine]:
@@ -61,7 +62,7 @@ def service_budget_lines(services: Iterable[ServiceRun], report: Report) -> Iter
             "no_leader_max_ms": found.no_leader_max_ms,
             "stale_max_ms": found.stale_max_ms,
         }
-        # Two leaders, and a state that does not end, are no pass without a budget either.
+        # Default limits: two leaders, and a bad state that lasts to the end of the run.
         usual = {f"{kind.replace('-', '_')}_max_ms": SERVED_MS for kind in found.lasting}
         if found.two_leaders_max_ms is not None:
             usual["two_leaders_max_ms"] = TWO_LEADERS_MS

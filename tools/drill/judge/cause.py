@@ -1,11 +1,11 @@
-"""Finds causes outside of the drill of a broken promise, or of a slow or aborted run. Pure.
+"""Finds causes outside of the drill for a violation, or for a slow or aborted run. Pure.
 
     busy machine     there were many more processes than processors
     killed nodes     by another program, or by Linux because memory ran out
     stalled disks    without a disk fault of a drill
     replaced data    by `restore`, which takes back later writes
 
-After the first two, a slow run is void: it shows nothing about the cluster.
+With either of the first two, a slow run can be *void*: it shows nothing about the cluster.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from conclave.tools.drill.report.document import Window
 LOAD_MAX: Final = 4.0
 """Running processes for each processor. Above this, members wait for processors."""
 LATE_MAX_MS: Final = 100.0
-"""How late clients may send (p99). A CPU quota of a container shows only here."""
+"""How late the drill's clients may send (p99). A container's CPU quota shows only in this delay."""
 
 
 def busy_machine(environment: Mapping[str, Any]) -> str:

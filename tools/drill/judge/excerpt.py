@@ -16,10 +16,11 @@ LogLine: TypeAlias = tuple[float, str]
 NUMBER: Final = re.compile(r"[0-9a-f]*\d[0-9a-f]*")
 REASON: Final = re.compile(r"\b(because|due to|reason)\b", re.IGNORECASE)
 ROUTINE_MS: Final = 15_000.0
+"""A line is routine if a similar one was written within this time before it."""
 AFTER_MS: Final = 2_000.0
 """A program may explain an effect after it has begun."""
 EARLY_MS: Final = 500.0
-"""The times of lines are no more precise."""
+"""Lines count from this long before the fault, because their times are not more precise."""
 LINES_MAX: Final = 20
 
 
@@ -36,8 +37,8 @@ def unusual(lines: Iterable[LogLine]) -> Iterator[LogLine]:
 def excerpt(lines: Sequence[LogLine], cause_ms: float, began_ms: float) -> tuple[str, ...]:
     """Return the lines from a fault until shortly after its effect began.
 
-    Of too many, the indented ones go first, such as those of tracebacks. Of the others, those that
-    give a reason stay, and then those nearest to the effect.
+    If there are more than `LINES_MAX`, indented lines such as tracebacks are dropped. Of the rest,
+    lines that give a reason are preferred, and then those nearest in time to the effect.
     """
     since_ms, until_ms = min(cause_ms, began_ms) - EARLY_MS, began_ms + AFTER_MS
     within = [place for place, (at_ms, _) in enumerate(lines) if since_ms <= at_ms <= until_ms]

@@ -1,9 +1,13 @@
 """Splits the failover after each fault into its parts. Pure.
 
-    fault ─detect─► first campaign ─elect─► leader ─commit─► first write of its term ─client─► ✓
-    end of the fault ─recover─► every endpoint shows all writes that were acknowledged by then
+    part      from                        until
+    detect    the fault                   the first campaign
+    elect     the first campaign          a leader is elected
+    commit    the election                the first write of the new term is committed
+    client    that commit                 the client that changes endpoints is served again
+    recover   the end of the fault        every endpoint shows all writes acknowledged by that end
 
-The first line needs the supervisor's events. The second follows from the clients' answers, so it is
+The first four need the supervisor's events. The last follows from the clients' answers, so it is
 known for any etcd.
 """
 
@@ -25,8 +29,8 @@ Event: TypeAlias = Mapping[str, Any]
 
 
 LATE_MS: Final = 250.0
-"""A real etcd does not report elections. The supervisor observes them, perhaps later than the
-clients."""
+"""How late an election of a real etcd may be noticed. It does not report elections, so the
+supervisor observes them, perhaps later than the clients."""
 
 
 class AcknowledgedOperations:

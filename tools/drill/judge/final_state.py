@@ -1,7 +1,7 @@
 """Decides what became of every write, from the changes that the store itself reports. Pure.
 
-After the load, the probe watches all changes again from the beginning. Each value is written at
-most once, so a look-up by value is enough:
+After the load, the probe (the drill's clients) watches all changes again from the beginning: the
+*replay*. Each value is written at most once, so a look-up by value finds a write's revisions:
 
     acknowledged at 7   found at 7             kept
     acknowledged at 7   not found              lost

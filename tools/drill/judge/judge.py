@@ -1,13 +1,15 @@
 """Gives the verdict on a run. The worst outcome wins. Pure.
 
-    violated   a check found a broken promise of etcd
-    void       too little traffic, an undecided check or figure, or no state at the end
+    violated   a check found a broken guarantee of etcd, or a failure of a user's service or command
+    void       the run shows nothing: too little traffic, an undecided check or figure, or no state
+               at the end
     aborted    a step failed, the run was interrupted, or a target is not as it was found
-    budget     the run exceeded its budget
+    budget     the run exceeded its budget, the drill's limits on outages and latency
     passed     none of these
 
-An exceeded budget becomes void if the cluster might have kept it on a machine that is less busy. A
-known cause comes first among the reasons.
+A *target* is an etcd that others run. With a target, or after a refused step, aborted wins over
+void. An exceeded budget becomes void if the cluster might have kept it on a machine that is less
+busy. A known cause comes first among the reasons.
 """
 
 from __future__ import annotations
@@ -77,7 +79,7 @@ class Run(msgspec.Struct, frozen=True, kw_only=True):
     seed: int
     engine: Literal["conclave", "etcd"] = "conclave"
     leader_loss: Literal["fast", "etcd", ""] = ""
-    """As in the report; "" = the only way of the engine."""
+    """As `Report.leader_loss`; "" = the engine has only one way to detect it."""
     nodes: int
     endpoints: dict[str, str] = {}
     budget: Budget = Budget()
@@ -243,7 +245,7 @@ def _all_budget_lines(run: Run, report: Report, slower: float = 1.0) -> tuple[Bu
 
 def _scaled_budget(budget: SomeBudget, slower: float) -> SomeBudget:
     limits = {name: getattr(budget, name) for name in budget.__struct_fields__}
-    # A busy machine makes no second leader.
+    # The limit for two leaders is not scaled: a busy machine does not cause a second leader.
     scaled = {
         name: limit and limit * slower
         for name, limit in limits.items()

@@ -1,9 +1,9 @@
 """Finds the times without a leader, and the faults that caused them. Pure.
 
-    kill n1 ── leader.lost n1 ── leader.elected n2 ── cluster.ready
-    └────────────────────── leader loss ──────────────────────────┘
+Such a *leader loss* begins with the fault that hit the leader, for example `kill n1`. It lasts
+through the events `leader.lost` and `leader.elected`, and ends with `cluster.ready`.
 
-Outages and elections in this time belong to its fault, whatever else fails meanwhile.
+Outages and elections in this time belong to that fault, whatever else fails meanwhile.
 """
 
 from __future__ import annotations
@@ -58,8 +58,8 @@ def _hits(injection: Injection, node: str | None, at_ms: float) -> bool:
 def cause_of(
     injections: Iterable[Injection], losses: Iterable[LeaderLoss], began_ms: float, until_ms: float
 ) -> int | None:
-    """Return the fault to which an event or the beginning of an outage belongs: the one that took
-    the leader, else the last one; None = there was no fault yet."""
+    """Return the number of the fault that caused an event or the beginning of an outage: the fault
+    that removed the leader, else the last one; None = there was no fault yet."""
     taken = [loss.injection for loss in losses if loss.overlaps(began_ms, until_ms)]
     last = [each.number for each in injections if each.harmful and each.at_ms <= until_ms]
     return next(reversed(taken or last), None)

@@ -1,11 +1,13 @@
 """Measures outages, rates and latencies from the operations of the clients. Pure.
 
-    writes of one client   ✓ ✓ ✗ ✗ late ✓ ✓ ✓ ✓
-                               └── window ──┘
-                               │            └ end of the first success that three more follow
-                               └ when the first failed write was due
+An outage of one client is a *window*. In this example, ✓ is a timely success and ✗ a failure:
 
-If all operations of a window succeeded, only its longest time without an answer counts.
+    writes of one client   ✓ ✓ ✗ ✗ late ✓ ✓ ✓ ✓
+                               └ window ┘
+
+A window begins when the first failed or late operation was due. It ends with the answer to the
+first timely success that three more follow. If all operations of a window succeeded, only its
+longest time without an answer counts.
 
 All times are milliseconds since the load began. Figures that need the supervisor's events are None
 for a foreign etcd.
@@ -52,7 +54,7 @@ class Sample(msgspec.Struct, frozen=True, gc=False):
     """One operation of the load, reduced to what the figures need."""
 
     client: str
-    """`FAILOVER`, or the endpoint that the client is bound to."""
+    """`FAILOVER`, the client that changes endpoints, or the endpoint that a client is bound to."""
     kind: Kind | None
     """None for serializable reads and lease calls, which do not show whether the cluster serves."""
     due_ms: float

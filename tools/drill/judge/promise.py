@@ -1,13 +1,15 @@
-"""Measures what a service promises: one leader, fresh data, and no lost write. Pure.
+"""Measures what a user's service promises: one leader, fresh data, and no lost write. Pure.
+
+Each replica of the service is asked repeatedly whether it leads:
 
     db-1    yes yes yes yes yes no  no  no
     db-2    no  no  yes yes yes yes yes yes
                     ├───────┤                 two leaders
 
 A replica has led at some moment between a question and its answer "yes". Between two such answers
-in a row, it is taken to lead all the time. So a hand-over never counts as two leaders, however late
-the last answer of the old leader arrives. A paused or dead replica does not lead. One that runs
-and does not answer may lead, and then two leaders cannot be ruled out.
+in a row, it is taken to lead all the time: a *reign*. So a hand-over never counts as two leaders,
+however late the last answer of the old leader arrives. A paused or dead replica does not lead. One
+that runs and does not answer may lead, and then two leaders cannot be ruled out.
 """
 
 from __future__ import annotations
@@ -29,7 +31,7 @@ SILENCE_MS: Final = 1_000.0
 """A replica that gives no answer for this long, or for three intervals, is silent: it no longer
 leads, and is no longer stale."""
 STALE_MIN_MS: Final = 500.0
-"""Shorter times of old data count for the longest one, and are not listed."""
+"""Shorter times of stale data are not listed in the report, but count for its maximum."""
 
 
 class PromiseRun(msgspec.Struct, frozen=True, kw_only=True):
@@ -38,7 +40,7 @@ class PromiseRun(msgspec.Struct, frozen=True, kw_only=True):
     keys: tuple[str, ...] = ()
     """Which of `leads`, `writes` and `fresh` it has."""
     since_ms: float = 0.0
-    """When it was steady. Earlier answers are not judged."""
+    """When the service had become steady. Earlier answers are not judged."""
     leads: tuple[LeadsAnswer, ...] = ()
     timeouts: tuple[tuple[str, float], ...] = ()
     commits: tuple[tuple[int, float], ...] = ()
@@ -70,7 +72,8 @@ def reigns_of(answers: Iterable[LeadsAnswer]) -> list[Reign]:
 
 
 def _silence_ms(questions_ms: Iterable[float]) -> float:
-    """Return the time after which a replica is silent that was asked at these moments."""
+    """Return the time without an answer after which a replica counts as silent, given the moments
+    at which it was asked."""
     intervals = [b - a for a, b in pairwise(sorted(questions_ms))]
     return max(SILENCE_MS, 3 * median(intervals or [0.0]))
 
