@@ -1,9 +1,10 @@
 """Adds to the history what the store itself reports about writes without an answer.
 
-    no answer, found at revision 7          the write took effect at revision 7
-    no answer, not found                    the write failed
+    the store's changes show                so the history says
+    an unanswered write at revision 7       the write took effect at revision 7
+    no trace of an unanswered write         the write failed, if all changes of the run are known
     all keys of the run deleted at once     another program deleted them
-    changes after the run's last write      left out
+    changes after the run's last write      nothing: they are left out
 
 This spares the checks of `tools.check` a long search after an outage. It hides no violation: an
 answer that contradicts the store's own changes is still found.

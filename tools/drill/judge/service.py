@@ -1,8 +1,10 @@
-"""Measures the services of a drill from the supervisor's events. Pure.
+"""Measures the user's services in a drill from the supervisor's events. Pure.
 
-    service.unavailable   the first probe without an answer was sent `late_ms` before the event
-    service.available     the outage took `after_ms`
-    service.exited        it has died, unless a step or a user ended it, or it is started again
+A *probe* is the repeated check of a service. These events count:
+
+    service.unavailable   an outage began `late_ms` earlier, when the first failed probe was sent
+    service.available     the outage has ended; it took `after_ms`
+    service.exited        the service has died, unless a step or a user ended it, or it restarts
 
 Outages count from the first step on. An outage belongs to the last fault before its first error.
 """
@@ -47,6 +49,7 @@ from conclave.tools.drill.report.document import (
 
 IDS_SHOWN: Final = 10
 CAUSE_MS: Final = 500.0
+"""A fault up to this long after the beginning of a span can still be its cause."""
 Effect = TypeVar("Effect", ServiceOutage, ServiceSpan)
 
 
@@ -216,7 +219,7 @@ def _silent_outages(
     first_ms: float,
     ended_ms: float,
 ) -> Iterator[ServiceOutage]:
-    """Yield the outages in which no probe failed, because each had more time than users have."""
+    """Yield the outages in which no probe failed: its time limit is longer than users wait."""
     for began_ms, until_ms in silences(answers, first_ms, ended_ms):
         last_ms = ended_ms if until_ms is None else until_ms
         failures = (

@@ -1,8 +1,8 @@
 """Measures how the users of a service were served, from the answers to its probes. Pure.
 
-    sent      │   │ │    │   ║   │  │   │ ║  │   │     a fault begins and ends at ║
-    answered   ✓   ✓ ✓    ✓   ✗      ✓    ✗   ✓   ✓
-    phases    ├── before ────╫─ during ──╫── after ──┤  with requests, failures, p50 and p99
+A *probe* is a repeated request that stands for users. Requests are grouped by when they were sent:
+before the first fault, during a fault, or after it. Each such *phase* gets its number of requests
+and failures, and the p50 and p99 of the waiting time.
 
 A fault is active until it has ended and the outages that it caused have ended too. Each named probe
 stands for users of its own. The figures of a service are those of its worst probe.
@@ -129,7 +129,7 @@ def worst_second(answers: Sequence[ProbeResult]) -> float:
         while answer.sent_ms - answers[first].sent_ms >= SECOND_MS:
             failed -= not answers[first].ok
             first += 1
-        # The second may go on: it counts from its first request on.
+        # Judge a second only when all its requests are counted, from its first request on.
         complete = last + 1 == len(answers) or answers[last + 1].sent_ms >= (
             answers[first].sent_ms + SECOND_MS
         )

@@ -1,8 +1,11 @@
-"""Decides whether a drill has found its weakness in a service. Pure.
+"""Decides whether a ready-made drill has found its weakness in a service. Pure.
 
-found        something went wrong, whichever probe or promise shows it
-no           nothing went wrong, and the service has the keys that would show it
-not tested   it lacks such a key, the fault did not reach it, or the drill could not be judged
+A *weakness* is a typical mistake of an etcd client (`library.weakness`). *Keys* are the entries of
+a service's declaration that add checks, such as `probe`, `leads`, `writes` and `fresh`.
+
+    found        something went wrong, whichever check shows it
+    no           nothing went wrong, and the service has the keys that would show it
+    not tested   it lacks such a key, the fault did not reach it, or the drill could not be judged
 """
 
 from __future__ import annotations
@@ -30,10 +33,11 @@ from conclave.tools.drill.report.document import (
 )
 
 FAILED_MAX: Final = 0.1
-"""Share of failed requests. A client that still asks a member that hangs fails with every third."""
+"""Allowed share of failed requests. A client that keeps asking a hung member of three fails a
+third of them."""
 WAIT_MAX: Final = 0.6
-"""How long 99 % of the requests may take, as a share of the allowed outage: longer than an
-election, and less than two late messages take."""
+"""How long 99 % of the requests may take, as a share of the allowed outage. It is longer than an
+election, and shorter than a round trip under the fault `slow` (0.4 in each direction)."""
 HAND_OVERS: Final = frozenset({"lease", "leader-cut"})
 """Faults after which a correct replica steps down."""
 LEASE_MS_MAX: Final = 60_000.0
@@ -90,11 +94,11 @@ def not_testable(fault: str, subject: Subject, *, named: bool) -> Finding | None
 def verdict(
     fault: str, subject: Subject, report: Report, *, lock_is_free: bool = False, blind: bool = False
 ) -> Finding:
-    """Return the result of a row: what the drill has found, as far as the service could show it.
+    """Return the result of one drill: what it has found, as far as the service could show it.
 
     Args:
         lock_is_free: after the drill, no key had a lease.
-        blind: its probes and its writes are answered without etcd.
+        blind: the service answers its probes and writes without etcd.
     """
     weakness, keys = WEAKNESSES[fault], subject.keys
     elects = "leads" in keys and "replicas" in keys
@@ -109,7 +113,7 @@ def verdict(
         keeps_writes=fault != "restore",
     )
     (result,) = (each for each in report.services if each.name == subject.service)
-    # Alone, a holder that has handed over to another program looks like one that is down.
+    # Without replicas to compare, a service that gave its lock to another program looks down.
     handed_over = fault in HAND_OVERS and not (elects or lock_is_free or result.outcome == "died")
     missing = weakness.missing(keys)
     if missing and not found.undecided and (handed_over or not found.found):
@@ -190,7 +194,7 @@ def finding(
         doubled=len(writes.doubled) if writes else None,
         reason=result.reason,
     )
-    # No state of the machine excuses these.
+    # These are weaknesses even if the machine was busy or the run was void.
     if seen.lost or seen.doubled or (seen.two_leaders_ms or 0.0) > TWO_LEADERS_MS:
         return msgspec.structs.replace(seen, found=True)
     if faults and all(each.idle for each in faults):

@@ -1,8 +1,10 @@
 """The ready-made drills for services. Each finds one weakness of a client of etcd. Pure.
 
 All times follow from the longest outage that is allowed. A fault lasts longer than that. A service
-that turns to another member comes back in time, also if the cluster has to elect a leader first.
-One with the weakness comes back when the fault ends, or not at all.
+that turns to another member comes back in time, even if the cluster has to elect a leader first.
+A service with the weakness comes back when the fault ends, or not at all.
+
+*Keys* are here the entries of a service's declaration, such as `probe`, not keys of etcd.
 """
 
 from __future__ import annotations
@@ -34,7 +36,7 @@ LEASE_MARGIN_MS: Final = 3_000
 """etcd ends a lease up to half a second late, and another replica needs time to take over."""
 LOST_ANSWERS: Final = 3
 ANY_KEY: Final = (("probe", "fresh", "writes", "leads"),)
-"""The needs of a weakness that each key shows, if its check fails without etcd."""
+"""`Weakness.needs` if any of these keys shows the weakness, provided its check depends on etcd."""
 WORKLOAD: Final = Workload(
     writers=2, rate=50.0, linearizable=20.0, serializable=10.0, watchers=1, leases=1
 )
@@ -59,12 +61,12 @@ class Subject(NamedTuple):
 
     @property
     def fault(self) -> Sleep:
-        """Waits longer than a service needs that has no weakness."""
+        """The step that lets a fault last longer than a service without the weakness needs."""
         return Sleep(for_ms=1.4 * self.allowed_ms)
 
     @property
     def rest(self) -> Sleep:
-        """Keeps two faults apart."""
+        """The short pause between two faults."""
         return Sleep(for_ms=0.2 * self.allowed_ms)
 
 
@@ -76,15 +78,15 @@ class Weakness(NamedTuple):
     remedy: str
     """What usually mends it."""
     fault: str
-    """Completes "…: ", for the title of the drill."""
+    """The fault in words, for the end of the drill's title."""
     steps: Callable[[Subject], Iterator[Step]]
     lasting: bool = False
     """Outages count only after the fault, because no client could avoid them before."""
     needs: tuple[tuple[str, ...], ...] = ANY_KEY
-    """The keys that show that a service does not have it: one of each group."""
+    """The keys that a service needs to be cleared of this weakness: one of each group."""
 
     def missing(self, keys: Collection[str]) -> str:
-        """Return the first key that it needs besides these; "" = none."""
+        """Return the first needed key that `keys` lacks; "" = none."""
         return next((group[0] for group in self.needs if not {*group} & {*keys}), "")
 
 
@@ -132,8 +134,8 @@ def _leader_cut(subject: Subject) -> Iterator[Step]:
 
 
 def _answer(subject: Subject) -> Iterator[Step]:
-    """The next write may be a heartbeat, and not one of `writes`. So the last fault has no count,
-    and meets all writes for a time."""
+    """Lose the answers to writes. The next write may be a heartbeat, not one of the check `writes`.
+    So the last fault has no count, and affects all writes for a time."""
     for count in (*[1] * (LOST_ANSWERS - 1), 0):
         yield Link(ways=(f"{subject.service}-all",), answer="lost", count=count)
         yield from (Sleep(for_ms=0.6 * subject.allowed_ms), Heal())
@@ -141,7 +143,8 @@ def _answer(subject: Subject) -> Iterator[Step]:
 
 
 def _restore(subject: Subject) -> Iterator[Step]:
-    """A watch waits for its next revision. That takes as long as the time since the snapshot."""
+    """Restore an older snapshot. A watch that misses the restore waits until the revision has
+    caught up again, which takes about as long as the time since the snapshot."""
     file = quote(subject.snapshot)
     yield from (Exec(command=f"conclave snapshot save {file}"), subject.fault, subject.fault)
     yield Exec(command=f"conclave snapshot restore {file} --yes && rm {file}")

@@ -1,7 +1,8 @@
 """Draws the steps of a drill from a seed. Pure: equal arguments give equal steps.
 
 Each round injects a fault, waits, ends the fault and waits until all members have caught up. So
-every round begins with a healthy cluster, and its cost is its own. Most rounds leave a majority.
+every round begins with a healthy cluster, and its cost does not depend on the round before. Most
+rounds leave a majority of the nodes alone.
 """
 
 from __future__ import annotations

@@ -121,7 +121,7 @@ def _decorated(tree: ast.Module) -> Iterator[tuple[ast.FunctionDef, ast.Call]]:
 
 
 def _constants(tree: ast.Module) -> dict[str, Any]:
-    """Return the names that the file gives one value to, and no other."""
+    """Return the names that the file assigns exactly once, to a literal, with their values."""
     found: dict[str, list[ast.AST]] = {}
     for node in ast.walk(tree):
         targets = node.targets if isinstance(node, ast.Assign) else [getattr(node, "target", None)]

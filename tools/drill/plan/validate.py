@@ -2,8 +2,8 @@
 
     steps[3] kill n2: n2 is down since steps[1]
 
-Follows the steps and keeps what is certain. After `kill leader`, one node is down, but its name is
-not known. So a later `kill n1` is not refused here.
+The check goes through the steps and tracks only what is certain. After `kill leader`, one node is
+down, but its name is not known. So a later `kill n1` is not refused here.
 """
 
 from __future__ import annotations

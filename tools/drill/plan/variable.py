@@ -27,7 +27,7 @@ ESCAPED: Final = re.compile(r"\$(\$\{[A-Za-z_][A-Za-z0-9_]*\})")
 CHARACTERS_MIN: Final = 4
 """Shorter values are not searched for: they occur everywhere by chance."""
 WORD_MAX: Final = 7
-"""Up to this length, only whole words count."""
+"""Values up to this length are found only as whole words."""
 
 
 class FilledText(str):

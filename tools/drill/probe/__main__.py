@@ -1,5 +1,6 @@
-"""The probe's process: an event loop that reads requests from its input and answers on its output.
+"""The probe: the process whose clients put load on the cluster during a drill, and record it.
 
+It reads the requests of the drill's process from its input and answers on its output (`message`).
 When its input closes, it stops the load, deletes its keys and ends.
 """
 
@@ -108,7 +109,8 @@ class Owner(asyncio.StreamReaderProtocol):
         return False
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """A process that dies with an unread answer resets the connection instead."""
+        """Treat a reset like the end of the input: a process that dies with an unread answer
+        resets the connection."""
         if exc is not None:
             self.eof_received()
 

@@ -1,12 +1,13 @@
-"""The clients of one run, and the order in which they start and stop.
+"""The clients that put load on the cluster in one run, and the order in which they start and stop.
 
-endpoint       0          1          2          (in turn)
-write          writer-0   writer-1   writer-2   failover
-               writer-3
-read           reader-0   reader-1   reader-2   failover
-serializable   local-0    local-1    local-2
-watch          watcher-0 starts at endpoint 0, watcher-1 at 1; both move on after an error
-lease          lease-0    lease-1
+The clients of each kind are spread over the endpoints. With three endpoints:
+
+    kind           endpoint 0           endpoint 1   endpoint 2   all, the next after an error
+    write          writer-0, writer-3   writer-1     writer-2     failover
+    read           reader-0             reader-1     reader-2     failover
+    serializable   local-0              local-1      local-2
+    lease          lease-0              lease-1
+    watch                                                         watcher-0, watcher-1
 """
 
 from __future__ import annotations
@@ -38,13 +39,14 @@ from conclave.tools.drill.report.document import FAILOVER
 PATIENCE_S: Final = 10.0
 """Time limit of the first connections."""
 ABANDON_S: Final = 60.0
-"""For this long, the keys of a load are deleted whose drill was killed."""
+"""After the drill's process was killed, the probe tries for this long to delete its keys."""
 CALM_POLLS: Final = 2
 """The keys are gone when so many deletions in a row have found none."""
 ENDING_TIMEOUT_MS: Final = 5_000.0
 IDLE_S: Final = 0.01
 LEASE_MAX: Final = (1 << 62) - 1
 LEASES_EACH: Final = 1 << 20
+"""Lease IDs reserved for each lease client."""
 SECOND_NS: Final = 1_000_000_000
 
 

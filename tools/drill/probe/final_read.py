@@ -1,4 +1,4 @@
-"""Reads the final state after the faults have ended, from every member.
+"""Reads the final state of a drill from every member, after the faults have ended.
 
 1. Write until a write is acknowledged, at revision F.
 2. Wait until all watchers have reached F.

@@ -1,4 +1,4 @@
-"""Controls the probe's process: start, live figures, stop."""
+"""Controls the probe, the process that puts load on a cluster: start, live figures, stop."""
 
 from __future__ import annotations
 

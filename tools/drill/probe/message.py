@@ -1,9 +1,10 @@
-"""Messages between the drill's process and the probe: JSON lines on a socket.
+"""Messages between the drill's process and the probe, which runs the load: JSON lines on a socket.
 
-► StartLoad       ◄ Started, or Trouble
-► AskLive         ◄ Live
-► Stop            ◄ Recording, or Trouble
-(end of input)    the probe ends at once
+request           answer
+StartLoad         Started, or Trouble
+AskLive           Live
+Stop              Recording, or Trouble
+(end of input)    none: the probe stops the load, deletes its keys and ends
 """
 
 from __future__ import annotations

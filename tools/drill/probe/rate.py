@@ -20,6 +20,7 @@ from conclave.tools.drill.probe.recorder import Recorder
 IN_FLIGHT_MAX: Final = 256
 """Operations of one client without an answer. Further ones are recorded as failed."""
 LATE_MAX_NS: Final = 500_000_000
+"""Operations that are overdue by more than this are skipped."""
 
 
 class OpenLoopClient:
@@ -37,6 +38,7 @@ class OpenLoopClient:
         self._name = name
         self._connections = connections
         self._at = 0
+        """Index of the connection in use."""
         self.interval_ns = interval_ns
         self._draw = draw
         self._recorder = recorder

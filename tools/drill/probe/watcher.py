@@ -1,8 +1,7 @@
 """A client that watches all keys of the run, and resumes at the next endpoint after a failure.
 
-created ─► responses … ─► stream broken, or no answer to a progress request
-   ▲                                         │
-   └── next endpoint, from the revision after the last one received
+It moves on when its stream breaks, or when a progress request gets no answer. The next watch begins
+at the revision after the last one received.
 """
 
 from __future__ import annotations

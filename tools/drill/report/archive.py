@@ -222,7 +222,7 @@ def load_own(folder: Path) -> Report | None:
 
 
 def handle(folder: Path) -> str:
-    """Return the text by which `find` finds a run: its name, or its path if it is elsewhere."""
+    """Return the argument for `find` that names a run: its name, or its path if it is elsewhere."""
     return folder.name if folder.parent in roots() else str(folder)
 
 

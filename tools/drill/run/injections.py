@@ -31,7 +31,8 @@ from conclave.tools.drill.report.document import Injection
 CLOCK_SET_MS: Final = 100.0
 """A running member corrects its clock within this time after the fault."""
 COUNTED: Final = frozenset({"link", "disk", "point"})
-"""Kinds of faults that act only when something meets them."""
+"""Kinds of faults that have an effect only if a message, a write or a failpoint is reached. The
+events `fault.hit` show that."""
 FOR_EVER_NS: Final = 1 << 62
 
 
@@ -112,8 +113,8 @@ def text_of(done: DoneStep) -> str:
 
 
 def _began_ms(done: DoneStep, events: Sequence[Event]) -> float:
-    """Return when the fault began. The commands for a process that others run take time; then the
-    supervisor has noted since when the process does not answer."""
+    """Return when the fault began. The commands that break a process which others run take time.
+    For these, use the moment since which the supervisor found the process silent."""
     for event in events:
         if event["type"] == "node.silent" and event.get("node") in done.nodes:
             began_ms = event["at_ms"] - event["t_ms"] + event["since_ms"]

@@ -206,7 +206,8 @@ class RecordedRun:
         return without_values(run, drill)
 
     def _patience_s(self) -> float:
-        """A member of a target that could not be started will not answer the final read."""
+        """Return the time limit of the final read. It is short if a member of a target (an etcd
+        that others run) is still down, because that member will not answer."""
         if self._client is None or "target" not in (self._status or ()):
             return LAST_LOOK_S
         nodes = self._client.status()["nodes"]

@@ -1,11 +1,15 @@
 """Runs one drill, from the check for a steady cluster to the report.
 
-    steady? ──no──► void, no step is executed
-       │ yes
-    steps ──► always ──► recovered? ──► final read ──► verdict ──► report
+1. Wait until the cluster is steady. If it is not, no step runs and the outcome is void.
+2. Execute the steps, and then the clean-up steps under the drill's key `always`.
+3. Wait until the cluster has recovered, read the final state, and judge the run.
 
-`always` also runs after a failure, Ctrl-C and SIGTERM. If this process is killed, the guardian
-(`undo`) runs it. An interrupted drill still gets a report. A second interrupt ends it without one.
+`always` also runs after a failure, Ctrl-C and SIGTERM. If this process is killed, a second one, the
+guardian (`undo`), runs it. An interrupted drill still gets a report. A second interrupt ends it
+without one.
+
+A *target* is an etcd that others run. An *objection* is the reason for which its supervisor ends
+the drill.
 """
 
 from __future__ import annotations
@@ -52,7 +56,8 @@ from conclave.transport.tls import ClientFiles
 
 POLL_S = 0.25
 USUAL_S = 10.0
-"""For this long, a fault waits until clients are served as fast as before the first fault."""
+"""For this long, a fault waits until clients are served as fast as before the first fault. After
+that, it only waits until they are served at all."""
 SILENCE_MAX_MS = 200.0
 """Writes count as stalled after this time without an answer."""
 RECOVERY_MS = 60_000
@@ -207,7 +212,8 @@ def _run_steps(
 
 
 def _heed_target(client: ClusterClient, probe: Probe, probe_lock: Lock) -> str:
-    """Return the objection of a target, and then end the load. A drill in Python may sleep on."""
+    """Return the objection of a target, if any, and then halt the load at once, because a drill in
+    Python may go on sleeping."""
     with suppress(ClusterError):
         if text := objection_of(client.status()):
             with probe_lock:
@@ -218,7 +224,7 @@ def _heed_target(client: ClusterClient, probe: Probe, probe_lock: Lock) -> str:
 
 def _note_objection(client: ClusterClient, result: RunResult) -> None:
     """Abort a run for an objection that the watchdog has not seen yet. A command that has failed
-    after it shows no broken promise."""
+    after the objection does not count as a violation."""
     with suppress(ClusterError):  # the caller reports that the cluster has ended
         if (text := objection_of(client.status())) and result.interruption is None:
             result.aborted, result.exec_failed = text, ""

@@ -1,7 +1,8 @@
 """Keeps the values of a drill's variables out of its report and its messages. Pure.
 
-The plan names variables by itself (`tools.drill.plan.variable`). What programs print is searched
-for the values: logs of services, errors of probes, output of commands.
+A variable is a `${NAME}` in a drill file. The plan in the report already shows the names
+(`tools.drill.plan.variable`). This module searches the output of programs for the values: logs of
+services, errors of probes, output of commands.
 """
 
 from __future__ import annotations
@@ -18,14 +19,14 @@ from conclave.tools.drill.plan.step import Command, Wait
 from conclave.tools.drill.plan.variable import disguise, disguised, variables_in
 
 NAMES = ("type", "node", "ts")
-"""Facts of events that are no text of programs."""
+"""Fields of events that do not come from programs, and are not searched."""
 EXEC = "exec"
 Hide = Callable[[str], str]
 
 
 def program_variables(drill: Drill) -> Hide:
-    """Return a function that names the variables which programs were given, instead of their
-    values. Names of nodes and settings of the cluster are no secrets, and stay readable."""
+    """Return a function that replaces the values of variables that programs were given by their
+    names. Names of nodes and settings of the cluster are no secrets, and stay readable."""
     return disguise(variables_in(drill, without=(Command, Wait, ClusterPlan)))
 
 

@@ -1,4 +1,4 @@
-"""Resolves random selectors from the seed of the drill. Pure.
+"""Resolves random selectors, words that stand for nodes, from the seed of the drill. Pure.
 
 The supervisor would choose again in each run. A drill has to be repeatable, so `any` or `minority`
 become names right before the step. Roles such as `leader` stay, also in a replay.

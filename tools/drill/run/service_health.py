@@ -1,5 +1,9 @@
 """Tells whether the services of a drill serve their users: before the first fault, and after the
-last one. Times are those of the supervisor's events."""
+last one.
+
+A *probe* is the repeated check of a service. Its *promises* are one leader (`leads`), no lost write
+(`writes`) and no old data (`fresh`). Times are those of the supervisor's events.
+"""
 
 from __future__ import annotations
 
@@ -75,7 +79,7 @@ def unsteady_service(
 def unkept(
     row: ServiceDocument, client: ClusterClient, status: StatusDocument, since_ms: float
 ) -> str:
-    """Return which promise a service has not shown to keep since a moment; "" = none."""
+    """Return which promise a service has not been seen to keep since a moment; "" = none."""
     name, keys, leaders = row["name"], row.get("promises", []), row.get("leaders", [])
     if "leads" in keys and len(leaders) != 1:
         return f"{' and '.join(leaders)} lead" if leaders else "no replica leads"
@@ -99,8 +103,8 @@ def unkept(
 def silent_services(
     plans: Mapping[str, ServicePlan], client: ClusterClient, now_ms: Callable[[], float]
 ) -> dict[str, str]:
-    """End the pauses of services, and wait until all have recovered, or have had their time. Return
-    those whose probes were not answered again, each with the reason."""
+    """End the pauses of services, and wait until each has recovered or reached its time limit.
+    Return those whose probes were not answered again, each with the reason."""
     client.resume(list(plans))
     began_ms = now_ms()
     silent = {

@@ -1,9 +1,10 @@
-"""Runs the `always` steps at the end of a drill, even if the drill's process is killed.
+"""Runs a drill's clean-up steps (`always`) at its end, even if the drill's process is killed.
 
-    runner ──pipe──► guardian      one byte: all is undone. End of the pipe without it: undo now.
+A second process, the *guardian*, reads a pipe from the drill's process. The byte `DONE` says that
+all is undone. If the pipe ends without it, the guardian runs the steps.
 
-The guardian is a process in its own session, so neither Ctrl-C nor `kill -9` of the command reaches
-it. If both are killed, the faults end with their lifetimes.
+The guardian has its own session, so neither Ctrl-C nor `kill -9` of the command reaches it. If both
+processes are killed, the supervisor ends each fault when its time limit expires.
 """
 
 from __future__ import annotations
@@ -77,7 +78,7 @@ def undo(
 
 
 class Guardian:
-    """The runner's end of the pipe. Without `dismiss`, the guardian undoes the drill."""
+    """Starts the guardian. Without a call of `dismiss`, the guardian undoes the drill."""
 
     def __init__(self, client: ClusterClient, drill: Drill, nodes: Iterable[str]) -> None:
         self._process = subprocess.Popen(

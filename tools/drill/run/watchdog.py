@@ -1,7 +1,7 @@
 """Aborts a drill when a limit under the drill file's key `abort` is exceeded.
 
     clients cannot write for too long ───┐
-    a target's supervisor vetoes it ─────┤
+    the supervisor of a target objects ──┤
     a command of `abort` fails ──────────┴─► no further step, and all faults are undone at once
 
 A target is an existing cluster that conclave did not start.

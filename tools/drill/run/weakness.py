@@ -1,4 +1,7 @@
-"""Runs the ready-made drills for a service of a running cluster, one after the other."""
+"""Runs the ready-made drills for a service of a running cluster, one after the other.
+
+Each drill looks for one *weakness*, a typical mistake of an etcd client (`library.weakness`).
+"""
 
 from __future__ import annotations
 
@@ -107,8 +110,8 @@ def _leases(client: ClusterClient) -> list[rpc.LeaseTimeToLiveResponse]:
 
 
 def _refusal(client: ClusterClient, drill: Drill) -> str:
-    """Return why the cluster refuses the first link of a drill; "" = it does not. The link is tried
-    for no time."""
+    """Return why the cluster refuses the first link fault of a drill; "" = it does not. The fault
+    is tried with a duration of 0."""
     for step in drill.steps:
         if isinstance(step, Link):
             try:
@@ -153,7 +156,7 @@ def _recording(client: ClusterClient, service: str) -> Iterator[None]:
 
 @contextmanager
 def _cut_off(client: ClusterClient, service: str) -> Iterator[float]:
-    """Cut a service off from all members. Yields when all of them know it."""
+    """Cut a service off from all members. Yields the time by which all of them apply the cut."""
     changed = client.link([f"{service}-all"], blocked=True, for_ms=CUT_MAX_MS)
     try:
         yield changed["faults"][0]["since_ms"] + 2e3 * POLL_S

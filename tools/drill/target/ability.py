@@ -1,8 +1,10 @@
 """Says which steps and drills a target can do, and which permission they need. Pure.
 
-    kill: leader   needs `kill` and its undo `start` of every member that may lead
+A *target* is an etcd that others run. Its file gives each member commands for *actions* such as
+`kill`. The step `kill: leader` needs `kill`, and `start` to undo it, on every member that may lead.
+The *permission* lists the faults and writes that the user has to agree to.
 
-This refuses a drill early and with its step. What a running drill may do is decided by
+This module refuses a drill early, and names the step. What a running drill may do is decided by
 `cluster.client.permission`.
 """
 
@@ -57,7 +59,7 @@ ACTION: Final[Mapping[type[Step], str]] = {
 BY_REQUEST: Final[tuple[type[Step], ...]] = (Transfer, Defrag)
 """Faults that need no command, because they are requests of etcd's API."""
 AS_ETCD: Final = frozenset({"engine", "leader-loss", "client-links"})
-"""Settings with which a cluster at home resembles a real one."""
+"""Settings that only make a local cluster resemble a real etcd, so a target does not need them."""
 SIGNALS: Final = ("sigkill", "kill")
 NEVER: Final[Mapping[type[Step], str]] = {
     **dict.fromkeys((Add, Promote, Remove, Replace), "the members of a target stay as they are"),

@@ -1,4 +1,8 @@
-"""Builds the commands for the members of a target from its file. Pure."""
+"""Builds the commands for the members of a target (an etcd that others run) from its file. Pure.
+
+A *preset* gives the usual commands for a unit of systemd, a container or a pod. Commands in the
+file complete or replace them.
+"""
 
 from __future__ import annotations
 

@@ -1,5 +1,5 @@
-"""Takes control of the members of a target for a drill: starts a supervisor for them, which ends
-with this process."""
+"""Takes control of a target (an etcd that others run) for a drill: starts a supervisor for its
+members. That supervisor ends with this process."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def controlled(
 
     Args:
         members: what `survey` has found.
-        trials: the supervisor gets only the commands that have passed.
+        trials: the harmless tests of the commands. The supervisor gets only those that passed.
         permission: what the user has agreed to.
 
     Raises:

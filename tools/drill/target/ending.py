@@ -1,4 +1,5 @@
-"""Says in which state a drill has left a target, and which commands repair it."""
+"""Says in which state a drill has left a target (an etcd that others run), and which commands
+repair it."""
 
 from __future__ import annotations
 
@@ -72,7 +73,8 @@ def state_of(
 
 
 def _left_keys(before: Sequence[LiveMember], after: Sequence[LiveMember]) -> set[bytes]:
-    """Keys in folders that existed before belong to an earlier drill, or to `conclave check`."""
+    """Return the keys that this drill has left. Keys in folders that existed before belong to an
+    earlier drill, or to `conclave check`."""
     earlier = {folder_of(key) for member in before for key in member.keys or ()}
     return {
         key

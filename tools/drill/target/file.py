@@ -1,5 +1,7 @@
 """Reads target files, with errors that name file, line and key.
 
+A *target* is an etcd that others run. Its file says how to reach each member and break it:
+
     members:
       a: {endpoint: "https://a.staging.example:2379", via: ssh a.staging.example, unit: etcd}
       b: {endpoint: "https://10.0.0.2:2379", via: ssh b.staging.example, container: etcd-b}

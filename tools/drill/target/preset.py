@@ -1,10 +1,11 @@
-"""The commands that act on a member, for the usual places where etcds run. Pure.
+"""Presets: the commands that break a member of an etcd that others run, for its usual hosts. Pure.
 
-    unit: etcd          systemd          systemctl kill --signal=SIGKILL etcd
-    container: etcd-a   docker, podman   docker container kill etcd-a
-    pod: etcd-0         Kubernetes       kubectl delete pod etcd-0
+    in the target file   run by           example of a command
+    unit: etcd           systemd          systemctl kill --signal=SIGKILL etcd
+    container: etcd-a    docker, podman   docker container kill etcd-a
+    pod: etcd-0          Kubernetes       kubectl delete pod etcd-0
 
-Each command is a text for /bin/sh on the machine that `via` names. Names of users are quoted.
+Each command is a text for /bin/sh on the machine that `via` names. Names from the file are quoted.
 Sources: systemctl(1), systemd.service(5), kubectl drain --help, "Pod Lifecycle", "Volumes" and
 "Create static Pods" in Kubernetes' documentation.
 """
@@ -39,9 +40,10 @@ class Preset(NamedTuple):
 
     commands: dict[str, str]
     question: str = ""
-    """A harmless command."""
+    """A harmless command that describes the member."""
     obstacle: Callable[[str], str] = lambda _: ""
-    """Takes its output, and returns why an ended member would not return; "" = it would."""
+    """Takes the output of `question`, and returns why an ended member would not come back; "" = it
+    would."""
     depends: str = "start"
     """The command that an obstacle rules out."""
     rights: str = ""

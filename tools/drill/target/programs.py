@@ -1,6 +1,7 @@
-"""Builds a harmless command that looks for each program of a command. Pure.
+"""Turns a shell command into a harmless one that only checks that its programs exist. Pure.
 
-    cd /opt && sudo -n ./start etcd     ──►     cd /opt, is sudo there, may sudo run ./start etcd?
+For `cd /opt && sudo -n ./start etcd`, the result changes to /opt, looks for `sudo`, and asks
+whether sudo may run `./start etcd`.
 
 Only what is certain is looked for. A program whose name the shell computes is left out, and so is
 all that follows `case`, a function, a here-document or a change of PATH.

@@ -1,7 +1,8 @@
 """Keeps the load of a drill from filling the database of a target (an etcd that others run). Pure.
 
 Each write stays in the database until a compaction, also after its key is deleted. A database that
-reaches its quota refuses the writes of all clients. So a drill may use half of the room.
+reaches its quota refuses the writes of all clients. So a drill may use half of the *room*, the
+bytes that are free below the quota.
 """
 
 from __future__ import annotations
