@@ -50,7 +50,7 @@ def _async_method(
 def _async_method_without_result(
     method: Callable[Concatenate[Cluster, P], Cluster],
 ) -> Callable[Concatenate[AsyncCluster, P], Coroutine[Any, Any, None]]:
-    """A method without a result."""
+    """Wrap a chainable method of `Cluster` as a coroutine that returns None."""
 
     @wraps(method)
     async def act(cluster: AsyncCluster, /, *args: P.args, **kwargs: P.kwargs) -> None:
@@ -62,7 +62,7 @@ def _async_method_without_result(
 def _async_method_returning_name(
     method: Callable[Concatenate[Cluster, P], NodeHandle],
 ) -> Callable[Concatenate[AsyncCluster, P], Coroutine[Any, Any, str]]:
-    """A method that returns the name of a node."""
+    """Wrap a method that returns a node handle as a coroutine that returns the node's name."""
 
     @wraps(method)
     async def act(cluster: AsyncCluster, /, *args: P.args, **kwargs: P.kwargs) -> str:
@@ -74,7 +74,7 @@ def _async_method_returning_name(
 def _async_fault_method(
     method: Callable[Concatenate[Cluster, P], Fault],
 ) -> Callable[Concatenate[AsyncCluster, P], AsyncResource[Fault]]:
-    """A method that injects a fault and can be entered with `async with`."""
+    """Wrap a method that injects a fault. Leaving `async with` on its result heals the fault."""
 
     @wraps(method)
     def act(cluster: AsyncCluster, /, *args: P.args, **kwargs: P.kwargs) -> AsyncResource[Fault]:

@@ -40,7 +40,7 @@ def logs_of(status: StatusDocument, lines: int = LINES) -> dict[str, list[str]]:
 
 
 def status_lines(status: StatusDocument) -> list[str]:
-    """One line for the cluster, each node, and each reason against its health. Pure."""
+    """One line for the cluster, for each node, and for each reason why it is not healthy. Pure."""
     reasons = status["health"]["reasons"] if "health" in status else []
     leader = status["leader"] or "no node"
     head = f"{status['cluster']} {status['state']}, {leader} leads, term {status['term']}"
@@ -52,7 +52,7 @@ def status_lines(status: StatusDocument) -> list[str]:
 
 
 def node_line(node: NodeDocument) -> str:
-    """The state of one node. The view of a process that has ended is out of date. Pure."""
+    """Describe one node. Its Raft state is left out if its process has ended. Pure."""
     view = (
         f" {node['role']}, term {node['term']}, applied {node['applied']},"
         f" follows {node['leader'] or 'no leader'}"
@@ -67,5 +67,4 @@ def log_lines(logs: Mapping[str, list[str]]) -> list[str]:
 
 
 def indented(lines: list[str]) -> list[str]:
-    """Lines with an indent."""
     return [f"  {line}" for line in lines]

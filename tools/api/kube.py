@@ -42,10 +42,10 @@ from conclave.tools.kube.control_plane.programs import find_all
 
 C = TypeVar("C", bound=Nodes)
 NOT_READY: Final = b"node.kubernetes.io/not-ready"
-"""A taint that new nodes have until the controller manager has seen them."""
+"""A taint that new Kubernetes nodes have until the controller manager has seen them."""
 SETTLED_S: Final = 120.0
 OTHER_CLUSTER_VARIABLES: Final = ("KUBERNETES_SERVICE_", "KUBERNETES_MASTER", "HELM_KUBE")
-"""Beginnings of variables with which clients of Kubernetes would ignore KUBECONFIG."""
+"""Prefixes of environment variables that make Kubernetes clients ignore KUBECONFIG."""
 
 
 class KubeControlPlane(Generic[C]):
@@ -117,7 +117,7 @@ class KubeControlPlane(Generic[C]):
         return self
 
     def _await_settled(self) -> None:
-        """Wait until pods can be created, and all fake nodes take them.
+        """Wait until pods can be created, and all fake nodes accept pods.
 
         Raises:
             WaitTimeout: that did not happen in time.

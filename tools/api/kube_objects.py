@@ -1,4 +1,4 @@
-"""Objects of Kubernetes as keys of the store, and the writes that bring saved ones back. Pure."""
+"""Computes the etcd writes that restore saved Kubernetes objects, for `kube_restore`. Pure."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ Changes = dict[bytes, bytes | None]
 
 OBJECTS: Final = "/registry/"
 EVENTS: Final = b"/registry/events/"
-"""They expire by leases of the store, so they are never written back."""
+"""Key prefix of Kubernetes events. They expire by etcd leases, so they are never written back."""
 ALIVE: Final = tuple(
     f"{OBJECTS}{name}".encode()
     for name in (
@@ -21,14 +21,14 @@ ALIVE: Final = tuple(
         "leases/kube-node-lease/",
     )
 )
-"""The API server and the nodes renew these. They are not restored."""
+"""Prefixes of heartbeat keys, which the API server and the nodes renew. They are not restored."""
 LAYERS: Final = (
     ("deployments", "statefulsets", "daemonsets", "cronjobs"),
     ("replicasets", "jobs", "controllers"),
     ("pods", "controllerrevisions", "endpointslices", "persistentvolumeclaims"),
 )
-"""Owners before what they own: otherwise, controllers would replace a pod that is deleted, or
-collect one that is restored. All other kinds come first."""
+"""Kinds of objects in the order of writing: owners before the objects that they own. Otherwise,
+controllers would replace a deleted pod, or garbage-collect a restored one. Other kinds go first."""
 KEYS_MAX: Final = 100
 BYTES_MAX: Final = 1 << 20
 """Limits of one transaction."""
@@ -62,6 +62,6 @@ def batches(changed: Changes) -> Iterator[Changes]:
 
 
 def layer(key: bytes) -> int:
-    """The place of an object among owners and owned ones; 0 = before all layers."""
+    """The number of the key's row in `LAYERS`, from 1; 0 = its kind is not listed."""
     kind = key.decode(errors="replace").removeprefix(OBJECTS).partition("/")[0]
     return next((number for number, kinds in enumerate(LAYERS, 1) if kind in kinds), 0)

@@ -1,14 +1,14 @@
 """Saves the objects of Kubernetes, and brings them back while its controllers run.
 
 Writing the old objects is not enough. A controller that has begun to create 500 pods goes on after
-their replica set is gone. So a restore looks again until the controllers are at rest:
+their replica set is gone. So a restore also waits until the controllers are *at rest*: the API
+server's cache has all writes, and the work queues of the controller manager are empty.
 
-    write ──► at rest, and no difference, twice in a row ──► done
-      │ still at work after a few seconds, or its caches cannot be trusted
-      ▼
-    stop the controller manager ──► write until no difference is left ──► start it
+1. Write the saved objects. Repeat until two polls in a row find rest and no difference.
+2. If that takes more than a few seconds, or the controllers' caches may be stale: stop the
+   controller manager, write until no difference is left, and start it again.
 
-A new controller manager knows nothing of earlier work, but costs two seconds of processor time.
+A new controller manager has no unfinished work, but its start costs two seconds of processor time.
 """
 
 from __future__ import annotations
@@ -40,18 +40,18 @@ API_SERVER: Final = "apiserver"
 CONTROLLER_MANAGER: Final = "controller-manager"
 HAS_PROCESS: Final = ("starting", "running", "paused")
 BUSY_POLLS: Final = 15
-"""A controller manager that still works after this many looks is started again. That is two or
-three seconds, and longer on a busy machine, where a start takes longer too."""
+"""A controller manager that still works after this many polls is restarted. That is two or three
+seconds, and longer on a busy machine, where a restart takes longer too."""
 REST_S: Final = 60.0
-"""Limit of a wait for rest. The API server needs many seconds after an outage of the store."""
+"""Time limit of `_converge`. The API server needs many seconds after an outage of the cluster."""
 SAVE_S: Final = 20.0
 POLL_S: Final = 0.05
 ANSWER_S: Final = 5.0
 WRITES_MAX: Final = 3
-"""Of one saved object while no controller runs. If it changes after each, it was saved on its way
-to another state, like the running pod of a job."""
+"""Limit of writes of one saved object while no controller runs. An object that changes again after
+each write was saved in a passing state, like the running pod of a job."""
 CONSISTENT_READ: Final = "/apis/apps/v1/replicasets?limit=1"
-"""The API server answers when its cache has all writes so far, which its watches then have too."""
+"""The API server answers this request only when its watch cache has all earlier writes."""
 QUEUE_COUNTER: Final = re.compile(
     r"^workqueue_(adds_total|work_duration_seconds_count)\{.*\} (\S+)$", re.MULTILINE
 )
@@ -61,7 +61,7 @@ class Restorer:
     """Saves and restores the objects of one control plane.
 
     Args:
-        folder: with its certificates and tokens.
+        folder: holds the certificates and tokens of the control plane.
     """
 
     def __init__(self, cluster: Nodes, folder: Path) -> None:
@@ -69,7 +69,7 @@ class Restorer:
         self._tls = ClientFiles(cacert=str(folder / "ca.crt"))
         self._token = (folder / "admin.token").read_text()
         self._trusted = self._disruption_marker()
-        """The history up to which the caches of the controller manager are known to be right."""
+        """The marker at the start or last restore. If it has changed, caches may be stale."""
         self._last_written: list[bytes] = []
 
     def save(self) -> Objects:
@@ -115,7 +115,7 @@ class Restorer:
             )
 
     def _converge(self, saved: Objects, *, looks_max: float = inf, writes_max: float = inf) -> bool:
-        """Write the saved objects until they stay; False = they did not within the limits."""
+        """Write the saved objects until they stay unchanged; False = not within the limits."""
         deadline, writes = time.monotonic() + REST_S, Counter[bytes]()
         looks, clean, at_rest, self._last_written = 0, 0, False, []
         while True:
@@ -135,8 +135,8 @@ class Restorer:
             looks, at_rest = looks + 1, self._is_at_rest()
 
     def _is_at_rest(self) -> bool:
-        """Whether the API server has passed on all writes, and no controller has work. Parts that
-        do not run have none."""
+        """Whether the API server has passed on all writes, and no controller has work. A program
+        that does not run counts as at rest."""
         time.sleep(POLL_S)
         ports = self._ports(*HAS_PROCESS)
         server, manager = ports.get(API_SERVER), ports.get(CONTROLLER_MANAGER)
@@ -148,7 +148,7 @@ class Restorer:
             return False
 
     def _disruption_marker(self) -> tuple[object, ...]:
-        """A value that changes when the store has a fault, or the API server starts again."""
+        """A value that changes when the cluster has a fault, or the API server restarts."""
         status = self._cluster.client.status()
         servers = [each for each in status["services"] if each["name"] == API_SERVER]
         pids = [each["pid"] for each in status["nodes"]] + [each["pid"] for each in servers]

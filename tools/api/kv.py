@@ -201,7 +201,7 @@ def _key(text: Text) -> bytes:
 
 
 def _keys(texts: Iterable[Text]) -> list[Text]:
-    """The keys of a list; one key alone is a list, too."""
+    """The keys as a list. A single key becomes a list of one."""
     return [texts] if isinstance(texts, str | bytes) else list(texts)
 
 

@@ -91,7 +91,7 @@ class Watcher:
         raise StopIteration
 
     def _read(self) -> None:
-        """Take the next response. Returns without one after POLL_S, or if no member answers."""
+        """Read one watch response. Return without one after POLL_S, or if no member answers."""
         try:
             if self._responses is None:
                 self._connect()
@@ -131,7 +131,7 @@ class Watcher:
         with cluster_errors("watch"), connect(status, self._cluster.token(), CALL_S) as client:
             self._responses = client.watch(request, idle_s=POLL_S)
             created = next(self._responses)
-            # After the start: a restore after this read ends the connection of the watch.
+            # Read after the watch exists: a later restore closes its connection, so none is missed.
             newest = int(client.range(rpc.RangeRequest(key=b"\0")).header.revision)
         if created.canceled or newest < self._after:
             self._disconnect()

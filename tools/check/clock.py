@@ -1,7 +1,7 @@
 """Computes how much earlier a lease may end because a drill made clocks run fast.
 
-    rate of n1      1.0 ──────┐ 1.1 ┌────────
-    a lease of 2 s  |─────────┴─────┴─────|       earlier by 0.1 of the time at rate 1.1
+For example, a clock that runs at rate 1.1 for 1 s counts 1.1 s. A lease that spans this second may
+end 0.1 s early.
 
 A lease ends by the clock of the leader. Any member may lead, so the fastest clock counts.
 """

@@ -1,9 +1,13 @@
-"""Indexes a history by revision.
+"""Indexes a history by revision, for the search for the order of writes (`timeline`).
 
-written   the acknowledged write of this revision, or an unanswered one that is known to have it
-read      operations without changes that show the state at this revision
-shown     keys that a client saw with this mod_revision
-pending   writes without an answer, whose revision is not known
+The fields of `Evidence`; the first four map revisions to:
+
+    written           the acknowledged write, or an unanswered one with a known revision
+    read              operations that change nothing, and show the state at the revision
+    shown_by_reads    keys that a response showed with this mod_revision
+    shown_by_watches  the same for watch events
+    pending           writes whose revision is not known: unanswered ones, and lease revokes
+    clashes           findings about two writes with the same revision
 """
 
 from __future__ import annotations
@@ -58,8 +62,8 @@ class Evidence:
         self.pending.sort(key=lambda each: each.start_ns)
 
     def may_have_revision(self, operation: Operation, revision: int) -> bool:
-        """Return whether a pending write may have this revision: no client saw it before the write
-        began.
+        """Return whether a pending write may have this revision. It cannot if a client saw the
+        revision before the write began.
 
         An acknowledged revoke is pending too. Its response has the revision at the time of the
         answer. The revoke took that revision, an older one, or none.

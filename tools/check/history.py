@@ -1,4 +1,4 @@
-"""The record of a run: what clients requested, and what they received.
+"""The types of a *history*: the record of what clients requested in a run, and what they received.
 
 There is one record for each operation, each watch response, and each hash of a member's state.
 Requests and responses are those of the etcd v3 API, without the fields that no check uses: sorting,

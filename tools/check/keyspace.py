@@ -1,5 +1,5 @@
-"""The keys at every revision. The newest revision can be undone, which the search for an order
-needs.
+"""Stores the state of every key at every revision, for the model of etcd. The newest revision can
+be undone, because the search for the order of writes (`timeline`) backtracks.
 
 Each key has an ascending list of (revision, state); None = deleted.
 
@@ -22,8 +22,7 @@ Change: TypeAlias = tuple[bytes, KeyValue | None]
 
 
 def in_interval(key: bytes, lo: bytes, range_end: bytes) -> bool:
-    """Return whether an interval contains a key. As in etcd, "" is one key, and "\\0" has no
-    end."""
+    """Return whether a key is in an etcd range. `range_end` "" = only `lo`; "\\0" = no end."""
     if not range_end:
         return key == lo
     return key >= lo and (range_end == b"\0" or key < range_end)

@@ -1,12 +1,15 @@
 """The lease check: a lease lives as long as promised, and its end is final.
 
+The *promised time* of a lease is the time until which its acknowledged grants and renewals
+guarantee that it lives (`lease_life`). The rules:
+
     early expiry       nothing shows the end of a lease (keys deleted, ttl 0 or -1, "not found")
                        before its promised time, unless a client may have revoked it
     ttl granted        the granted time is at least the requested one
     unique lease       an ID is not granted again while its lease certainly lives
     dead for good      after an acknowledged revoke, nothing renews the lease or attaches keys to it
     late expiry        after the promised time and a grace period, no key of the lease is left;
-                       checked only if the caller gives a grace period, as only it knows of outages
+                       checked only with a grace period from the caller, which knows the outages
 
 The promised time counts from when the client sent its request, so it is the shortest possible one.
 Injected clock rates shorten it (`clock`). The revision check covers that a revoke deletes all keys
@@ -46,7 +49,7 @@ CHECK = "lease"
 def check_leases(
     history: History, timeline: Timeline | None, *, expiry_grace_ns: int | None = None
 ) -> Verdict:
-    """Judge all leases; without a timeline, expired keys cannot be judged."""
+    """Judge all leases. Without the order of writes, early deletion of keys cannot be judged."""
     lives = lease_lives(history)
     findings = [*_ttl_granted(history), *_declared_dead(history, lives)]
     for life in lives.values():

@@ -27,8 +27,9 @@ SECOND_NS: Final = 1_000_000_000
 class LeaseLife(Struct):
     """All that a history says about one lease.
 
-    It must live until `promised_ns`, because of `renewal`. `doubtful` has grants and renewals
-    without a known outcome, and `revokes` all that may have taken effect.
+    The lease must live until `promised_ns`, because of the grant or keep-alive `renewal`.
+    `doubtful` has grants and renewals with an unknown outcome. `revokes` has all revokes that may
+    have taken effect.
     """
 
     lease: int

@@ -5,19 +5,19 @@ time. This is sufficient, because a history is linearizable if and only if it is
 (Herlihy and Wing, locality).
 
 A configuration is a set of completed operations and the state of the key. The next operation may be
-any that started before the first open one ended. An operation with an unknown outcome may come at
-any time after its start, or never, unless the recorder knows by when it took effect. The search
-succeeds when all operations with an end are completed:
+any that started before the earliest end among the operations that are not completed. An operation
+with an unknown outcome may come at any time after its start, or never, unless the history says by
+when it took effect. The search succeeds when all operations with an end are completed:
 
-    client 1   |---put a=1---|                      the get may come before or after the put,
-    client 2        |---get a -> nothing---|        but not before one that ended earlier
+    client 1   |---put a=1---|                      overlaps the get, so either order is allowed
+    client 2        |---get a -> nothing---|
     client 3   |--- put a=2 (unknown) ------ … --   may be next at any time, or never
 
 Two rules shorten the search without changing its result. A read that matches the current state
 comes next at once. Other operations are tried in the order of their revisions.
 
-Keys of a lease may be deleted at any time here, because the lease check covers the time. If the
-limit of configurations is reached, the verdict is "unknown".
+Here, a key with a lease may be deleted at any time: the lease check judges when. If the limit of
+configurations is reached, the verdict is "unknown".
 """
 
 from __future__ import annotations
@@ -54,8 +54,8 @@ _STUCK_SHOWN_MAX: Final = 4
 class Call(Struct, frozen=True):
     """An operation as seen by one key. `end_ns` is infinite if the outcome is unknown.
 
-    The deletion of a lease's keys has no operation. `hint` is the revision that the call probably
-    had.
+    `operation` is None for the expiry of a lease. `hint` is the revision that the call probably
+    had. It only orders the search.
     """
 
     start_ns: int
@@ -73,8 +73,12 @@ class Call(Struct, frozen=True):
 
 
 class Configuration(NamedTuple):
-    """Completed calls: required ones below `low` and in `done` (bits from `low` on), optional in
-    `taken`."""
+    """The completed calls, and the state of the key after them.
+
+    *Required* calls have an end, and *optional* ones have none. Both are numbered by their start.
+    Required call i is completed if i < `low`, or if bit i - `low` of `done` is set. Optional call
+    i is completed if bit i of `taken` is set.
+    """
 
     low: int
     done: int

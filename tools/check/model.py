@@ -89,7 +89,7 @@ def evaluate(request: TxnOperation, draft: Draft) -> TxnOperationResponse:
     """Apply a request to the draft, and return the response with revision 0.
 
     Raises:
-        Refused: the changes made so far are void.
+        Refused: etcd would refuse the request. The draft must be discarded.
     """
     if isinstance(request, Txn):
         return _run(_choose(request, draft), draft)

@@ -1,11 +1,12 @@
-"""Computes which states of one key allow an operation, for the linearizability check.
+"""Models one key as a register, for the linearizability check: which states allow an operation, and
+which state follows.
 
 The check does not trust revisions. Here they are only labels without an order, and 0 if no client
 knows them.
 
 An operation on several keys is split by key. This cannot cause a false alarm, because each part of
 a linearizable history is linearizable. It only misses facts about several keys together. The part
-for one key is a `Branch`: a series of steps that see, write, erase or test the key. Only a
+for one key is a `Branch`: a series of steps that observe, write, delete or compare the key. Only a
 transaction without an answer has several branches.
 """
 
@@ -167,8 +168,8 @@ def project(operation: Operation, key: bytes) -> tuple[Branch, ...]:
     if isinstance(request, Txn) and operation.taken_branch is not None:
         branches = _unanswered_txn(request, key, operation.taken_branch)
     if operation.taken_ns is not None:
-        # It took effect, but perhaps by a branch that does not change this key. Revision 0: by
-        # none.
+        # The operation took effect, but perhaps by a branch that does not change this key.
+        # `taken_revision` 0 means that it changed no key at all.
         has_effect = operation.taken_revision and any(map(_has_effect, branches))
         return branches if has_effect else ()
     return tuple(branch for branch in branches if _has_effect(branch))

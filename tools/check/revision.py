@@ -1,6 +1,6 @@
 """The revision check: one order of all writes explains all answers. It trusts the revisions.
 
-It takes O(n log n) if all outcomes are known.
+It takes O(n log n) if all outcomes are known. The rules:
 
     unique revision     no two writes have the same revision
     explained revision  each revision has a write that was acknowledged or may have taken effect, or
@@ -64,7 +64,8 @@ def check_revisions(history: History, *, steps_max: int = STEPS_MAX) -> Revision
             findings.append(order.finding)
             return RevisionReport(judge(CHECK, findings), _search_relaxed(evidence, steps_max))
         case Exhausted():
-            # The right order may exist. One that ignores watches and leases would accuse them.
+            # A valid order may exist. With one from `_search_relaxed`, the checks of watches and
+            # leases could report false violations.
             undecided = f"no order of writes found in {order.steps} steps"
             return RevisionReport(judge(CHECK, findings, undecided), None)
         case Timeline():
@@ -84,7 +85,7 @@ def _check_baseline(history: History) -> Iterator[Finding]:
     lowest = history.baseline.revision
     for operation in history.operations:
         if history.baseline.shared and may_be_old(operation.request):
-            continue  # this member lags behind what others wrote before
+            continue  # a lagging member may lack other programs' writes from before the baseline
         if operation.response is not None and operation.response.revision < lowest:
             text = f"the store began at revision {lowest}; {describe_operation(operation)}"
             yield Finding("revision below the first", text, (operation.id,))

@@ -1,5 +1,7 @@
 """Finds when each revision was first shown to a client, which gives the real-time order.
 
+A *sighting* is a response or watch record that shows a revision.
+
 If a client sees revision r at time t, r was committed by then. A write that starts after t gets a
 higher revision, and a linearizable read that starts after t shows r or more.
 """

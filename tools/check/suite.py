@@ -1,4 +1,4 @@
-"""Runs all checks on a history, and compares the two main ones.
+"""Runs all checks on a history, and compares the revision check with the linearizability check.
 
 A history that is not linearizable has no order of writes either. If only the linearizability check
 finds a violation, one of the two checks has a bug.

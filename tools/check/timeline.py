@@ -1,21 +1,22 @@
-"""Reconstructs the order of all writes from a history: which change has which revision.
+"""Reconstructs the *timeline* of a history: the order of all writes, each with its revision.
 
 Acknowledged writes have a known revision. The revisions between them belong to writes without an
-answer, and to leases that ended. In a shared store, a revision without a change may be a write of
-another program. The search goes up the revisions one by one:
+answer, and to leases that ended. If other programs use the store (`Baseline.shared`), a revision
+may also be one of their writes. The search goes up the revisions one by one:
 
-    revision      2        3                    4        5
-    known from    put #1   -                    put #4   -
-    candidates    #1       #2 or #3             #4       #3 or lease 7
-                           tries #2, and goes back if a later read disagrees
+    revision             2        3           4        5
+    acknowledged write   put #1   none        put #4   none
+    candidates           #1       #2 or #3    #4       #3, or the end of lease 7
+
+Here, the operations #2 and #3 got no answer.
 
 For each revision, the change is applied to the keyspace, and then every read at that revision must
 agree with it. If no candidate fits, the search returns to the last choice. Without unknown
 outcomes, there is no choice, and one pass suffices.
 
-With `watched`, watch events decide what happened at an unexplained revision. With `timely`, no
-lease ends before its promised time. Without them, the checks of watches and leases can name the
-violation.
+With `watched`, a candidate must also agree with the watch events. With `timely`, no lease may end
+before its promised time (`lease_life`). If that finds no order, the caller searches again without
+these options, so that the watch check or the lease check can name the violation.
 
 The result is a `Timeline`, a `Contradiction` (no order explains the history; it names the furthest
 point that was reached), or `Exhausted` (too many steps).

@@ -19,7 +19,8 @@ class Result(StrEnum):
 class Finding(Struct, frozen=True):
     """One violated rule.
 
-    `text` names the facts that contradict each other. `operations` are their IDs.
+    `text` names the facts that contradict each other. `operations` has the IDs of the operations
+    that are involved.
     """
 
     rule: str

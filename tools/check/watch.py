@@ -8,12 +8,13 @@
     bookmarkable   a progress notification is not below earlier events, and later ones are above it
     reliable       up to its horizon, it shows exactly the changes of the timeline, with the
                    right previous state if requested
-    resumable      the next watch of a subscription skips no revision
-    compacted      a cancellation names a revision that a client compacted to (in a shared store,
-                   any revision), and the watch still needed older ones
+    resumable      when a client resumes a watch with a new one, no revision is skipped
+    compacted      a cancellation names a revision that a client compacted to (any revision if
+                   other programs use the store), and the watch still needed older ones
 
-Events after the last event or notification may be late, unless `due_revision` says that the
-recorder waited for them. Only "reliable" needs a timeline.
+The *timeline* is the reconstructed order of all writes. Only "reliable" needs it. The *horizon* of
+a watch is the revision of its last event or notification, or `due_revision` if the recorder waited
+for that. Events beyond the horizon may just be late.
 """
 
 from __future__ import annotations
@@ -70,7 +71,6 @@ def _finding(span: WatchSpan, rule: str, text: str, *moments: Moment | None) -> 
 
 
 def _check_order(span: WatchSpan) -> Iterator[Finding]:
-    """Check the order of the events of one watch."""
     seen: set[tuple[bytes, int]] = set()
     last, canceled = 0, False
     for record in span.records:

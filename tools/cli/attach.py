@@ -24,7 +24,7 @@ from conclave.tools.view.event_view import event_line
 
 LAST_EVENT = "cluster.stopped"
 CLEARING_S = 600.0
-"""Generous, because the supervisor may have to delete many gigabytes."""
+"""Time for the supervisor to exit after its last event. It may have to delete many gigabytes."""
 
 
 def attach(session: Session, client: ClusterClient, announce: Callable[[], None]) -> None:
@@ -37,8 +37,8 @@ def attach(session: Session, client: ClusterClient, announce: Callable[[], None]
         Failure: the supervisor ended unexpectedly.
         KeyboardInterrupt, Terminated: the signal that stopped the cluster.
     """
-    # This process has no children, but the first process of a container gets those of others. The
-    # kernel removes them from now on.
+    # As the first process of a container, this one inherits orphans. Ignoring SIGCHLD makes the
+    # kernel reap them. The loop reaps those that have ended already.
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)
     with contextlib.suppress(ChildProcessError):
         while os.waitpid(-1, os.WNOHANG) != (0, 0):
@@ -61,8 +61,8 @@ def attach(session: Session, client: ClusterClient, announce: Callable[[], None]
 def show_until_end(session: Session, client: ClusterClient) -> None:
     """Show events until the supervisor has ended.
 
-    It cleans up after its last event. If this process is the first one of a container, its end
-    would kill the supervisor too early.
+    The supervisor cleans up after its last event. If this process is the first one of a container,
+    returning earlier would end the container and interrupt the cleanup.
 
     Raises:
         Failure: the supervisor did not end by `conclave down`.

@@ -37,11 +37,11 @@ SEVERITY = (Exit.DONE, Exit.VOID, Exit.BUDGET, Exit.ABORTED, Exit.VIOLATED)
 
 
 def find_drill(session: Session, name: str, *, found: bool = False) -> Drill:
-    """A built-in drill by name, or the drill in a file. A file in Python is only read: the drill
-    cannot be run.
+    """Return a built-in drill by name, or the drill in a file. A Python file is parsed but not
+    executed, so its drill can only be shown (see `find_runnable`).
 
     Args:
-        found: conclave has found the file, so it has to belong to this user or root.
+        found: no user has named the file, so it has to belong to this user or root.
 
     Raises:
         BadDrill: there is no such drill, or its file is wrong.
@@ -126,8 +126,8 @@ def run_all(session: Session, drills: list[Drill], options: Mapping[str, Any]) -
 
 
 def with_services(drill: Drill, names: Sequence[str], more: str) -> Drill:
-    """The drill with further services: those of the cluster with these names, and those of `more`,
-    which `conclave run` describes as a drill file does, in JSON."""
+    """Add services to a drill: the cluster's services in `names`, and those declared in `more`.
+    `more` is JSON from `conclave run`, in the format of `services` in drill files."""
     import msgspec
 
     from conclave.tools.drill.plan.service import ServicePlan

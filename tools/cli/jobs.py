@@ -2,11 +2,11 @@
 and job control.
 
 A terminal sends Ctrl-C only to its foreground process group, and stops other programs that read
-from it. Programs such as `timeout` leave their group unless they lead it. So a command gets the
-place that it would have without us:
+from it. Programs such as `timeout` leave their group unless they lead it. So the command CMD gets
+the process group that it would have without `conclave run`:
 
-    interactive shell ──► conclave run ──► CMD      leads the foreground group
-    script, pipeline  ──► conclave run ──► CMD      is in the group of its caller
+- Typed alone in an interactive shell, CMD leads a new foreground group.
+- In a script, in a pipeline or beside a drill, CMD stays in the group of `conclave run`.
 
 Source: "Job Control" in the manual of the GNU C library.
 """
@@ -22,7 +22,7 @@ from typing import Any
 from conclave.tools.cli.framework.exit import Exit, Failure
 
 TERMINAL = 0
-"""The descriptor that stands for the terminal."""
+"""The file descriptor for calls on the terminal: stdin."""
 FORWARDED = frozenset({signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT})
 AWAITED = FORWARDED | {signal.SIGCHLD}
 WANTS_TERMINAL = frozenset({signal.SIGTTIN, signal.SIGTTOU})
@@ -150,7 +150,7 @@ def stop() -> bool:
 
 
 def must_forward(received: signal.struct_siginfo, pid: int) -> bool:
-    """Whether a command has not received a signal itself.
+    """Whether a signal has to be forwarded, because the command has not received it too.
 
     Signals of a terminal's keys reach the whole process group. SIGHUP of a closed terminal reaches
     only the session leader, which is this process in `ssh -t HOST conclave run`.
@@ -168,7 +168,12 @@ def spawn(
     aside: bool,
     leads: bool,
 ) -> int:
-    """Start a command with the signal mask of our caller; return its process id."""
+    """Start a command with the signal mask of our caller; return its process id.
+
+    Args:
+        aside: redirect its stdout to stderr.
+        leads: make it the leader of a new process group.
+    """
     group: dict[str, Any] = {"setpgroup": 0} if leads else {}
     try:
         return os.posix_spawnp(

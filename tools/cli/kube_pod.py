@@ -1,4 +1,4 @@
-"""`conclave kube pod`: changes what a pod on a fake node does."""
+"""`conclave kube pod`: changes what a pod does on a fake node, which only simulates containers."""
 
 from __future__ import annotations
 

@@ -109,7 +109,7 @@ def kube_client(session: Session) -> KubeClient:
 
 
 async def check(session: Session, client: KubeClient, timeout_s: float) -> None:
-    """Check what the services have seen, and print the longest times without an answer.
+    """Check what the probe services have recorded, and print their longest times without an answer.
 
     Raises:
         Failure: a write was lost, the watch was wrong, or the rollout is not complete.

@@ -35,7 +35,7 @@ if TYPE_CHECKING:
 LABEL_WIDTH = 28
 BAR_AFTER_S = 1.0
 NEXT_PHASE = {"nodes": "waiting for a leader", "leader": "waiting for the first write"}
-"""What a launch waits for after a phase."""
+"""The text of the progress bar after each phase."""
 NEXT_COMMANDS = ("status", "kill leader", "logs -f", "down")
 
 

@@ -43,14 +43,14 @@ from conclave.transport.shared_memory.ring import RING_BYTES
 Level = Literal["ok", "warn", "fail"]
 PYTHON_MIN = (3, 11)
 COMPILED = {"pyzmq": "zmq", "msgspec": "msgspec", "uvloop": "uvloop"}
-"""Compiled distributions, whose import can fail although they are installed, with a module."""
+"""Compiled distributions, each with a module to import. That can fail although it is installed."""
 OPEN_FILES_WANTED = 4_096
 """Enough for three nodes with a thousand clients each."""
 MEMORY_WANTED = 512 << 20
 KERNEL_FIX = "use Linux 5.3 or newer, and allow them in the container's seccomp profile"
 DISK_WANTED = 1 << 30
 SOCKET_NAME_LONGEST = 18
-"""Such as `0f05c52de56452bf.2`: a member's id in hexadecimal, and a digit."""
+"""Length of the longest socket name, such as `0f05c52de56452bf.2`: a member's ID and a digit."""
 CERTIFICATE_DAYS_LEFT = 30
 SYNC_SLOW_MS = 10.0
 SYNCS = 20

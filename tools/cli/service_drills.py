@@ -1,4 +1,7 @@
-"""Runs the ready-made drills for a service, for `conclave drill service`."""
+"""Runs the ready-made drills for a service, for `conclave drill service`.
+
+Each drill injects one fault to look for one *weakness*: a typical mistake of etcd clients.
+"""
 
 from __future__ import annotations
 
@@ -71,7 +74,7 @@ def print_findings(session: Session, service: str, found: Mapping[str, Finding])
     """Print the table of weaknesses, and count the results.
 
     Raises:
-        Failure: there are some, or a drill could not decide.
+        Failure: a weakness was found, or a drill could not decide.
     """
     rows = [
         {"fault": fault, "weakness": WEAKNESSES[fault].title, **msgspec.to_builtins(each)}

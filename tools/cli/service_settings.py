@@ -40,7 +40,7 @@ if TYPE_CHECKING:
 
 
 def prepare(config: ClusterConfig, services: Sequence[ServiceSettings]) -> None:
-    """Store the services of `conclave.toml` for the start of a cluster that had some before.
+    """Before a stopped cluster starts, update its stored services from `conclave.toml`.
 
     Otherwise it would start the programs of the last `up`, perhaps those of another checkout.
 
@@ -118,7 +118,7 @@ def stored_settings(status: StatusDocument) -> dict[str, ServiceSettings]:
 def difference(wanted: ServiceSettings, found: ServiceSettings) -> str:
     """How a running service differs from the one that `up` should start; "" = it does not.
 
-    Other variables of the shell count only if they lead to another program.
+    The variables that come from the shell of `up` count only if PATH finds another program.
     """
     if wanted.directory != found.directory:
         return f"runs in {found.directory}"

@@ -1,8 +1,8 @@
 """Commands that set or remove environment variables, in the syntax of each shell.
 
 A shell evaluates them: `eval "$(conclave env)" && PROGRAM`. Without any output, `eval` would
-succeed, and PROGRAM would use the cluster that the shell used before. So `VariablesCommand` prints
-other variables after a failure, which lead nowhere, and then `false`.
+succeed, and PROGRAM would use the cluster that the shell used before. So after a failure,
+`VariablesCommand` prints values that reach no cluster, and then the command `false`.
 """
 
 from __future__ import annotations
@@ -57,7 +57,7 @@ class VariablesCommand(Command):
     """A command whose output a shell evaluates.
 
     Args:
-        nowhere: the variables after a failure.
+        nowhere: the variables to print after a failure.
     """
 
     def __init__(self, *args: Any, nowhere: Mapping[str, str], **kwargs: Any) -> None:

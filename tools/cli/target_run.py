@@ -1,5 +1,8 @@
-"""Prepares drills on an etcd that others run: refuses what cannot work, shows what will be hit, and
-asks."""
+"""Prepares drills on a target: an etcd that others run, with the commands that break its members.
+
+Before a drill begins, this module checks the target's health and runs a harmless form of each
+command (a *trial*). It refuses drills that cannot work, prints the plan, and asks the user.
+"""
 
 from __future__ import annotations
 
@@ -52,11 +55,11 @@ class Visit(NamedTuple):
     """Drills that the user has agreed to."""
 
     drills: list[Drill]
-    """With the limits of the target."""
+    """The drills, with the abort limits of the target added."""
     control: Control
     """The context in which conclave controls the members."""
     state: Callable[[], TargetState]
-    """Looks at the target after a drill."""
+    """Returns the state of the target after a drill."""
 
 
 def open_outside(session: Session, drills: Sequence[Drill], options: Mapping[str, Any]) -> Visit:
@@ -89,7 +92,7 @@ def open_outside(session: Session, drills: Sequence[Drill], options: Mapping[str
 
 
 def healthy_members(target: Target, path: Path, drills: Sequence[Drill]) -> list[LiveMember]:
-    """Look at the members.
+    """Query the members, and return them if the cluster is fit for the drills.
 
     Raises:
         Failure: the cluster is not healthy, or has no room for the load.
@@ -104,7 +107,7 @@ def healthy_members(target: Target, path: Path, drills: Sequence[Drill]) -> list
 def tried_abilities(
     trials: Sequence[Trial], path: Path, drills: Sequence[Drill], flags: Mapping[str, bool]
 ) -> Abilities:
-    """Return the actions that have passed their trial.
+    """Return, for each member, the actions whose commands have passed their trial.
 
     Raises:
         Failure: the commands do not reach a member.
@@ -151,13 +154,13 @@ def telling_state(
 
 
 def for_target(drill: Drill, target: Target) -> Drill:
-    """Return a drill with the limits of the target. Whatever `always` says, all is undone."""
+    """Add the target's abort limits to a drill, and final steps that undo all faults."""
     always = drill.always if drill.always[-3:] == UNDO_ALL else (*drill.always, *UNDO_ALL)
     return msgspec.structs.replace(drill, abort=stricter(drill.abort, target.abort), always=always)
 
 
 def stricter(one: Abort, other: Abort) -> Abort:
-    """Join the limits of a drill and of its target."""
+    """Combine the abort limits of a drill and of its target. The stricter ones apply."""
     limits = [each.unavailable_ms for each in (one, other) if each.unavailable_ms is not None]
     return Abort(
         unavailable_ms=min(limits, default=None),

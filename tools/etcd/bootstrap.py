@@ -1,7 +1,8 @@
-"""Finds out the identity of this member, and configures its node.
+"""Determines the member ID and cluster ID for `conclave-etcd`, and configures its node.
 
-    data directory with a record        IDs from the record
-    --initial-cluster-state=new         IDs from the flags, unless a running member knows this one
+    data directory of a member          IDs from its `Record`
+    --initial-cluster-state=new         IDs from the flags; refused if a running member says that
+                                        this member has started before
     --initial-cluster-state=existing    IDs from a running member
 
 Source: etcd server/etcdserver/bootstrap.go.
@@ -89,8 +90,8 @@ def node_config(settings: Settings, data_dir: DataDirectory, record: Record) -> 
     snapshot = None if record.served or record.join else settings.snapshot
     identity = record.identity
     first = min(member.id for member in identity.members)
-    # After a move, the member's own roster may have its old address. If the advertised URLs differ
-    # from the listener, they belong to a proxy, or are left over from before the move.
+    # After a member has moved, its stored member list may have its old address. Advertised URLs
+    # that differ from the listener belong to a proxy, or are left over from before the move.
     advertises_itself = (
         settings.announces_chosen_port
         or address_of(texts(settings.peer_urls)) == settings.peer_address
@@ -194,7 +195,7 @@ def _join(settings: Settings) -> ClusterIdentity:
 
 
 def _peer_addresses(settings: Settings) -> list[str]:
-    """Return the addresses of the other members of the list that can be reached."""
+    """Return the addresses of the other members of `--initial-cluster`, where a URL gives one."""
     own = urls_key(texts(settings.members[settings.name]))
     lists = [texts(urls) for urls in settings.members.values() if urls_key(texts(urls)) != own]
     find = look_up if settings.peers_on_network else None

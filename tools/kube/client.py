@@ -31,9 +31,9 @@ IDLE_MAX: Final = 16
 BODY_BYTES_MAX: Final = 1 << 28
 """Limit of an answer, and of one line in a watch."""
 WATCH_S: Final = 60
-"""The API server ends a watch after this time, and the client continues it by another one."""
+"""The API server is asked to end a watch after this time. `informer` then starts the next one."""
 WATCH_GRACE_S: Final = 10
-"""A watch that lasts longer than it should has lost its server."""
+"""A watch that is still open this long after `WATCH_S` has lost its server."""
 STRATEGIC_MERGE: Final = "application/strategic-merge-patch+json"
 MERGE: Final = "application/merge-patch+json"
 NETWORK_ERRORS: Final = (OSError, TimeoutError, h11.ProtocolError)
@@ -50,7 +50,6 @@ class ApiConnection(Http1Client):
 
     @classmethod
     async def open(cls, server: Server) -> ApiConnection:
-        """Connect."""
         name = (server.tls_name or server.host) if server.tls else None
         streams = await asyncio.open_connection(
             server.host, server.port, ssl=server.tls, server_hostname=name

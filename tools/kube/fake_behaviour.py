@@ -1,5 +1,7 @@
 """Reads from a pod's annotations how its fake containers behave. Pure.
 
+Fake nodes start no containers. They only report the states that these annotations ask for:
+
 conclave/start-after: 5s        the first container starts after this time
 conclave/init-exit-after: 5s    each init container ends after this time
 conclave/init-exit-code: "1"    with this code
@@ -23,7 +25,7 @@ from conclave.tools.quantity import parse_duration
 
 PREFIX: Final = "conclave/"
 WORK_S: Final = 2.0
-"""App containers that may end run for this time."""
+"""Default run time of an app container whose restart policy is not Always, as in a job."""
 EXIT_CODE_MAX: Final = 255
 
 
@@ -39,7 +41,7 @@ class Behaviour:
     init_exit_s: float = 1.0
     init_exit_code: int = 0
     exit_s: float | None = None
-    """None = `WORK_S` for containers that may end; the others never do."""
+    """None = `WORK_S`, or forever with the restart policy Always."""
     exit_code: int = 0
     ready: bool | None = None
     """None = after the initial delay of the probe."""
@@ -101,8 +103,8 @@ def behaviour_of(pod: Document) -> Behaviour:
 
 
 def without_effect(pod: Document) -> Iterator[str]:
-    """Yield a message for each annotation or label that is meant for fake nodes, and does
-    nothing."""
+    """Yield a message for each annotation or label that is meant for fake nodes but does nothing,
+    for example because it is misspelled."""
     known, given = [PREFIX + name for name in ANNOTATIONS], annotations_of(pod)
     for key in given:
         if key not in known and _is_meant_for_us(key):

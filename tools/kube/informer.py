@@ -1,8 +1,7 @@
-"""Follows all objects of a collection, across failures of the API server and of its store.
+"""Follows all objects of a Kubernetes collection, across failures of the API server and of etcd.
 
-list ──► watch ──ended──► watch from the last revision ──► …
-  ▲                                │
-  └───── 410 Gone: the history of that revision was compacted
+It lists the objects, and then watches them. When a watch ends, the next one starts at the last
+revision. If that revision was compacted (410 Gone), it lists the objects again.
 """
 
 from __future__ import annotations

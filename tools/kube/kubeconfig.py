@@ -42,7 +42,7 @@ class UserEntry(msgspec.Struct, frozen=True, rename="kebab"):
 
 
 class ContextEntry(msgspec.Struct, frozen=True):
-    """A pair of the two."""
+    """The names of a cluster and of a user."""
 
     cluster: str
     user: str = ""

@@ -55,5 +55,4 @@ def down_command(session: Session, wipe: bool, yes: bool, every: bool, timeout: 
 
 
 def running_names() -> list[str]:
-    """The clusters that run."""
     return [known.name for known in known_clusters() if known.state == "running"]

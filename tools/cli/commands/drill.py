@@ -51,8 +51,8 @@ drill_argument = click.argument("name", metavar="DRILL", shell_complete=complete
 found_option = click.option(
     "--found", is_flag=True, hidden=True, help="Take only drills that belong to this account."
 )
-"""For the dashboard: it has found the files, and no user has named them. So they have to belong to
-this user or root."""
+"""The dashboard passes `--found` for drill files that no user has named. Drills can run commands,
+so such files have to belong to this user or root."""
 
 
 @click.group(

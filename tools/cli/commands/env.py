@@ -26,10 +26,10 @@ from conclave.tools.cli.shell_variables import (
 from conclave.transport.tcp_socket import ANY_ADDRESS
 
 PLACES = ("host", "container", "network")
-"""This machine, a container of it, another machine."""
+"""Values of `--for`: this machine, a container on it, or another machine."""
 NOWHERE = {"ETCDCTL_ENDPOINTS": "127.0.0.1:0", "CONCLAVE_SOCKET": "/dev/null/no-cluster"}
-"""The variables after a failure. Nothing can listen there. Without endpoints, etcdctl would use
-port 2379 of this machine."""
+"""The variables that are printed after a failure. Nothing can listen at these addresses. Without
+endpoints, etcdctl would use port 2379 of this machine."""
 
 
 @click.command(
@@ -75,7 +75,7 @@ def env_command(session: Session, shell: str, unset: bool, place: str) -> None:
 
 
 def _engine_host(status: StatusDocument) -> str:
-    """The name by which containers must reach the cluster; "" = its announced address serves."""
+    """The host name by which containers reach this machine; "" = use the advertised address."""
     reach = status.get("reach")
     if not reach or reach.get("advertise") or set(reach["listen"]).isdisjoint(ANY_ADDRESS):
         return ""

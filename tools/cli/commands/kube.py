@@ -209,7 +209,7 @@ def execute(
 
 
 def start(session: Session, wanted: Wanted) -> None:
-    """Start the cluster if needed, then the control plane. After a failure, neither is left.
+    """Start the cluster if needed, then the control plane. A failure stops what was started.
 
     Raises:
         ClusterError: with the reason.
@@ -245,7 +245,7 @@ def announce(
     from conclave.tools.kube.control_plane.kubeconfig_file import server_url
 
     kubeconfig = str(PlaneFiles(Path(status["directory"])).kubeconfig)
-    # Another program may run already.
+    # `ms` is 0 for an API server that was running already. It may have another version.
     version = wanted.programs[APISERVER].version if services[0].ms else None
     server = server_url(services[0].port)
     document = {

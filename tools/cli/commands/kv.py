@@ -335,7 +335,7 @@ def lease_of(text: str) -> int:
 
 
 def form_of(session: Session, options: dict[str, Any]) -> str:
-    """The output format of etcdctl; "" = ours.
+    """The etcdctl output format that `-w` names; "" = conclave's own output.
 
     Raises:
         click.UsageError: `--json` was given, too.

@@ -1,7 +1,7 @@
 """`conclave mirror`: copy the keys of one etcd to another, and keep the copy up to date.
 
-Each end is the name of a cluster of this machine, or the endpoints of any etcd. The mirror itself
-is `tools.mirror`. It is imported when it runs.
+Source and destination are the two *ends*. Each is the name of a cluster of this machine, or the
+endpoints of any etcd. The copying is in `tools.mirror`, which is imported when the command runs.
 """
 
 from __future__ import annotations

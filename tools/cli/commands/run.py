@@ -40,7 +40,7 @@ if TYPE_CHECKING:
     from conclave.cluster.settings.config import ClusterConfig
 
 SERVICE = "cmd"
-"""The name of CMD as a service."""
+"""The name that CMD has in the drill if it runs as a service."""
 NOT_HERE = ("size", "attach", "retain")
 
 
@@ -171,7 +171,7 @@ def service_text(
 
 
 def check_of(text: str) -> dict[str, str]:
-    """A check as drill files write it.
+    """Convert the text of a `--probe` to the keys that a check has in drill files.
 
     Raises:
         click.BadParameter: the text is empty.
@@ -218,7 +218,7 @@ def config_of(
     """The cluster that `-c` names, else a new ephemeral one.
 
     Args:
-        usual_leader_loss: of a new cluster, unless `options` say otherwise.
+        usual_leader_loss: the default of `--leader-loss` for a new cluster.
 
     CONCLAVE_CLUSTER is ignored: `conclave env` sets it in many shells, and a test run must not
     write to the cluster that the user works with.

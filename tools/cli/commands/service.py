@@ -176,7 +176,7 @@ def _warn_of_guessed_port(session: Session, container: str) -> None:
 
 
 def _keys(options: dict[str, Any]) -> dict[str, Any]:
-    """The options as the keys of a declaration. Most have its names already."""
+    """Convert the options of `service add` to the keys that `declare` takes."""
     put, listed = options.pop("writes_put"), options.pop("writes_list")
     fresh, value = options.pop("fresh"), options.pop("fresh_value")
     if (put is None) != (listed is None):

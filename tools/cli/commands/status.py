@@ -65,7 +65,6 @@ def watch_status(session: Session, client: ClusterClient, every_s: float, wide: 
 
 
 def show_once(session: Session, document: StatusDocument, wide: bool, in_place: bool) -> None:
-    """Print the status once."""
     if session.json:
         session.line(encode(document))
         return

@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 
 
 SETTLED = ("directory", "ephemeral", "first_leader", "unsafe_no_fsync")
-"""Settings that only count when a cluster is created."""
+"""Settings that apply only when a cluster is created. `check_settings` does not compare them."""
 
 
 @click.command("up", cls=Command, params=up_options(), short_help="Start a cluster.")
@@ -79,10 +79,10 @@ def up_command(ctx: click.Context, /, **options: Any) -> None:
 
 
 def check_visible(name: str, status: StatusDocument) -> None:
-    """Check that a running cluster is not that of another container with the same volume.
+    """Check that a running cluster runs in this container, not in another with the same volume.
 
     Raises:
-        Failure: it is. Its ports are not those of this container.
+        Failure: it runs in another container, so its ports are not those of this one.
     """
     with ClusterClient(name).supervisor_process() as supervisor:
         if not supervisor.pid:

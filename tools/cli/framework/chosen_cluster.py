@@ -1,8 +1,8 @@
 """Chooses the cluster of a command, and connects to it.
 
 That is `-c NAME` or CONCLAVE_CLUSTER, else the only running cluster, else `default`. If several
-clusters run and none is `default`, the command fails: `kill` must not guess. The target of a drill
-is never chosen without its name.
+clusters run and none is `default`, the command fails: `kill` must not guess. A target (an etcd that
+others run, which a drill controls) is chosen only by its name.
 """
 
 from __future__ import annotations

@@ -43,8 +43,8 @@ Function = TypeVar("Function", bound="Callable[..., Any]")
 COMMANDS = "conclave.tools.cli.commands"
 COMPLETE_VARIABLE = "_CONCLAVE_COMPLETE"
 BUILDERS = frozenset({"up", "run", "drill", "bench", "mirror"})
-"""Commands that create what the settings files describe. They fail if a setting has a mistake,
-other commands ignore it."""
+"""Commands that create what the settings files describe. A mistake in a setting makes them fail.
+Other commands ignore the setting, and warn."""
 LOWER_BOUND = re.compile(r"; x>=\d+(?=\])|\s*\[x>=\d+\]")
 CONTEXT_SETTINGS: dict[str, Any] = {"help_option_names": ["-h", "--help"], "max_content_width": 100}
 
@@ -181,7 +181,7 @@ class Command(Settable):
         parent: click.Context | None = None,
         **extra: Any,
     ) -> click.Context:
-        """Parse the arguments."""
+        """Parse the arguments, with the command's table of the settings files as defaults."""
         session = session_of(parent)
         table = table_of(parent, info_name, session.ignore_setting)
         defaults = defaults_from(table, self.params, f"table [{info_name}]", session.ignore_setting)

@@ -64,7 +64,7 @@ class Session:
         self.line(encode(document) if self.json else "\n".join(lines))
 
     def source(self, document: Mapping[str, object], lines: Iterable[str]) -> None:
-        """Print a result for shells and files: unchanged, except on a terminal."""
+        """Print a result that a shell or file takes. Control characters stay, except on a tty."""
         if self.json or sys.stdout.isatty():
             self.result(document, lines)
         else:
@@ -167,7 +167,7 @@ def discard(stream: TextIO) -> None:
 
 
 def concerns_output(error: OSError) -> bool:
-    """Whether an error arose where stdout is written. It carries no name of a file."""
+    """Whether an error arose in a write to stdout. It names no file, so the traceback decides."""
     *_, (frame, _) = traceback.walk_tb(error.__traceback__)
     return frame.f_code in (write.__code__, write_bytes.__code__, click.echo.__code__)
 

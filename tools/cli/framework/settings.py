@@ -30,7 +30,7 @@ from conclave.transport.text_file import BYTES_MAX, DEEP_KEY, BadText, decode_te
 
 Settings = dict[str, object]
 OnMistake = Callable[[Failure], None]
-"""Takes a mistake. If it returns, the setting is ignored."""
+"""A callback for a mistake in a setting. Unless it raises, the setting is ignored."""
 
 
 def settings_paths(environment: Mapping[str, str], directory: Path | None) -> list[Path]:

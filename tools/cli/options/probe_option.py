@@ -1,5 +1,8 @@
-"""The option `--probe CHECK`, or several with names: `--probe read=CHECK --probe write=CHECK`.
-The limits of `--budget`."""
+"""Parses `--probe` and `--budget`, for `conclave run` and `conclave service add`.
+
+A probe is a check that is repeated to measure the outages of a service. Several probes need names:
+`--probe read=CHECK --probe write=CHECK`. The budget limits what a drill may cost the service.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +19,7 @@ NAMED: Final = re.compile(rf"({PROBE_NAME.pattern})=(.*)", re.DOTALL)
 
 
 def probe_option(purpose: str) -> Callable[[Function], Function]:
-    """Return the option; its value are the checks by name."""
+    """Return the option `--probe`. Its value maps the names of probes to their checks."""
     return click.option(
         "--probe",
         "probes",
@@ -28,10 +31,10 @@ def probe_option(purpose: str) -> Callable[[Function], Function]:
 
 
 def read_probes(texts: Sequence[str]) -> dict[str, str]:
-    """Return the checks by name. An only one may have the name "".
+    """Return the checks by name. A single probe may have no name, and gets "".
 
-    The shell reads `MODE=fast ./check.sh` as a command with a variable. So a command has a name
-    only beside other probes.
+    `MODE=fast ./check.sh` is a shell command with a variable. So `NAME=` before a command counts
+    as a name only if there are several probes.
 
     Raises:
         click.BadParameter: one of several has no name, or two have the same.

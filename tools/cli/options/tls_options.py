@@ -28,7 +28,7 @@ client_tls_options = option_group(
 
 
 def client_files(options: Mapping[str, Any], status: StatusDocument | None) -> ClientFiles:
-    """The typed certificate files, else those of the cluster that `status` describes."""
+    """The certificate files of the options, else those of the cluster that `status` describes."""
     from conclave.transport.tls import ClientFiles
 
     known = status["tls"] if status is not None else None
@@ -44,8 +44,7 @@ def client_files(options: Mapping[str, Any], status: StatusDocument | None) -> C
 def destination(
     session: Session, options: Mapping[str, Any]
 ) -> tuple[list[str], ClientFiles, StatusDocument | None]:
-    """Endpoints and certificates: those that were typed, else those of the chosen cluster with its
-    status."""
+    """Return endpoints, certificates and the chosen cluster's status (None with `--endpoints`)."""
     given = options["endpoints"]
     if given:
         return given.split(","), client_files(options, None), None

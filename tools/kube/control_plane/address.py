@@ -1,7 +1,7 @@
 """Publishes and looks up the address and credentials of the API server that conclave has started.
 
-    become apiserver ──publish──► port, kubeconfig, programs.kubeconfig
-    fake nodes, probes ──own_server──► 127.0.0.1, that port, our certificate and token
+When the API server starts, `publish` writes its port and the kubeconfigs for users and programs.
+Fake nodes and probes get the port, the CA certificate and the token from `own_server`.
 
 conclave's own clients read no kubeconfig: `kubectl config use-context` can point one at any other
 cluster.
@@ -29,7 +29,7 @@ def publish(files: PlaneFiles, cluster: str, port: int) -> None:
     """Store the address of the API server for all its clients.
 
     Raises:
-        Conflict: the user's kubeconfig is something else.
+        Conflict: the user's kubeconfig is unreadable, or has no entry for this cluster.
         OSError: a file cannot be written.
     """
     authority, token = (files.folder / "ca.crt").read_bytes(), files.token(ADMIN)
@@ -63,7 +63,8 @@ def own_server(files: PlaneFiles, cluster: str) -> Server:
 
 
 def kubeconfig_here(files: PlaneFiles, cluster: str) -> Path:
-    """The kubeconfig for the user's shell: their own, if its current context is this API server.
+    """The kubeconfig for the user's shell: the user's own if its current context is this API
+    server, else the one that conclave writes for programs.
 
     Raises:
         NoControlPlane: none has started.

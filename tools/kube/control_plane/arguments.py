@@ -1,4 +1,4 @@
-"""The command lines of the parts.
+"""Builds the command lines of the *parts*: kube-apiserver, controller manager and scheduler.
 
 All arguments exist in every version from 1.28 to 1.37, so they do not depend on the version.
 """
@@ -14,8 +14,9 @@ from conclave.tools.kube.control_plane.kubeconfig_file import HOST
 from conclave.tools.kube.control_plane.part import APISERVER, CONTROLLER_MANAGER, Part
 
 ADVERTISED: Final = "192.0.2.1"
-"""The address of the API server for pods, of which none runs. Kubernetes refuses loopback here, and
-by default takes an address of the machine. This one is reserved for documentation."""
+"""The address that the API server advertises to pods. No real pod runs, so it is never used.
+Kubernetes refuses loopback here, and by default takes an address of the machine. This address is
+reserved for documentation."""
 
 
 def arguments_of(
@@ -35,8 +36,8 @@ def arguments_of(
     ]
     if part is APISERVER:
         return [*common, *_etcd(endpoints, tls), *_apiserver(files)]
-    # There is one process of each part. With an election, a new one would wait for the lease of the
-    # old one for 15 s.
+    # Each part has one process. With leader election, a restarted one would wait 15 s for the lease
+    # of the old one.
     common += [f"--kubeconfig={files.part_config(part.name)}", "--leader-elect=false"]
     return common + (_controller_manager(files) if part is CONTROLLER_MANAGER else [])
 
@@ -78,6 +79,6 @@ def _controller_manager(files: PlaneFiles) -> list[str]:
         f"--service-account-private-key-file={files.path('accounts.key')}",
         f"--cluster-signing-cert-file={files.path('ca.crt')}",
         f"--cluster-signing-key-file={files.path('ca.key')}",
-        # `restore` reads in the metrics whether the controllers have work.
+        # `kube_restore` reads /metrics without a token, to see whether the controllers have work.
         "--authorization-always-allow-paths=/healthz,/readyz,/livez,/metrics",
     ]

@@ -1,13 +1,13 @@
 """The proxy through which the API server connects to nodes, pods and services. Kubernetes calls
 this traffic egress.
 
-    kubectl logs, exec ──► API server ──CONNECT──► egress ──► programs on this machine
-    …/pods/NAME/proxy/                                 └────► an answer that explains it
-    webhooks
+The API server sends an HTTP CONNECT for `kubectl logs`, `kubectl exec`, `…/pods/NAME/proxy/` and
+webhooks. The addresses of fake pods and of Kubernetes services may belong to other machines, so
+this proxy never connects beyond this machine. It decides by the address:
 
-Addresses of fake pods and of services belong to other machines. So the API server connects to them
-only through this process, which never leaves the machine. For fake nodes and pods, it answers
-itself: they run no containers.
+- A fake node or pod runs no containers. The proxy itself answers, with a log or an explanation.
+- An address of this machine is connected.
+- Any other address is refused with status 502.
 """
 
 from __future__ import annotations
@@ -53,7 +53,7 @@ NO_SERVICE: Final = (
     "it leads to this machine"
 )
 NO_CONTAINERS: Final = "fake nodes run no containers, so there is nothing to connect to"
-"""kubectl reads an answer with a colon as YAML, and would print nothing."""
+"""Must have no colon: kubectl would read the answer as YAML, and print nothing."""
 LOGS: Final = "/containerLogs/"
 
 
@@ -140,7 +140,7 @@ class EgressHandler(BaseHTTPRequestHandler):
             self.wfile.write(body)
 
     def log_message(self, *_: Any) -> None:
-        """Leave the log to the API server."""
+        """Log no requests. This process shares its log with the API server."""
 
     def _accept(self) -> None:
         self.wfile.write(b"HTTP/1.1 200 OK\r\n\r\n")
@@ -184,8 +184,7 @@ def is_here(host: str) -> bool:
 
 
 def begin(files: PlaneFiles) -> str:
-    """Start the egress as a child of this process. It ends with the program that this process
-    becomes.
+    """Fork the proxy. It ends with this process, which the caller replaces by kube-apiserver.
 
     Returns:
         The path of the configuration for kube-apiserver.

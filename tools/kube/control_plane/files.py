@@ -1,7 +1,8 @@
 """The files of a control plane, in the folder `kube` below the cluster's directory.
 
-    ca.crt ca.key                  the authority; it also signs certificate requests in Kubernetes
-    server.crt server.key          of all parts, for loopback and the names of the API's service
+    ca.crt ca.key                  the CA; it also signs certificate requests in Kubernetes
+    server.crt server.key          of API server, controller manager and scheduler; valid for
+                                   loopback and `API_NAMES`
     accounts.crt accounts.key      sign the tokens of service accounts
     front-proxy-ca.crt             the authority of front-proxy.crt and .key, with which the API
                                    server passes requests on to aggregated APIs
@@ -10,8 +11,9 @@
     kubeconfig                     for kubectl; it belongs to the user, who may change it
     programs.kubeconfig            for the user's programs that conclave starts
     controller-manager.kubeconfig, scheduler.kubeconfig
-    egress.yaml egress.sock        the API server's way to nodes and pods
-    chosen.json admin.token        what `kube up` has chosen; for its probe
+    egress.yaml egress.sock        the proxy through which the API server reaches nodes and pods
+    chosen.json                    options that the next `kube up` remembers
+    admin.token                    the admin's token, for the probe of the API server
 
 All are private. Certificates and tokens are made once and used again, like the cluster's data. The
 other files are written at each start, except `kubeconfig`, in which only the port is changed.
@@ -83,7 +85,7 @@ class PlaneFiles:
         if not self.folder.exists():
             self._make_folder(cluster)
         if not (self.folder / "front-proxy-ca.crt").exists():  # also in folders of earlier releases
-            # The authority is another one, because the bearer may speak for any user.
+            # A separate CA, because the holder of this certificate may act as any user.
             authority = Authority(f"conclave {cluster} front proxy")
             for name, content in pair_files("front-proxy", *authority.client(FRONT_PROXY)).items():
                 self.write(name, content)

@@ -32,7 +32,7 @@ def server_url(port: int) -> str:
 
 
 def new_document(context: str, port: int, authority: bytes, token: str) -> dict[str, Any]:
-    """A kubeconfig with one cluster, one user and one context, all of the same name."""
+    """A kubeconfig with one cluster, one user and one context, all named after `context`."""
     cluster = {
         "server": server_url(port),
         "certificate-authority-data": b64encode(authority).decode(),
@@ -53,7 +53,7 @@ def read(path: Path, context: str) -> tuple[dict[str, Any], dict[str, Any]] | No
     """The document of a file, and the entry of our cluster in it; None = there is no file.
 
     Raises:
-        Conflict: the file is something else. It is not overwritten.
+        Conflict: the file is no kubeconfig with our cluster.
     """
     try:
         document = yaml.safe_load(path.read_bytes())
@@ -73,7 +73,7 @@ def write_kubeconfig(path: Path, context: str, port: int, authority: bytes, toke
     """Write the user's file, or the new port into one that exists.
 
     Raises:
-        Conflict: the file is something else.
+        Conflict: the file is no kubeconfig with our cluster. It is not overwritten.
         OSError: it cannot be written.
     """
     found = read(path, context)

@@ -1,4 +1,8 @@
-"""Starts and ends the parts of a control plane as services of a cluster."""
+"""Starts and ends a Kubernetes control plane, as services of a cluster.
+
+Its *parts* are kube-apiserver, kube-controller-manager and kube-scheduler. One more service runs
+the *fake nodes*: Kubernetes nodes that report pods as running, but start no containers.
+"""
 
 from __future__ import annotations
 
@@ -40,17 +44,17 @@ NAMES: Final = (*PARTS, FAKE_NODES)
 FAKE_NODES_MODULE: Final = "conclave.tools.kube.fake_nodes"
 CHOSEN: Final = "chosen.json"
 REMEMBERED: Final = ("fake_nodes", "node_timeout_ms")
-"""The fields of `Wanted` in that file."""
+"""The fields of `Wanted` that the file `CHOSEN` keeps for the next `kube up`."""
 RENEWALS: Final = 4
-"""Looks of the controller manager at a node in the time after which it counts as lost."""
+"""How often the controller manager checks a node within the node timeout."""
 ROLES: Final = "/apis/rbac.authorization.k8s.io/v1"
 EXISTING: Final = "cluster-admin"
-"""The probe asks for this role to be created, and gets 409: an API server that is ready has it.
-That is a whole write and a read for etcd, while `/livez` answers from a cache."""
+"""A role that every ready API server has. The probe tries to create it, and expects status 409.
+That needs a write and a read in etcd, while `/livez` answers from a cache."""
 PROBE_EVERY_MS: Final = 200.0
 PROBE_TIMEOUT_MS: Final = 5_000.0
 ANNOUNCED: Final = range(6443, 8000)
-"""Ports for an API server that starts later. Other services have ports from 8100 on."""
+"""Ports from which `announce` chooses. Other services have ports from 8100 on."""
 EVICTED_AT_ONCE: Final = (
     "--default-not-ready-toleration-seconds=0",
     "--default-unreachable-toleration-seconds=0",
@@ -84,7 +88,7 @@ class Started:
     name: str
     port: int
     ms: float
-    """Time that it took; 0 = it ran before."""
+    """Time until it was ready; 0 = it was running already."""
 
 
 def start(client: ClusterClient, status: StatusDocument, wanted: Wanted) -> Iterator[Started]:
@@ -136,7 +140,7 @@ def start(client: ClusterClient, status: StatusDocument, wanted: Wanted) -> Iter
 
 
 def remembered(files: PlaneFiles, wanted: Wanted) -> Wanted:
-    """Fill in what the last `kube up` has chosen."""
+    """Fill the fields that are None with the values of the last `kube up`."""
     path = files.folder / CHOSEN
     chosen: dict[str, Any] = read_json(path) if path.exists() else dict.fromkeys(REMEMBERED, 0)
     return replace(wanted, **{key: chosen[key] for key in chosen if getattr(wanted, key) is None})
@@ -146,7 +150,7 @@ def _check_flags(command: Sequence[str], given: Wanted, whole: Wanted) -> None:
     """Check that the API server that runs already has the flags that the user asks for.
 
     Args:
-        whole: `given`, with what is remembered.
+        whole: `given`, completed by `remembered`.
 
     Raises:
         Conflict: it has others.
@@ -162,8 +166,8 @@ def _check_flags(command: Sequence[str], given: Wanted, whole: Wanted) -> None:
 
 
 def _must_replace(command: Sequence[str], wanted: ServiceSettings) -> bool:
-    """Whether a service has other options than those that are due. The API server stays, and so
-    does a part that the user has added."""
+    """Whether an existing service has to be replaced, because it has other options. The API server
+    is never replaced, nor is a part that the user has added."""
     if wanted.name == FAKE_NODES:
         return tuple(command) != wanted.run
     is_ours = wanted.name != APISERVER.name and CLI_MODULE in command

@@ -1,10 +1,10 @@
 """Finds the programs of Kubernetes on this machine, and checks their versions.
 
-The folders are, in this order: that of the API server that runs already, PATH, the conda
-environment of `INSTALL`, KUBEBUILDER_ASSETS, and the newest version that `setup-envtest` has
-stored. A folder with an API server and a controller manager goes before those without.
-`--bin DIR` takes the place of all of them. The other programs are first searched beside
-kube-apiserver, because their versions must fit together.
+The folders are searched in this order: that of the API server that runs already, PATH, the conda
+environment that the command `INSTALL` creates, KUBEBUILDER_ASSETS, and those of `setup-envtest`,
+newest first. Folders with both an API server and a controller manager come before the others.
+`--bin DIR` replaces all of them. The other programs are first searched beside kube-apiserver,
+because their versions must fit together.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ MISSED: Final = {
     "controller-manager": "deployments make no pods, and nothing is collected",
     "scheduler": "without fake nodes, pods stay Pending",
 }
-"""What is missing in Kubernetes without a part."""
+"""What does not work in Kubernetes without each program."""
 
 
 class NoProgram(ClusterError):
@@ -111,7 +111,7 @@ def examine(path: Path) -> Program:
     """Ask a program for its version.
 
     Raises:
-        StartFailed: it is something else, or cannot run here.
+        StartFailed: it is no program of Kubernetes, or cannot run here.
         Conflict: it is too old.
     """
     try:

@@ -1,4 +1,4 @@
-"""Replaces this process by a program of Kubernetes. Each service of the plane begins so."""
+"""Replaces this process (exec) by a program of Kubernetes, for `kube exec` and `kube kubectl`."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from conclave.tools.kube.errors import NoControlPlane
 def become(
     part: Part, port: int, status: StatusDocument, bin_folder: Path | None, more: Sequence[str]
 ) -> NoReturn:
-    """Replace this process by the program of a part.
+    """Replace this process by the API server, the controller manager or the scheduler.
 
     Args:
         status: of the cluster that stores the objects.

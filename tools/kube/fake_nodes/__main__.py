@@ -1,5 +1,8 @@
 """Runs fake nodes on the control plane of a cluster, until it is stopped.
 
+A fake node is a Kubernetes node that reports its pods as running, but starts no containers. One
+process simulates all of them.
+
 Exit code 2: the cluster has no control plane. A request without an answer is repeated.
 """
 
@@ -55,7 +58,8 @@ async def run(
     """Run fake nodes, forever.
 
     Args:
-        timeout_s: a broken node is lost after this time; 0 = when Kubernetes finds that out.
+        timeout_s: a killed, paused or partitioned node is marked as lost after this time; 0 = leave
+            that to Kubernetes.
         port: for commands of the supervisor; 0 = a free one.
     """
     log, names = Log(), node_names(count)
@@ -64,7 +68,7 @@ async def run(
         group.create_task(machines.serve(port))  # also before the API server answers
         version = await _version(client, log)
         volumes = Volumes(client, events)
-        await volumes.add_class()  # before the nodes, for which users wait
+        await volumes.add_class()  # first: once the nodes are ready, users create claims
         print(f"{names[0]} to {names[-1]} serve Kubernetes {version}", flush=True)
         nodes = Cache(NODES, lambda name: kubelet.look_at_pods_of(name))
         kubelet: Kubelet = Kubelet(client, nodes, machines, events, bind=bind)

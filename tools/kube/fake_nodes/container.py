@@ -1,8 +1,9 @@
 """One container of a fake pod, and the states that a kubelet reports for it. Pure.
 
-waiting ──► running ──► terminated ──restart policy──► running, or first CrashLoopBackOff
+A container is waiting, then running, then terminated. If its restart policy says so, it runs again,
+perhaps after waiting in CrashLoopBackOff.
 
-The status may have been set by hand, so each of its fields may be missing.
+A user may have set the status by hand, so each of its fields may be missing.
 """
 
 from __future__ import annotations
@@ -129,12 +130,12 @@ class Container:
         return float((action.get("sleep") or {}).get("seconds", 0))
 
     def wait(self, reason: str, message: str = "") -> Container:
-        """Return it waiting."""
+        """Return a copy in the state waiting."""
         waiting = {"reason": reason} | ({"message": message} if message else {})
         return self if waiting == self.waiting else self._enter({"waiting": waiting})
 
     def start(self, now: datetime) -> Container:
-        """Return it running, before its probes have passed."""
+        """Return a copy in the state running, before its probes have passed."""
         restarts = self.status.get("restartCount", 0) + self.has_run
         return self._enter(
             {"running": {"startedAt": timestamp(now)}},
@@ -145,11 +146,11 @@ class Container:
         )
 
     def probed(self, *, started: bool, ready: bool) -> Container:
-        """Return it with the results of its probes."""
+        """Return a copy with these results of its probes."""
         return replace(self, status=self.status | {"started": started, "ready": ready})
 
     def exit(self, now: datetime, code: int, reason: str = "") -> Container:
-        """Return it terminated."""
+        """Return a copy in the state terminated."""
         began = time_of(self.running or {}, "startedAt") or now
         ended = {
             "exitCode": code,
@@ -161,7 +162,7 @@ class Container:
         return self._enter({"terminated": ended}, ready=self.role is Role.INIT and code == 0)
 
     def give_up(self) -> Container:
-        """Return it in the state of its last exit: it waited for a restart that will not come."""
+        """Return a copy that is terminated as at its last exit, because no restart will come."""
         return self._enter({"terminated": self.last_exit})
 
     def _enter(self, state: Document, **changes: Any) -> Container:
@@ -207,7 +208,7 @@ def containers_of(pod: Document) -> list[Container]:
 def _image_id(image: str) -> str:
     """Return REPOSITORY@DIGEST. Each name of an image has a digest of its own."""
     parts = IMAGE.fullmatch(image)
-    assert parts is not None  # no other container starts
+    assert parts is not None  # a container with an invalid image name never starts
     return f"{parts['repository']}@{parts['digest'] or 'sha256:' + _digest(image)}"
 
 

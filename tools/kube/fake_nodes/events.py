@@ -1,4 +1,4 @@
-"""Tells users what is wrong with an object: by warning events, which `kubectl describe` shows."""
+"""Sends the warning events of fake nodes to Kubernetes, where `kubectl describe` shows them."""
 
 from __future__ import annotations
 
@@ -20,14 +20,14 @@ API_VERSIONS: Final = {
     **dict.fromkeys(("Deployment", "StatefulSet", "DaemonSet"), "apps/v1"),
     **dict.fromkeys(("Job", "CronJob"), "batch/v1"),
 }
-"""Of the kinds that fake nodes read."""
+"""The API version of each kind of object that fake nodes read."""
 
 
 class Events:
     """Sends each warning once.
 
     Args:
-        on_failure: takes the requests that have failed, also those of the users of this object.
+        on_failure: called with the error of a failed request. Other modules call it too.
     """
 
     def __init__(self, client: KubeClient, on_failure: Callable[[KubeError], None]) -> None:

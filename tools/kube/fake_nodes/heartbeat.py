@@ -1,8 +1,8 @@
 """Registers the fake nodes, and sends their heartbeats as kubelets do.
 
 Each node renews its lease every 10 s, a small write. Its larger status follows every 5 minutes, or
-at once if Kubernetes considers the node lost. A broken node sends nothing,
-and is marked as lost when `Machines` says so.
+at once if Kubernetes considers the node lost. A broken node (killed, paused or partitioned) sends
+no heartbeats. After the timeout of `Machines`, its conditions are set to Unknown.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ from conclave.tools.kube.fake_nodes.node import (
 from conclave.tools.kube.informer import Backoff, Cache
 
 AT_ONCE: Final = 8
-"""Heartbeats that are on their way at the same time."""
+"""Limit of concurrent heartbeats."""
 
 
 class Heartbeats:
@@ -65,7 +65,7 @@ class Heartbeats:
         """Nodes that have sent their status since they began to work."""
 
     def wake(self, name: str) -> None:
-        """Take the news that a node is lost, or works again."""
+        """Handle a node at once, because it is lost or works again."""
         self._woken[name].set()
 
     async def run(self) -> None:
@@ -74,7 +74,7 @@ class Heartbeats:
         names = list(self._machines)
         async with asyncio.TaskGroup() as group:
             for name in self._nodes.objects.keys() - {*names}:
-                if is_ours(self._nodes.objects[name]):  # of an earlier, larger number
+                if is_ours(self._nodes.objects[name]):  # left from a run with more nodes
                     group.create_task(self._delete(name))
             for number, name in enumerate(names):
                 group.create_task(self._keep(name, self._renew_s * number / len(names)))
@@ -122,7 +122,7 @@ class Heartbeats:
         if node is None:
             node = await self._register(name, now)
             self._reported.add(name)
-        # The lease comes first: a status that the API server rejects must not cost the node.
+        # The lease comes first, so that the node stays alive if the API server rejects its status.
         try:
             await self._client.patch(f"{LEASES}/{name}", {"spec": renewal(now)}, MERGE)
         except Refused as error:

@@ -1,4 +1,7 @@
-"""Sends the requests for the pods of all fake nodes. On request, it also binds pods to nodes."""
+"""Acts as the kubelet of all fake nodes: watches pods, and sends the requests that `pod` chooses.
+
+With `bind`, it also binds pods to nodes, in place of a scheduler.
+"""
 
 from __future__ import annotations
 
@@ -31,7 +34,7 @@ from conclave.tools.kube.fake_nodes.references import Found
 from conclave.tools.kube.informer import Cache, key_of
 
 UNPLACED_POLL_S: Final = 1.0
-"""For a pod that no node is allowed to run, until nodes change."""
+"""Time between attempts to place a pod that no node is allowed to run."""
 
 
 class Kubelet:
@@ -60,13 +63,13 @@ class Kubelet:
         await self._pods.run(self._client)
 
     def look_at_pods_of(self, node: str) -> None:
-        """Take a change of a node."""
+        """Handle the pods of a node again, because the node has changed."""
         for key, pod in self._pods.cache.objects.items():
             if pod["spec"].get("nodeName") == node:
                 self._pods.look(key)
 
     def _note_address(self, key: str) -> None:
-        """Take a change of a pod. Addresses in use must be known before new ones are given."""
+        """Record the IP address of a changed pod, so that no other pod is given it."""
         pod = self._pods.cache.objects.get(key)
         if pod is None:
             self._addresses.release(key)
@@ -127,7 +130,7 @@ class Kubelet:
         node = choose_node(pod, self._nodes.objects.values(), load)
         if not node:
             return UNPLACED_POLL_S
-        pod["spec"]["nodeName"] = node  # counts for the next pods, before the watch tells
+        pod["spec"]["nodeName"] = node  # in the cache, so that the next placements count this pod
         binding = {
             "apiVersion": "v1",
             "kind": "Binding",

@@ -47,7 +47,7 @@ class Machines:
         self._timeout_s = timeout_s
         self._timers: dict[str, asyncio.TimerHandle] = {}
         self._undos: dict[tuple[str, str], asyncio.TimerHandle] = {}
-        """By node and condition."""
+        """Timers that end a condition, by node and condition."""
         self._lost: set[str] = set()
 
     def __iter__(self) -> Iterator[str]:

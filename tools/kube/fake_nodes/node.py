@@ -1,4 +1,4 @@
-"""The objects of a fake node: the node itself, and the lease that proves it alive. Pure."""
+"""Builds the Kubernetes objects of a fake node: the Node, and the Lease for heartbeats. Pure."""
 
 from __future__ import annotations
 
@@ -14,10 +14,10 @@ LEASES: Final = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases"
 PREFIX: Final = "fake-"
 SYSTEM: Final = "conclave"
 LEASE_S: Final = 40
-"""As a kubelet. The controller manager does not read it: it considers a node lost after its own
-`--node-monitor-grace-period`, by default 50 s, in older versions 40 s."""
+"""Duration of the lease, as in a kubelet. The controller manager ignores it, and considers a node
+lost after its own `--node-monitor-grace-period`: by default 50 s, in older versions 40 s."""
 RENEW_S: Final = 10.0
-"""As a kubelet."""
+"""Time between two renewals of the lease, as in a kubelet."""
 REPORT_S: Final = 300.0
 """As a kubelet: the status is sent again after 5 minutes, even if nothing has changed."""
 RESOURCES: Final = {

@@ -1,10 +1,11 @@
 """Decides what a fake node does next with a pod. Pure.
 
-bound ──► volumes ──► init containers, sidecars ──► app containers ──► Succeeded, Failed
-deleted, evicted, past its deadline ──► containers ended ──► Succeeded, Failed ──deleted──► gone
+A bound pod gets its volumes, then runs its init containers and sidecars, then its app containers.
+It ends as Succeeded or Failed: when its containers finish, or when it is deleted, evicted or past
+its deadline. A deleted pod is then removed.
 
-`fake_behaviour` says when containers end and are ready. The state is that of the object in
-Kubernetes, so a status that a user sets by hand stays until a container changes.
+The pod's annotations (`fake_behaviour`) say when containers end and are ready. All state is in the
+pod object, so a status that a user sets by hand stays until a container changes.
 """
 
 from __future__ import annotations
@@ -48,21 +49,22 @@ from conclave.tools.kube.fake_nodes.pod_status import (
 from conclave.tools.kube.fake_nodes.references import Found, Reference, first_missing
 
 STARTABLE: Final = frozenset({CREATING, INITIALIZING, MISCONFIGURED, MISREAD})
-"""A container that waits for another reason, such as ImagePullBackOff, was set by hand."""
+"""Waiting reasons from which a container may start. With another one, such as ImagePullBackOff, a
+user has set the status by hand."""
 PROBES: Final = ("startupProbe", "readinessProbe")
 BACK_OFF_S: Final = (10.0, 300.0)
-"""As a kubelet: the second restart waits for the first time, and each further one twice as long, up
-to the second."""
+"""Shortest and longest pause before a restart, as in a kubelet. The first restart has no pause.
+From the second on, the pause doubles each time."""
 STEADY_S: Final = 600.0
 """As a kubelet: containers that ran for this time are restarted at once."""
 MISSING_POLL_S: Final = 1.0
-"""Between two looks for a missing secret, config map or claim."""
+"""Time between two checks for a missing secret, config map or claim."""
 LOOK_S_MAX: Final = 86_400.0
-"""Times in a pod may lie beyond the last date."""
+"""Longest wait of a `Look`. A duration in a pod may be too large for `datetime`."""
 DEFAULT_TOLERATION_S: Final = 300
 """The API server lets a pod stay on a lost node for this time, unless the pod says otherwise."""
 OWN_MANAGERS: Final = frozenset({"conclave", "kube-controller-manager"})
-"""A field that has another manager was set by hand."""
+"""Field managers that are not the user. A field with another manager was set by hand."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,7 +86,7 @@ class Evict:
 
 @dataclass(frozen=True, slots=True)
 class Look:
-    """Nothing to do until this time."""
+    """Handle the pod again at this time. Nothing is due before."""
 
     at: datetime
 
@@ -93,14 +95,14 @@ Action = Report | Remove | Evict | Look | None
 
 
 class Clock:
-    """Tells what is due now, and remembers the earliest thing that is not."""
+    """Checks deadlines against `now`, and keeps the earliest one that has not passed in `look`."""
 
     def __init__(self, now: datetime) -> None:
         self.now = now
         self.look: Look | None = None
 
     def has_passed(self, since: datetime, seconds: float | None) -> bool:
-        """Whether a time has passed since a moment; None = it never does."""
+        """Whether `seconds` have passed since a moment; None = they never do."""
         if seconds is None:
             return False
         left_s = seconds - (self.now - since).total_seconds()
@@ -110,7 +112,7 @@ class Clock:
         return True
 
     def look_in(self, seconds: float) -> None:
-        """Ask for another look at the pod."""
+        """Ask that the pod is handled again after this time, at the latest."""
         at = self.now + timedelta(seconds=min(seconds, LOOK_S_MAX))
         if self.look is None or at < self.look.at:
             self.look = Look(at)
@@ -135,8 +137,9 @@ def next_action(
 
     Args:
         address: for the pod, if it has none.
-        found: those of `needs` that exist.
-        node_is_ready: in Kubernetes, which marks the pods of other nodes as not ready.
+        found: the objects of `needs(pod)` that exist.
+        node_is_ready: whether Kubernetes considers the node ready. If not, it marks the node's pods
+            as not ready, and that is not overwritten.
     """
     clock, deleted = Clock(now), pod["metadata"].get("deletionTimestamp")
     if _phase(pod) in TERMINAL:

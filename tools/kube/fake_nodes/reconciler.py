@@ -1,9 +1,8 @@
 """Calls a function for each object of a collection that has changed, as controllers do.
 
-    watch ──key──► queue ──► worker: handle(object) ──► request ──► watch …
-
-Each object belongs to one worker, so its requests have an order. No object ends a worker or holds
-it up: a failed request is repeated later, and any other exception becomes an event.
+A watch puts the key of each changed object into a queue, and a worker calls the handler. An object
+always goes to the same worker, so its requests have an order. A failure neither ends nor blocks a
+worker: a failed request is repeated later, and any other exception becomes a warning event.
 """
 
 from __future__ import annotations
@@ -26,10 +25,10 @@ did not answer it, so the request is repeated in any case."""
 REJECTED: Final = frozenset(
     {HTTPStatus.BAD_REQUEST, HTTPStatus.FORBIDDEN, HTTPStatus.UNPROCESSABLE_ENTITY}
 )
-"""By validation or by a webhook."""
+"""Statuses with which validation or a webhook rejects a request."""
 
 Handler = Callable[[Document], Awaitable[float | None]]
-"""Returns the seconds until it wants the object again; None = when it changes."""
+"""Returns the seconds after which to handle the object again; None = only when it changes."""
 
 
 class Reconciler:
@@ -58,7 +57,7 @@ class Reconciler:
         """Keys in the queues. Each is there once, which bounds them by the number of objects."""
         self._timers: dict[str, asyncio.TimerHandle] = {}
         self._pauses_s: dict[str, float] = {}
-        """For objects whose last request has failed."""
+        """The current backoff of each object whose last request has failed."""
 
     async def run(self, client: KubeClient) -> None:
         """Handle objects, forever."""

@@ -1,4 +1,4 @@
-"""The secrets, config maps and claims without which a kubelet starts no container. Pure."""
+"""Finds the secrets, config maps and claims that must exist before a container starts. Pure."""
 
 from __future__ import annotations
 

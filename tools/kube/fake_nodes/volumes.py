@@ -1,7 +1,8 @@
-"""A default storage class, and a volume for each of its claims. The volumes hold no data.
+"""Provisions volumes for fake nodes: a default storage class, and a volume for each of its claims.
 
-    claim ──controller manager──► names our provisioner ──► volume ──controller manager──► Bound
-    claim deleted ──controller manager──► volume Released ──► deleted
+The volumes hold no data. The controller manager annotates a new claim with our provisioner, this
+module creates the volume, and the controller manager binds the two. After the claim is deleted,
+the volume becomes Released, and this module deletes it if its reclaim policy is Delete.
 
 The volumes name a CSI driver that does not exist. For one with a `hostPath`, the controller manager
 could delete that path on this machine.

@@ -1,4 +1,4 @@
-"""The objects of the drills: a namespace, config maps that are written, and a deployment. Pure."""
+"""The objects that Kubernetes drills create: a namespace, config maps and a deployment. Pure."""
 
 from __future__ import annotations
 
@@ -16,8 +16,7 @@ WRITTEN: Final = "labelSelector=written-by%3Dkube-create"
 """Selects the config maps of `config_map`. Kubernetes adds one of its own to each namespace."""
 DEPLOYMENT: Final = "web"
 READY_S: Final = 1
-"""A new pod counts after this time, so that a rollout still runs when the next step breaks
-something."""
+"""`minReadySeconds` of the deployment, so that the rollout still runs at the drill's next fault."""
 
 
 def config_map(name: str) -> Document:

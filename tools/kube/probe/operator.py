@@ -14,7 +14,7 @@ from conclave.tools.kube.informer import Backoff, Changed, Failed, Listed, follo
 from conclave.tools.kube.probe.objects import DEPLOYMENTS
 
 AGAIN_MAX: Final = 20
-"""Attempts for one change. After that, the next change of the object counts."""
+"""Limit of attempts for one change. After that, the operator waits for the next change."""
 
 
 async def operate(client: KubeClient) -> None:

@@ -11,7 +11,7 @@ from conclave.tools.kube.client import Document
 from conclave.tools.kube.informer import Change, Changed, Deleted, Listed, key_of
 
 SHOWN_MAX = 3
-"""Names in one finding."""
+"""Limit of object names in one finding."""
 
 
 class Record(msgspec.Struct):

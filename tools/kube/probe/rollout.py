@@ -1,4 +1,8 @@
-"""Begins a rollout. At the end of a drill, checks it and the records of the services."""
+"""Starts the rollout of a deployment for a Kubernetes drill, and judges the drill at its end.
+
+The rollout has to complete, and the records of the simulated kubectl users (`service`) have to show
+no lost write and no missed or repeated watch event.
+"""
 
 from __future__ import annotations
 

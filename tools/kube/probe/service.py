@@ -1,7 +1,8 @@
-"""The services `kube-create`, `kube-get`, `kube-list`, `kube-watch` and `reconcile`.
+"""Load for Kubernetes drills: the services `kube-create`, `kube-get`, `kube-list`, `kube-watch` and
+`reconcile`.
 
 Each simulates one user of kubectl: it sends a request after the answer to the one before. So a slow
-API server does not get more load.
+API server does not get more load. The drill probes each service over HTTP:
 
     GET /        waits for the next answer, or for the next event of the watch
     GET /record  the `Record` of the service, as JSON
@@ -40,7 +41,7 @@ HOST: Final = "127.0.0.1"
 PAUSE_S: Final = 0.1
 """Between an answer and the next request."""
 POLL_S: Final = 0.05
-"""Between two looks at an object whose operator has not seen a change."""
+"""Time between two reads of an object whose operator has not seen a change yet."""
 
 
 @dataclass(frozen=True, slots=True)
