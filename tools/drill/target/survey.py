@@ -1,5 +1,5 @@
-"""Reads the state of a target's cluster: its leader, missing members, and what prevents a drill.
-Changes nothing."""
+"""Reads the state of a target (an etcd that others run): its leader, missing members, and what
+prevents a drill. Changes nothing."""
 
 from __future__ import annotations
 
@@ -185,7 +185,7 @@ def _look(target: Target, name: str, login: tuple[str, str] | None) -> LiveMembe
 
 
 def _log_in(target: Target, client: EtcdClient, login: tuple[str, str]) -> None:
-    """A learner issues no token, but accepts that of a voter."""
+    """Log in at one member. A learner issues no token, but accepts that of a voter."""
     try:
         client.log_in(*login)
     except ClientError as error:
@@ -214,7 +214,8 @@ def _with_status(member: LiveMember, status: rpc.StatusResponse, target: Target)
 
 
 def _with_contents(member: LiveMember, client: EtcdClient) -> LiveMember:
-    """These reads need the leader, so they also show that the member is not cut off."""
+    """Add the member list, the drills' keys and their lock. These reads need the leader, so they
+    also show that the member is not cut off."""
     key, range_end = prefix_range(b"drill/")
     keys = client.range(
         rpc.RangeRequest(key=key, range_end=range_end, keys_only=True, limit=KEYS_MAX)

@@ -1,4 +1,9 @@
-"""Tries the commands of a target without harm. A drill uses only those that pass."""
+"""Tries the commands of a target (an etcd that others run) in a harmless form.
+
+A drill uses only those that pass. An *action* is the name of a command, such as `kill`. A *remedy*
+is the undo of a fault that waits on the member's machine, and runs if conclave dies or loses the
+connection. Setting one up is tried too.
+"""
 
 from __future__ import annotations
 

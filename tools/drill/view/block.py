@@ -1,9 +1,8 @@
 """The building blocks of a report (tables, lists, notes), independent of the output format. Pure.
 
-    report ──content──► sections of blocks ──► text │ markdown │ page
-
-`tools.drill.view.content` is the only place that reads figures out of a report. The three writers
-know blocks only, so a new figure is one row or one block there.
+`tools.drill.view.content` turns a report into sections of blocks, and is the only place that reads
+figures out of it. The three writers (`text`, `markdown`, and `page` for HTML) know blocks only, so
+a new figure is one row or one block in `content`.
 """
 
 from __future__ import annotations
@@ -77,7 +76,7 @@ class Table(NamedTuple):
     whole: str = "report.json"
     """The file that has all rows."""
     left_out: int = 0
-    """Rows that are only in this file."""
+    """Number of further rows that are only in the file `whole`."""
 
     def choose(self, rows_max: int) -> tuple[Sequence[Row], int]:
         """Return the heaviest rows in their order, and the number of all others."""

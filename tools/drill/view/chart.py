@@ -1,8 +1,9 @@
 """Draws timeline and latency of a run as SVG. Pure: equal reports, equal bytes.
 
-Both drawings have the same time axis, so that they can be read one below the other:
+Both drawings have the same time axis, so that they can be read one below the other. The timeline
+has rows, called *lanes*, with causes above effects:
 
-    faults     ▌1   ▌2          lanes: causes above effects
+    faults     ▌1   ▌2
     leader     n1 ████ n2 ██
     outage     ▐    ▐
     load       ▇▇▅▇▇▅▇▇▇▇▇      answers and failures per second
@@ -36,11 +37,13 @@ COLOURS: Final[Colours] = {
     "late": "#7b5ea7",
     "reign": "#8fb3a1",
 }
-"""For files of their own."""
+"""The colours of stand-alone SVG files. `reign` is the time in which one node or replica leads."""
 OF_PAGE: Final[Colours] = {name: f"var(--{name})" for name in COLOURS}
 """Variables of the page, so that drawings follow its light and dark mode."""
 
 WIDTH: Final = 960
+"""This and the following sizes are in pixels. `LEFT` is the room for the names of lanes. `LANE` to
+`LEGEND` are heights."""
 NARROW: Final = 380
 """The width for a phone, on which the letters of a wide drawing would be too small."""
 LEFT: Final = 120
@@ -53,6 +56,7 @@ LEGEND: Final = 18
 BAR_MIN: Final = 1.2
 """Shorter bars are widened, so that they stay visible."""
 LETTER: Final = 7
+"""The width of one character."""
 POINTS_MAX: Final = 600
 BARS_MAX: Final = 400
 """In one lane. If there are more, the longest are drawn."""

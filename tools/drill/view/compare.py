@@ -156,7 +156,7 @@ def samples(reports: Sequence[Report]) -> list[tuple[str, str, Values]]:
 
 
 def worsened(comparison: Comparison) -> list[str]:
-    """Return the figures that are significantly worse in B, and broken promises that A kept."""
+    """Return the figures that are significantly worse in B, and the violations that only B has."""
     a, b = comparison.a, comparison.b
     counts = (("lost", a.lost, b.lost), ("duplicated", a.duplicated, b.duplicated))
     broken = [name for name, old, new in (*counts, ("stale", a.stale, b.stale)) if new > old == 0]
@@ -194,7 +194,7 @@ def change(name: str, unit: str, a: Values, b: Values) -> Change:
 
 
 def chance(a: Values, b: Values) -> float:
-    """Return how probable ranks at least as different are if there is no change."""
+    """Return the two-sided p-value of the rank test by Mann and Whitney."""
     ordered = sorted([*a, *b])
     ranks = [(bisect_left(ordered, one) + bisect_right(ordered, one)) / 2 for one in (*a, *b)]
     count, middle = len(ranks), sum(ranks) / len(ranks)

@@ -153,8 +153,8 @@ def perspective(figure: Figure) -> str:
 
 
 def cost(report: Report) -> list[Block]:
-    """Return what a dead leader costs in this run, the figures over all faults with their limits,
-    then the other limits."""
+    """Return a note on how a dead leader is replaced, the figures over all faults with their
+    limits, then the other limits."""
     found = figures(report)
     outage = found[0].over_faults
     rows = [
@@ -243,7 +243,7 @@ def fault_blocks(report: Report) -> list[Block]:
 def fault_row(place: str, fault: Fault) -> Row:
     done, failover = fault.injection, fault.failover
     lasted = None if done.ended_ms is None else done.ended_ms - done.at_ms
-    # A client without an outage had nothing to come back from.
+    # Without an outage, there is no time at which the client was served again.
     client_ms = fault.client_ms if failover and failover.unavailable_ms else None
     moments = (fault.detect_ms, fault.elect_ms, fault.commit_ms, client_ms)
     cells: tuple[Cell, ...] = (

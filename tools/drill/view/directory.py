@@ -17,6 +17,7 @@ from conclave.tools.drill.view.replay import replay_of
 from conclave.tools.replay import encode as encode_replay
 
 HALVES = re.compile("[\ud800-\udfff]")
+"""Lone surrogates."""
 
 
 def write_report(report: Report, directory: Path) -> None:

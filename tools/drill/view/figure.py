@@ -11,7 +11,7 @@ from conclave.tools.drill.view.word import NONE
 from conclave.tools.quantity import format_measured
 
 FAST_MS: Final = 100.0
-"""Up to this limit for an outage, a report does not mention the limit."""
+"""A report mentions the latency above which an answer counts as an outage only if it is higher."""
 
 
 class Figure(NamedTuple):

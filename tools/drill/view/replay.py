@@ -49,8 +49,8 @@ class Line:
 def replay_of(report: Report) -> Replay:
     """Return the steps of a run.
 
-    Reports have log lines from around the faults only, and those of etcd say nothing about roles.
-    The supervisor's events tell the other elections.
+    A report has log lines only from around the faults, and those of a real etcd say nothing about
+    roles. The other elections are taken from the supervisor's events.
     """
     builder = ReplayBuilder(list(_lines(report)), _names(report))
     happened: list[tuple[float, Line | Mapping[str, Any]]] = [(e.at_ms, e) for e in builder.lines]
@@ -118,7 +118,7 @@ class ReplayBuilder:
                 return
 
     def told(self, event: Mapping[str, Any]) -> bool:
-        """Whether log lines tell the same as an event."""
+        """Whether to skip an event, because the log lines already cover it."""
         if event.get("type") == "leader.elected":
             return f"leader at term {event.get('term')}" in self.roles
         return str(event.get("type")).startswith("raft.")

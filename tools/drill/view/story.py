@@ -1,9 +1,8 @@
 """Derives what all views of a report show from its raw figures: outcomes, faults with their times,
 leaders, and the load over time. Pure.
 
-Times of a fault count from the fault. The report has the steps between them:
-
-    detect 158   elect 38   commit 7   client 28      ──►      detect +158   elect +196   …
+The report has the duration of each part of a failover. Here, all times count from the fault: detect
+158 ms and elect 38 ms become detect +158 and elect +196.
 """
 
 from __future__ import annotations
@@ -81,7 +80,7 @@ class Leadership(NamedTuple):
 
 
 class Stretch(NamedTuple):
-    """Several slices of the run, combined."""
+    """Several slices (short intervals) of the run, combined."""
 
     at_ms: float
     length_ms: float
@@ -150,8 +149,8 @@ def _plus(passed: float | None, step: float | None) -> float | None:
 
 
 def _client_again(report: Report, injection: Injection) -> float | None:
-    """Without an election, derive from the outage that began with the fault when the client that
-    fails over was served again."""
+    """Return how long after the fault the client that fails over was served again, if there was no
+    election. It is taken from the outage that began with the fault."""
     gaps = gaps_of(report.windows, injection.number)
     for gap in [each for each in gaps if each.ended_ms >= injection.at_ms][:1]:
         if gap.began_ms <= injection.at_ms + report.stall_ms:

@@ -155,7 +155,7 @@ def widths_of(rows: Sequence[Sequence[Cell]]) -> list[int]:
 
 
 def limits_apart(cells: Sequence[Cell]) -> list[Sequence[Cell]]:
-    """Return a row, with a further one for each limit after the first."""
+    """Split a row into lines, so that each limit of a cell has a line of its own."""
     apart = [
         [(each,) for each in cell] or [""] if isinstance(cell, tuple) else [cell] for cell in cells
     ]

@@ -21,8 +21,8 @@ DIRECTION: Final = re.compile("[\u202a-\u202e\u2066-\u2069]")
 
 
 def fit(text: str) -> str:
-    """Replace characters that a document cannot contain, and commands for CI systems: a job may
-    print the document."""
+    """Replace characters that a document cannot contain. Also disable text that a CI system would
+    take for a command if a job prints the document."""
     known = DIRECTION.sub("\N{REPLACEMENT CHARACTER}", UNFIT.sub("\N{REPLACEMENT CHARACTER}", text))
     return inert(known)
 
