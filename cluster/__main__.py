@@ -1,10 +1,12 @@
-"""The fork server: a process with modules loaded, from which supervisors are forked.
+"""The fork server: a process with modules loaded, which forks one supervisor for each cluster.
 
-    python -m conclave.cluster CHANNEL OWNER
+    launcher (the user's program) ──► fork server ──► supervisor ──► zygote ──► nodes
 
-`cluster.client.fork_server` starts it and sends one message for each cluster: the descriptors of a
-request, a log and a progress pipe. CHANNEL is the descriptor of that socket. The fork server ends
-with the process OWNER, or when the channel closes. Supervisors do not depend on it.
+The zygote does for nodes what the fork server does for supervisors: it saves Python's start.
+`cluster.client.fork_server` runs `python -m conclave.cluster CHANNEL OWNER`. CHANNEL is the
+descriptor of a socket, which carries one message for each cluster: the descriptors of a request, a
+log and a progress pipe. The fork server ends with the process whose pid is OWNER, or when the
+channel closes. Supervisors do not depend on it.
 
 A supervisor forks its zygote before it starts a thread, so the zygote has these modules too. No
 thread, event loop, ZeroMQ context or LevelDB handle may exist in the fork server.
@@ -26,8 +28,8 @@ from conclave import syscalls
 from conclave.node.kernel import name_process, raise_open_files, readable
 
 CHILD_MODULES = ("multiprocess.popen_forkserver", "conclave.cluster.process.runner")
-"""Modules that each fork needs, or a service. The zygote has them, so that nodes and services start
-also after the installation was deleted."""
+"""Modules that every zygote loads, so that nodes and services can start even after conclave's
+installation was deleted."""
 NODE_MODULES = (
     *CHILD_MODULES,
     "conclave.cluster.process.child_main",
@@ -40,7 +42,7 @@ ETCD_MODULES = (
     "conclave.cluster.engine.relay",
 )
 OUTSIDE_MODULES = (*CHILD_MODULES, "conclave.cluster.process.attendant")
-"""Modules that the children of the zygote need, loaded once for all of them."""
+"""Modules that the zygote loads for a target, an etcd that others run."""
 SUPERVISOR_MODULES = (
     "conclave.cluster.daemon.daemon",
     "conclave.cluster.management.member_client",
@@ -140,7 +142,10 @@ def receive(channel: Any, owner: int) -> list[int]:
 
 
 def supervise(request: list[int], failure: str) -> NoReturn:
-    """Run the supervisor of one cluster in a forked process."""
+    """Run the supervisor of one cluster in a forked process.
+
+    `failure` is the traceback of a failed import. If there is one, it is only logged.
+    """
     from conclave.cluster.process.zygote_main import close_all_but
 
     content, log, progress = request

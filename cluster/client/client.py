@@ -1,13 +1,16 @@
-"""The blocking client of a supervisor.
+"""The blocking client of a supervisor's management socket, with a method for each command.
 
-Standard library only, without asyncio: `conclave status` has a budget of about a tenth of a second,
-most of which is the interpreter's start.
+It uses only the standard library, without asyncio: `conclave status` has a budget of about a tenth
+of a second, most of which is the interpreter's start.
 
     for progress in launch(ClusterConfig(nodes=3)):       # until a write was committed
         print(progress["phase"], progress["ms"])
     client = ClusterClient("default")
     client.kill(["leader"])                                # {"resolved": ["n2"], "done": ["n2"], …}
     client.wait("ready", timeout_ms=2_000)
+
+A *selector* is a text that names nodes, such as `n2`, `leader` or `minority`. A *service* is a
+program of the user that runs beside the nodes.
 
 Every method may raise `NotRunning` (immediately, not after a timeout), `WaitTimeout`, or the error
 that the supervisor answered. All are `ClusterError`s with an `exit_code`.
@@ -64,7 +67,7 @@ ROLLING_MS = 600_000
 GRACE_MS = 5_000
 """Added to a command's own timeout, so that the supervisor's answer arrives."""
 PROMISES_MS = 120_000
-"""For the last writes of a service, and several tries to list them."""
+"""Time limit for the last test writes to a service, and for several attempts to list them."""
 SERVICE_MS = 30_000
 """Extra time for a new service, whose program is started, and ended if it does not become ready."""
 RESTORE_MS = 300_000
@@ -111,7 +114,7 @@ class ClusterClient:
         return str(self.call("token")["token"])
 
     def login(self) -> tuple[str, str] | None:
-        """The etcd user for a load, and the password; None = the token is enough."""
+        """The etcd user and password for the load of a drill; None = the token is enough."""
         found = self.call("token").get("login")
         return (str(found[0]), str(found[1])) if found else None
 
@@ -390,19 +393,21 @@ class ClusterClient:
         )
 
     def service_answers(self, name: str, since_ms: float = 0.0) -> list[ProbeAnswer]:
-        """The results of a service's probes that were sent since then, by the clock of events."""
+        """The results of a service's probes. `since_ms` is a time like an event's `t_ms`."""
         found = self.call("service.answers", name=name, since_ms=since_ms)
         return cast("AnswersDocument", found)["answers"]
 
     def record_service(self, name: str, for_ms: int) -> dict[str, Any]:
-        """Ask `writes` and `fresh` of a service for a time; 0 = end that now."""
+        """Run and record the checks `writes` and `fresh` of a service for a time; 0 = stop now."""
         return self.call("service.record", deadline_ms=PROMISES_MS, name=name, for_ms=for_ms)
 
     def service_promises(
         self, name: str, since_ms: float = 0.0, *, final: bool = False
     ) -> PromisesDocument:
-        """The answers of a service to its promises. `final` ends the recording, and looks for the
-        writes."""
+        """The results of the checks `leads`, `writes` and `fresh` of a service.
+
+        `final` ends the recording, and checks which of the recorded writes the service still has.
+        """
         found = self.call(
             "service.promises", deadline_ms=PROMISES_MS, name=name, since_ms=since_ms, final=final
         )

@@ -1,6 +1,6 @@
-"""Compares and deletes the keys of a cluster, through etcd's API.
+"""Compares, compacts and deletes the keys of a cluster, through etcd's API.
 
-A module of its own, because loading the messages of that API takes time.
+This is a separate module because importing the messages of that API takes time.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """Connects a Python program to the members of a cluster through etcd's API.
 
-The status names the members that serve now, the certificates and the supervisor's token, so that
-programs need no etcd user. A module of its own, because loading the messages of that API takes
-time.
+The cluster's status names the serving members and the certificates. With the supervisor's token, a
+program needs no etcd user. This is a separate module because importing the messages of that API
+takes time.
 """
 
 from __future__ import annotations
@@ -45,10 +45,10 @@ def open_client(
 
 
 def connect(status: StatusDocument, token: str, timeout_s: float) -> EtcdClient:
-    """A client of the members that serve by this status, the leader first.
+    """Return a client of the running voters, the leader first.
 
     Raises:
-        Degraded: no member serves.
+        Degraded: no voter runs.
     """
     return open_client(status, serving_endpoints(status), token=token, timeout_s=timeout_s)
 

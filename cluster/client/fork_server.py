@@ -1,16 +1,16 @@
 """Starts the fork server, and asks it for supervisors.
 
-The fork server (`conclave.cluster.__main__`) has all modules loaded, so that a supervisor costs a
-fork instead of the start of an interpreter. It ends with this process, also after SIGKILL. Its
-supervisors do not.
+The fork server (`conclave.cluster.__main__`) is a process with all modules loaded, so that a
+supervisor costs a fork instead of the start of an interpreter. It ends with this process, even
+after SIGKILL. Its supervisors keep running.
 
-    preload()                      optional: it loads while this process goes on
-    fork_supervisor(config, …)     its progress arrives through a pipe
-    release()                      for a program that starts no other cluster
+    preload()                      optional: starts the fork server early, in the background
+    fork_supervisor(config, …)     forks a supervisor, which reports its progress through a pipe
+    release()                      ends the fork server, if no more clusters will be started
 
 A supervisor gets the environment variables and resource limits that this process has at the time of
-the request. What a process cannot give to another one, such as users, namespaces and processors,
-must be unchanged since the fork server was started. Otherwise a new one takes its place.
+the request. Other properties can only be inherited, such as user, namespaces and CPU affinity. If
+one of them has changed since the fork server was started, a new fork server replaces it.
 """
 
 from __future__ import annotations
@@ -84,7 +84,7 @@ class ForkServer:
             os.close(content)
 
     def settle(self) -> None:
-        """Wait for the first process, which ends as soon as the fork server is a daemon."""
+        """Reap the spawned process. It forks the actual fork server and exits at once."""
         first, self._first = self._first, None
         if first is not None:
             with suppress(ChildProcessError):  # where the caller ignores SIGCHLD

@@ -1,8 +1,8 @@
-"""Starts a supervisor and follows its progress until the cluster is ready.
+"""The launcher: starts a supervisor and follows its progress until the cluster is ready.
 
-The launcher asks the fork server for a supervisor, with a pipe for progress. The supervisor decides
-everything else (locks, ports, files), because only it holds the locks. A launch that does not
-become ready is undone, unless the caller sets `retain`.
+The supervisor is forked by the fork server (`cluster.client.fork_server`), and reports through a
+pipe. It decides everything else (locks, ports, files), because only it holds the locks. A cluster
+that does not become ready is stopped again, unless the caller sets `retain`.
 """
 
 from __future__ import annotations

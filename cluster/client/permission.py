@@ -1,12 +1,12 @@
-"""Limits a drill on a target, an etcd that others run, to the faults and writes that the user has
-agreed to.
+"""Limits a drill on a *target* to the faults and writes that the user has agreed to.
 
-    command line ── shows it, and asks ──► supervisor ─┬─ commands    check_fault
-                                                       └─ proxy       check_write
+A target is an etcd that others run, and a drill is a planned series of faults under load. The
+command line shows the drill's plan, asks the user, and gives the supervisor one `Permission`:
+- The supervisor's commands refuse every other fault (`check_fault`).
+- Its proxy, through which programs reach the target, refuses every other write (`check_write`).
 
-The supervisor of a target gets one `Permission`. It refuses every other fault, and its proxy
-refuses every other write. A request that this module does not know is refused. conclave's own
-clients check a write before they send it, so that their callers get `Unsafe`.
+A request that this module does not know is refused. conclave's own clients check a write before
+they send it, so that their callers get `Unsafe`.
 """
 
 from __future__ import annotations
@@ -24,14 +24,14 @@ from conclave.node.machine.interval import prefix_end, prefix_range
 from conclave.node.proto import election, lock, rpc
 
 KEYS: Final = b"drill/.conclave/"
-"""The keys of drills. Roles grant `drill/`, where applications may have keys too."""
+"""The prefix of the keys of drills. etcd roles grant `drill/`, which applications may use too."""
 LOAD_KEYS: Final = KEYS + b"load/"
 OWN_KEYS: Final = KEYS + b"own/"
 """The keys that the code of a drill may write. They are deleted at its end."""
 LOCK_KEY: Final = KEYS + b"lock"
 """Exists while a drill runs on a target."""
 LEASE_BITS: Final = 32
-"""The lower bits of a lease ID. The upper ones show which drill has granted it."""
+"""The number of random low bits in a lease ID. The upper bits are `Permission.lease_mark`."""
 COMPACTION_HINT: Final = "--allow-compaction, if no client needs the history of the keys"
 PUTS: Final = ("KV/Put", "KV/Txn", "Lock/Lock", "Election/Campaign", "Election/Proclaim")
 """The methods that may add keys or values."""
@@ -117,11 +117,13 @@ class Permission(msgspec.Struct, frozen=True, kw_only=True):
                 raise Unsafe(f"{method} is not allowed on a target")
 
     def check_keys(self, key: bytes, range_end: bytes = b"") -> None:
-        """Check that keys may be written. An empty end stands for one key, and the end 0 for all
-        later keys. No prefix opens the lock and the keys of the load.
+        """Check that a key or a range may be written.
+
+        As in etcd, an empty `range_end` means one key, and a zero byte all later keys. LOCK_KEY and
+        LOAD_KEYS are refused whatever `prefixes` holds.
 
         Raises:
-            Unsafe: not all of them may.
+            Unsafe: at least one of the keys may not be written.
         """
         named = (prefix.encode() for prefix in self.prefixes)
         touches_drill = key.startswith(KEYS) or key < KEYS < range_end
@@ -204,6 +206,7 @@ class ConfinedClient(EtcdClient):
         super().__init__(endpoints, **options)
         self._permission = msgspec.convert(target["permission"], Permission)
         self._objection = target["objection"]
+        """Why no keys may be added to the target now; "" = they may."""
 
     def _write(self, method: str, request: bytes) -> bytes:
         self._permission.check_write(method, request)

@@ -80,7 +80,7 @@ def listening_pid(connection: socket.socket) -> int:
 
 
 def end_by_signal(cluster: KnownCluster, timeout_s: float) -> None:
-    """End a supervisor that no socket leads to, in good order.
+    """End a supervisor with SIGTERM, for when its sockets cannot be reached.
 
     Raises:
         Held: its process cannot be seen from here.
@@ -104,10 +104,9 @@ def end_by_signal(cluster: KnownCluster, timeout_s: float) -> None:
 
 
 def _locking_process(lock: Path, pid: int) -> int | None:
-    """A descriptor of the process that a lock file names.
+    """Return a pidfd of the process `pid` if it has the lock file open, else None.
 
-    The number may be that of another PID namespace. So the process counts only if it has the file
-    open.
+    The pid in a lock file may belong to another PID namespace, so it proves nothing by itself.
     """
     try:
         process = syscalls.pidfd_open(pid)

@@ -1,7 +1,9 @@
-"""The supervisor's process: locks the directories, builds all parts, runs until it is stopped,
-cleans up.
+"""The supervisor's process: locks the directories, builds all parts, runs, and cleans up.
 
-`__main__` calls `run` while the zygote loads. The order matters:
+`cluster.__main__` calls `run` while the zygote, the process that forks the nodes, loads its
+modules. The *launcher* is the program that waits for the start, such as `conclave up`.
+
+The order matters:
 - locks before any file is read
 - ports before any endpoint is published
 - the management socket before the nodes, so that a failed start can be examined
@@ -255,7 +257,7 @@ class Daemon:
             self._check_data()
 
     def _take_sample(self) -> None:
-        """A measurement changes no state, so its error costs one sample and not the cluster."""
+        """Add a sample to the trend. Sampling changes no state, so an error is only logged."""
         try:
             self._trend.add(self.status(), self.supervisor.nodes)
         except Exception:
@@ -432,8 +434,8 @@ class Daemon:
         return self.history()
 
     async def _own_credential(self, _: Params) -> Mapping[str, Any]:
-        """The token of the supervisor, for the load of drills. Clients of this socket have all
-        rights already."""
+        """Return the supervisor's auth token, with which drills send their load. This grants
+        nothing new: clients of the management socket have all rights already."""
         if (login := self._engine.login()) is not None:  # the token of a user expires
             with suppress(ClusterError):
                 self._own_token = await asyncio.to_thread(self._engine.token)

@@ -1,8 +1,8 @@
 """Locks and releases a cluster's directories, and deletes what killed supervisors left.
 
-There are two locks. The kernel releases both when their holder ends. The one in the data directory
-prevents two supervisors on the same data. The one in the runtime directory protects the name and
-the sockets.
+The *data directory* holds the nodes' data. Its lock prevents two supervisors on the same data. The
+*runtime directory* exists while the cluster runs. Its lock protects the cluster's name and the
+sockets. The kernel releases both locks when their holder ends.
 """
 
 from __future__ import annotations
@@ -85,7 +85,8 @@ class ClaimedDirectories:
         if short_sockets is not None:
             paths.sockets_link.symlink_to(paths.sockets)
         self.paths = replace(paths, short_data=short_data, short_sockets=short_sockets)
-        """With short paths, which are valid while the directories are locked."""
+        """The paths, with short aliases below /proc that are valid while the directories are
+        locked."""
 
     def leave(self, *, wipe: bool) -> None:
         """Delete the sockets, and with `wipe` the data too, then release the locks."""
@@ -103,8 +104,11 @@ class ClaimedDirectories:
 
 
 def remove_recreated_logs(paths: ClusterPaths) -> None:
-    """Delete logs that nodes created again while the data directory was being deleted. They would
-    prevent the next cluster from using it. Data that were moved back stay."""
+    """Delete logs that nodes created again while the data directory was being deleted.
+
+    Such logs would prevent the next cluster from using the directory. If the directory was moved
+    back in the meantime, nothing is deleted.
+    """
     if paths.config.exists():
         return
     logs = [path for path in paths.data.glob("n*/log") if len(list(path.parent.iterdir())) == 1]

@@ -1,6 +1,8 @@
-"""Starts all nodes and reports progress to the launcher.
+"""Starts all nodes and reports progress to the launcher, such as `conclave up`.
 
-    zygote loaded → nodes serve → a leader is elected → a write is committed = ready
+    the zygote forks a node → nodes serve → a leader is elected → a write is committed = ready
+
+The zygote is the process that has the nodes' modules loaded.
 
 A node that fails to start does not stop the others. With a quorum the cluster is ready, and
 `status` shows the rest. Without a quorum the launch fails.
@@ -24,10 +26,10 @@ from conclave.cluster.supervisor.supervisor import Supervisor
 from conclave.cluster.supervisor.table import Node
 
 TIMEOUT_MS = 600_000
-"""Ends a wait without a launcher; a launcher has a shorter timeout of its own."""
+"""Limits the waits if there is no launcher. A launcher has a shorter timeout of its own."""
 LOG_TAIL_LINES = 5
 LEADERLESS_S = 3.0
-"""After several failed elections, look for the reason."""
+"""After this time without a leader, report the external members that do not run."""
 NOT_STARTED = (
     "it was added with etcdctl and is not running; start it with the settings that etcdctl printed"
 )
@@ -107,7 +109,7 @@ class Startup:
         self._progress.report("ready", ms, status=status())
 
     async def _await_contact(self) -> None:
-        """Give the nodes beyond the quorum a moment to meet the leader, so that a cluster is
+        """Wait briefly until all running nodes are in touch with the leader, so that the cluster is
         healthy when `up` returns."""
         health, nodes = self._supervisor.health, self._supervisor.nodes
         deadline = time.monotonic() + health.limits.contact_ms / 1e3

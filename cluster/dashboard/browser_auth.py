@@ -1,19 +1,20 @@
 """Authorises browsers for the dashboard. No I/O.
 
 All users of this machine can connect to a port of loopback, and so can every page in the user's
-browser. So requests need a key, which a browser gets through `conclave dashboard`:
+browser. So there are four credentials:
 
-    conclave dashboard ──► http://127.0.0.1:2378/#token=T     T is valid once, for ten minutes
-    page: POST /session {"token": T} ──► {"key", "secret"}
-    page: authorization: Bearer KEY                           in all other requests
+    token    in the link that `conclave dashboard` prints; valid once, for ten minutes
+    key      sent with each request as `authorization: Bearer KEY`; new for each supervisor
+    secret   outlives the supervisor, so that an open page reconnects after a restart
+    ticket   opens one path in a new tab, which cannot send the key
 
-The browser stores the key for this origin, so that the page can be reloaded. Another program that
-later listens at this port could read it, but it is no longer valid then: each supervisor has a new
-key. An open page reconnects after a restart with the secret, which outlives the supervisor. It
-sends the secret only to a server that has proved to know it, at this port (`prove`).
+The page exchanges the token for key and secret with `POST /session`. The browser stores the key for
+this origin, so that the page can be reloaded. Another program that later listens at this port could
+read the key, but it is no longer valid then. The page sends the secret only to a server that has
+proved to know it, at this port (`prove`).
 
-A new tab cannot send the key, so it is opened with a ticket for one path. Requests must name this
-port as their host and origin, because a foreign DNS name may point to 127.0.0.1.
+Requests must name this port as their host and origin, because a foreign DNS name may point to
+127.0.0.1.
 """
 
 from __future__ import annotations

@@ -1,12 +1,12 @@
-"""The drills that the page can run: the built-in ones, and the files in the user's drill folder.
+"""The drills that the dashboard can run: the built-in ones, and those in the user's folder.
 
-The folder comes from `conclave dashboard`, never from the page. `conclave drill ls` reads the
+The folder comes from `conclave dashboard`, never from the web page. `conclave drill ls` reads the
 files, again whenever one has changed. The page names a row of this list, so it cannot run anything
 else.
 
-Drills run commands, and the folder may be in a place that other accounts can write to. So folder
-and files are checked whenever they are used (`open_trusted`), the files by the programs that read
-them.
+Drills run commands, and the folder may be in a place that other accounts can write to. So the
+owners are checked at each use (`open_trusted`): the folder's here, and those of the files by the
+programs that read them.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ class DrillList:
         self.offer(directory, folder)
         self._rows: list[dict[str, Any]] = []
         self._listed: list[tuple[Path, int]] = []
-        """The user's files at that time."""
+        """The user's files and their modification times when `_rows` was made."""
         self._turn = asyncio.Lock()
         self._lister: asyncio.subprocess.Process | None = None
 
@@ -61,7 +61,7 @@ class DrillList:
         return self._rows
 
     def close(self) -> None:
-        """End the program."""
+        """Kill a `conclave drill ls` that still runs."""
         if self._lister is not None:
             with suppress(ProcessLookupError):
                 self._lister.kill()

@@ -1,4 +1,4 @@
-"""Runs drills for the page, and lists their reports.
+"""Runs drills (planned series of faults) for the dashboard's web page, and lists their reports.
 
     GET  /drills                      {"drills", "running", "reports"}
     POST /drills  {"name", "seed"?}   start a drill of the list, by `file` or `name`; one at a time
@@ -79,7 +79,7 @@ class Drills:
     def _stop_drill(self) -> None:
         """Stop the running drill, which undoes its faults. If it cannot, its guardian process does.
 
-        Not with SIGINT: a program that a script started in the background ignores it.
+        SIGTERM, not SIGINT: a program that a script started in the background ignores SIGINT.
         """
         if self._process is not None:
             with suppress(ProcessLookupError):

@@ -1,4 +1,4 @@
-"""Passes requests of the page to the JSON API of a member.
+"""Forwards the dashboard's requests for keys and leases to the JSON API of a member.
 
 A browser cannot call a member directly: that is another origin, and may need a certificate, a user
 and a password. So the supervisor forwards requests and responses unchanged, watches included.

@@ -1,4 +1,4 @@
-"""The reports of past drills, as the page lists and opens them. No other file can be read."""
+"""Lists and reads the reports of past drills for the dashboard. No other file can be read."""
 
 from __future__ import annotations
 

@@ -1,8 +1,11 @@
-"""The first code in a child of the zygote for the engine `etcd`: becomes an etcd or the relay.
+"""The first code of a forked child in a cluster of real etcds: runs an etcd or the relay.
 
-An etcd has no lifeline. The kernel kills it when the zygote ends, which ends with its supervisor.
-This also works for a paused etcd. The price: a kill of the zygote ends the members, while
-conclave's own nodes survive it.
+The relay is the proxy that applies link faults. The parent is the zygote, which forks processes for
+the supervisor and ends with it. An *order* tells the child what to run.
+
+conclave's own nodes end when a pipe from the supervisor closes. An etcd watches no such pipe, so
+the kernel kills it when the zygote ends. This also works for a paused etcd. But a kill of the
+zygote ends all etcds, while conclave's own nodes survive it.
 """
 
 from __future__ import annotations

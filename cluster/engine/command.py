@@ -24,7 +24,7 @@ class MemberAddress:
     client_url: str
     """Where clients connect."""
     client_listener: str
-    """Where it listens for them: URLs with commas, or one to which the relay leads."""
+    """Where it listens for clients: URLs separated by commas, perhaps behind the relay."""
     peer_url: str
     """Where the other members connect."""
     peer_socket: str

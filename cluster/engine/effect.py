@@ -1,10 +1,12 @@
-"""Notices a command of a target file that succeeds without its effect on the member. Pure.
+"""Detects a fault command that succeeds, but has no effect on the member. Pure.
 
-Such a command does nothing, or hits another process than the one at the member's endpoint.
+The user's *target file* gives the shell commands that pause, cut off, kill and stop the members of
+an etcd that others run. A wrong command does nothing, or hits another process than the one at the
+member's endpoint. The signs:
 
     pause        the member still answers
     cut          it still learns of new commits
-    kill, stop   the same process answers after its start
+    kill, stop   the same process answers after the restart
 """
 
 from __future__ import annotations
@@ -12,13 +14,13 @@ from __future__ import annotations
 from typing import Final
 
 SIGNS: Final = 4
-"""Answers that show a missing effect. The first ones may have been on their way."""
+"""The number of answers that prove a missing effect. The first ones may have been in flight."""
 DRAIN_S: Final = 1.0
 """Time in which a member that is cut off may still work on what it has received."""
 
 
 class Effect:
-    """Compares the answers of one member with its faults, over all of its lives."""
+    """Compares the answers of one member with its faults, across its restarts."""
 
     def __init__(self, name: str) -> None:
         self._name = name
@@ -67,7 +69,7 @@ class Effect:
                 self._miss("still gets new entries after its command 'cut'")
 
     def started_at(self, process_start: float) -> None:
-        """Take the start time of the process that answers first in one of its lives."""
+        """Take the start time of the first process that answers after each start of the member."""
         if self._ended and process_start == self._process_start:
             self._miss("is still the same process, although its commands have ended one")
         self._process_start, self._ended = process_start, False

@@ -1,10 +1,12 @@
-"""Runs real etcds under the supervisor: one process and one observer per member, and one relay.
+"""The engine `etcd`: runs real etcds, instead of conclave's own nodes, under the supervisor.
 
-    supervisor ─┬─ zygote ─┬─ etcd n1 … nN     pids, exit codes and signals are etcd's own
-                │          └─ relay            between the members, for link faults
-                └─ observer of n1 … nN         status pages and reports, from etcd's answers
+- Each etcd is forked by the zygote, like a node. Its pid, exit code and signals are etcd's own.
+- One *relay* process carries the connections between the members, and applies link faults.
+- For each member, an *observer* in the supervisor polls etcd's API. It writes the status page and
+  the reports that conclave's own nodes write themselves.
 
-The rest of the supervisor treats them like conclave's own nodes: states, selectors, events, drills.
+So the rest of the supervisor treats the etcds like its own nodes: states, selectors, events,
+drills.
 """
 
 from __future__ import annotations
@@ -83,9 +85,9 @@ class EtcdEngine(Engine):
         self._peers = choose_peer_ports(paths.peer_ports, clients)
         self._client_links = config.client_links
         self._second_ports: dict[str, Reservation] = {}
-        """A second client port of each member, by name. The relay listens at one port and leads to
-        the other: with `client_links` from the first to the second, otherwise, for services only,
-        from the second to the first."""
+        """A second client port of each member, by name. With `client_links`, the relay listens at
+        the first port and etcd at the second. Otherwise etcd listens at the first, and the relay at
+        the second, for services only."""
         self._clients_served = asyncio.Event()
         """Set once clients can connect to running members."""
         if not config.client_links:
@@ -246,8 +248,8 @@ class EtcdEngine(Engine):
                 os.close(child.report)
 
     async def _read_hits(self, report: int) -> None:
-        """Read the relay's fault counts until it ends. The first, without faults, says that it
-        listens."""
+        """Read how often each fault has acted, until the relay ends. The relay's first line, which
+        is empty of faults, shows that it listens."""
         rest = b""
         while True:
             await readable(report)
@@ -270,7 +272,7 @@ class EtcdEngine(Engine):
             port.close()
 
     def _second_port(self, name: str) -> int:
-        """It changes with each run of the cluster."""
+        """Return a member's second client port. It changes with each run of the cluster."""
         if name not in self._second_ports:
             self._second_ports[name] = reserve(self._peers.host, [ANY_PORT])
         return self._second_ports[name].ports[0]

@@ -1,4 +1,5 @@
-"""Converts etcd's metrics and status to the figures of a status page. Pure."""
+"""Converts etcd's metrics and status to a *status page*, the figures that the supervisor reads for
+each node. Pure."""
 
 from __future__ import annotations
 

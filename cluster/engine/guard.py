@@ -1,7 +1,7 @@
 """Refuses a fault on a target (an etcd that others run) while it is not healthy. Pure.
 
-A fault is allowed if three things hold: every member without a fault of conclave is healthy, no
-alarm is raised, and a majority remains.
+To *hit* a member is to stop, kill, pause or cut it off. That is allowed if three things hold: every
+member that conclave has not hit is healthy, no alarm is raised, and a majority remains.
 """
 
 from __future__ import annotations

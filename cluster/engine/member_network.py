@@ -1,7 +1,8 @@
 """Cuts the network of members of a target (an etcd that others run), and restores it.
 
-The network of a member is an outside process, too: to pause it is to cut it, and to resume it is to
-restore it. So it has an attendant and a remedy, like the member itself.
+An *attendant* is the helper that pauses and resumes a process by shell commands, and undoes the
+pause if conclave dies (`cluster.process.attendant`). A member's network gets an attendant of its
+own, for which "pause" is the command `cut`, and "resume" the command `restore`.
 """
 
 from __future__ import annotations
@@ -32,7 +33,7 @@ class MemberNetworks:
         self._turns: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
         self._changes: list[asyncio.Task[None]] = []
         self.fork: Fork | None = None
-        """Set while the engine works."""
+        """Forks an attendant. Set when `TargetEngine.work` begins."""
         self.cut: frozenset[str] = frozenset()
         """The members that are cut off, or are just being cut off."""
 

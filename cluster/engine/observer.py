@@ -1,10 +1,15 @@
-"""Writes status page and reports for an etcd, which has neither.
+"""The observer: polls a real etcd, so that the supervisor can treat it like one of its own nodes.
 
-    etcd ──Maintenance.Status, 20 times a second──► page, "serving", "leader.elected", …
-         ──Cluster.MemberList at the leader, after new entries──► "members"
-         ──linearizable read at a follower, 10 times a second──► contact with the leader
-         ──/metrics at the leader, often while there are external members──► contact with them
-         ──/metrics, every few seconds──► disk syncs and round trips on the page
+conclave's nodes write a *status page* (figures in shared memory) and *reports* (events such as
+"leader.elected"). The observer writes both for an etcd:
+
+    request              when                                 gives
+    Maintenance.Status   20 times a second                    the page, and most reports
+    Cluster.MemberList   at the leader, after new entries     the report "members"
+    linearizable read    at a follower, 10 times a second     its contact with the leader
+    /metrics             at the leader, 4 times a second,     its contact with external members,
+                         while there are external members     which the supervisor did not start
+    /metrics             every 5 seconds                      disk syncs and round trips
 
 It runs on the supervisor's event loop and never blocks it. There is no timeout for a paused member
 of this machine, because the end of its process ends the connection.
@@ -58,7 +63,7 @@ class ReportCallback(Protocol):
 
 
 class Outsider(Protocol):
-    """A member that others run. They may restart it, and may have turned authentication on."""
+    """Callbacks for a member that others run. They may restart it, or enable authentication."""
 
     def token(self) -> str:
         """The token for requests; "" = none."""
@@ -94,6 +99,7 @@ class Observed:
 
     pid: int
     incarnation: int
+    """The number of this start of the member."""
     endpoint: str
     page_path: str
     leaving: Callable[[], bool]
@@ -275,7 +281,7 @@ class Observer:
             self._tell("raft.stepdown", term=page.term)
 
     def take_hits(self, fault: int, met: int) -> None:
-        """Take the relay's hit count for a fault on this member's links."""
+        """Take the relay's count of how often a fault has acted on this member's links."""
         hits = self._page.hits
         first, hits[fault] = fault not in hits, max(met, hits.get(fault, 0))
         self._page.publish_hits(hits)
@@ -311,8 +317,10 @@ class Observer:
             connection.drop()
 
     async def _check_external_members(self) -> None:
-        """Record contact with each external member from which the leader receives steadily. One
-        that does not hear the leader sends only a request for votes now and then."""
+        """Record contact with each external member whose byte count at the leader keeps growing.
+
+        A member that does not hear the leader sends only an occasional request for votes.
+        """
         looks: deque[dict[int, float]] = deque(maxlen=3)
         while external := [each for each in self._listed if each not in self._observed.nodes]:
             looks.append(figures.received_bytes((await self._get("/metrics")).body))
@@ -331,8 +339,8 @@ class Observer:
             self._take_round_trips(figures.buckets(text, figures.ROUND_TRIPS))
 
     def _take_start(self, start: float | None) -> None:
-        """Another start time shows another process. While the connection lasts, it only shows that
-        the clock of the machine was set."""
+        """Detect a new process by a new start time. While the connection lasts, a new start time
+        only shows that the machine's clock was set."""
         outsider, before = self._observed.outsider, self._process_start
         if outsider is None or start is None or self._replaced:
             return

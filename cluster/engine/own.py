@@ -1,8 +1,11 @@
-"""The interface of an engine, and the engine for conclave's own nodes.
+"""The interface `Engine`, and the engine for conclave's own nodes.
 
-For every engine, the supervisor forks processes, sends signals, and reads reports and status pages.
-An engine defines the rest: member IDs, configuration of the processes, peer addresses, and
-additional processes.
+An *engine* adapts the supervisor to the program that the nodes run: conclave's own, a real etcd
+(`cluster.engine.etcd`), or an etcd that others run (`cluster.engine.target`).
+
+For every engine, the supervisor forks processes, sends signals, and reads what nodes report. An
+engine defines the rest: member IDs, configuration of the processes, peer addresses, and additional
+processes.
 """
 
 from __future__ import annotations
@@ -49,7 +52,7 @@ class Engine(Protocol):
     nodes that also stop."""
 
     def draw(self, names: tuple[str, ...]) -> Identity:
-        """The member IDs of a new cluster."""
+        """Choose the cluster ID and the member IDs of a new cluster."""
 
     def process_config(
         self,
@@ -93,7 +96,7 @@ class Engine(Protocol):
         return
 
     def on_hit(self, node: Node) -> None:
-        """Called when the command that stops, kills or pauses an outside process has returned."""
+        """Called after the command that stops, kills or pauses a member that others run."""
         return
 
     def for_programs(self, status: StatusDocument) -> StatusDocument:
@@ -144,7 +147,7 @@ class Engine(Protocol):
         """Called after a node's fork, to add what the node does not do itself."""
 
     def on_spawned(self, node: Node, page_path: str) -> None:
-        """Called when an incarnation of an outside process begins."""
+        """Called for each new process of a member that others run."""
         return
 
     async def work(self, fork: Fork, faults_path: str) -> None:

@@ -1,16 +1,18 @@
-"""Injects link faults on real etcds: a relay through which members and clients connect to them.
+"""The relay: a TCP proxy process in front of real etcds, which applies link faults.
 
-A member advertises a port of this process to its peers, and itself listens on a unix socket to
-which only the relay connects. Services get another port, which leads to the member's client port.
-Other clients connect directly, so they pay nothing for faults and have none. With the setting
-`client_links`, the relay listens at the client port instead, and the member at a hidden one.
+A member advertises a port of the relay to its peers, and itself listens on a unix socket to which
+only the relay connects. Services (programs of the user) get another port, which leads to the
+member's client port. Other clients connect directly, so they have no overhead and no faults. With
+the setting `client_links`, the relay listens at the client port instead, and the member at a hidden
+one. For the member n2:
 
-    n1 ──n2's peer URL──► port of n2            │ links n1:n2 and n2:n1       │ ──► socket of n2
-    lockd ──its endpoint──► service port of n2  │ links lockd:n2 and n2:lockd │ ──► n2's client port
-    client ──n2's client URL──► client port     │ links client:n2, n2:client  │ ──► hidden port
+    caller   the relay listens at   and connects to     with the faults of
+    n1       n2's peer URL          n2's unix socket    n1:n2 and n2:n1
+    lockd    a port for services    n2's client port    lockd:n2 and n2:lockd
+    client   n2's client URL        n2's hidden port    client:n2 and n2:client
 
-Two shared documents control the relay: the members' addresses, written by `EtcdEngine`, and the
-faults, which conclave's own nodes read too.
+Two documents in shared memory control the relay: the members' addresses, written by `EtcdEngine`,
+and the faults. The relay reports *hits*: how often each fault has acted.
 """
 
 from __future__ import annotations
@@ -69,7 +71,7 @@ class Relay:
         self._links: dict[tuple[int, int], StreamFaults] = {}
         """The faults between members, by their IDs: from, to."""
         self._reporters: dict[int, int] = {}
-        """The member whose status page shows the hits, by fault."""
+        """Fault ID → the member whose status page shows its hits."""
         self._members: dict[tuple[str, int], Route] = {}
         self._clients: dict[int, ClientLinks] = {}
         """The faults of clients, by member."""

@@ -1,13 +1,13 @@
-"""One connection through the relay, with the faults of its two links.
+"""One connection through the relay, the proxy that applies link faults to real etcds.
 
-    dialler ──► End │ stream to the member │ ──► End ──► member
-            ◄──     │ stream back          │ ◄──
+    client or peer ◄──► End `dialler` ◄──► End `listener` ◄──► member
 
-Faults act as `transport.impaired_stream` describes.
+Each `End` applies the faults to the data that it receives, as `transport.impaired_stream`
+describes.
 
 A member that connects to another names itself in the header of its first request
-(`X-Server-From`). Earlier requests only ask for versions or probe, and pass. One port per pair of
-members would be simpler, but a member has one URL for all peers.
+(`X-Server-From`). Earlier requests only ask for versions or probe, and get no faults. One port per
+pair of members would be simpler, but a member has one URL for all peers.
 
 A one-way cut loses the messages of one member only: etcd sends on streams that its peer has opened,
 and these stay open. After 5 s without data, etcd closes a stream and sends single requests, which
@@ -91,7 +91,6 @@ class End(asyncio.BaseProtocol):
         self._other: End | None = None
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Start the connection."""
         self.transport = cast(asyncio.Transport, transport)
         self.on_connected()
 
@@ -106,7 +105,7 @@ class End(asyncio.BaseProtocol):
         self.bind()
 
     def bind(self) -> None:
-        """Choose the way of the data that will be received."""
+        """Send received data straight to the other end if possible, else through `stream`."""
         if self.transport is None or self.transport.is_closing():
             return
         other = None if self._other is None else self._other.transport
@@ -147,7 +146,7 @@ class End(asyncio.BaseProtocol):
         if self._other is not None:
             self._other.close()
 
-    # Limits: data waits for a receiver that reads slowly, and then its sender has to wait.
+    # Backpressure: while the receiver reads slowly, nothing is read from the sender.
 
     def _allow_reading(self, allowed: bool) -> None:
         if self.transport is not None:
@@ -159,6 +158,6 @@ class End(asyncio.BaseProtocol):
             self._other.accept(False)
 
     def resume_writing(self) -> None:
-        """It has caught up."""
+        """The process at this end has caught up."""
         if self._other is not None:
             self._other.accept(True)

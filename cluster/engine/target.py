@@ -1,12 +1,14 @@
-"""Controls the members of an etcd that others run.
+"""The engine for a *target*: an etcd that others run, and that a drill may break.
 
-    supervisor ─┬─ attendant of a, b, c      commands that kill, start and pause the member
-                ├─ observer of a, b, c       status pages and reports, from etcd's answers
-                └─ proxy of a, b, c          the endpoints that programs get
+Each member gets three helpers:
+- An *attendant* runs the user's shell commands that kill, start and pause it.
+- An *observer* polls etcd's API, and writes the status page and reports that the supervisor reads.
+- A *proxy* port is the endpoint that the user's programs get. It refuses writes without permission.
 
 The rest of the supervisor treats the members like its own nodes: states, selectors, events, drills.
-It adds and removes no members, and leaves all of them running. It holds the right to drill there
-(`target_access`), and does only what the user has agreed to (`cluster.client.permission`).
+It adds and removes no members, and leaves all of them running. It holds the lock that allows one
+drill at a time (`target_access`), and does only what the user has agreed to
+(`cluster.client.permission`). An *objection* is a reason why the drill has to end now.
 """
 
 from __future__ import annotations
@@ -53,7 +55,7 @@ PASSWORD: Final = "CONCLAVE_TARGET_PASSWORD"  # noqa: S105 (the name of a variab
 """The password of the etcd user. It is in no file of the cluster."""
 NO_SERVER: Final = ServerFiles(cert_file="", key_file="")
 NEVER_S: Final = 253_370_764_800.0
-"""The year 9999: the expiry of certificates is the business of their owners."""
+"""The year 9999. conclave does not track the expiry of a target's certificates."""
 SILENCE_S: Final = 3.0
 RENEWAL_S: Final = 3.0
 LOGIN_PAUSE_S: Final = 0.2
@@ -77,10 +79,10 @@ class TargetMember(msgspec.Struct, frozen=True, kw_only=True):
     endpoint: str
     process: Outside
     network: Outside | None = None
-    """Its connection to the other members, as something that can be paused; None = it cannot."""
+    """The commands that cut (`pause`) and restore (`resume`) its network; None = there are none."""
     learner: bool = False
     database_bytes_max: int
-    """The drill ends when the database is larger. The quota is further away."""
+    """The drill ends when the database is larger. This limit is below etcd's quota."""
 
 
 class TargetCluster(msgspec.Struct, frozen=True, kw_only=True):
@@ -95,7 +97,7 @@ class TargetCluster(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ObservedMember:
-    """The login of one incarnation of a member for its observer, and the observer's findings."""
+    """The callbacks for the observer of one process of a member (`observer.Outsider`)."""
 
     def __init__(
         self,
@@ -126,13 +128,13 @@ class ObservedMember:
             await asyncio.sleep(LOGIN_PAUSE_S)
 
     def started_at(self, process_start: float) -> None:
-        """Only the first one is that of this life. A later one may be its successor's."""
+        """Take the first start time only. A later one may belong to the next process."""
         if not self._has_start:
             self._has_start = True
             self._effect.started_at(process_start)
 
     def ended(self) -> None:
-        """Note the end of this life. The supervisor may have recorded the exit, or not yet."""
+        """Note the end of this process. The supervisor may not have recorded the exit yet."""
         node = self._node
         if node.exit["expected"] if node.exit else node.expected_exit or node.signalled:
             self._effect.ended()
@@ -164,7 +166,7 @@ class TargetEngine(Engine):
         _: Reservation,
         tls: ClientFiles | None,
     ) -> None:
-        """Read the members from the configuration, and take the right to drill.
+        """Read the members from the configuration, and take the target's drill lock.
 
         Raises:
             StartFailed: the target refuses the user.
@@ -232,7 +234,7 @@ class TargetEngine(Engine):
             raise StartFailed(text, hint="etcdctl --user NAME auth status") from error
 
     def login(self) -> tuple[str, str] | None:
-        """That of the target file. A member forgets simple tokens when it restarts."""
+        """The user of the target file. A token is not enough: a restarted member forgets it."""
         user = self._cluster.user
         return (user, os.environ.get(PASSWORD, "")) if user else None
 
@@ -241,7 +243,7 @@ class TargetEngine(Engine):
         return self._members[name].endpoint
 
     def check_hit(self, nodes: Table, hit: Collection[str]) -> None:
-        """Others may need the cluster."""
+        """Refuse a fault if there is an objection, or as `guard.check_hit` does."""
         if objection := self._objection():
             raise Unsafe(f"no fault now: {objection}", hint="conclave target check FILE")
         now_ns, quorum_loss = time.monotonic_ns(), self._cluster.permission.quorum_loss
@@ -255,7 +257,7 @@ class TargetEngine(Engine):
             self._effects[node.name].paused()
 
     def for_programs(self, status: StatusDocument) -> StatusDocument:
-        """With the limits of the drill, and with the endpoints of the proxy."""
+        """Add the limits of the drill, and replace the endpoints by those of the proxy."""
         status["target"] = {
             "permission": msgspec.structs.asdict(self._cluster.permission),
             "objection": self._objection(),
@@ -266,8 +268,10 @@ class TargetEngine(Engine):
         return with_endpoints(status, endpoints, self._proxy.tls)
 
     def _objection(self) -> str:
-        """Why the drill has to end now; "" = it may go on. After a fault without effect or a
-        refused request, it would not show what its plan says."""
+        """Return why the drill has to end now; "" = it may go on.
+
+        After a fault without effect or a refused request, the drill would not test what it planned.
+        """
         refusal = self._proxy.rules.refusal
         texts = (
             self._danger(),
@@ -359,7 +363,7 @@ class TargetEngine(Engine):
         task.add_done_callback(self._observing.discard)
 
     async def work(self, fork: Fork, faults_path: str) -> None:
-        """Keep the right to drill, and control the networks. At the end, all are restored."""
+        """Renew the drill lock until cancelled. Then restore the networks of all members."""
         self._networks.fork = fork
         try:
             while True:
@@ -369,7 +373,7 @@ class TargetEngine(Engine):
             await self._networks.leave()
 
     def close(self) -> None:
-        """Give up the right to drill. All faults are undone by now."""
+        """Release the proxy's ports and the drill lock. All faults are undone by now."""
         self._proxy.close()
         self._lock.release()
 

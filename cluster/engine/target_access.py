@@ -1,5 +1,4 @@
-"""Requests to a target as a whole: the login of its user, and the lock that allows one drill at a
-time.
+"""Logs in to a target (an etcd that others run), and holds the lock that allows one drill on it.
 
 The lock is a key with a lease. One transaction takes it if it does not exist, so two drills never
 hold it. It ends with its lease if conclave dies.
@@ -21,7 +20,7 @@ from conclave.transport.grpc import Status
 from conclave.transport.tls import ClientFiles
 
 LOCK_S: Final = 30
-"""The lease of the lock. It outlasts the attempts of a remedy, so no drill begins during them."""
+"""The TTL of the lock. If conclave dies, no drill begins while `Remedy` still undoes faults."""
 CALL_S: Final = 3.0
 NO_ANSWER: Final = (Status.UNAVAILABLE, Status.DEADLINE_EXCEEDED)
 T = TypeVar("T")
@@ -92,7 +91,7 @@ class DrillLock:
         self._permission = permission
         self._lease = 0
         self.rival = ""
-        """The drill that holds the right instead of this one; "" = none."""
+        """The other drill that holds the lock; "" = none."""
 
     def take(self) -> None:
         """Acquire the lock.

@@ -1,12 +1,12 @@
-"""The active faults of a cluster.
+"""The supervisor's list of the injected faults that are active.
 
-               heal ──► fault.cleared
-    set ──► active ──► time is up ──► fault.expired
-               its node leaves the cluster ──► fault.cleared
+A fault begins with the event `fault.set`. It ends with `fault.expired` when its time is up, or with
+`fault.cleared` when it is healed or its node leaves the cluster. A *hit* is one time that a fault
+acts, such as one dropped message. Its *target* is the name of a node, a service or a link (n1:n2).
 
-Every change publishes all faults to the nodes in one shared document. A fault belongs to a member
-ID, not to a process, so it also applies to a node that is paused, down or restarted. The document
-ends with the supervisor.
+Every change publishes all faults to the nodes in one document in shared memory. A fault belongs to
+a member ID, not to a process, so it also applies to a node that is paused, down or restarted. The
+document ends with the supervisor.
 """
 
 from __future__ import annotations
@@ -46,8 +46,7 @@ from conclave.node.faults.schema import (
 
 SERVICE_EVENTS = frozenset({"service.spawned", "service.exited", "service.removed"})
 EARLY_MS = 1.0
-"""A fault that ends this shortly before its time has expired, because timers are no more
-precise."""
+"""Timers are imprecise, so a fault that ends at most this early counts as expired."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -182,7 +181,7 @@ class ActiveFaults:
         if not entries:
             return
         if event["type"] == "service.removed":
-            # Later, because followers of events must not append events.
+            # Deferred: `clear` appends events, which an event handler must not do.
             ids = [entry.fault.id for entry in entries]
             asyncio.get_running_loop().call_soon(self.clear, ids)
         else:

@@ -1,4 +1,4 @@
-"""The event log: numbers events, writes them to `events.jsonl` and passes them to followers.
+"""The event log: numbers events, writes them to `events.jsonl` and passes them to subscribers.
 
     {"seq": 812, "ts": "2026-01-31T09:21:07.123Z", "t_ms": 252113.4, "type": "leader.elected", …}
 
@@ -32,6 +32,7 @@ SEQ_MAX = 2**53
 """The largest integer that every JSON parser reads exactly."""
 MOMENT_MS_MAX = 1e15
 Follower = Callable[[Event], None]
+"""A subscriber to events. It is not a Raft follower."""
 
 
 class EventLog:

@@ -25,7 +25,7 @@ class Installation:
         self._folder = folder
 
     def change(self) -> str:
-        """The cause of failures of new processes; "" = the installation is unchanged."""
+        """Describe how the installation has changed, for error messages; "" = it is unchanged."""
         found = {
             _file_stamp(path) for path, before in self._files.items() if _file_stamp(path) != before
         }

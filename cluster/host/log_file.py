@@ -18,7 +18,7 @@ COMMAND = re.compile(
     r"|\x1b[ -/]*[0-~]"  # character sets, saved cursors
     r"|[\x07\x0e\x0f]"  # bell, shift out and in
 )
-"""Commands for a terminal. Source: ECMA-48 and console_codes(4)."""
+"""Control sequences of terminals. Source: ECMA-48 and console_codes(4)."""
 
 
 def last_lines(path: Path, count: int, after: int = 0) -> list[str]:

@@ -1,7 +1,7 @@
-"""Explains errors of the operating system: the likely cause, and the next command.
+"""Explains errors of the operating system: the likely cause, and the command to run next.
 
 The system says "Permission denied" or "File too large". Users need to know which folder or which
-limit is in the way, whose folder it is, and what to type.
+resource limit (`ulimit`) causes that, who owns the folder, and what to type.
 
 Limits are inherited from the shell, so that the command, the supervisor and the nodes have the same
 ones. Source: getrlimit(2) for the errors that each limit causes, bash(1) `ulimit` for options and
@@ -159,7 +159,7 @@ def explained(error: ClusterError) -> ClusterError:
 
 @contextmanager
 def usable(folder: Path) -> Iterator[None]:
-    """Turn an OSError into the refusal to start a cluster in this folder.
+    """Turn an OSError in the block into a StartFailed that explains why the folder is unusable.
 
     Raises:
         StartFailed: the system refused; data: `cause`.
@@ -171,7 +171,7 @@ def usable(folder: Path) -> Iterator[None]:
 
 
 def unusable(folder: Path, error: OSError) -> StartFailed:
-    """The refusal to start a cluster, because the system refused to use a folder."""
+    """The error for a cluster that cannot start because a folder cannot be used."""
     cause, hint = explain(error, folder)
     message = f"cannot use {folder}: {error.strerror or error}"
     return StartFailed(message, hint=hint, data={"cause": cause})

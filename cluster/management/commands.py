@@ -1,7 +1,11 @@
-"""Finds and runs management commands, on the nodes and services that they select.
+"""Dispatches management commands, and runs them on the nodes and services that they select.
 
-Unknown commands and parameters are refused, so that a misspelt option is noticed. Selectors are
-resolved once, when the command acts, and the answer names what they matched. If the client
+A *selector* names nodes or services (programs of the user): `n2`, `leader`, `down`. Selectors are
+resolved once, when the command acts, and the answer names what they matched. A *wave* is a group of
+processes on which a command acts at the same time. A command *hits* a node if it keeps the node
+from serving clients, as `kill` does. Hits are checked on a *target*, an etcd that others run.
+
+Unknown commands and parameters are refused, so that a misspelt option is noticed. If the client
 disconnects, the command stops waiting, but what it has started continues.
 """
 
@@ -39,7 +43,7 @@ Result = Mapping[str, Any]
 Handler = Callable[[Any], Awaitable[Result]]
 Order = Callable[[Sequence[Process]], Waves[Process]]
 OF_BOTH = {"down": DOWN, "paused": frozenset({State.PAUSED})}
-"""Selectors that match services too."""
+"""The selectors that match services as well as nodes → the states that they match."""
 OPTIONS_OF_NODES = {"power_loss": "--power-loss", "rolling": "--rolling", "gap_ms": "--gap"}
 """Parameters that services do not have → options of the command line."""
 
@@ -66,7 +70,7 @@ class Commands:
         self.random = random
         self._handlers: dict[str, Handler] = {}
         self._hit: list[str] = []
-        """The nodes of harmful commands that have not returned. They may still look healthy."""
+        """The nodes that running commands hit. These nodes may still look healthy."""
 
     def register(self, **handlers: Handler) -> None:
         """Add handlers by the names of their commands, with `_` for a dot."""
@@ -146,7 +150,7 @@ class Commands:
         return [self.supervisor.nodes[name] for name in names]
 
     def keeper_of(self, process: Process) -> Processes[Any]:
-        """The part that starts and stops a process."""
+        """Return the manager of a process: `services` or `supervisor`."""
         return self.services if isinstance(process, Service) else self.supervisor
 
     # Actions.
@@ -163,8 +167,9 @@ class Commands:
         """Run an action on every selected node and service.
 
         Args:
-            harmful: the action takes nodes from clients.
-            order: by default, all at the same time.
+            act: returns whether it has changed something.
+            harmful: the action keeps nodes from serving clients.
+            order: divides the processes into waves. By default, all are in one.
             patience_s: as `in_waves`.
 
         Raises:
@@ -192,8 +197,8 @@ class Commands:
         return answer
 
     def _note_silence(self, node: Node) -> None:
-        """Record since when a member does not answer. The command for an outside process began
-        earlier, and returned later."""
+        """Record since when a member that others run has not answered. The shell command that hit
+        it began before that moment, and returned after it."""
         page = node.page.status()
         if page is not None and node.state not in (State.STARTING, State.RUNNING):
             silent_ms = (time.monotonic_ns() - page.updated_at_ns) / 1e6
@@ -210,10 +215,10 @@ class Commands:
             self.engine.permission.check_fault(command, names)
 
     def check_hit(self, command: str, names: Iterable[str]) -> None:
-        """Check that a command may take nodes from clients at the same time.
+        """Check that a command may hit these nodes, together with those that other commands hit.
 
         Raises:
-            Unsafe: they may not.
+            Unsafe: it may not.
         """
         if hit := sorted(names):
             self.check_permitted(command, hit)
@@ -221,7 +226,7 @@ class Commands:
 
     @contextmanager
     def hitting(self, names: Sequence[str]) -> Iterator[None]:
-        """Count nodes as taken from clients in the checks of other commands."""
+        """Count nodes as hit during the block, for the `check_hit` of other commands."""
         self._hit += names
         try:
             yield
@@ -320,8 +325,10 @@ def check_node_options(params: OnNodes, services: Sequence[str]) -> None:
 
 
 def check_led(node: Node) -> None:
-    """Check that a member that was hit as the leader still led: the commands for an outside process
-    take time. Its last status page shows it.
+    """Check that a member that was selected as `leader` still led when it was hit.
+
+    The shell commands for a member that others run take time, in which the leader may change. The
+    member's last status page shows its role.
 
     Raises:
         Conflict: another member led.

@@ -1,7 +1,7 @@
-"""Conditions of `wait`: predicates of the status, or a future event. No I/O.
+"""Parses the conditions of `conclave wait`: predicates of the status, or a future event. No I/O.
 
-healthy   ready   leader   no-leader   converged   down   node n2=paused   service lockd=running
-term>7    event leader.elected
+Examples: `healthy`, `ready`, `leader`, `no-leader`, `converged`, `down`, `node n2=paused`,
+`service lockd=running`, `term>7`, `event leader.elected`.
 """
 
 from __future__ import annotations

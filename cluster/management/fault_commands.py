@@ -1,9 +1,10 @@
-"""The commands that inject and heal faults.
+"""The commands that inject, list and heal faults: partition, link, slow, failpoint, heal, faults.
 
-    partition   link   slow   failpoint   heal   faults
+A *link* is one direction between two nodes, services or clients, such as `n1:n2`. The parameter
+`ways` holds texts that name links (`cluster.model.link_selector`).
 
-Each changes the active faults (`cluster.faults.active`), which are published to the nodes. So no
-command waits for a node, and all of them work while nodes are paused or down.
+The commands change the active faults (`cluster.faults.active`), which are published to the nodes.
+So no command waits for a node, and all of them work while nodes are paused or down.
 """
 
 from __future__ import annotations
@@ -138,7 +139,7 @@ class FaultCommands:
         return answer
 
     def _with_replicas(self, selectors: Sequence[str]) -> list[str]:
-        """Selectors in which services stand in place of their groups and roles."""
+        """Replace each selector of services, such as a group's name, by the services' names."""
         words = [word.strip() for selector in selectors for word in selector.split(",")]
         return [name for word in words for name in self._services.select(word)]
 
@@ -162,7 +163,7 @@ class FaultCommands:
 
     @property
     def _clients(self) -> list[str]:
-        """The names of clients at the end of a link."""
+        """The names other than nodes that an end of a link can have: `client`, and services."""
         return [CLIENT, *self._services.selectors]
 
     def _resolve_links(self, ways: Sequence[str]) -> list[LinkDirection]:
@@ -259,7 +260,7 @@ class FaultCommands:
         if not (params.faults or params.ways or params.nodes):
             return {entry.fault.id for entry in self._faults}
         chosen, clients = set(params.faults), self._clients
-        # A client that does not know the services may take `my-service` for a link.
+        # The caller does not know the services' names, and may take `my-service` for a link.
         ways = [way for way in params.ways if way not in clients]
         ways += [name for name in params.nodes if is_link(name, clients)]
         if ways:
@@ -341,7 +342,7 @@ def slow_faults(params: Slow, process: Process) -> list[InjectedFault]:
 
 
 def check_slow(params: Slow, service: str) -> None:
-    """Check that a `slow` command has an effect on a service; "" = on a node.
+    """Check that a `slow` command has an effect. `service` is its name; "" = it is for a node.
 
     Raises:
         BadRequest: it has none.

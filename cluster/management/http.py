@@ -1,4 +1,4 @@
-"""The management socket: HTTP/1.1 and JSON, for this user only.
+"""The supervisor's management socket: HTTP/1.1 and JSON, for this user and root only.
 
     GET  /v1/status  /v1/nodes/{n}  /v1/nodes/{n}/log  /v1/faults  /v1/history  /v1/trend?since_ms=
     GET  /v1/events?since=&follow=1&status_ms=
@@ -49,6 +49,7 @@ DEADLINE_MS = 60_000
 BACKLOG_EVENTS_MAX = 10_000
 SNAPSHOT_MS_MIN = 100
 STATUS_BY_EXIT = {2: 400, 3: 404, 4: 504, 5: 500, 6: 503, 7: 409}
+"""The exit code of a `ClusterError` → its HTTP status."""
 FORBIDDEN = b"HTTP/1.1 403 Forbidden\r\nconnection: close\r\ncontent-length: 0\r\n\r\n"
 
 
@@ -152,7 +153,7 @@ class ManagementSocket:
             self._route(request, response)
         except ClusterError as error:
             send_error(response, error)
-        except Exception as error:  # reported; only commands change anything
+        except Exception as error:  # a failed read changes no state, so the supervisor goes on
             send_error(response, unexpected_error(request.path, error))
 
     def _route(self, request: Request, response: Responder) -> None:

@@ -29,8 +29,13 @@ class Members:
     def __init__(
         self, tls: ClientFiles | None = None, token: str = "", login: tuple[str, str] | None = None
     ) -> None:
-        """`tls` is for https:// endpoints. `token` is the supervisor's: members accept it whatever
-        users exist. `login` is the user of a target, whose tokens expire."""
+        """Create a client.
+
+        Args:
+            tls: for https:// endpoints.
+            token: the supervisor's. conclave's nodes accept it whatever users exist.
+            login: user and password for an etcd that others run, whose tokens expire.
+        """
         self._tls = tls
         self._token = token
         self._login = login
@@ -148,10 +153,10 @@ class Members:
 
 
 def _refusal(what: str, error: ClientError, *, repeatable: bool = False) -> ClusterError:
-    """The supervisor's error for an error of etcd.
+    """Translate an error of etcd into the supervisor's error.
 
-    `Degraded` means that the request may be repeated. A request without an answer may have had its
-    effect, so this is only for repeatable ones.
+    `Degraded` tells the caller to try again. A request without an answer may have had its effect,
+    so it becomes `Degraded` only if it is `repeatable`.
     """
     text = f"cannot {what}: {error}"
     if repeatable and isinstance(error, Unreachable):

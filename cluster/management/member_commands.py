@@ -1,8 +1,8 @@
 """The commands that change the membership: add, promote, remove, replace. Also defrag.
 
-    add      port ─► member as learner ─► registered ─► started ─► has a snapshot ─► promoted
-    remove   member removed ─► its node stops, or is killed ─► unregistered
-    replace  remove, then add with the same name and a new ID: repairs a quarantined node
+    add      reserve a port, add a learner, start its node, wait for its snapshot, promote it
+    remove   remove the member, wait until its node stops or kill it, release the node's resources
+    replace  remove, then add with the same name and a new ID; repairs a node with a damaged disk
 
 A new node starts as a learner. As a voter it would count for the quorum before it has any data.
 Changes run one at a time, as in Raft. A node that `etcdctl member remove` removes is stopped in the
@@ -93,8 +93,10 @@ class MemberCommands:
                 await self._retire(ours[member_id])
 
     async def missing(self) -> list[int]:
-        """External members from which no node receives messages. One node is asked, because without
-        them there may be no leader."""
+        """Return the members that the supervisor does not run and that no node hears from.
+
+        It reads one node's local member list, because without them there may be no leader.
+        """
         nodes = self._supervisor.nodes
         endpoints = [node.direct_endpoint for node in nodes.serving]
         try:
@@ -341,8 +343,8 @@ class MemberCommands:
             try:
                 self._registry.remove(node)
             except OSError as error:
-                # A full disk must not end the cluster. The next `up` finds the node again, and that
-                # its member was removed.
+                # A full disk must not end the cluster. The next `up` starts the node again, and
+                # then finds that its member was removed.
                 supervisor.events.append("roll.unwritten", node.name, reason=str(error))
 
 

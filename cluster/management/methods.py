@@ -20,7 +20,7 @@ class Method(NamedTuple):
 
     params: type[Params]
     answer: type | str
-    """A TypedDict of `cluster.model.document`, or keys."""
+    """A TypedDict of `cluster.model.document`, or the answer's keys, separated by spaces."""
     purpose: str = ""
     """"" = the docstring of its parameters."""
 

@@ -278,8 +278,8 @@ class Link(Params, frozen=True):
     blocked: bool = False
     """Lose all messages."""
     answer: WrongAnswer | None = None
-    """What a client hears when it writes. `lost`: "request timed out", although the write is
-    applied. The others apply nothing."""
+    """The wrong answer that a client gets when it writes. `lost`: "request timed out", although the
+    write is applied. The others apply nothing."""
     for_ms: Milliseconds | None = None
     """End the fault after this time."""
 
@@ -301,16 +301,17 @@ class RemoveService(Params, frozen=True):
 
 
 class ServiceAnswers(Params, frozen=True):
-    """Return what the probes of a service were answered."""
+    """Return the results of a service's probes."""
 
     name: str
     """The service."""
     since_ms: float = 0.0
-    """Only of probes sent since then, by the clock of events."""
+    """Only probes that were sent since this time, which is measured like an event's `t_ms`."""
 
 
 class RecordService(Params, frozen=True):
-    """Ask `writes` and `fresh` of a service for a time. The earlier recording is forgotten."""
+    """Run and record the checks `writes` and `fresh` of a service for a time. The earlier recording
+    is forgotten."""
 
     name: str
     """The service."""
@@ -319,10 +320,10 @@ class RecordService(Params, frozen=True):
 
 
 class ServicePromises(ServiceAnswers, frozen=True):
-    """Return what a service has answered to `leads`, `writes` and `fresh`."""
+    """Return the results of a service's checks `leads`, `writes` and `fresh`."""
 
     final: bool = False
-    """End the recording, and look for its writes."""
+    """End the recording, and check which of its writes the service still has."""
 
 
 class Slow(OnNodes, frozen=True):

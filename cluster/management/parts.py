@@ -1,7 +1,10 @@
-"""Commands for the parts of a service, such as `conclave kill fake-2` for a node of Kubernetes.
+"""Forwards commands for the *parts* of a service to that service.
 
-    kill fake-2 leader ──► POST http://127.0.0.1:PORT/kill/fake-2 of the service `fake-nodes`
-                     └───► the commands for nodes and services
+A service is a program of the user, and a part is something that it runs itself: `fake-2` is a
+simulated Kubernetes node of the service `fake-nodes`. So `conclave kill fake-2 leader` is split:
+
+    fake-2    POST http://127.0.0.1:PORT/kill/fake-2 to the service
+    leader    the usual command for nodes and services
 
 A service names its parts by the pattern `parts` of its settings. It answers 200 if the command has
 changed something, 204 if there was nothing to do, and 404 if it has no such part.
@@ -25,7 +28,7 @@ VERBS: Final = frozenset(
     {"start", "stop", "restart", "kill", "pause", "resume", "partition", "heal"}
 )
 TIMES: Final = ("for_ms", "restart_after_ms")
-"""Parameters after whose time the service undoes the command."""
+"""Parameters that give the time after which the service undoes the command."""
 DONE: Final = 200
 UNCHANGED: Final = 204
 

@@ -1,7 +1,8 @@
 """The commands for processes: start, stop, restart, kill, pause, resume and logs.
 
-They mean the same for nodes and services, and one command takes both: `conclave kill lockd leader`.
-Services need the nodes, so they are started after them, and stopped before.
+They mean the same for nodes and for services (programs of the user), and one command takes both:
+`conclave kill lockd leader`. Services need the nodes, so they are started after them, and stopped
+before. A *wave* is a group of processes on which a command acts at the same time.
 """
 
 from __future__ import annotations
@@ -91,7 +92,7 @@ class ProcessCommands:
             left_ms = max(0.0, (deadline - time.monotonic()) * 1e3)
             return await self._commands.keeper_of(process).end(process, left_ms)
 
-        # Those that come last need time too.
+        # Each wave gets a share of the timeout, so that the last waves have time too.
         patience_s = params.timeout_ms / 1e3 / (len(self._services.names) + 1)
         return await self._commands.on_each(params, act, self._stop_waves, patience_s, harmful=True)
 

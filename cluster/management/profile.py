@@ -30,8 +30,8 @@ BETWEEN_REGIONS_MS: Mapping[frozenset[int], float] = {
     frozenset({0, 2}): 45,
     frozenset({1, 2}): 75,
 }
-"""Like two coasts of an ocean and a place behind one of them. Nodes are assigned to regions in
-turn: n1, n4, … are in the first."""
+"""One-way delays, as between two coasts of an ocean and a place inland of the first. Nodes are
+assigned to regions in turn: n1, n4, … are in region 0."""
 
 
 def profile_of(name: ProfileName, link: LinkDirection) -> Impairment:

@@ -1,7 +1,7 @@
-"""The programs that nodes can run: conclave's own, or a real etcd.
+"""The programs that nodes can run: conclave's own, a real etcd, or an etcd that others run.
 
-A `Program` names what a forked child runs, the client for its members, and its engine. The rest of
-the supervisor depends on none of these.
+A `Program` has the main function of a node's process, the client for the members, and the `Engine`,
+which holds the other differences. The rest of the supervisor is the same for all three.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class Program:
-    """A program that writes reports (`cluster.process.child_main`) and status pages."""
+    """The parts of the supervisor that depend on the program that the nodes run."""
 
     enter: EntryPoint
     engine: Callable[[ClusterConfig, ClusterPaths, Reservation, ClientFiles | None], Engine]
@@ -36,7 +36,7 @@ class Program:
     """Create the client for the members, from certificate files (None = no TLS), a token and the
     login of a target."""
     conclave: tuple[str, ...] = ()
-    """The words that run the program `conclave`, as the launcher has handed them down."""
+    """The command line that runs the program `conclave`, as the launcher has passed it."""
 
 
 def load_members(tls: ClientFiles | None, token: str, login: tuple[str, str] | None) -> Members:

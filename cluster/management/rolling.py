@@ -2,7 +2,7 @@
 
     check that the others are a healthy quorum ─► restart the node ─► wait until it has caught up
 
-The first node that is refused or does not come back ends the command for all that still run.
+After a node has failed the check or has not recovered, no further running node is touched.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ class Rolling:
         self._refusal: ClusterError | None = None
 
     def in_turn(self, act: Callable[[Node], Awaitable[bool]]) -> Callable[[Node], Awaitable[bool]]:
-        """An action that is refused for running nodes once it has failed for one node."""
+        """Wrap an action so that, once it has failed for a node, it refuses all running nodes."""
 
         async def act_unless_refused(node: Node) -> bool:
             if self._refusal is not None and node.live:
@@ -126,7 +126,8 @@ class Rolling:
             raise WaitTimeout("; ".join([error.message, *texts]), hint="conclave health") from None
 
     def _needs_check(self, node: Node) -> bool:
-        """One or two voters have no quorum without any of them, so there is no other way."""
+        """Whether the quorum must be checked before this node goes down. Not with one or two
+        voters: they lose the quorum in any case."""
         votes = node.state is State.RUNNING and not node.learner and not node.removed
         return votes and self._nodes.voters > 2 and not self._force
 

@@ -1,18 +1,19 @@
-"""`save` and `restore`: bring a running cluster back to an earlier state.
+"""The commands `save` and `restore`, which bring a running cluster back to an earlier state.
 
     save      suspend all nodes ─► copy their databases ─► resume
-    restore   link the copies ─► kill all nodes ─► commit ─► put the copies in place ─► start
+    restore   link the saved files into .next ─► kill all nodes ─► rename .next to .restore
+              ─► move the files into the nodes' directories ─► start
 
-    saved/NAME/         saved.json, and n1/db … of each node
-    saved/.next/        a state is being copied; deleted by the next start
-    saved/.replaced/    an earlier state, until the new one has its name; else put back by the next
-                        start
-    saved/.restore/     a restore is committed; completed by the next start
-    saved/import-…/     made from a file for one restore, with the file `imported` in it; deleted
-                        by the next start
+A saved state has the files of all members. So Raft continues as after a power failure of all
+members at the moment of the save: with the same keys, revisions, leases, users and members.
 
-A state is the whole state of each member, so Raft continues as after a power failure of all members
-at the moment of the save: with the same keys, revisions, leases, users and members.
+The folders below `saved/`, and what the next start does with them after a crash:
+
+    NAME/        saved.json, and n1/db … of each node
+    .next/       a state that is being copied; deleted
+    .replaced/   the earlier state of a name during a save; put back if the new one is missing
+    .restore/    a restore that is committed; completed
+    import-…/    made from a snapshot file for one restore, marked by the file `imported`; deleted
 """
 
 from __future__ import annotations
@@ -137,7 +138,7 @@ class SavedStates:
         commands.register(save=self._run(self._save), restore=self._run(self._restore))
 
     def _run(self, act: Callable[[str], Any]) -> Callable[[SavedState], Any]:
-        """The command. It continues if its client disconnects."""
+        """Make a handler that holds the lock, and continues if its client disconnects."""
 
         async def alone(name: str) -> Mapping[str, Any]:
             async with self._lock:

@@ -1,4 +1,5 @@
-"""The commands that add and remove services, and read what their probes and promises show."""
+"""The commands that add and remove services (programs of the user), and read the results of their
+probes and checks."""
 
 from __future__ import annotations
 

@@ -1,7 +1,8 @@
-"""Makes a saved state from an etcd snapshot file, for `conclave snapshot restore`.
+"""Converts an etcd snapshot file into a saved state, for `conclave snapshot restore`.
 
-The command does this in its own process, because a large file takes seconds. The members get the
-files that they would have after `up --from-snapshot`.
+The supervisor can then restore it like any other (`cluster.management.saved_states`). The command
+converts the file in its own process, because a large file takes seconds. The members get the files
+that they would have after `up --from-snapshot`.
 """
 
 from __future__ import annotations
@@ -35,13 +36,13 @@ from conclave.store.record import Position
 
 @contextmanager
 def imported(status: StatusDocument, file: Path) -> Iterator[str]:
-    """The name of a saved state with the content of a snapshot file, which exists in the block.
+    """Create a saved state from a snapshot file, yield its name, and delete it after the block.
 
     Args:
         status: of the running cluster.
 
     Raises:
-        BadRequest: the file is no snapshot or damaged, or the engine has other files.
+        BadRequest: the file is no snapshot or damaged, or the cluster runs a real etcd.
         Conflict: the data directory cannot be used.
     """
     check_engine(status["engine"])

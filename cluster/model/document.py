@@ -1,8 +1,11 @@
-"""The JSON documents of the management socket and of the launcher.
+"""The JSON documents of the supervisor's management socket, and of its progress during a start.
 
 Typed dictionaries only, so that supervisor and clients are checked against the same shape.
 Durations are milliseconds and end in `_ms`. An unknown figure is null, never zero. Within one
 schema version, fields are only added.
+
+The *clock of events* counts the milliseconds since the supervisor's start, like an event's `t_ms`.
+A *service* is a program of the user that runs beside the nodes.
 """
 
 from __future__ import annotations
@@ -16,7 +19,7 @@ HEALTH_SCHEMA = "conclave/health.v1"
 CLIENT = "client"
 """Stands for all etcd clients at one end of a link."""
 NOT_CUT = "not cut: "
-"""Precedes the ways that a partition leaves open, in its warning."""
+"""In the warning of a partition, precedes the services that still reach each other."""
 FaultKind: TypeAlias = Literal["link", "disk", "clock", "point", "cpu", "pause"]
 ProfileName: TypeAlias = Literal["lan", "wan", "3-region", "satellite", "lossy-wifi"]
 """Network profiles of `link` (`cluster.management.profile`)."""
@@ -96,7 +99,7 @@ class SupervisorFigures(TypedDict):
     loop_lag_ms: float
     zygote_pid: int | None
     installation: NotRequired[str]
-    """What has become of its installation, if it was deleted or replaced; "" = it is unchanged."""
+    """How conclave's installed files were deleted or replaced; "" = they are unchanged."""
 
 
 class Exit(TypedDict):
@@ -212,7 +215,7 @@ milliseconds until the answer or the failure (null = it still waits), and whethe
 
 
 class AnswersDocument(TypedDict):
-    """What the probes of a service were answered."""
+    """The results of a service's probes."""
 
     answers: list[ProbeAnswer]
 
@@ -223,7 +226,7 @@ WriteResult: TypeAlias = tuple[int, bool, int]
 
 
 class PromisesDocument(TypedDict):
-    """What a service has answered to `leads`, `writes` and `fresh`, by the clock of events."""
+    """The results of a service's checks `leads`, `writes` and `fresh`, by the clock of events."""
 
     leads: list[LeadsAnswer]
     """A replica, when it was asked, when its answer was known, and whether it leads."""
@@ -241,7 +244,8 @@ class PromisesDocument(TypedDict):
 
 
 class NamedPort(TypedDict):
-    """A port of a service that others reach through the supervisor."""
+    """A port of a service that others reach through the supervisor. The service listens at
+    `listen`, and the others connect to `announce`."""
 
     listen: int
     announce: int
@@ -262,8 +266,8 @@ class ServiceDocument(TypedDict):
     rss_bytes: int | None
     exit: Exit | None
     by_owner: NotRequired[bool]
-    """A container that was paused or has ended without an order of conclave. `heal`, the selectors
-    `down` and `paused`, and the end of a drill leave it alone."""
+    """A container that was paused or has ended, and not by conclave. `heal`, the selectors `down`
+    and `paused`, and the end of a drill leave it alone."""
     probes: int
     failed: int
     available: bool | None
@@ -361,7 +365,7 @@ class FaultsChanged(TypedDict):
     """The faults that were injected, or that ended."""
     ms: float
     warning: NotRequired[str]
-    """Possibly unintended effect: no node can reach a quorum now, or a way stays open."""
+    """Possibly unintended effect: no node can reach a quorum now, or services are not cut off."""
 
 
 class TargetDocument(TypedDict):

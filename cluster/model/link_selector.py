@@ -1,4 +1,7 @@
-"""Link selectors, and the links that a partition cuts. Pure.
+"""Parses link selectors, and computes the links that a partition cuts. Pure.
+
+A *link* is one direction between two nodes, or between a node and a client. A *link selector*, in
+parameters also called a *way*, is a text that names links:
 
     n1:n2   n1-n2   leader-followers   client:n2   lockd-n2   n[1-2]:n3   all
 

@@ -1,16 +1,15 @@
-"""The states of a node's process, as a table of transitions.
+"""The states of the process of a node or a service, and the table of their transitions.
 
-    STOPPED --start--> STARTING --serving--> RUNNING <--resume/pause--> PAUSED
-       ^                  |  stop from any live state                     |
-       +---- death ---- STOPPING <----------------------------------------+
-                          death from STARTING, RUNNING, PAUSED --> EXITED
-    EXITED --retry--> BACKOFF --start--> …      EXITED --give up--> FAILED
+    STOPPED    a command has stopped it, or it was never started
+    STARTING   it was started, and does not serve yet
+    RUNNING    it serves
+    PAUSED     it is suspended
+    STOPPING   it was told to stop, and has not ended yet
+    EXITED     it ended without `stop`. This includes `kill`, which a drill wants to see
+    BACKOFF    it has exited, and waits for its automatic restart
+    FAILED     it has exited, and a restart would not help
 
-- STOPPED: the node was stopped by a command.
-- EXITED: the process ended without `stop`. This includes `kill`, which a drill wants to see.
-- FAILED: a restart would not help.
-
-A transition that is not in the table is an error of the caller.
+A transition that is not in `TRANSITIONS` is an error of the caller.
 """
 
 from __future__ import annotations
@@ -46,7 +45,7 @@ class Trigger(Enum):
     STOP = "stop"
     DEATH = "death"
     SURVIVAL = "survival"
-    """The program that runs an outside process could not stop it."""
+    """A stop has failed: the program that runs the process, such as Docker, could not end it."""
     RETRY = "retry"
     GIVE_UP = "give up"
 

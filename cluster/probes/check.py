@@ -1,4 +1,4 @@
-"""Checks a service once, by an HTTP request, a connection or a command."""
+"""Checks a service (a program of the user) once, by an HTTP request, a connection or a command."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 BODY_BYTES_MAX = 1 << 20
 OUTPUT_BYTES_MAX = 64 << 20
-"""Of a command: room for five million ids."""
+"""Limit of a command's output: room for the five million ids that `writes` may list."""
 ERROR_BYTES_MAX = 2_000
 ERROR_LINES = 2
 

@@ -1,9 +1,10 @@
-"""Writes rising numbers to a key, and notes which of them each replica of a service answers with.
+"""The check `fresh`: measures how long a service answers with an old value of a key in etcd.
 
-    key       1     2     3     4     5          when each was committed
-    replica    1 1   2 2 2 2 2 2 2 2   5         stale since the commit of 3
+It writes rising numbers to the key, and records which of them each replica answers with. A replica
+that answers 2 while the key holds 4 is stale since the commit of 3. At the end, the key gets its
+original value back.
 
-A value is digits only, so it fits into any format and is not changed by escaping.
+The numbers are digits only, so they fit into any format and are not changed by escaping.
 """
 
 from __future__ import annotations
@@ -51,11 +52,11 @@ class FreshProbe:
         self._connect = connect
         self._now_ms = now_ms
         self._prefix = str(100_000 + randbelow(900_000))
-        """Tells the values of this drill from other numbers."""
+        """A random prefix that distinguishes the values of this drill from other numbers."""
         self._values = re.compile(rf"{self._prefix}(\d{{{DIGITS}}})".encode())
         self._failures = 0
         self._original: rpc.PutRequest | None = None
-        """Puts the key back; None = there was no such key."""
+        """The request that restores the key; None = there was no such key."""
         self._ended = False
         self._tasks = Tasks()
 

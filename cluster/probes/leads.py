@@ -1,4 +1,4 @@
-"""Asks each replica of a service again and again whether it thinks that it leads."""
+"""The check `leads`: repeatedly asks each replica of a service whether it is the leader."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ class LeadsProbe:
         self._replicas = replicas
         self._now_ms = now_ms
         self._latest: dict[str, tuple[float, bool]] = {}
-        """The answer to the newest question that each replica has answered, with its time."""
+        """For each replica: when its newest finished check was sent, and the answer."""
         self._pauses = OwnPauses()
         self._tasks = Tasks()
 

@@ -1,10 +1,9 @@
-"""Outages of a service, from the results of its probes. Pure.
+"""Computes the outages of a service from the results of its probes (repeated checks). Pure.
 
-    probes    ✓ ✓ ✗ ✗ ✗ ✓ ✓          at the times when the probes were sent
-    outage        ├───────┤          until the first answer has arrived
+An outage begins when the first failed probe was sent, and ends when the next good answer arrives.
 
-Probes overlap, and a later one may be answered first. Results count in the order of sending. An
-answer that arrives after the first failed probe was sent delays the beginning.
+Probes overlap, and a later one may be answered first. Results count in the order of sending. If the
+answer to an earlier probe arrives after the first failed probe was sent, the outage begins then.
 """
 
 from __future__ import annotations

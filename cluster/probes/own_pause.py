@@ -1,10 +1,8 @@
-"""Finds times in which this process did not run, so that a probe does not blame them on a service.
+"""Detects times in which the supervisor did not run, so that they do not count against a service.
 
-    loop    tick tick tick ─────── no processor time ─────── tick tick
-    probe        sent ──── limit of 1 s ────┊ moved by the pause ┊ answered ✓
-
-A busy machine, a debugger or `kill -STOP` can stop the supervisor for seconds. Answers wait in the
-kernel meanwhile.
+A busy machine, a debugger or `kill -STOP` can stop the supervisor for seconds, while answers wait
+in the kernel. A timer ticks every TICK_S. When a tick is late, the time limits of the running
+checks are extended by that delay.
 """
 
 from __future__ import annotations
@@ -20,7 +18,7 @@ LATE_S: Final = 0.04
 
 
 class OwnPauses:
-    """Counts the pauses of the event loop while `watch` is active."""
+    """Counts the pauses of the event loop while any `limit` is active."""
 
     def __init__(self) -> None:
         self.total_s = 0.0
@@ -51,7 +49,8 @@ class OwnPauses:
         self._timer = loop.call_at(self._due_s, self._tick)
 
     def _tick(self) -> None:
-        """Runs before the limits that were passed during a pause, because it was due earlier."""
+        """Extend the limits. After a pause this runs before they expire, because it was due
+        first."""
         late_s = asyncio.get_running_loop().time() - self._due_s
         if late_s > LATE_S:
             self.total_s += late_s

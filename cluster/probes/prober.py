@@ -1,13 +1,13 @@
-"""Sends the probes of one service, and keeps their answers and the outages that they show.
+"""Sends the *probes* of one service: the repeated checks that measure its outages.
 
     prober = Prober("lockd", {"": check}, ask, events, log_size)
-    prober.begin()                  # when the service has been ready for the first time
+    prober.begin()                   # when the service has been ready for the first time
     prober.figures(events.now_ms())  # for the status document
     prober.end()
 
-A service may have several probes with names. Each is sent at irregular moments, so that it cannot
-fall in step with other requests. The probes continue while the service is down. Each outage is an
-event when it begins and ends.
+A service may have several probes with names. Each is sent at irregular intervals, so that it does
+not synchronise with other requests. The probes continue while the service is down. The beginning
+and the end of each outage are events.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""The replicas of a service, as probes ask them. A service without replicas is its only one."""
+"""The interface by which probes check the replicas of a service.
+
+A service without replicas counts as one replica.
+"""
 
 from __future__ import annotations
 

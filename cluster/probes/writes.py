@@ -1,6 +1,7 @@
-"""Writes numbered ids through a service, and asks at the end which of them it has.
+"""The check `writes`: writes ids through a service, and at the end lists which of them it has.
 
-Each id is sent once, to one replica. So an id that is listed twice was doubled by the service.
+An acknowledged id that is missing was lost. Each id is sent once, to one replica, so an id that is
+listed twice was duplicated by the service.
 """
 
 from __future__ import annotations
@@ -18,9 +19,9 @@ from conclave.cluster.probes.own_pause import OwnPauses
 from conclave.cluster.probes.replicas import Replicas
 
 IDS: Final = 2_000_000_000
-"""Ids fit into a column of 32-bit integers."""
+"""Ids start below this number, so that they fit into a column of 32-bit integers."""
 WRITES_MAX: Final = 1_000_000
-"""Later writes are sent, and not looked for."""
+"""Writes beyond this number are sent, but not checked."""
 LIST_TRIES: Final = 3
 """A list that fails or lacks ids is asked for again: a replica may be a moment behind."""
 LIST_PAUSE_S: Final = 1.0

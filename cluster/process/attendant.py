@@ -1,14 +1,20 @@
-"""Controls a process that another program runs, such as a container, by that program's commands.
+"""The attendant: a helper process that controls one *outside process* for the supervisor.
 
-    supervisor ──lifeline: START, signals──► attendant ──commands──► docker, systemctl ──► process
-               ◄──reports: spawned, obeyed, ended, returned──
+Another program, its *owner*, runs an outside process: Docker, for example, or systemd. The
+attendant turns the supervisor's signals into the owner's commands, such as `docker pause`.
 
-An outside process is not conclave's. conclave finds it running, and leaves it running: when the
-lifeline ends, the attendant resumes it or starts it again, unless it ended by itself. If the
-attendant dies too, a remedy does it (`cluster.process.remedy`).
+    supervisor ──orders──► attendant ──shell commands──► owner ──► outside process
+               ◄─reports──
 
-One attendant serves all incarnations of its process. Each begins with the byte START, and ends with
-the report `ended`.
+An *order* is one byte on the *lifeline*, a pipe that closes when the supervisor ends. A report is
+a JSON line. `enter` lists both.
+
+conclave finds the process running, and leaves it running: when the lifeline closes, the attendant
+resumes it or starts it again, unless it ended by itself. If the attendant dies too, a *remedy* does
+that: a shell that waits with the undo command (`cluster.process.remedy`).
+
+One attendant serves all *incarnations* of its process, each from one start to its exit. An
+incarnation begins with the order START, and ends with the report `ended`.
 """
 
 from __future__ import annotations
@@ -35,12 +41,11 @@ from conclave.cluster.process.service_log import LogFile
 from conclave.cluster.process.shell import COMMAND_S, LOCAL, CommandFailed, Shell, end_group
 
 START = 0
-"""The byte that begins an incarnation: the process is found running, or started."""
+"""The order to find the process running, or to start it."""
 REPLACED = 127
-"""The byte that ends an incarnation: the supervisor has seen another process in the place of this
-one."""
+"""Tells the attendant that the supervisor has seen another process in the place of this one."""
 ARM = 128
-"""Added to a signal: only arm its undo, so that the signal itself will take effect at once."""
+"""Added to a signal's number: only start the remedy, so that the signal will later act at once."""
 NO_ANSWER = 255
 """The exit code of a `check` that could not find out. `ssh` has it if there is no connection."""
 POLL_S = 1.0
@@ -64,10 +69,10 @@ HARMLESS = frozenset({signal.SIGCHLD, signal.SIGURG, signal.SIGWINCH})
 
 
 class Outside(msgspec.Struct, frozen=True, kw_only=True):
-    """The commands for a process that another program runs. "" = not possible."""
+    """The shell commands that control an outside process. "" = the action is not possible."""
 
     shell: tuple[str, ...] = LOCAL
-    """What runs them: this machine, or another one by `ssh HOST`."""
+    """The shell that runs the commands: on this machine, or `ssh HOST`."""
     check: str
     """Exit code 0 = it runs, 255 = no answer, any other = it does not run. It may print the process
     ID, which shows a restart between two checks."""
@@ -101,15 +106,17 @@ class OutsideOrder(msgspec.Struct, frozen=True):
 
 
 def enter(payload: bytes, lifeline: Descriptor, report: Descriptor) -> NoReturn:
-    """The main function of the zygote's child.
+    """Run an attendant. The first function that runs after the fork.
 
     Args:
         payload: msgpack of an OutsideOrder.
-        lifeline: read end; each byte is START, REPLACED or the number of a signal.
-        report: write end for JSON lines. `spawned` has the pid or null, `ended` the status and a
-            reason, `obeyed` a byte of the lifeline and an error ("" = none). `returned` tells that
-            the process runs again without an order, `resumed` the same of a paused one, and
-            `paused` that its owner has paused it.
+        lifeline: read end; each byte is START, REPLACED, or a signal's number, perhaps plus ARM.
+        report: write end for JSON lines:
+            `spawned`: the process runs, with its pid or null.
+            `ended`: it has ended, with the status and a reason.
+            `obeyed`: an order is done, with its byte and an error ("" = none).
+            `returned`, `resumed`: it runs again without an order, after an exit or a pause.
+            `paused`: its owner has paused it.
     """
     try:
         order = msgspec.msgpack.decode(payload, type=OutsideOrder)
@@ -136,8 +143,10 @@ class Attendant:
         self._lock = asyncio.Lock()
         """Held by each command, except KILL, which does not wait for a slow stop."""
         self._seen = self._runs = self._paused = False
+        """`_seen`: the process has run at least once. `_paused`: by an order, not by the owner."""
         self._owner_paused = False
-        """Only an order ends this pause, no undo."""
+        """The owner has paused the process. The undo leaves this pause alone; only an order ends
+        it."""
         self._signalled = 0
         """The signal of the last command that ends the process; 0 = it ended by itself."""
         self._pid = 0
@@ -149,6 +158,7 @@ class Attendant:
         """The tasks whose command ends the process."""
         self._remedy: Remedy | None = None
         self._prolonging: asyncio.Task[None] | None = None
+        """The task that keeps the remedy from acting."""
         self._following: asyncio.Task[None] | None = None
 
     async def run(self, lifeline: int) -> None:
@@ -221,7 +231,7 @@ class Attendant:
         self._following = asyncio.create_task(self._follow_process(since))
 
     async def _find_pid(self) -> int | None:
-        """None = it does not run, otherwise its pid; 0 = unknown.
+        """Return the pid of the process; 0 = it runs with an unknown pid, None = it does not run.
 
         Raises:
             CommandFailed: there is no answer.
@@ -245,7 +255,7 @@ class Attendant:
         raise CommandFailed(self._outside.start, f"it does not run after {limit_s:g} s")
 
     async def _follow_process(self, since: float) -> None:
-        """Follow the process to its end, and report if it returns."""
+        """Copy the log until the process ends. Then report its end, and its next start."""
         text = self._outside.logs.replace(SINCE, f"{since:.3f}")
         logs = self._shell.follow(text) if text else None
         growth = asyncio.create_task(self._timestamp_log())
@@ -293,8 +303,8 @@ class Attendant:
             await asyncio.sleep(POLL_S)
 
     async def _notice_end(self) -> None:
-        """Return when a command has ended the process. Its owner may have started another one
-        between two checks. `wait` misses no end, and tells more."""
+        """Return when a command has ended the process, even if the owner has started another one
+        between two checks. Not needed with a `wait` command, which misses no end."""
         while True:
             await self._end_expected.wait()
             self._end_expected.clear()
@@ -400,12 +410,13 @@ class Attendant:
                 raise
             if action != "pause" and await self._is_known_to_be(running=False):
                 return  # it ended before the command, or in spite of its failure
-            # It may have an effect later.
+            # The failed command may still take effect, so let the remedy run the undo.
             await self._release_remedy()
             raise
 
     async def _prolong(self, remedy: Remedy) -> None:
-        """Prolong a fault. The remedy ends it after a lost connection."""
+        """Keep the remedy from acting. If it ends anyway, as after a lost connection, so has the
+        fault."""
         await remedy.keep()
         self._remedy = self._prolonging = None
         if self._paused:

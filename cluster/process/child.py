@@ -1,5 +1,8 @@
 """One child process, as the supervisor sees it: signals, reports and exit status.
 
+The zygote (`cluster.process.zygote`) forks the child with two pipes. The child writes *reports*,
+JSON lines, to one. The other is its *lifeline*: the child ends when the supervisor closes it.
+
 Signals go through a pidfd, so they never reach another process with a reused pid. The pidfd also
 shows the exit within a millisecond. The exit status comes from the zygote, or from this process if
 the zygote has ended and the child was adopted.
@@ -40,15 +43,14 @@ class ChildProcess:
             self._pidfd = syscalls.pidfd_open(self.pid)
 
     def forward(self, number: int) -> bool:
-        """Have the runner of a service pass a signal on; False when it has ended."""
+        """Ask a service's runner to send a signal to the program; False = the runner has ended."""
         try:
             return os.write(self._lifeline, bytes([number])) == 1
         except OSError:
             return False
 
     def notify(self) -> None:
-        """Make a node look at the published faults at once. It would see them with its next message
-        to another node."""
+        """Make a node read the published faults now, not only with its next message to a peer."""
         with suppress(OSError):  # it has ended
             os.write(self._lifeline, b"\0")
 

@@ -1,8 +1,8 @@
-"""The first code in a forked child: drops what it inherited, then runs a node.
+"""The first code in a child of the zygote: drops what the child inherited, then runs a node.
 
-A child of the forkserver inherits the write end of the forkserver's keep-alive pipe, and would keep
-the forkserver alive after the supervisor has ended. It also inherits signal handlers and the random
-state of its siblings.
+The zygote is the forkserver from which nodes are forked. A child inherits the write end of its
+keep-alive pipe, and would keep the zygote alive after the supervisor has ended. It also inherits
+signal handlers and the same random state as its siblings.
 """
 
 from __future__ import annotations

@@ -1,11 +1,14 @@
-"""Managed processes: the nodes, and the services of the user.
+"""Starts, stops, signals, watches and restarts the nodes and the services (programs of the user).
 
-    Process      the record of one: state, current process, last exit, timers
-    Processes    starts, stops, signals, watches and restarts all of one kind
+    Process      the record of one node or service: state, current process, last exit, timers
+    Processes    the operations on all nodes, or on all services
 
 `Supervisor` (nodes) and `Services` derive from `Processes`. They add how a process is forked, what
-its reports mean, and what else follows from a change. Every change is an event, such as
-`node.paused` or `service.paused`. The states are in `cluster.model.state`.
+its *reports* (JSON lines on a pipe) mean, and what else follows from a change. Every change is an
+event, such as `node.paused` or `service.paused`. The states are in `cluster.model.state`.
+
+An *outside* process is run by another program, such as Docker. A helper process, its *attendant*,
+controls it by that program's commands (`cluster.process.attendant`).
 """
 
 from __future__ import annotations
@@ -57,7 +60,7 @@ HARMLESS = frozenset(
 
 @dataclass(slots=True, kw_only=True)
 class Process:
-    """One node or service. It outlives its processes. Times are milliseconds of the event clock."""
+    """The record of one node or service, kept across restarts. Times are `EventLog.now_ms`."""
 
     name: str
     state: State = State.STOPPED
@@ -86,11 +89,11 @@ class Process:
     resume_timer: asyncio.TimerHandle | None = None
     """The timer that will resume a paused process."""
     restarting: int = 0
-    """Commands that have stopped it and will start it again."""
+    """The number of commands that have stopped it and will start it again."""
     removed: bool = False
     """It has left the cluster, and cannot be started."""
     attendant: OutsideChild | None = None
-    """Controls an outside process, also while there is none."""
+    """The attendant of an outside process. It stays while that process is down."""
 
     @property
     def pid(self) -> int | None:
@@ -99,7 +102,7 @@ class Process:
 
     @property
     def next_command(self) -> str:
-        """The next command after its last exit; "" = none is needed."""
+        """The command to suggest to the user after the last exit; "" = none is needed."""
         return f"conclave logs {self.name}"
 
     @property
@@ -146,10 +149,10 @@ class Process:
             await self.suspended()
 
     async def prepare(self, number: int) -> None:
-        """Arm the undo of a signal for an outside process, so that the signal takes effect at once.
+        """Set up the undo of a signal to an outside process, so that the signal will act at once.
 
         Raises:
-            ClusterError: it cannot be undone, so it must not be sent.
+            ClusterError: the signal cannot be undone, so it must not be sent.
         """
         if self.attendant is not None and self.live:
             await self.attendant.prepare(number)
@@ -171,16 +174,16 @@ class Process:
 
 P = TypeVar("P", bound=Process)
 Waves = list[list[P]]
-"""Processes on which a command acts together, in this order."""
+"""Groups of processes. A command acts on one group at a time, in this order."""
 
 
 class Processes(ABC, Generic[P]):
     """All processes of one kind. Only the supervisor's event loop uses them."""
 
     kind: ClassVar[str]
-    """The first word of their events."""
+    """The first word of their events: "node" or "service"."""
     ready_word: ClassVar[str]
-    """The event of a process that has become ready."""
+    """The second word of the event for a process that has become ready."""
 
     def __init__(self, events: EventLog) -> None:
         self.events = events
@@ -190,7 +193,7 @@ class Processes(ABC, Generic[P]):
         self._tasks: set[asyncio.Task[None]] = set()
         events.follow(lambda _: self._wake())
 
-    # What differs between the kinds.
+    # Hooks for the subclasses.
 
     @abstractmethod
     async def _fork(self, process: P) -> ForkedChild:
@@ -297,7 +300,7 @@ class Processes(ABC, Generic[P]):
         return process.attendant
 
     def _on_returned(self, process: P) -> None:
-        """An outside process runs again, started by the program that runs it."""
+        """Follow an outside process again after the program that runs it has restarted it."""
         if process.state in DOWN and not process.removed:
             self._spawn(self.start_quietly(process))
 
@@ -365,7 +368,7 @@ class Processes(ABC, Generic[P]):
             process.expected_exit = "stopped"
             self.tell(process, "stopping")
             process.send(signal.SIGTERM if hand_over else signal.SIGINT)
-            if not process.outside:  # its attendant does both
+            if not process.outside:  # an attendant resumes the process before it stops it
                 process.send(signal.SIGCONT)
 
     async def end(self, process: P, timeout_ms: float) -> bool:
@@ -386,11 +389,11 @@ class Processes(ABC, Generic[P]):
             await process.obeyed()
             await self.until(over, KILL_TIMEOUT_MS, f"end of {process.name}")
         if process.live and process.starts == starts_seen:
-            await process.obeyed()  # tells why it still runs
+            await process.obeyed()  # raises the error of a failed stop command
         return True
 
     async def leave(self, process: P) -> None:
-        """Let go of an outside process. Its faults are undone, and it runs on."""
+        """Stop controlling an outside process. Its faults are undone, and it keeps running."""
         process.cancel_timers()
         attendant, process.attendant, process.child = process.attendant, None, None
         if attendant is not None:

@@ -1,12 +1,15 @@
-"""Undoes a fault on an outside process if conclave dies or loses its connection.
+"""The remedy: a shell that undoes a fault if conclave dies or loses its connection.
 
-A shell waits where the faulty process runs, with its input connected to conclave. It runs the undo
-when the input ends, because conclave has died or the connection is lost, and also when the input is
-silent for `SILENCE_S`.
+It is for processes that conclave does not own, such as a container. The shell waits on the machine
+of that process, and reads its input from conclave:
 
-    arm ──► "armed" ──► the fault begins ──► keep, keep, … ──► dismiss, or let it act
+1. `arm` starts the shell. The shell prints ARMED after it has parsed the undo command and has
+   received a first byte. Only then may the fault begin.
+2. `keep` sends KEEP regularly while the fault is to last.
+3. `dismiss` sends DISMISS, and the shell ends without the undo.
 
-The shell says "armed" after it has parsed the undo and has received a first byte from conclave.
+The shell runs the undo when its input ends, because conclave has died or the connection is lost. It
+also does so when the input is silent for `SILENCE_S`.
 """
 
 from __future__ import annotations
@@ -50,7 +53,7 @@ for attempt in {attempts}; do conclave_undo; sleep 1; done"""
 
 
 class Remedy:
-    """The armed undo of one fault."""
+    """The waiting shell for one fault."""
 
     def __init__(self, shell: Shell, undo: str) -> None:
         self.undo = undo
@@ -97,7 +100,7 @@ class Remedy:
                     os.close(descriptor)
 
     async def keep(self) -> None:
-        """Prolong the fault until the remedy ends; returns when it has acted by itself."""
+        """Send KEEP until cancelled. Returns if the shell ends, as after a lost connection."""
         assert self._process is not None
         while self._process.poll() is None:
             self._write(KEEP)
@@ -116,7 +119,7 @@ class Remedy:
                 self._process.poll()
 
     def release(self) -> None:
-        """Let it undo the fault. That takes some seconds, also beyond the end of this process."""
+        """Make the shell run the undo. That takes some seconds, even if this process ends first."""
         if self._input >= 0:
             os.close(self._input)
             self._input = -1

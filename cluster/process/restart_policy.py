@@ -1,9 +1,9 @@
 """Decides whether to restart a node that has ended: exit classes, restart policy and back-off.
 
 A restart helps after a kill, and perhaps after a crash. It does not help a node that refused its
-configuration, could not write to its disk, does not trust its data or broke an invariant, nor one
-that a limit or the processor ends each time. Those nodes are FAILED until the user runs `conclave
-start`.
+configuration, could not write to its disk, does not trust its data or broke an invariant. Nor does
+it help after a signal that would come again, such as SIGXFSZ or SIGILL. Those nodes are FAILED
+until the user runs `conclave start`.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ class ExitClass(Enum):
     KILLED = "killed"
     CRASH = "crash"
     UNKNOWN = "unknown"
-    """The zygote ended before it could report the status."""
+    """The status is not known, for example because the zygote, the node's parent, ended first."""
 
 
 UNKNOWN_STATUS = 255

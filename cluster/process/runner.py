@@ -1,11 +1,13 @@
-"""Runs the program of a service, and ends all processes that it has started.
+"""The runner: a helper process that runs the program of a service, and ends its descendants.
 
-    zygote ──fork──► child ──fork──► runner ──exec──► program ──► its own children
-                                       ▲ lifeline: signals for the program; its end = stop all
+    zygote ──► intermediate child ──► runner ──► program ──► the program's children
 
-The runner adopts all descendants of the program, so it finds and ends them, even after the
-supervisor was killed. In that case, the zygote kills its own children, so the runner must not be
-one of them: an intermediate child only waits for it.
+Each arrow leads from parent to child. The supervisor sends signals for the program over a pipe, the
+*lifeline*. When the lifeline closes, the runner stops the program and all its descendants.
+
+The runner adopts these descendants, so it finds and ends them even after the supervisor was killed.
+In that case the zygote, which forks for the supervisor, kills its own children. So the runner must
+not be one of them: the intermediate child only waits for it.
 """
 
 from __future__ import annotations
@@ -34,7 +36,7 @@ GRACE_S = 2.0
 """Time between SIGTERM and SIGKILL if the supervisor has ended."""
 POLL_MS = 200
 LAST_LOOK_MS = 10
-"""Between two looks for the processes that have outlived the program."""
+"""The poll interval once the program has ended, while its descendants still run."""
 
 
 class ServiceOrder(msgspec.Struct, frozen=True):
@@ -46,7 +48,7 @@ class ServiceOrder(msgspec.Struct, frozen=True):
     environment: dict[str, str]
     log_path: str
     open_files: int = 1024
-    """The limit of the user's shell. That of the supervisor is higher."""
+    """The limit of open files in the user's shell. The supervisor's own limit is higher."""
 
 
 def enter(payload: bytes, lifeline: Descriptor, report: Descriptor) -> NoReturn:
@@ -82,7 +84,7 @@ def outlive_zygote(work: Callable[[], int], *pipes: Descriptor) -> NoReturn:
 def run(order: ServiceOrder, lifeline: int, report: int) -> int:
     """Run the program until it ends; returns the exit code of the runner."""
     syscalls.adopt_orphans()
-    # An input that neither has content nor ends: many programs end with it.
+    # An empty input that stays open, because many programs exit at the end of their input.
     stdin, kept_open = os.pipe()
 
     def prepare() -> None:

@@ -1,8 +1,10 @@
-"""The log of a service. Its program writes the file, and its runner notes when it has grown.
+"""The log of a service, and the times of its lines.
 
-log          what the program prints, with or without times
-log.times    (time, size of the log) whenever it has grown: the times of its lines
-log.old      the end of the log before it became too long, with log.old.times
+The service's program writes the log. Its runner, the parent process, records when the log grows.
+
+    log          what the program prints, with or without times
+    log.times    a pair (time, size of the log) for each growth
+    log.old      the end of the log before it became too long, with log.old.times
 """
 
 from __future__ import annotations
@@ -23,7 +25,7 @@ GROWTH = struct.Struct("<dQ")
 
 
 class LogFile:
-    """The runner's view of the log. It looks a few times a second."""
+    """Records the growth of a log, and rotates it. Call `look` a few times a second."""
 
     def __init__(self, path: str) -> None:
         self._path = path

@@ -20,7 +20,7 @@ COMMAND_S = 30.0
 """Time limit of a command."""
 OUTPUT_BYTES_MAX = 4_096
 LOG_LINES = 3
-"""Lines of the log that explain why a command failed that writes to it."""
+"""Lines of the log to quote when a command that writes to the log fails."""
 
 
 class CommandFailed(Exception):
@@ -42,8 +42,8 @@ class Shell:
         directory: str = "/",
         environment: Mapping[str, str] | None = None,
     ) -> None:
-        """`words` is a command that takes a text for a shell as its last argument: `/bin/sh -c`, or
-        `ssh HOST`."""
+        """`words` is the command to which each shell text is appended: `/bin/sh -c` or `ssh
+        HOST`."""
         self._words = words
         self._directory = directory
         self._environment = environment

@@ -1,4 +1,4 @@
-"""The zygote: a process with all modules loaded, from which every node is forked.
+"""The zygote: a process with all modules loaded, which forks the nodes for the supervisor.
 
 It is the forkserver of the package `multiprocess`, started before the supervisor imports anything
 heavy. So a node costs a fork, not the start of an interpreter. The zygote has no ZeroMQ context,
@@ -72,7 +72,7 @@ class Zygote:
     """One forkserver. `start` returns at once; `fork` waits until it has loaded."""
 
     def __init__(self, modules: Sequence[str]) -> None:
-        """`modules` is the program of the children, which the zygote loads."""
+        """`modules` are imported by the zygote, so that its children need not import them."""
         self._modules = modules
         self._context = multiprocess.get_context("forkserver")
         self._pid: int | None = None

@@ -1,4 +1,4 @@
-"""The zygote's own code: loads the nodes' modules once, then forks a child for each request.
+"""The main function of the zygote: loads the nodes' modules once, then forks a child per request.
 
 No thread, ZeroMQ context or LevelDB handle may exist before a fork. Garbage collection is off while
 modules load, because it would find nothing. Then the heap is frozen, so that a node's first

@@ -22,7 +22,8 @@ LOG_ENTRIES_HELD = 100_000
 
 @dataclass(frozen=True, slots=True)
 class NodeResources:
-    """A node's client port and status page, which the supervisor holds."""
+    """A node's client port and status page (its figures in shared memory), held by the
+    supervisor."""
 
     port: int
     page_path: str

@@ -109,8 +109,8 @@ class PortClaims:
         self._held: dict[int, socket.socket] = {}
         first = 0 if cluster == "default" else crc32(os.fsencode(cluster)) % len(SERVICE_PORTS)
         self.candidates = [*SERVICE_PORTS[first:], *SERVICE_PORTS[:first]]
-        """Each cluster begins elsewhere. A stopped cluster claims nothing, and its services need
-        their ports again."""
+        """The ports to try, in order. Each cluster begins at another one, because a stopped cluster
+        claims nothing, and its services will need their ports again."""
 
     def take(self, port: int) -> bool:
         """Claim a port; False = it belongs to a program of this or another supervisor."""

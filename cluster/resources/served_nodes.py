@@ -40,7 +40,7 @@ class ServedNodes:
         return node in self._served
 
     def forget(self, node: str) -> None:
-        """Another member now has the name of this node."""
+        """Forget that a node has served, when its name becomes free for another member."""
         if node in self._served:
             self._served.discard(node)
             self._save()

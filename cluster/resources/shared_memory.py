@@ -1,8 +1,8 @@
-"""The nodes' status pages and the document of faults, as memfds of the supervisor.
+"""The supervisor's shared memory, as memfds: each node's status page, and the list of faults.
 
 A memfd has no name, so nothing stays in /dev/shm after a crash. Other processes open it as
-/proc/<supervisor>/fd/<n>. Its memory is reserved at creation, so that a full machine refuses here
-instead of ending a node with SIGBUS.
+/proc/<supervisor>/fd/<n>. Its memory is reserved at creation, so that a lack of memory is an error
+here, and not a later SIGBUS in a node.
 """
 
 from __future__ import annotations

@@ -32,8 +32,10 @@ INSPECT_BYTES_MAX = 16 << 20
 async def compose_containers(
     file: Path, names: Sequence[str], environment: Mapping[str, str]
 ) -> dict[str, str]:
-    """The running containers of a compose project, by names for their services
-    (`service_name`). Several of one service have numbers, such as `shop-1` and `shop-2`.
+    """Return the running containers of a compose project: service name → `ENGINE:CONTAINER`.
+
+    The names are those of `service_name`. Several containers of one service get numbers, such as
+    `shop-1` and `shop-2`.
 
     Args:
         names: services of the file; () = all that run.
@@ -83,9 +85,9 @@ async def _rows(shell: Shell, engine: str) -> list[dict[str, Any]]:
 
 
 def service_name(name: str, taken: Collection[str]) -> str:
-    """A name for conclave's commands, which allow fewer than compose does.
+    """Convert the name of a compose service into one that conclave allows and that is not taken.
 
-    `Web.UI` becomes `web-ui`, and `client`, which means all clients, `client-1`.
+    `Web.UI` becomes `web-ui`. `client`, a reserved word for all clients, becomes `client-1`.
     """
     plain = re.sub(r"[^a-z0-9_-]", "-", name.lower()).lstrip("-_")[:32] or "service"
     names = chain([plain], (f"{plain[:28]}-{number}" for number in count(1)))

@@ -1,8 +1,9 @@
-"""Containers as services: finds the engine that has one, and the commands that control it.
+"""Finds a running container, and the commands that control it, so that it can be a service.
 
-conclave uses docker's or podman's own command, as the user would. It creates, changes and removes
-nothing. Both engines have the commands, options and fields that are used here, except those of
-`info`. The program `docker` may be podman under another name, or speak to podman's socket.
+An *engine* is docker or podman here. conclave runs the engine's own command, as the user would. It
+creates, changes and removes no container. Both engines have the commands, options and fields that
+are used here, except those of `info`. The program `docker` may be podman under another name, or
+speak to podman's socket.
 
 Sources: `docker container --help` and podman-container(1), with the pages of their commands.
 """
@@ -28,12 +29,12 @@ from conclave.cluster.settings.reach import ENGINE_NAMES
 
 ENGINES = ("docker", "podman")
 REFERENCE = re.compile(rf"(?:({'|'.join(ENGINES)}):)?([a-zA-Z0-9][a-zA-Z0-9_.-]*)")
-"""A container as it is typed: its name or ID, if need be after that of its engine."""
+"""A container as the user types it: `[ENGINE:]NAME`, or an ID instead of the name."""
 INFO_TEMPLATES = (
     "{{.Host.Security.Rootless}}",
     "{{.SecurityOptions}} {{.OperatingSystem}} {{.DockerRootDir}}",
 )
-"""For `info` of podman's program, and of docker's. Each refuses that of the other."""
+"""Format strings for `podman info` and `docker info`. Each program refuses the other's."""
 INFO_S = 10.0
 PAUSED = "'{{.State.Paused}}'"
 INSPECT_BYTES_MAX = 1 << 20
@@ -60,15 +61,15 @@ class Container(msgspec.Struct, frozen=True):
     port: int
     """The first port that it publishes on this machine; 0 = none."""
     unordered_ports: tuple[int, ...] = ()
-    """All that it publishes, if nothing tells their order. `port` is then a guess."""
+    """All published ports, if their order is unknown. `port` is then a guess."""
 
 
 class Engine(NamedTuple):
-    """What is behind the program `docker` or `podman`."""
+    """The properties of the engine behind the program `docker` or `podman`."""
 
     rootless: bool
     host_name: str
-    """The only way from its containers to this machine; "" = they reach all of its addresses."""
+    """The name by which its containers must address this machine; "" = any address works."""
 
 
 async def ask(shell: Shell, text: str, **options: Any) -> str:
@@ -162,7 +163,7 @@ def installed_engines(environment: Mapping[str, str], wanted: str | None = None)
 
 
 async def _inspect(shell: Shell, engine: str, name: str) -> dict[str, Any] | str:
-    """What an engine knows about a container, or why it knows nothing."""
+    """Return the output of `container inspect`, or a text that says why there is none."""
     try:
         text = f"{engine} container inspect {name}"
         (found,) = parse_json((await ask(shell, text, bytes_max=INSPECT_BYTES_MAX)).encode())
@@ -181,7 +182,8 @@ async def _inspect(shell: Shell, engine: str, name: str) -> dict[str, Any] | str
 async def _with_order(
     environment: Mapping[str, str], engine: str, found: dict[str, Any]
 ) -> dict[str, Any]:
-    """Add the command of `podman run`, which podman's socket does not tell docker's program."""
+    """Add podman's `CreateCommand`, which shows the order of the ports. The program `docker` does
+    not get that field from podman's socket."""
     has_podman = shutil.which("podman", path=environment.get("PATH"))
     if engine != "podman" and has_podman and unordered_ports(found):
         same = await _inspect(Shell(environment=environment), "podman", found["Id"])
@@ -221,9 +223,9 @@ async def present_port(container: Container, environment: Mapping[str, str]) -> 
 
 
 def commands_of(container: Container) -> Outside:
-    """How a container is controlled.
+    """Return the shell commands that control a container.
 
-    It is named, not identified, because `compose up` may replace it by a new one.
+    They use its name, not its ID, because `compose up` may replace it by a new one.
     """
     engine, name = f"{container.engine} container", container.name
     # The process ID is that of another machine if the engine runs there, such as docker's on macOS.

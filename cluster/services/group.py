@@ -1,11 +1,17 @@
-"""A service as it was declared: its replicas, its probes and its promises.
+"""A service (a program of the user) as it was declared, with its replicas and its checks.
 
-    db ──► db-1, db-2        replicas: 2
-    db ──► pg1, pg2          group: [pg1, pg2], which are services of their own
-    lockd ──► lockd          without replicas, a service is its only one
+    declared   replicas      setting
+    db         db-1, db-2    replicas: 2
+    db         pg1, pg2      group: [pg1, pg2], which are services of their own
+    lockd      lockd         neither
 
-Probes and `leads` are asked all the time. `writes` and `fresh` change the user's data, so they are
-only asked while a drill records them.
+A *probe* is a repeated check that measures outages. The three *promises* are checks too:
+- `leads`: which replica regards itself as the leader.
+- `writes`: whether the service keeps the writes that it has acknowledged.
+- `fresh`: how soon the service answers with a new value of a key in etcd.
+
+Probes and `leads` run all the time. `writes` and `fresh` change the user's data, so they run only
+during a *recording*, which a drill starts.
 """
 
 from __future__ import annotations
@@ -40,7 +46,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class Surroundings:
-    """What groups need of their cluster."""
+    """The parts of the cluster that a `Group` uses."""
 
     services: Mapping[str, Service]
     events: EventLog
@@ -90,7 +96,7 @@ class Group:
 
     @property
     def own_replicas(self) -> list[Service]:
-        """The replicas that begin and end with it."""
+        """The replicas that are added and removed with it. A `group` has none."""
         return [] if self.settings.group else self.replicas
 
     @property
@@ -158,7 +164,7 @@ class Group:
         return Prober(self.name, checks, ask, around.events, lambda: around.log_size(self.name))
 
     def begin(self) -> None:
-        """Ask the probes and `leads` from now on. Further calls do nothing."""
+        """Start the probes and the check `leads`. Further calls do nothing."""
         self.prober.begin()
         if self.settings.leads is not None and self._leads is None:
             self._leads = LeadsProbe(self.settings.leads, self, self._around.events.now_ms)
@@ -170,7 +176,7 @@ class Group:
             await self._leads.ask_all()
 
     async def end(self) -> None:
-        """Ask nothing any more."""
+        """Stop all checks."""
         await self.stop_recording()
         self.prober.end()
         self._tasks.cancel()
@@ -180,7 +186,7 @@ class Group:
     # Recordings.
 
     async def record(self, for_ms: int) -> None:
-        """Ask `writes` and `fresh` for this time at most, and forget the earlier recording.
+        """Run the checks `writes` and `fresh` for this time at most. Forgets the earlier recording.
 
         Raises:
             ClusterError: the key of `fresh` cannot be read.
@@ -224,12 +230,15 @@ class Group:
                 self._around.events.append("service.failed", self.name, reason=error.message)
 
     def answers(self, since_ms: float) -> list[ProbeAnswer]:
-        """The results of all probes. Those of `writes` and `fresh` have these names."""
+        """The results of all probes, and those of the checks "writes" and "fresh"."""
         probers = (self.prober, *self._recorders)
         return [answer for prober in probers for answer in prober.answers(since_ms)]
 
     async def promises(self, since_ms: float, *, final: bool) -> PromisesDocument:
-        """The answers since then. `final` ends the recording, and looks for the writes."""
+        """Return the results of the promises since `since_ms`.
+
+        `final` ends the recording, and checks which of its writes the service still has.
+        """
         leads, fresh = self._leads, self._fresh
         found: PromisesDocument = {
             "leads": [each for each in (leads.answers if leads else ()) if each[1] >= since_ms],

@@ -38,7 +38,7 @@ def first_port(container: Mapping[str, Any]) -> int:
 
 
 def unordered_ports(container: Mapping[str, Any]) -> tuple[int, ...]:
-    """The ports of this machine among which the first one is unknown; () = it is known."""
+    """Return the published host ports if the first one is unknown; () = it is known."""
     ports = _published(container)
     is_known = len(ports) <= 1 or _written(container)
     return () if is_known else tuple(ports[inner] for inner in sorted(ports))
@@ -54,7 +54,7 @@ def _published(container: Mapping[str, Any]) -> dict[int, int]:
 
 
 def _written(container: Mapping[str, Any]) -> list[int]:
-    """The published ports inside, in the user's order, as far as that is known."""
+    """The container's own side of its published ports, in the user's order, as far as known."""
     ports, config = _published(container), container.get("Config") or {}
     written = _in_compose_files(config.get("Labels") or {}) if len(ports) > 1 else ()
     matches = map(INNER_PORT.fullmatch, (*written, *_in_command(config.get("CreateCommand") or ())))

@@ -1,4 +1,4 @@
-"""Creates the replicas of a declared service, and reserves their ports."""
+"""Creates the replicas (running copies) of a declared service, and reserves their ports."""
 
 from __future__ import annotations
 

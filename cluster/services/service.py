@@ -1,4 +1,4 @@
-"""One service: its program, its ports, and its entry in the status document."""
+"""One service (a program of the user): its process, its ports, and its entry in the status."""
 
 from __future__ import annotations
 
@@ -19,8 +19,8 @@ from conclave.node.faults.service_sockets import processes_below
 
 @dataclass(slots=True, kw_only=True)
 class Service(Process):
-    """One service or replica. Its process is a runner (`cluster.process.runner`), which starts the
-    program."""
+    """One service or replica. The supervisor's child is a runner (`cluster.process.runner`), which
+    starts the program, or for a container an attendant (`cluster.process.attendant`)."""
 
     settings: ServiceSettings
     port: int
@@ -38,9 +38,10 @@ class Service(Process):
     unready: str = "not asked yet"
     """Why its last `ready` check failed."""
     container: Container | None = None
-    """The container that it is; None = it is none, or was not started yet."""
+    """The service's container; None = it is a program, or was not started yet."""
 
     owner_paused: bool = False
+    """Its container was paused by another program or user, not by conclave."""
 
     @property
     def by_owner(self) -> bool:
@@ -55,7 +56,7 @@ class Service(Process):
 
     @property
     def places(self) -> dict[str, int]:
-        """The numbers for its placeholders, beside `{port}`."""
+        """The values of its placeholders other than `{port}`, such as `{replica}`."""
         places = {REPLICA: self.replica}
         for name, port in self.ports.items():
             places |= {f"{{port.{name}}}": port["listen"], f"{{announce.{name}}}": port["announce"]}

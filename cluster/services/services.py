@@ -1,7 +1,11 @@
-"""The services of one cluster: programs of the user that run beside the nodes.
+"""The services of one cluster: programs or containers of the user that run beside the nodes.
 
-A service is running as soon as its `ready` check has succeeded or, without one, its program has run
-for a moment.
+A `Group` is a service as the user has declared it. A `Service` is one of its replicas, or the only
+one. conclave starts and ends programs. A container is *outside*: conclave finds it running, and
+leaves it running.
+
+A service counts as running once its `ready` check has succeeded or, without one, its program has
+run for a moment.
 """
 
 from __future__ import annotations
@@ -72,7 +76,7 @@ REMOVE_MS = 2_000
 """Time to stop for a service that is removed."""
 LOG_LINES = 8
 CRASHED = 1
-"""Stands for any exit code except 0. A service may use those of nodes with another meaning."""
+"""Replaces every exit code except 0, so that a service's codes are not read as those of nodes."""
 NOT_PROBED: Mapping[str, Any] = {
     "probes": 0,
     "failed": 0,
@@ -175,7 +179,8 @@ class Services(Processes[Service]):
         return [group.document(now_ms) for group in self.groups.values() if group.plural]
 
     def _process_of(self, name: str) -> int:
-        """A process that is above all processes of a service, or the first one of a container."""
+        """The pid by which nodes attribute connections to a service: that of an ancestor of all its
+        processes, or of a container's first process."""
         service = self._rows.get(name)
         if service is None or service.child is None:
             return NO_PROCESS
@@ -305,7 +310,7 @@ class Services(Processes[Service]):
         await group.end()
 
     def _admit(self, stored: StoredService, *, known: bool) -> Group:
-        """`known`: the service is one of an earlier run, and keeps its ports."""
+        """Register a service. `known`: it is from an earlier run, and keeps its ports."""
         for service in make_replicas(stored, self._host, self._ports, known=known):
             self._rows[service.name] = service
         group = self.groups[stored.settings.name] = Group(stored.settings, self._around)
@@ -356,7 +361,7 @@ class Services(Processes[Service]):
         return await self._fork_runner(service.name, msgspec.msgpack.encode(order), attend)
 
     async def _dismiss(self, service: Service, timeout_ms: float) -> None:
-        """End a program of conclave; leave a container."""
+        """Stop a program. Of a container, only give up the control."""
         if service.outside:
             await self.leave(service)
         else:
@@ -375,7 +380,8 @@ class Services(Processes[Service]):
             process.exit_status, process.exit_message = int(report["status"]), str(report["reason"])
 
     def tell(self, process: Service, change: str, **facts: Any) -> None:
-        """As for all processes. Drills show the lines of the log around an exit."""
+        """Append the event. An exit gets `log_offset`, so that drills can show the log around
+        it."""
         if change == "exited":
             process.program = None
             facts["log_offset"] = size_of(self.log(process.name))
@@ -482,7 +488,7 @@ class Services(Processes[Service]):
         """The environment variables of a service and of its checks.
 
         Args:
-            more: those of a group that asks the service. The cluster's own come first.
+            more: those of a group that checks the service. The cluster's variables override them.
         """
         groups = (
             group for group in self.groups.values() if group.plural and service.name in group.names

@@ -1,4 +1,4 @@
-"""`services.json`: the services that the next start of a cluster brings back."""
+"""Reads and writes `services.json`: the services that the next start of a cluster starts too."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ STORED = "services.json"
 
 
 def read_services(path: Path) -> list[StoredService]:
-    """The stored services; [] = there is no file. Also root starts only what root has added.
+    """Read the stored services; [] = there is no file. It must belong to this user or to root.
 
     Raises:
         OSError, ValueError: the file cannot be used.

@@ -4,19 +4,28 @@ The user chooses `ClusterConfig`. `Identity` (cluster ID and member IDs) is gene
 read from the data directory. `ClusterPaths` names every file. The functions for the folders of all
 clusters are in `cluster.host.places`.
 
-    data directory                         runtime directory (0700, short: ipc paths end at 107)
-      cluster.json   config and identity     cluster.json   path of the data directory
-      ports.json     client ports            ctl.sock       management socket
-      peers.json     peer ports of real etcds
-      elsewhere.json  instead of all this: the directory that `up --data` named
-      ephemeral.json  directory of the ephemeral cluster of this name, while it runs
-      supervisor.lock  flock, holder's pid   pid            flock, the supervisor's pid
-      events.jsonl   supervisor.log
-      started.json   nodes that have served  sockets        link to the folder on the left
-      sockets/       <member>.<n> of the members, and a second ctl.sock
-      tls/           generated certificates
-      n1/db n1/log …
-      removed/n2-<id>/  files of a removed node
+The data directory:
+
+    cluster.json       configuration and identity
+    ports.json         client ports
+    peers.json         peer ports of real etcds
+    supervisor.lock    locked by the supervisor, with its pid
+    supervisor.log, events.jsonl
+    started.json       nodes that have served
+    sockets/           the members' sockets, and a second management socket
+    tls/               generated certificates
+    n1/db, n1/log …    the files of each node
+    removed/n2-<id>/   the files of a removed node
+
+If the data is elsewhere, a file in the default data directory has its path: `elsewhere.json` after
+`up --data`, and `ephemeral.json` while an ephemeral cluster runs.
+
+The runtime directory has mode 0700, and a short path, because a socket address holds 107 bytes:
+
+    cluster.json   the path of the data directory
+    ctl.sock       the management socket
+    pid            locked by the supervisor, with its pid
+    sockets        a link to `sockets/` of the data directory
 """
 
 from __future__ import annotations
@@ -59,7 +68,7 @@ FORMAT_VERSION = 2
 OLD_DEFAULTS: Mapping[str, Any] = {"cors": "*", "max_concurrent_streams": 10_000}
 """Format 1 stored these as defaults. Today they would mean an explicit choice."""
 NODES_MAX = 16
-"""Slots of a status page; also more than one host can use."""
+"""A node's status page has this many slots. It is also more than one host can use."""
 ANY_PORTS = -1
 """Value of `port_base`: any free block, whatever ports the cluster had before."""
 EngineName = Literal["conclave", "etcd"]
@@ -345,8 +354,8 @@ class ClusterPaths:
         return self.runtime / "cluster.json"
 
     def folder(self, node: str) -> Path:
-        """The folder of a node. Members that others run have names of their own, so their folders
-        are apart."""
+        """The folder of a node. Members that others run may have any name, so their folders are
+        below `n0`."""
         return self.data / node if NODE_NAME.fullmatch(node) else self.data / "n0" / node
 
     def database(self, node: str) -> Path:
@@ -449,10 +458,10 @@ def load(path: Path) -> tuple[ClusterConfig, Identity] | None:
 
 
 def _identity(document: Mapping[str, Any], names: tuple[str, ...]) -> Identity:
-    """The checked IDs in a document. With an invalid one, a member would fail only much later.
+    """Read and check the IDs in a document. With an invalid one, a member would fail much later.
 
     Raises:
-        ValueError, KeyError, TypeError, AttributeError: they are not.
+        ValueError, KeyError, TypeError, AttributeError: they are invalid.
     """
     members = tuple((name, int(text, 16)) for name, text in document["members"].items())
     cluster_id = int(document["cluster_id"], 16)

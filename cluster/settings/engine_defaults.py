@@ -14,7 +14,7 @@ TICKS: Final[Mapping[str, Mapping[str, int]]] = {
     "fast": {"heartbeat_ticks": 5, "election_ticks": 50},
     "etcd": {"heartbeat_ticks": 10, "election_ticks": 100},
 }
-"""Heartbeat interval and election timeout that belong to each way to lose a leader."""
+"""Heartbeat interval and election timeout for each value of --leader-loss."""
 
 
 def default_config(name: str, engine: str, leader_loss: str | None = None) -> ClusterConfig:

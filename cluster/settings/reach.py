@@ -1,4 +1,6 @@
-"""Where clients reach the nodes: the settings `listen` and `advertise`.
+"""The addresses at which clients reach the nodes: the settings `listen` and `advertise`.
+
+*Guests* are the containers on this machine. Clients *elsewhere* are guests and other machines.
 
     listen         the nodes listen at                    clients elsewhere connect to
     ""             loopback                               nothing: all clients are on this machine
@@ -9,8 +11,9 @@
 `advertise` replaces the last column. Members announce these addresses, so that clients find them in
 the list of members. conclave's own tools use loopback.
 
-Engines create and delete bridges at any time. So for `containers`, the nodes listen everywhere and
-refuse other machines. A real etcd cannot refuse them, and listens at the bridges that exist.
+Docker and podman create and delete network bridges at any time. So for `containers`, the nodes
+listen everywhere and refuse other machines. A real etcd cannot refuse them, and listens at the
+bridges that exist.
 
 Imports are inside of functions, because most clusters only listen at loopback.
 """
@@ -43,13 +46,13 @@ class Reach:
     host: str = ""
     """Where clients elsewhere connect; "" = there are none."""
     first_port: int = 0
-    """The port of n1 there, followed by those of the others; 0 = the ports of this machine."""
+    """The port of n1 at `host`, followed by those of the others; 0 = the nodes' own ports."""
     names: tuple[str, ...] = ()
     """Names and addresses for certificates, besides loopback."""
     guests_only: bool = False
     """At `FOR_GUESTS`, other machines are refused."""
     follows_bridges: bool = False
-    """`host` is the choice of the start. Another address takes its place when it is gone."""
+    """`host` was chosen automatically at the start. Another address replaces it if it is gone."""
     certified: bool = False
     """Clients check that the address is one of `names`."""
 
@@ -141,8 +144,8 @@ def is_address(text: str) -> bool:
 
 
 def is_known(host: str) -> bool:
-    """Whether this machine can resolve a name. It does not know the names that container engines
-    give it."""
+    """Whether a name can be resolved. The names that containers have for this machine count,
+    although this machine itself cannot resolve them."""
     if host in ENGINE_NAMES:
         return True
     try:
@@ -196,7 +199,7 @@ def find_reach(listen: str, advertise: str, loopback: str, *, guards: bool = Tru
 
 
 def address_for_guests(own: dict[str, str]) -> str:
-    """The most lasting of these addresses of this machine. Containers reach all of them.
+    """Return the address in `own` that is least likely to disappear. Containers reach them all.
 
     docker keeps its first bridge. podman deletes each bridge with its last container.
     """

@@ -1,7 +1,7 @@
-"""The likely cause of a node's end, and the next command. Pure.
+"""Explains why a node has exited, and suggests the user's next command. Pure.
 
-A node that ends by its own decision leaves a message. For one that was ended by a signal, the
-likely cause is looked up here. `status`, events and the error of a failed `conclave up` show both.
+A node that exits by its own decision reports a message. For a node that a signal ended, the
+likely cause is looked up here. `status`, events and a failed `conclave up` show cause and command.
 """
 
 from __future__ import annotations
@@ -18,11 +18,12 @@ REPLACE: Final = "conclave replace {node}"
 UP: Final = "conclave up"
 LOGS: Final = "conclave logs {node}"
 RESTART_CLUSTER: Final = "conclave down, then conclave up"
-"""Nodes inherit limits and filters from the supervisor."""
+"""Needed after a limit or a seccomp filter was changed: nodes inherit both from the supervisor."""
 SALVAGE: Final = (
     "conclave snapshot save FILE, conclave down --wipe, then conclave up --from-snapshot FILE"
 )
-"""For a quarantined majority, because `conclave replace` needs a majority."""
+"""For a cluster whose majority is quarantined (does not trust its disks), because `conclave
+replace` needs a majority."""
 
 
 class ExitCause(NamedTuple):
@@ -107,14 +108,14 @@ def cause_of(
     limit: str = "",
     installation: str = "",
 ) -> ExitCause:
-    """The likely cause of an unexpected exit, and the next command.
+    """Return the likely cause of an unexpected exit, and the next command.
 
     Args:
         status: exit code, or minus the signal.
         memory_ran_out: the kernel has just killed a process because memory ran out.
         failpoint: the node had a failpoint with the action `panic`.
-        limit: the option of `ulimit` for the limit that its last message shows; "" = none.
-        installation: what has become of the installation; "" = it is unchanged.
+        limit: the `ulimit` option of the limit that the node's last error points to; "" = none.
+        installation: how conclave's installed files have changed since the start; "" = unchanged.
     """
     if limit:
         advice = LIMITED.format(option=limit)

@@ -4,8 +4,9 @@
     degraded      the cluster serves, but a member is not healthy or an alarm is raised
     unavailable   the cluster does not serve
 
-A member is degraded while it serves late, and unavailable while it is not seen to serve. The input
-is what members report, never the list of injected faults. A missing or old report is a reason.
+A member is degraded while it is slow or behind, and unavailable while it is not seen to serve.
+The input is what members report, never the list of injected faults. A member whose report is
+missing or old is unavailable. An *external member* is one that the supervisor does not run.
 """
 
 from __future__ import annotations
@@ -35,26 +36,30 @@ class Limits:
 
     @property
     def contact_ms(self) -> float:
-        """Leaves half an election timeout to notice the silence within two."""
+        """The longest silence between a member and the leader. It leaves half an election timeout
+        to report the silence within two election timeouts."""
         return max(1.5 * self.election_ms, 300.0)
 
     @property
     def report_ms(self) -> float:
-        """An idle node writes its status page every half second, whatever its timeouts are."""
+        """The greatest age of a report. An idle node reports every 500 ms, whatever its timeouts
+        are."""
         return max(self.contact_ms, 750.0)
 
     @property
     def round_trip_ms(self) -> float:
-        """The leader checks its quorum in this interval. Full load causes half of it."""
+        """The longest round trip to the leader. The leader checks its quorum in this interval.
+        Under full load, a round trip takes half of it."""
         return max(self.election_ms, 200.0)
 
     @property
     def behind_ms(self) -> float:
+        """The longest time for which a member may leave a committed entry unapplied."""
         return max(2 * self.election_ms, 1_000.0)
 
     @property
     def commit_ms(self) -> float:
-        """etcd's time limit of a request."""
+        """The longest time without a commit while entries wait: etcd's time limit of a request."""
         return 5_000.0 + 2 * self.election_ms
 
 
@@ -68,13 +73,14 @@ class MemberFacts:
     """None for an external member. It reports nothing, so only the leader sees it."""
     report_age_ms: float | None = None
     refusal: str = ""
-    """The error that it sends instead of a report."""
+    """The error that the member sends instead of a report; "" = none."""
     follows: str | None = None
+    """The member that this member regards as the leader."""
     contact_age_ms: float | None = None
     """Time since messages last passed between it and the leader, in the worse direction."""
     round_trip_ms: float | None = None
     behind_ms: float = 0.0
-    """For how long the oldest entry that it had not applied had been committed."""
+    """How long ago the oldest entry that the member has not applied was committed."""
     alarms: tuple[str, ...] = ()
     corrupt: bool = False
 

@@ -1,7 +1,7 @@
-"""Collects the facts that `health.judge` needs from the status pages, and records each change of
-the health as an event.
+"""Collects the input of `health.judge`, and records each change of the health as an event.
 
-Every answer about health comes from `HealthMonitor.look`, so the events agree with all of them.
+The input comes from the *status pages*: the figures that each node writes to shared memory.
+Every answer about health comes from `HealthMonitor.look`, so the events agree with all answers.
 """
 
 from __future__ import annotations
@@ -23,21 +23,24 @@ from conclave.cluster.supervisor.table import Node, Table
 from conclave.node.metrics.status_page import AlarmFlag, LinkFigures, NodeStatus
 
 ETCD_ELECTION_MS = 1_000
-"""etcd's default. The election timeout of a target is not known."""
+"""etcd's default. Assumed for a target (an etcd that others run), whose timeout is not known."""
 MARKS_MAX = 1_000
 
 
 class LogGrowth:
-    """When the leader's log, or its committed part, reached which index. A lag in entries says
-    little, because it grows with the load. This turns it into a time."""
+    """Records when the leader's log, or its committed part, reached each index.
+
+    This converts a lag in entries, which grows with the load, into a lag in time.
+    """
 
     def __init__(self, step_ms: float) -> None:
         self._step_ns = step_ms * 1e6
         self._marks: deque[tuple[int, int]] = deque(maxlen=MARKS_MAX)
-        """Index and monotonic nanoseconds. Both increase, the time by at least a step."""
+        """Pairs of index and monotonic nanoseconds. Both increase, the time by at least
+        `step_ms`."""
 
     def note(self, index: int, at_ns: int) -> None:
-        """The log ends at `index`. It shrinks with a new leader or a restored state."""
+        """Record that the log ends at `index`. A new leader or a restore can shorten the log."""
         marks = self._marks
         while marks and marks[-1][0] > index:
             marks.pop()
@@ -45,7 +48,8 @@ class LogGrowth:
             marks.append((index, at_ns))
 
     def waited_ms(self, done: int, at_ns: int) -> float:
-        """For how long the log had had an entry after `done` at a moment, at least."""
+        """Return a lower bound for the age, at `at_ns`, of the first entry after the index
+        `done`."""
         after = bisect_right(self._marks, done, key=lambda mark: mark[0])
         return max(0, at_ns - self._marks[after][1]) / 1e6 if after < len(self._marks) else 0.0
 
@@ -68,12 +72,12 @@ class HealthMonitor:
         self._recorded: object = None
 
     def record(self, wanted: bool) -> None:
-        """Begin or end the events. A cluster that starts or stops has none about its health."""
+        """Turn the health events on or off. They are off while the cluster starts or stops."""
         self._recording = wanted
         self.look()
 
     def look(self) -> HealthDocument:
-        """The health at this moment."""
+        """Return the present health, and append an event if it has changed."""
         health = judge(self._facts(), self.limits)
         reasons = health["reasons"]
         essence = health["state"], health["may_fail"], [(r["member"], r["code"]) for r in reasons]
@@ -87,7 +91,8 @@ class HealthMonitor:
         return health
 
     async def watch(self) -> None:
-        """Look after each event, and when a silence may reach its limit, until cancelled."""
+        """Call `look` after each event, and when a member's silence may reach its limit. Runs until
+        it is cancelled."""
         news = asyncio.Event()
         self._events.follow(lambda _: news.set())
         limit_ms = self.limits.contact_ms
@@ -125,8 +130,10 @@ class HealthMonitor:
         )
 
     def _follow_log(self, leader: NodeStatus) -> float:
-        """Note how far the leader's log is; returns `ClusterFacts.stalled_ms`. Under load entries
-        may wait for long, but commits go on."""
+        """Record the leader's last index and commit index; returns `ClusterFacts.stalled_ms`.
+
+        Under load, entries may wait for long while commits go on. That does not count as a stall.
+        """
         commit, at_ns = leader.commit, leader.updated_at_ns
         self._appended.note(max(leader.last_index, commit), at_ns)
         self._committed.note(commit, at_ns)

@@ -1,9 +1,10 @@
 """Tracks the leader and the time without one, from events. Pure.
 
-The supervisor uses `Leadership` while events happen; `reigns` computes the history from the event
-file. A leader is lost when its process ends or is paused, when it steps down, or when another is
-elected in a higher term. A paused leader that resumes before an election is still the leader: it is
-regained, without an election.
+The supervisor uses `Leadership` while events happen. `reigns` computes the history from the event
+file: a *reign* is one uninterrupted period of one leader.
+
+A leader is *lost* when its process ends or is paused, when it steps down, or when another is
+elected in a higher term. A paused leader that resumes before an election is *regained*.
 """
 
 from __future__ import annotations
@@ -27,7 +28,7 @@ class Leadership:
         self._vacant_since: float | None = None
 
     def elected(self, node: str, term: int, now_ms: float) -> Change | None:
-        """A node reports that it leads; None = old news (a late report, a lower term)."""
+        """Record a node's report that it leads; None = a repetition, or an old term."""
         if term < self.term or (term == self.term and self.leader == node):
             return None
         change: Change = "elected" if term > self.term else "regained"
@@ -37,7 +38,7 @@ class Leadership:
         return change
 
     def lost(self, node: str, now_ms: float) -> bool:
-        """A node no longer leads; False = it did not lead."""
+        """Record that a node no longer leads; False = it did not lead."""
         if self.leader != node:
             return False
         self.leader = None

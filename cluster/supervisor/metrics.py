@@ -1,7 +1,7 @@
-"""Prometheus text about the whole cluster, made from a status document.
+"""Builds the supervisor's Prometheus metrics about the whole cluster from a status document.
 
-Each node serves its own metrics, with etcd's names, on its client port. This page has what only the
-supervisor knows: processes, leadership, and the figures of paused or dead nodes.
+Each node serves its own metrics, with etcd's names, on its client port. These metrics add what only
+the supervisor knows: processes, leadership, and the figures of paused or dead nodes.
 """
 
 from __future__ import annotations
@@ -50,11 +50,15 @@ NODE_GAUGES: Mapping[str, tuple[str, str, float]] = {
     "rss_bytes": ("conclave_node_resident_memory_bytes", "Resident memory.", 1),
     "age_ms": ("conclave_node_figures_age_seconds", "Age of the node's figures.", 1e-3),
 }
+"""Key of a node's document → metric name, help text, and the factor to the metric's unit."""
 QUANTILES: Mapping[str, str] = {"p50_ms": "0.5", "p99_ms": "0.99", "max_ms": "1"}
 
 
 def exposition(status: StatusDocument, frames: Mapping[Via, int]) -> bytes:
-    """The metrics page. `frames` is empty if the members are not conclave's own."""
+    """Return the metrics as Prometheus text.
+
+    `frames` counts the messages between members by transport. It is empty for a real etcd.
+    """
     registry = CollectorRegistry()
     registry.register(_Page(status, frames))
     return generate_latest(registry)

@@ -23,7 +23,7 @@ Spawn = Callable[[Coroutine[None, None, None]], asyncio.Task[None]]
 
 
 class Readiness:
-    """The state that follows from the reports of all nodes. Every change of it is an event."""
+    """The leader and the quorum, derived from the nodes' reports. Each change appends an event."""
 
     def __init__(
         self, nodes: Table, events: EventLog, faults: ActiveFaults, probe: Probe, spawn: Spawn
@@ -47,7 +47,8 @@ class Readiness:
         return led and self._nodes.voters_up >= self._nodes.quorum_needed
 
     def elected(self, node: Node, term: int) -> None:
-        """A node reports that it leads."""
+        """Handle a node's report that it leads, and start the write that makes the cluster
+        ready."""
         if node.kill_sent:
             return
         before = self._nodes.get(self.leadership.leader)
@@ -62,9 +63,9 @@ class Readiness:
         self._probing = self._spawn(self._commit_probe(node.name, node.direct_endpoint, term))
 
     def lost(self, node: Node, cause: str) -> None:
-        """A node does not lead, or no longer leads."""
+        """Record that a node no longer leads. Does nothing if it was not the leader."""
         if self.leadership.lost(node.name, self._events.now_ms()):
-            # A stopped process is reason enough; injected faults explain other losses.
+            # A stopped process explains the loss. Otherwise, name the node's injected faults.
             undisturbed = node.state is State.RUNNING and not node.kill_sent
             if undisturbed and (wrong := self._faults.summary(node.member_id)):
                 cause += f" ({wrong})"
@@ -82,8 +83,9 @@ class Readiness:
     def reconcile(self, changed_at: int) -> None:
         """Correct the leader from the status pages of running nodes, in case a report was lost.
 
-        Pages are written every TICK_S, so a page may be older than the node's last report. Such a
-        page is ignored: it could show a leader that has just stepped down.
+        A status page (a node's figures in shared memory) is written periodically, so it may be
+        older than the node's last report. Such a page is ignored: it could show a leader that has
+        just stepped down.
 
         Args:
             changed_at: log index of the last known membership change.
@@ -131,8 +133,8 @@ class Readiness:
             self._events.append("cluster.ready", leader=leader, term=term, ms=round(ms, 3))
 
     async def _names_published(self) -> None:
-        """Wait until the running nodes have a name in the cluster. Before that, they do not count
-        as started, and a change of the members would be refused."""
+        """Wait about 5 s at most until the running nodes have published their names. Before that,
+        they do not count as started, and a membership change would be refused."""
         for _ in range(1_000):
             if all(node.published for node in self._nodes.serving):
                 return

@@ -1,7 +1,7 @@
-"""Builds the status document from the process table, the nodes' status pages and the events.
+"""Builds the status document, which `conclave status` shows, from the supervisor's state.
 
-Nothing is cached and no node is asked. Nodes write their figures to shared memory, so a paused or
-dead node causes no timeout and shows its last figures with their age.
+Nothing is cached and no node is asked. Each node writes its figures to shared memory, its *status
+page*. So a paused or dead node causes no timeout, and shows its last figures with their age.
 """
 
 from __future__ import annotations
@@ -55,7 +55,6 @@ class NodeReading:
 
 
 def read_node(node: Node, now_ns: int, usage: Usage) -> NodeReading:
-    """Read one status page."""
     return NodeReading(node, node.page.status(), node.page.links(now_ns), usage)
 
 
@@ -132,8 +131,11 @@ def status_document(
 
 
 def settings_of(config: ClusterConfig) -> dict[str, int | str]:
-    """etcd's flags and their values, defaults included. For a real etcd only the chosen ones,
-    because its defaults are its own. Those of a cluster that others run are not known."""
+    """Return the cluster's settings under the names of etcd's flags, defaults included.
+
+    A real etcd has its own defaults, so only the chosen limits are listed for it. The flags of
+    a target, a cluster that others run, are not known.
+    """
     if config.target:
         return {"leader-loss": config.leader_loss}
     names = list(SETTINGS)
@@ -217,9 +219,10 @@ def _quarantined(node: Node) -> bool:
 
 
 def role_word(node: Node, page: NodeStatus | None) -> str:
-    """The role that the node reported last, while its process exists.
+    """Return the role that the node reported last, while its process exists.
 
-    Whether it is a learner is decided by the members, who may know of its promotion earlier.
+    "learner" comes from the supervisor's table, because other members may report a promotion
+    before the node itself has applied it.
     """
     if page is None or node.state in DOWN:
         return "unknown"

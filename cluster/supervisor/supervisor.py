@@ -1,12 +1,14 @@
-"""The supervisor: the only writer of the process table and of the events.
+"""Manages the node processes of a cluster. It is the only writer of the process table.
 
 Everything runs on one event loop. An exit (pidfd), a report (pipe), a command (socket) or a timer
 changes the table, appends an event and wakes the waiting commands. Blocking work, such as forks and
-probe writes, runs in threads.
+test writes, runs in threads.
 
-The supervisor takes no part in consensus. It uses what nodes report and what their status pages
-show. A report arrives within a millisecond, but is lost if the pipe is full. Pages are always
-available. So `Readiness.reconcile` compares with the pages every TICK_S.
+The supervisor takes no part in consensus. It learns about a node in two ways:
+- A *report* is a JSON line on a pipe. It arrives within a millisecond, but is lost if the pipe is
+  full.
+- The *status page* holds the node's figures in shared memory, and is always available. So `tick`
+  regularly corrects the supervisor's view from the pages.
 """
 
 from __future__ import annotations
@@ -39,9 +41,9 @@ QUIET_TICK_S = 1.0
 MEMORY_POLL_S = 1.0
 LAG_WINDOW_TICKS = 20
 OUTSIDE_START_MS = 90_000
-"""For a member that others run: the command, and a large database."""
+"""Extra start time for a member that others run, for its start command and a large database."""
 Fork = Callable[[str], Awaitable[ForkedChild]]
-"""Fork the node of that name, after the zygote has loaded.
+"""Fork the named node from the zygote, the process that has the nodes' modules loaded.
 
 Raises:
     StartFailed: the zygote failed.
@@ -73,11 +75,12 @@ class Supervisor(Processes[Node]):
         self.loop_lag_ms = 0.0
         self._fork_node = fork
         self.changed_at = 0
+        """The log index of the last known membership change."""
         self._memory = MemoryKills()
         self.on_removed: Callable[[Node], object] = lambda _: None
         """Called when a node was removed from the cluster, by conclave or by etcdctl."""
         self.on_spawned: Callable[[Node], object] = lambda _: None
-        """Called when an incarnation of an outside process begins."""
+        """Called for each new process of a member that others run."""
         events.follow(Throttle(self.nodes.get, self.faults.cpu_share).on_event)
 
     def _publish_faults(self, document: bytes) -> None:
@@ -203,7 +206,7 @@ class Supervisor(Processes[Node]):
                 self.events.append(kind, node.name, **report)
 
     def _gave_up(self, node: Node, kind: str, report: dict[str, Any]) -> None:
-        """A node reports why it ends."""
+        """Handle a node's report of why it exits."""
         node.exit_message = with_limit(str(report.get("reason", "")))
         self.events.append(f"node.{kind}", node.name, **report)
         if kind == "removed":

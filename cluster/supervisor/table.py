@@ -1,4 +1,7 @@
-"""The process table: one row per node. Only the supervisor writes to it."""
+"""The process table: the supervisor's record of each node. Only the supervisor writes to it.
+
+The table also lists *external members*, which the supervisor did not start, for the quorum.
+"""
 
 from __future__ import annotations
 
@@ -19,20 +22,22 @@ HEARD_MS_MAX = 2_000
 
 @dataclass(slots=True, kw_only=True)
 class Node(Process):
-    """One node. Times are milliseconds of the event clock."""
+    """One node. Times in milliseconds are those of `EventLog.now_ms`."""
 
     member_id: int
     endpoint: str
     """Where clients connect."""
     page: StatusPageReader
+    """Reads the figures that the node writes to shared memory."""
     hidden_endpoint: str = ""
-    """Where the process listens, if `endpoint` belongs to a relay. Set by the engine."""
+    """Where the process listens if `endpoint` is that of a relay (a proxy that applies faults). Set
+    by the engine."""
     outside: bool = False
     """Whether it is a member of a cluster that others run."""
     program: int | None = None
-    """The process of such a member, if it is on this machine."""
+    """The pid of an outside member, if it is on this machine."""
     start_wait_ms: float = 0.0
-    """How long its owner may take to start such a member."""
+    """How long the program that runs an outside member may take to start it."""
     learner: bool = False
     """Whether it has no vote, as far as is known."""
     published: bool = False
@@ -55,7 +60,7 @@ class Node(Process):
 
     @property
     def next_command(self) -> str:
-        """The next command after its last exit; "" = none is known."""
+        """The command to suggest to the user after the last exit; "" = none is known."""
         return self.exit_cause.hint
 
     @property
@@ -90,7 +95,6 @@ class Table:
 
     @property
     def names(self) -> list[str]:
-        """Names of all nodes."""
         return list(self._nodes)
 
     def get(self, name: str | None) -> Node | None:
@@ -102,7 +106,6 @@ class Table:
         return self._names.get(member_id)
 
     def admit(self, node: Node) -> None:
-        """Add a node."""
         rows = [*self._nodes.values(), node]
         self._nodes = {row.name: row for row in sorted(rows, key=lambda row: node_number(row.name))}
         self._names[node.member_id] = node.name
@@ -114,7 +117,6 @@ class Table:
         self.external_members = {each: members[each] for each in others}
 
     def dismiss(self, node: Node) -> None:
-        """Remove a node."""
         del self._nodes[node.name]
         del self._names[node.member_id]
 
@@ -155,5 +157,5 @@ class Table:
         return self.voters // 2 + 1
 
     def fault_hits(self) -> Counter[int]:
-        """Hits of each fault by ID, summed over all members."""
+        """Count how often each fault has acted, by fault ID, summed over all nodes."""
         return sum((Counter(node.page.hits()) for node in self), Counter())

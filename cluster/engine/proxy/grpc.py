@@ -1,8 +1,11 @@
-"""Carries the gRPC calls of one connection to a member, on a connection of their own.
+"""The proxy's gRPC side: forwards the calls of one client connection to a member of a target.
+
+A *target* is an etcd that others run, and the client is a *program* of the user. Each client
+connection gets its own connection to the member. `Rules` checks each request.
 
 A program has to notice a frozen member as it would without the proxy: its handshake and its pings
-stay unanswered. So the proxy holds back what it would say by itself until the member has sent
-something, and asks the member for its health to get that.
+stay unanswered. So the proxy holds back its own HTTP/2 replies until the member has sent something.
+It sends a health check to make the member do so.
 """
 
 from __future__ import annotations
@@ -44,7 +47,7 @@ class Call(NamedTuple):
 
 
 class GrpcProxy(asyncio.Protocol):
-    """The connection of a program. It ends with that to the member, and the other way round."""
+    """The connection of a program. It and the connection to the member end together."""
 
     def __init__(self, upstream: Upstream, rules: Rules) -> None:
         self._upstream = upstream
@@ -140,7 +143,7 @@ class GrpcProxy(asyncio.Protocol):
                 self._end(call, Status.CANCELLED)
 
     def _start(self, event: CallStarted) -> None:
-        """The member gets the head of each call. It acts only on a message."""
+        """Start the call at the member at once. That is safe: etcd acts only on a message."""
         try:
             of_member = self._client.start(event.path, (*event.metadata.items(),), event.timeout)
         except TransportError:

@@ -1,6 +1,6 @@
-"""Carries requests of HTTP/1.1 to a member: etcd's JSON gateway, and its pages of health.
+"""The proxy's HTTP/1.1 side: forwards JSON gateway requests and health pages to a member.
 
-A request of the gateway is decoded, shown to the rules, and encoded again. So the member gets only
+A request of the gateway is decoded, checked by `Rules`, and encoded again. So the member gets only
 what the rules have seen.
 """
 
@@ -32,9 +32,9 @@ from conclave.transport.http1 import Request, Responder
 from conclave.transport.http1_client import Http1Client
 
 PAGES: Final = frozenset({"health", "livez", "readyz", "metrics", "version"})
-"""First parts of the paths that only show something."""
+"""The first segments of the read-only paths."""
 REQUEST_HEADERS: Final = ("accept", "authorization", "content-type", "grpc-")
-"""Beginnings of the names that are passed on."""
+"""Prefixes of the names of the headers that are forwarded."""
 ANSWER_HEADERS: Final = (b"content-type", b"content-encoding")
 
 

@@ -1,4 +1,8 @@
-"""Decides on the requests that pass the proxy, and hides the members' addresses in answers."""
+"""The rules of the proxy in front of a target, an etcd that others run.
+
+They refuse the requests that the user has not permitted, and replace the members' addresses in
+answers by those of the proxy.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +27,7 @@ def method_of(path: str) -> str:
 
 
 class Rules:
-    """The same for all members and protocols.
+    """The rules of one target, shared by all members and both protocols.
 
     Args:
         urls: the URL of the proxy, by member ID.

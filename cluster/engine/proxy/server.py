@@ -1,7 +1,8 @@
-"""The ports of the proxy: one for each member, on loopback.
+"""The proxy through which the user's programs reach a *target*, an etcd that others run.
 
-The kernel chooses them. At etcd's usual port, any client of this machine would reach the target by
-accident.
+The proxy refuses the writes that the user has not permitted. It has one port on loopback for each
+member. The kernel chooses the ports: at etcd's usual one, any client of this machine would reach
+the target by accident.
 
 For a target with TLS, the proxy has certificates of its own, and demands one from each client.
 Programs get these instead of the target's, and other users of this machine cannot borrow the
@@ -77,8 +78,8 @@ class Proxy:
         return self._url(name) if has_scheme else f"{HOST}:{self._ports[name]}"
 
     async def serve(self, name: str) -> None:
-        """Accept connections for one life of a member, until cancelled. Between two lives they are
-        refused, so that clients turn to another member."""
+        """Accept connections until cancelled, which happens when the member's process ends. Until
+        its next start, connections are refused, so that clients turn to another member."""
         upstream = self._upstreams[name]
         http = HttpProxy(upstream, self.rules)
         protocols = (

@@ -1,8 +1,8 @@
-"""What a service is: its program, its replicas, and the checks that show whether it works.
+"""The settings of a service, a program of the user that runs beside the nodes.
 
-settings      what the supervisor takes and stores
-validation    refuses settings that cannot work
-command       commands of the shell
+    settings      the settings that the supervisor takes and stores
+    validation    refuses settings that cannot work
+    command       shell commands in the settings
 
 The keys that users write are in `tools.service_declaration`.
 """

@@ -1,4 +1,4 @@
-"""The settings of a service: its program, and the checks that show whether it works.
+"""The settings of a service (a program of the user), with the checks that show whether it works.
 
     ServiceSettings(name="lockd", run=["python", "lockd.py", "--port", "{port}"],
                     ready="http://127.0.0.1:{port}/healthz", probe="http://127.0.0.1:{port}/lock")
@@ -50,7 +50,7 @@ class Check(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=Tru
 
 
 class Writes(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """Writes through a service, which a drill looks for at its end."""
+    """The commands that write through a service, and list at a drill's end what it has kept."""
 
     put: Check
     """A command that writes `{id}`."""
@@ -101,8 +101,8 @@ class ServiceSettings(msgspec.Struct, frozen=True, forbid_unknown_fields=True, k
     name: str
     run: tuple[str, ...] = ()
     container: str = ""
-    """A container that runs already, instead of a program: its name or ID, if need be after that
-    of its engine, such as `podman:shop-1`."""
+    """A container that runs already, instead of a program: its name or ID, optionally with its
+    engine, such as `podman:shop-1`."""
     port: int = 0
     """0 = a free one, which is then kept; for a container, the first that it publishes."""
     directory: str = "/"
@@ -134,11 +134,11 @@ class ServiceSettings(msgspec.Struct, frozen=True, forbid_unknown_fields=True, k
     writes: Writes | None = None
     fresh: Fresh | None = None
     budget: ServiceBudget = ServiceBudget()
-    """Holds in drills that set none."""
+    """The limits for drills that set none of their own."""
 
     @property
     def replica_names(self) -> tuple[str, ...]:
-        """The services that answer for it. Without replicas, that is the service itself."""
+        """The names of its replicas. Without replicas, the service's own name."""
         numbered = tuple(f"{self.name}-{number + 1}" for number in range(self.replicas))
         return self.group or numbered or (self.name,)
 
@@ -154,7 +154,7 @@ class ServiceSettings(msgspec.Struct, frozen=True, forbid_unknown_fields=True, k
 
     @property
     def all_probes(self) -> Mapping[str, Check]:
-        """Its probes by name. An only one has the name ""."""
+        """Its probes by name. The setting `probe` has the name ""."""
         return self.probes if self.probe is None else {"": self.probe, **self.probes}
 
 

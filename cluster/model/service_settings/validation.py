@@ -28,7 +28,7 @@ PORTS_MAX = 10
 PLACE = re.compile(r"\{(?:replica|port|(?:port|announce)\.([\w-]+))\}")
 """A placeholder for a number, with the name of its port."""
 PROMISE_OF = {"two_leaders_max_ms": "leads", "no_leader_max_ms": "leads", "stale_max_ms": "fresh"}
-"""The key that measures a limit of the budget."""
+"""A limit of the budget → the setting with the check that measures it."""
 
 
 def validate(settings: ServiceSettings) -> None:
