@@ -1,7 +1,8 @@
 """Starts one member, runs it and closes it.
 
-    zygote fork ──► run(config, lifeline_fd, report_fd) ──► run_until_end(config, context)
-      open and verify the store ─► mesh, status page ─► `Parts` ─► loop ─► client port
+`serve` opens and verifies the store, opens the *mesh* (the connections to the peers) and the status
+page, and creates the member's `Parts`, its loop and its client port. A supervised node enters at
+`run`, in a fork of the *zygote*: a process that has all modules loaded.
 
 Exit codes:
 
@@ -91,7 +92,7 @@ class ProcessContext:
 
     reporter: Reporter
     lifeline_fd: int | None = None
-    """A pipe whose end means that the supervisor has ended; None = no supervisor."""
+    """A pipe that closes when the supervisor ends; None = no supervisor."""
     listening_sockets: tuple[ListeningSocket, ...] = ()
     """Listening sockets for clients; () = listen at the configured address."""
 

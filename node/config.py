@@ -123,8 +123,8 @@ class Ticks(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def quiet_heartbeat(self) -> int:
-        """The period while heartbeats only show that the leader is alive. A follower can miss one
-        and get the next late. etcd always has the same period."""
+        """The heartbeat period of an idle cluster, in ticks. A follower can miss one heartbeat and
+        get the next late without campaigning. etcd always has the same period."""
         if not self.campaign_on_disconnect:
             return self.heartbeat
         return max(self.heartbeat, self.election * 2 // 5)
@@ -174,13 +174,14 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):
     members: tuple[MemberSpec, ...]
     """The first members. After the first start, the stored configuration is used."""
     data_directory: str
-    """The LevelDB directory. Lock, mark and exit message are beside it (`store.directory`)."""
+    """The LevelDB directory. Its lock and other files are beside it (`store.directory`)."""
     run_directory: str = ""
     """Directory of the peer sockets. Their paths are limited to 107 bytes."""
     listen: tuple[str, ...] = ()
     """Addresses of the client port; () = `client_host` of this member."""
     guests_only: bool = False
-    """At the address 0.0.0.0, clients of other machines are always refused."""
+    """At the address 0.0.0.0, always refuse clients of other machines. It is then open for this
+    machine and its containers (*guests*) only."""
     open_to_network: bool = False
     """Whether clients of other machines may connect although there are no users."""
     peer_address: str = ""
@@ -190,8 +191,8 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):
     shared_memory: bool = True
     """The log goes through shared memory to members in the run directory. False = ZeroMQ only."""
     announced_address: str = ""
-    """Address that this member announces to the others; "" = the one in the roster, which may be
-    old."""
+    """Address that this member announces to the others; "" = the one in the member list, which may
+    be old."""
     log_path: str = ""
     """The node's log: a file, because a pipe without a reader would block the node."""
     page_path: str = ""

@@ -4,7 +4,8 @@ Containers, systemd's filters, gVisor and WSL refuse some system calls. A cluste
 the calls in `NEEDED`, so a start checks them first. The other functions do nothing if their call is
 refused.
 
-This module imports little, because the supervisor loads it before it forks the zygote.
+This module imports little, because the supervisor loads it before it forks the zygote, the process
+from which all nodes are forked.
 """
 
 from __future__ import annotations
@@ -83,6 +84,7 @@ def open_files_max() -> int:
 
 
 _given: list[int] = []
+"""The soft limit of open descriptors before each call of `raise_open_files`."""
 
 
 def given_open_files() -> int:

@@ -15,6 +15,8 @@ import os
 from struct import Struct
 from typing import Final
 
+# From the kernel's headers: BPF instructions, offsets in `seccomp_data`, results of a filter, and
+# arguments of prctl(2) and seccomp(2).
 _INSTRUCTION: Final = Struct("=HBBI")
 _LOAD, _EQUAL, _RETURN = 0x20, 0x15, 0x06
 _NUMBER_AT, _MACHINE_AT = 0, 4
@@ -24,8 +26,8 @@ _MACHINES: Final = {
     "x86_64": (0xC000003E, 317, (26, 74, 75, 162, 277, 306)),
     "aarch64": (0xC00000B7, 277, (81, 82, 83, 84, 227, 267)),
 }
-"""The kernel's name of a machine, the number of `seccomp`, and those of `msync`, `fsync`,
-`fdatasync`, `sync`, `sync_file_range` and `syncfs`."""
+"""By machine: its AUDIT_ARCH value, the number of the system call `seccomp`, and the numbers of
+`msync`, `fsync`, `fdatasync`, `sync`, `sync_file_range` and `syncfs`."""
 
 
 def skip_syncs() -> bool:

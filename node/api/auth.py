@@ -4,9 +4,8 @@ Changes go through the log, with the password already hashed. Those that are log
 listed in `node.api.service`. Queries are linearizable reads of the applied state. In both cases the
 state machine's rules decide whether the client may do it.
 
-    Authenticate: read ─► user, hash, auth revision ─► thread: compare ─► log ─► token
-                   ▲                                                       │
-                   └──────── users or roles have changed meanwhile ◄───────┘
+Authenticate reads the user's hash, compares the password with it in a thread, and assigns a token
+through the log. If users or roles have changed meanwhile, it starts again.
 
 Source: etcd server/etcdserver/v3_server.go.
 """
@@ -147,7 +146,7 @@ class Auth:
     # Shared steps.
 
     def _query(self, call: Call, query: Callable[[], Message | Refusal]) -> None:
-        """Answer with the result of `query`, called at a linearizable moment."""
+        """Answer with the result of `query`, called when a linearizable read may run."""
 
         def on_read_index(read_error: Refusal | None) -> None:
             found = read_error or query()

@@ -1,7 +1,8 @@
 """The state of one unary or streaming call of a client, and the gRPC method that it calls.
 
-    unary    Call: open ──reply | refuse | fail──► over
-    stream   StreamCall: open ──send*──► open ──finish──► over; `Stream` is the handler's half
+A unary `Call` ends with `reply` (a response), `refuse` (an error of the state machine) or `fail` (a
+gRPC error). A `StreamCall` sends any number of messages, until `finish` or an error. Its handler
+is a `Stream`, which receives the client's messages. A call that has ended is *over*.
 
 The first event that ends a call wins. Later answers are ignored, for example after the deadline or
 a cancellation, so handlers need not check. A `Call` is its own callback for `Member.propose`
@@ -283,7 +284,7 @@ class Call:
 
 
 class Stream:
-    """A handler's half of a streaming call. By default it ignores everything but messages."""
+    """The handler of a streaming call. By default it ignores everything but messages."""
 
     @property
     def congested(self) -> bool:

@@ -1,7 +1,8 @@
 """One gRPC connection of a client: parses its bytes into calls, and writes their answers.
 
 Answers are buffered. A call that has one asks for a flush (`request_flush`), and all answers of a
-turn leave in one write. System calls therefore happen once per wakeup, not once per call.
+*turn* of the member's loop leave in one write. System calls therefore happen once per wakeup, not
+once per call. The *codec* (`GrpcServer`) converts between bytes and calls, without I/O.
 
 Backpressure on a client that reads slowly has two levels:
 
@@ -129,6 +130,7 @@ class GrpcConnection(asyncio.Protocol):
         self._backlog_max = limits.watch_backlog_bytes_max
         self.unwritten = 0
         self._deferred: OrderedDict[int, tuple[Call, Callable[[], None]]] = OrderedDict()
+        """Reads that wait in `when_writable`, by call ID."""
         self._long_answers: OrderedDict[int, LongAnswer] = OrderedDict()
         """Large answers that are being sent, by call."""
         self._flush_requested = False

@@ -1,5 +1,8 @@
 """v3electionpb.Election: clients campaign for a name, and one of them leads.
 
+"Leader" here means the client that has won, not Raft's leader. `node.api.lock_waiters` keeps the
+queue of candidates.
+
 Source: etcd server/etcdserver/api/v3election/election.go.
 """
 

@@ -1,4 +1,4 @@
-"""Maps refusals to the gRPC errors that etcd's clients expect.
+"""Maps refusals, the errors of the state machine, to the gRPC errors that etcd's clients expect.
 
 Go clients recognise an error by its exact text, other clients by its code. Both are part of the API
 and are defined only here. Two rows have the code UNKNOWN where rpctypes lists another, because

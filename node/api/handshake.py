@@ -5,7 +5,7 @@ clients.
   milliseconds with a long RSA key. Thousands of clients may reconnect at once and must not delay
   heartbeats. Handshakes therefore share `HANDSHAKE_SECONDS` of each pass of the event loop, and the
   others wait unread. The number of connections bounds the queue. Handshakes that have begun go
-  first, so that they finish before their deadline (`server.SNIFF_SECONDS`).
+  first, so that they finish before their deadline (`node.api.server.SNIFF_SECONDS`).
 - **Refused clients** are counted by cause. The log gets at most one line per second, with the
   number of refusals since the last line.
 

@@ -73,7 +73,8 @@ class LockWaiters:
                 waiter.give_up()
 
     def drop_abandoned(self, key: bytes) -> None:
-        """The key now has an owner: drop abandoned waiters for it without deleting the key."""
+        """A call has won the lock with `key`. Stop the waiters for the same key whose clients have
+        left, without deleting the key."""
         for waiter in self._waiting:
             if waiter.key == key and not waiter.call.awaited:
                 waiter.stop()
@@ -127,7 +128,7 @@ class Waiter:
         self._stream = 0
 
     def check(self) -> None:
-        """Check whether an older key exists."""
+        """Read whether an older key exists. If so, watch it; if not, the caller has won."""
         read_queue(self.call, self._older, self._on_read)
 
     def give_up(self) -> None:

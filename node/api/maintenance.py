@@ -178,7 +178,7 @@ class Maintenance:
         """Answer a checksum of all records of this member. Only its changes are meaningful."""
         rpc.HashRequest.FromString(message)
         begun = None if self._member.scans_wait else self._member.machine.state_hash()
-        if begun is None:  # not possible while a purge or a compaction removes records
+        if begun is None:  # not possible while many records are being removed
             call.connection.later(
                 REST_SECONDS, lambda: None if call.over else self.hash(call, message)
             )

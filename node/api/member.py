@@ -1,7 +1,7 @@
-"""The interface through which the client port uses its member: propose, read, watch and status.
+"""`Member`: the interface through which the client port (the etcd API server) uses its member.
 
-`node.member.facade` implements `Member`; it joins the parts of a member, which this folder does not
-know.
+`node.member.facade` implements it with the parts of a member, which this folder does not know. A
+`Refusal` is an error of etcd, returned as a value.
 
 All methods run in the event loop's thread and return at once. Results that need Raft arrive
 through a callback in the same thread, exactly once, and within the request timeout. The handlers
@@ -77,13 +77,14 @@ class Member(Protocol):
     @property
     @abstractmethod
     def scans_wait(self) -> bool:
-        """Whether reads of intervals have to wait, because they could block the event loop."""
+        """Whether reads of intervals have to wait. After a mass deletion, they could block the
+        event loop until LevelDB has dropped the records (`node.storage.purge`)."""
 
     @property
     @abstractmethod
     def has_leader(self) -> bool:
-        """Whether there is a leader. As in etcd, one counts until an election timeout after its
-        death, so that requests during a failover are not refused."""
+        """Whether there is a leader. As in etcd, a leader still counts for an election timeout
+        after its death, so that requests during a failover are not refused."""
 
     @property
     @abstractmethod

@@ -1,8 +1,7 @@
 """etcdserverpb.KV.RangeStream: sends a range of any size in messages of limited size.
 
-    request ──► read index ──► page, page, …, last page with header, more and count
-                                    └ one page per pass of the event loop, and none while the client
-                                      does not read
+After the read index, the stream sends one message, a *page*, per pass of the event loop, and none
+while the client does not read. The last page has the fields header, more and count.
 
 The merged messages equal the answer of Range. The first page determines the revision. If that is
 compacted meanwhile, the stream ends with Compacted after the pages already sent. etcd has this

@@ -1,14 +1,15 @@
 """The client port: accepts TCP connections and serves gRPC and plain HTTP on the same port.
 
-    accept ──►[TlsConnection]──► SniffProtocol ──"PRI "──► GrpcConnection
-                                       └────anything else──► HttpConnection
+    accept ──► TLS, if configured ──► first bytes ──"PRI " (HTTP/2)──► GrpcConnection
+                                           └──────anything else──────► HttpConnection
 
 - **TLS.** With certificates, every client has to speak TLS. Without them, none may. A client that
   does otherwise is disconnected, as in etcd.
 - **Plain HTTP** is loaded with its first client, because it adds a quarter to a member's start
   time.
-- **Writes.** The loop calls `flush` at the end of each turn, so that all answers to one client
-  leave in one write. Without a turn, a callback of the event loop flushes.
+- **Writes.** The member's loop calls `flush` at the end of each *turn*, one round over its input,
+  so that all answers to one client leave in one write. Without a turn, a callback of the event loop
+  flushes.
 - **Deadlines** are checked ten times a second. Calls without a deadline cost nothing.
 - **Address.** The port binds with SO_REUSEPORT, because the supervisor reserves the address (bound,
   not listening) while the member is down. Without a supervisor, the caller passes listening
@@ -72,7 +73,7 @@ REMOTE = "another machine"
 HTTP_NOT_LOADED = "http not loaded"
 UNREAD_SECONDS = 120.0
 """Time after which an HTTP/1.1 client that does not read its answer is disconnected, because the
-answer is kept in memory. A client that waits for nothing may stay idle until its descriptor is
+answer is kept in memory. A client without an unread answer may stay idle until its descriptor is
 needed, as in etcd."""
 RESERVED_DESCRIPTORS = 256
 """File descriptors reserved for database files and peers, because a member without them cannot
@@ -134,7 +135,9 @@ class ClientPort:
         self._work = WorkQueue(WORK_SECONDS, member.now, self._call_soon)
         self.services = Services(member, rng or random.SystemRandom())
         self.timed: set[Call | StreamCall] = set()
+        """Calls with a deadline."""
         self.writes = 0
+        """Writes to gRPC sockets, for metrics."""
         self.refused = 0
         """Clients disconnected because there were too many."""
         self._http: HttpEndpoints | None = None
@@ -152,6 +155,7 @@ class ClientPort:
         self._grpc_connections: set[GrpcConnection] = set()
         self._http_connections: set[HttpConnection] = set()
         self._sniffing: dict[asyncio.Transport, float] = {}
+        """Connections whose protocol is not known yet, with the deadline for their first bytes."""
         self._to_flush: list[Callable[[], None]] = []
         self._flush_due = False
         self._reads_end = 0.0

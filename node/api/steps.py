@@ -13,9 +13,9 @@ from typing import Protocol
 FIRST_RECORDS = 16
 RECORDS_PER_STEP = 256
 """Records between two checks of the clock: at first, and at most. A record may have a byte or a
-megabyte, so their number follows the time that they take."""
+megabyte, so their number is adjusted to the time that they take."""
 SLICE_SECONDS = 0.0005
-"""Time between two checks."""
+"""Intended time between two checks of the clock."""
 STEP_SECONDS = 0.002
 """Length of a step."""
 REST_SECONDS = 0.004
@@ -51,8 +51,8 @@ def run_in_steps(
 
     Args:
         urgent: make no pause between the steps.
-        before_pause: called at the end of each step but the last, before others can change the
-        state.
+        before_pause: called at the end of each step but the last, before other work can change
+            the state.
         records: for the first call of `work`.
     """
     if cancelled():

@@ -1,8 +1,8 @@
 """A queue of short steps of work, with a time budget for each pass of the event loop.
 
-Clients may request hundreds of them at once. Done in one pass, they would delay heartbeats, and the
-leader would be replaced. Work that exceeds the time of a pass continues in the next one, in order
-of arrival. Each connection or open call queues one step at a time, which bounds the queue.
+Clients may request hundreds of steps at once. Done in one pass, they would delay heartbeats, and
+the leader would be replaced. Work that exceeds the time of a pass continues in the next one, in
+order of arrival. Each connection or open call queues one step at a time, which bounds the queue.
 """
 
 from __future__ import annotations

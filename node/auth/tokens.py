@@ -1,7 +1,7 @@
 """Access tokens: maps the token of a request to a user.
 
-    Authenticate ──► log ──► every member stores (token, user)        SimpleTokens
-                         ──► the member that was asked signs a token  `node.auth.jwt_tokens`
+    simple   Authenticate goes through the log, and every member stores (token, user)
+    JWT      the member that the client has asked signs the token (`node.auth.jwt_tokens`)
 
 A simple token consists of random letters and the index of the entry that assigned it. The index
 shows a member whether it has already applied that entry. Tokens expire after a time without use, by

@@ -240,8 +240,8 @@ class EtcdClient:
         `canceled`. A lost connection is replaced within the timeout.
 
         Args:
-            idle_s: let the caller decide what happens next: yield an empty response after each such
-                time without one, and raise Unreachable if the connection is lost.
+            idle_s: yield an empty response after each such time of silence, and raise Unreachable
+                if the connection is lost. The caller then decides how to go on.
         """
         resume = rpc.WatchCreateRequest()
         resume.CopyFrom(request)
@@ -333,7 +333,8 @@ class EtcdClient:
             raise AnswerLost(f"{text}: {lost}" if str(lost) else text) from lost
 
     def _call(self, method: str, request: bytes, deadline: float) -> bytes:
-        """Make a call. A member forgets simple tokens when it restarts, and refuses the call."""
+        """Make a call. With `login`, log in again if the token is refused: a member forgets simple
+        tokens when it restarts."""
         if self._renews_token and self._login is not None and method != "Auth/Authenticate":
             try:
                 if self.token:

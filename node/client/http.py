@@ -12,8 +12,8 @@ from conclave.transport.tls.files import ClientFiles
 
 
 def http_context(files: ClientFiles | None) -> ssl.SSLContext:
-    """Create the TLS context for HTTP/1.1. etcd expects the protocol of the handshake, so that of
-    gRPC would not do. Raises as `tls_context`."""
+    """Create a TLS context that offers HTTP/1.1. etcd expects the protocol that was agreed in the
+    handshake (ALPN), so the context for gRPC would not work. Raises as `tls_context`."""
     context = tls_context(files)
     context.set_alpn_protocols(["http/1.1"])
     return context

@@ -1,9 +1,11 @@
 """A running checksum over all applied entries and their effects.
 
-Members that have applied the same entries with the same results have the same value.
+Members that have applied the same entries with the same results have the same value:
 
-    entry ──► crc(previous, index, term, data, outcome, effects) ──► entry ──► …
-    origin ············ 256 ············ 512 ···· check ············ 768     stored checkpoints
+    crc = crc32(previous crc, index, term, data, outcome, effects)
+
+*Effects* are the records that the entry writes. The value at every 256th index, and at each state
+check, is kept in memory as a *checkpoint*, at which members compare.
 
 The checksum covers each entry as read and everything that applying it produced. A different log or
 a different result therefore shows at that index and at all later ones. It depends on the index
@@ -41,6 +43,7 @@ CHECKPOINTS_MAX = 64
 
 _DIGEST = Struct(">QI")
 _HEAD = Struct(">QQqII").pack
+"""Index, term, revision (-1 = no answer), size of the data, number of effects."""
 _GONE, _AGAIN = b"-", b"="
 """Stand for the value of an effect: a deletion, or the same value as in the previous effect."""
 JOINED_BYTES_MAX = 2048

@@ -1,13 +1,15 @@
 """Checks whether this member's state equals the majority's, and raises the CORRUPT alarm if not.
 
-    always       the leader's heartbeats name a checkpoint of the running digest
-                 (`node.corruption.running_digest`); followers answer with their digest there
-    state check  an entry of the log: at its index, every member computes a checksum of its whole
-                 state (`node.machine.state_hash`) in small steps, and reports it
-      when       periodically, after compactions, and for members that have started or installed a
-                 snapshot
-    verdict      a majority disagrees with a member: the leader raises CORRUPT for that member
-                 different states without a majority: CORRUPT for the whole cluster
+Members compare two kinds of checksums:
+
+- **The running digest** covers the applied entries (`node.corruption.running_digest`). The leader's
+  heartbeats name an index, a *checkpoint*, and followers answer with their digest there.
+- **A state check** is an entry of the log. At its index, every member computes a checksum of its
+  whole state (`node.machine.state_hash`) in small steps, and reports it. It runs periodically,
+  after compactions, and for members that have started or installed a snapshot.
+
+The leader's *verdict*: if a majority disagrees with a member, CORRUPT is raised for that member. If
+states differ without a majority, it is raised for the whole cluster.
 
 - **Start.** A member that starts with a state from disk is checked before it serves clients
   (`may_serve`), unless the state is large. The wait is limited, so that a cluster without quorum
@@ -151,10 +153,15 @@ class StateChecker:
         self._log_comparison: Comparison[Digest] = Comparison(0, self._started_at)
         self._state_comparison: Comparison[int] = Comparison(0, self._started_at)
         self._checkpoints_due: list[int] = []
+        """Indexes of state checks at which the running digests are still to be compared."""
         self._agreed = (0, 0)
+        """(index, checksum) of the newest state check on which a majority agrees."""
         self._abstained: set[int] = set()
+        """Members without a checksum in the newest check, because they were still compacting."""
         self._unfinished: set[int] = set()
+        """Members that still compute their checksum."""
         self._alarms_proposed: dict[tuple[int, bool], float] = {}
+        """(member, raise or disarm) → when that was last proposed, or found to be done."""
         self.figures = Figures()
 
     # -- this member ---------------------------------------------------------------------------

@@ -1,11 +1,12 @@
 """The faults that are active on this member, as published by its supervisor in shared memory.
 
-    supervisor ──► shared memory ──check──► active faults ──► mesh, disk, clock, failpoints, clients
-    hits of each fault ──► status page, and one `fault.hit` event each
+A *hit* is one occasion on which a fault has affected this member. The counts of hits go to the
+status page, and the first hit of a fault is also reported as the event `fault.hit`.
 
-A check without changes costs one read from memory. The mesh checks before each payload, so that a
-link can be cut between two of them. The supervisor also wakes the member, which may have nothing to
-send. `node.faults.effects` passes the faults on to the parts of the member.
+A check without changes costs one read from memory. The *mesh*, the transport between members,
+checks before each payload, so that a link can be cut between two of them. The supervisor also wakes
+the member, which may have nothing to send. `node.faults.effects` passes the faults on to the mesh,
+the disk, the clock and the client connections.
 """
 
 from __future__ import annotations

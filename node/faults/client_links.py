@@ -1,6 +1,7 @@
 """Selects the faults that apply to each client connection of a member.
 
-A fault concerns all clients, or the processes of one service (`LinkFault.service`).
+A fault concerns all clients, or the processes of one *service*, a program of the user that the
+supervisor runs (`LinkFault.service`). A *hit* is one occasion on which a fault acts.
 """
 
 from __future__ import annotations
@@ -37,6 +38,7 @@ class ClientLinks:
         self._addresses: dict[int, frozenset[IPAddress]] = {}
         """The addresses of each service with a network of its own."""
         self._ends: WeakKeyDictionary[asyncio.Transport, int] = WeakKeyDictionary()
+        """Inode number of the client's socket for each connection; 0 = unknown."""
 
     def update(self, active: FaultSet) -> bool:
         """Keep the faults that concern this member; returns whether there are any."""
@@ -101,6 +103,6 @@ class ClientLinks:
 
 
 def combined(faults: Sequence[LinkFault], hit: Callable[[int], None]) -> StreamFaults:
-    """All faults of one link."""
+    """Combine the faults of one link into one impairment of its stream."""
     ids = tuple(fault.id for fault in faults)
     return StreamFaults(combine_impairments(fault.impairment for fault in faults), ids, hit)

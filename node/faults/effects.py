@@ -1,6 +1,7 @@
-"""Applies the active faults to the parts of a member: mesh, client port, disk and clocks.
+"""Applies the active faults to the parts of a member: peer links, client connections, disk, clocks.
 
-Each class selects the faults of one kind that concern this member, and sets up one part.
+Each class selects the faults of one kind that concern this member, and sets up one part. A *hit* is
+one occasion on which a fault acts.
 """
 
 from __future__ import annotations

@@ -1,4 +1,5 @@
 """Arms the failpoints of this process (`conclave.failpoint`) for the faults that are in force.
+A failpoint is a named place in the code. When a thread reaches an armed one, its action runs:
 
 panic    the process is killed at once, as by kill -9
 sleep    the thread that reaches the failpoint waits, and so does everything behind it

@@ -1,6 +1,6 @@
 """The format in which a supervisor publishes the active faults to its members.
 
-    cluster.faults ──► shared memory ──► node.faults ──► mesh, disk, clock, failpoints, clients
+The supervisor (`cluster.faults`) writes them to shared memory, and `node.faults.active` reads them.
 
 The supervisor always publishes all active faults of the cluster together. A fault ends when it is
 no longer among them, or at its own end time, which each member watches itself. So a fault reaches
@@ -42,8 +42,8 @@ class LinkFault(Fault, frozen=True, tag="link"):
     to: int
     impairment: Impairment
     service: int = 0
-    """Impair only one service of the `CLIENTS`: the process with this PID and its descendants, or
-    the network of a container that it is in. 0 = all clients."""
+    """Impair only one service (a program of the user) among the `CLIENTS`: the process with this
+    PID and its descendants, or the network of a container that it is in. 0 = all clients."""
     answer: WrongAnswer | None = None
     """Instead of an impairment, what the member answers to writes. `impairment.count` limits their
     number."""

@@ -1,4 +1,4 @@
-"""Finds the client connections that the processes of a service have opened.
+"""Finds the client connections that the processes of a service, a program of the user, have opened.
 
 The kernel tells which socket is at the other end of a connection on this host (`sock_diag`), and
 /proc lists the sockets of each process. The user that runs the processes may read both. So a

@@ -1,7 +1,7 @@
 """Shares the count of a fault, such as "the next 3 writes", between the members of a host.
 
-Each use of the fault is a name in the kernel (an abstract unix socket). Only one process can bind
-it, and keeps it until the fault ends.
+Each permitted use of the fault is a *ticket*: the name of an abstract unix socket. Only one process
+can bind a name, and that process keeps it until the fault ends.
 """
 
 from __future__ import annotations

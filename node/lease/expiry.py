@@ -1,8 +1,9 @@
 """The leader's clock for leases: which have expired, and how much time the others have left.
 
-    follower ──promote(leases)──► clock runs ──demote()──► follower
-    due(now): expired lease IDs, each repeated after RETRY_SECONDS
-    checkpoints(now): remaining times to write to the log
+    promote()       this member has become leader: the clock starts
+    due()           expired leases, each repeated after RETRY_SECONDS until it is revoked
+    checkpoints()   remaining times to write to the log, for the next leader
+    demote()        this member no longer leads: all deadlines are dropped
 
 Only the leader measures the time of leases, in monotonic seconds. It starts when it has applied all
 entries of earlier leaders. For an expired lease it proposes a revocation. The lease exists until

@@ -24,6 +24,7 @@ from conclave.node.machine.view import View
 from conclave.node.proto import rpc
 
 By = Credential | None
+"""The user who has sent a request; None = no user."""
 
 
 class Access:

@@ -98,5 +98,6 @@ def _key(alarm: Alarm) -> bytes:
 
 
 def _encoded(alarm: Alarm) -> bytes:
+    # AlarmMember: 0x08 memberID, 0x10 alarm.
     member = b"\x08" + varint(alarm.member_id) if alarm.member_id else b""
     return member + b"\x10" + varint(alarm.kind)

@@ -1,7 +1,7 @@
 """The results of the state machine: answers, events, lease and token changes, and records to write.
 
-`Applied` is the complete result of one log entry. The loop writes its effects, answers the client
-with its outcome and passes its events to the watch hub.
+`Applied` is the complete result of one log entry. The loop writes its *effects* (database records),
+answers the client with its *outcome* (a response or an error) and passes its events to watchers.
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ class Event(msgspec.Struct, frozen=True, gc=False):
     kv: bytes
     """The KeyValue as an encoded field with tag 2, as in Event and in RangeResponse."""
     record: bytes
-    """The version record, which leads to the previous version (`Machine.previous_kv`)."""
+    """The stored version (`node.machine.record`), which leads to the previous one."""
     replaced: bytes
     """The version record that this one replaced, if it is known, else empty."""
 

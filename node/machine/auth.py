@@ -114,7 +114,7 @@ class Auth:
     def check_keys(
         self, by: Credential | None, first_from: Callable[[bytes], bytes | None], *, write: bool
     ) -> Refusal | None:
-        """Check a permission on a set of keys, with one look for each interval of the user's
+        """Check a permission on a set of keys, with one lookup for each interval of the user's
         permissions. `first_from(key)` returns the first key of the set that is not before `key`.
 
         Root is allowed at any auth revision. Refuses like `check_write`.

@@ -1,11 +1,11 @@
-"""The encoded fields of a response that may be very large.
+"""Holds the protobuf encoding of a response that may be very large, as a list of *parts*.
 
-A response of 200 MB is never one piece of memory: it consists of parts, which are sent one by one
-and freed. A message inside the response is a part of its own kind, because its length precedes it:
+A response of 200 MB is never one piece of memory: its parts are sent one by one and freed. A part
+is either bytes with whole fields, which can be decoded by themselves, or `Nested`: a long inner
+message, whose tag and length are encoded when it is sent. A txn with one long range has these
+parts:
 
-    TxnResponse   [succeeded, Nested(3, [Nested(1, [header, kvs, kvs, kvs, count])])]
-
-Every part has whole fields, so that it can be decoded by itself.
+    [succeeded, Nested(3, [Nested(1, [header, kvs, kvs, kvs, count])])]
 """
 
 from __future__ import annotations
@@ -21,12 +21,12 @@ class Nested(NamedTuple):
     """A message in a field of the response."""
 
     tag: int
-    """Below 16."""
+    """Its protobuf field number, below 16."""
     parts: Sequence[Part]
 
 
 SHORT = 8
-"""Parts of a message that is encoded at once."""
+"""An inner message with more parts than this stays `Nested`, however small it is."""
 Part = Union[bytes, Nested]  # noqa: UP007  the definition is recursive
 
 

@@ -1,10 +1,12 @@
-"""Changes of the keyspace under a new revision: puts, deletes, and reads that see them.
+"""`Change` collects the puts and deletes of one request, which share one new revision. Reads within
+the request see them.
 
-A change only collects effects and events, so it can be dropped without a trace. It uses up a
-revision only if it has events. `Machine` adopts or drops it.
+A change only collects *effects* (records to write, see `node.machine.record`) and watch events, so
+it can be dropped without a trace. `Machine` drops it, or *adopts* it: makes it the current state.
+It uses up a revision only if it has events.
 
-A *long* change moves its effects into segments (`node.machine.long_effects`), and keeps no events:
-watchers read them from the history.
+A change that deletes thousands of keys is *long*. It moves its effects into segments
+(`node.machine.long_effects`), and keeps no events: watchers read them from the history.
 """
 
 from __future__ import annotations
@@ -64,7 +66,7 @@ class Change:
     )
 
     def __init__(self, keyspace: Keyspace, view: View | None = None) -> None:
-        """Start without changes. `view`: the records of `keyspace`, if they are kept."""
+        """Start without changes. `view` replaces the live records of `keyspace` for reads."""
         self._view: View = keyspace.view if view is None else view
         self._keyspace = keyspace
         self._key_filter = keyspace.key_filter
@@ -79,7 +81,8 @@ class Change:
         """Records to write after those of `long`, by key. None deletes the record."""
         self.long: LongEffects | None = None
         self._order: list[bytes] = []
-        """Sorted: the first `_ordered` keys of `effects`, and the keys that `long` puts."""
+        """Sorted record keys for `scan`: the first `_ordered` keys of `effects`, and the current
+        keys that `long` puts."""
         self._ordered = 0
         self._cleared: list[tuple[bytes, bytes]] = []
         """Intervals of records that were deleted as a whole."""
@@ -111,7 +114,7 @@ class Change:
         """See `View.scan`. A long change shows its effects only in the table of current keys."""
         if self.long is None:
             below = self._view.scan(lo, hi, reverse=reverse)
-        else:  # passing over the deleted records one by one would be a step without a bound
+        else:  # skip cleared intervals: passing their records one by one could take too long
             gaps = _gaps(lo, hi, self._cleared)[:: -1 if reverse else 1]
             below = chain.from_iterable(self._view.scan(*gap, reverse=reverse) for gap in gaps)
         effects, order = self.effects, self._order

@@ -7,8 +7,9 @@ Obsolete are versions whose successor is at or below C, and tombstones below C. 
 at C stays for watches that start there. Each version names its predecessor, so one pass over the
 history between the last compaction P and C finds them all:
 
-    done ≤ P          cursor → … ≤ C                  above C
-    nothing to do     each record names its victim     not yet
+    up to P       finished by an earlier pass
+    P to C        the cursor is here; each version's predecessor is removed
+    above C       not touched
 
 The pass starts at P itself, because a tombstone at P can be removed now. For the same reason, the
 cursor goes back to the old C if C moves during a pass. Removing a version twice is harmless.
@@ -39,6 +40,7 @@ from conclave.node.metrics.counters import OperationCounters
 from conclave.node.proto import kv
 
 _PROGRESS = Struct(">qq12s")
+"""The revision that is finished, the revision that the pass aims at, and the cursor's position."""
 _START = bytes(12)
 
 

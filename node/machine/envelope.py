@@ -1,4 +1,4 @@
-"""The envelope of a request in the log: its kind, its sender, and the user.
+"""The envelope: the format of a request in a log entry, with its kind, its sender and the user.
 
     kind u8 │ form u8 │ origin u64 │ sequence u64 │ [credential │] protobuf bytes of the client
 
@@ -6,9 +6,9 @@
     form 2   a client with a user:    auth revision u64 │ length u32 │ name
     form 3   the member itself:       no credential
 
-Numbers are little-endian. The proposing member uses origin and sequence to find the waiting client;
-the state machine ignores them. It also adds the credential, which every member checks when it
-applies the entry.
+Numbers are little-endian. *Origin* is the ID of the proposing member, *sequence* its number for the
+request. That member uses them to find the waiting client; the state machine ignores them. The
+proposing member also adds the credential, which every member checks when it applies the entry.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The whole state in the layout of etcd's own database: buckets with keys and values, sorted.
+"""Converts the state to the buckets of etcd's own database, for a snapshot file. Keys are sorted.
 
     alarm            AlarmMember                        → ""
     auth             authEnabled, authRevision          → 0 or 1, u64be
@@ -51,6 +51,7 @@ from conclave.node.proto import rpc
 Bucket = tuple[bytes, Iterator[tuple[bytes, bytes]]]
 
 _ID = slice(1, 9)
+"""The first number of a record key, after the byte of its table."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -109,6 +110,7 @@ def _cluster(view: View, origin: Origin) -> Iterator[tuple[bytes, bytes]]:
 def _keys(view: View) -> Iterator[tuple[bytes, bytes]]:
     """All versions of all keys that are still stored."""
     for key, record in view.scan(REVISION, table_end(REVISION)):
+        # etcd's key is main, "_" and sub, which has 8 bytes there and 4 here. "t" = tombstone.
         sort = key[_ID] + b"_\0\0\0\0" + key[9:13]
         yield sort + b"t" if is_tombstone(record) else sort, _key_value(record)
 

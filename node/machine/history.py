@@ -1,5 +1,8 @@
 """The history of the keyspace: versions of a key, ranges at an old revision, events.
 
+`node.machine.record` defines the terms: version record, position, table. The first byte of a
+version record is the length of its header, so `record[record[0] :]` is the encoded KeyValue.
+
 The caller checks that the revision is neither compacted nor in the future. Below the compact
 revision, records may be missing.
 """
@@ -116,8 +119,9 @@ def _records(
 def visible(view: View, lo: bytes, hi: bytes | None, revision: int) -> Iterator[Version]:
     """The keys of an interval that were live at an old revision, in key order.
 
-    Any number of keys may lie between two of them. So it also yields *pauses*: the next key to look
-    at, with an empty record. A reader ends its step there.
+    Any number of keys that were not live may lie between two results. To bound the time of a step,
+    it also yields *pauses*: the next key to look at, with an empty record. A reader ends its step
+    there.
     """
     looked, last = 0, b""
     for key, record in _newest(view, lo, hi):

@@ -1,13 +1,14 @@
 """A cache of key counts, so that a long interval is scanned only once to be counted.
 
 A range with a limit also returns the number of all keys in its interval. With a million keys,
-counting them is nearly all of its work. While keys are counted, the cache therefore records a mark
-after every `SEGMENT_KEYS` keys, and updates the count between two marks with each new and deleted
-key. The next count adds up whole segments and scans only the rest.
+counting them is nearly all of its work. While keys are counted, the cache therefore records a
+*mark* after every `SEGMENT_KEYS` keys. The keys between two marks are a *segment*, whose count the
+cache updates with each new and deleted key. The next count adds up whole segments and scans only
+the rest:
 
-    names      ────lo──┬────────┬────────┬──────────┬───hi────
-    counted        ?   │  512   │  498   │ unknown  │  512
-    scanned        ████│        │        │██████████│███
+    key order      ────lo──┬────────┬────────┬──────────┬───hi────      ┬ = mark
+    cached count       ?   │  512   │  498   │ unknown  │  512
+    scanned            ████│        │        │██████████│███
 
 The cache is filled only by requests and never stored. It affects the time of an answer, not the
 result, so it may differ between members.
@@ -53,6 +54,7 @@ class KeyCountCache:
         self._counts: list[int] = [UNKNOWN]
         # A weak reference, because a count that was dropped must not keep files open.
         self._current: ref[KeyCount] | None = None
+        # The marks of the current count, and (record key, +1 or -1) for changes since its start.
         self._marks: list[list[bytes]] = []
         self._changes: list[tuple[bytes, int]] = []
 

@@ -15,7 +15,7 @@ from __future__ import annotations
 from mmap import MAP_PRIVATE, mmap
 
 PLACES: int = 1 << 23
-"""Number of bits: 1 MiB. With a million keys, one search in nine is unnecessary."""
+"""Number of bits: 1 MiB. With a million keys, one new key in nine still needs the search."""
 
 
 class KeyFilter:

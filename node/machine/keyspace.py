@@ -1,7 +1,7 @@
-"""The applied keyspace: its view and the few numbers that every request needs.
+"""The applied keyspace: a view of its records, and the few numbers that every request needs.
 
-The numbers are loaded with a few reads, without scanning keys, and change only when a change is
-adopted. Revisions start at 1, so the first write has revision 2.
+The numbers are loaded with a few reads, without scanning keys, and change only when an entry is
+applied. Revisions start at 1, so the first write has revision 2.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Put and DeleteRange inside a change.
+"""Put and DeleteRange. Their writes are collected in a `Change` (`node.machine.change`).
 
 The checks are separate from the operations, because a txn checks all operations of its branch
 before it executes any. Source: etcd server/etcdserver/txn/put.go, delete.go.

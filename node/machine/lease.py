@@ -1,4 +1,4 @@
-"""Leases in the log: granted, attached to keys, revoked. This module does not know the time.
+"""Leases in the state machine: grant, checkpoint, list, revoke. This module does not know the time.
 
 A lease ends when its revocation is applied, so all members see the end at the same entry. The
 leader's clock (`node.lease.expiry`) proposes the revocation. It also stores the remaining time of

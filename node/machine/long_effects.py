@@ -1,8 +1,8 @@
-"""The effects of a change that is too long to handle at once, such as the deletion of all keys.
+"""The effects (records to write) of a very large change, such as the deletion of all keys.
 
 Copying, hashing or freeing millions of records takes longer than an election timeout, and so does
-growing one dict to that size. They are kept in segments, and all of that happens segment by
-segment. See docs/adr/0028.
+growing one dict to that size. The records are therefore kept in *segments*, dicts of a few thousand
+records, and all of that happens segment by segment. See docs/adr/0028.
 """
 
 from __future__ import annotations

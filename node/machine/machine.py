@@ -1,8 +1,9 @@
 """The replicated state machine: applies log entries and answers reads.
 
-    apply(index, kind, request) ──► Applied(outcome, effects, events, leases)
-                                       │ the owner makes the effects visible in the view,
-                                       ▼ publishes the events, then applies the next entry
+`apply` returns the *outcome* for the client (an `Answer`, or a `Refusal`: an error of etcd), the
+*effects* (records to write), and the events for watchers. The caller makes the effects visible in
+the *view*, through which the machine reads its records. Then it publishes the events and applies
+the next entry. Long work is a generator, which the caller runs in steps (`node.machine.steps`).
 
 The result of an entry depends on the log alone. A client's mistake is a refusal, which is the same
 on every member. An impossible situation raises InvariantViolated and ends the process, because a
@@ -72,7 +73,7 @@ M = TypeVar("M", bound=Message)
 Effects = Sequence[Operation] | Refusal
 Ids = Collection[int]
 Prepared = Refusal | tuple[Change, list[Part]]
-"""A change that is not adopted yet, with its answer."""
+"""A refusal, or a change that is computed but not part of the state yet, with its response."""
 Begin = Callable[[bytes, Credential | None], Steps[Prepared]]
 """Begins to prepare a request."""
 
@@ -117,6 +118,7 @@ class Machine:
             RequestKind.TXN: self._txn_steps,
             RequestKind.LEASE_REVOKE: self._revoke_steps,
         }
+        # The request that `prepare` works on: its remaining steps, and then their result.
         self._steps: Steps[Prepared] | None = None
         self._prepared: Prepared | None = None
         self._alarms = Alarms(view, member_id)
@@ -206,7 +208,7 @@ class Machine:
         self._steps = self._prepared = None
 
     def put_each(self, entries: Sequence[Logged]) -> Puts | None:
-        """Apply the leading entries that are plain puts, at once. Returns None if there are none.
+        """Apply the leading entries that are plain puts (`node.machine.puts`); None = none are.
 
         The result is the same as with `apply`, but faster.
         """
@@ -501,6 +503,7 @@ class Machine:
         if isinstance(granted, Refusal):
             return Applied(granted)
         self.tally.leases_granted += 1
+        # LeaseGrantResponse: 0x10 ID, 0x18 TTL.
         body = b"\x10" + varint(granted.id) + b"\x18" + varint(granted.ttl)
         return self._adopt(
             change, body, LeaseChange(LeaseChangeKind.GRANTED, granted.id, granted.ttl)

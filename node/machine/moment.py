@@ -1,10 +1,9 @@
 """Snapshot isolation for a read that takes several steps: all steps see the records of the first
 one.
 
-    machine.begin_range ──► Reading: step ─► step ─► answer
-                                         └► keep, before the state can change
-
-`keep` takes the snapshot. That costs some microseconds, so a read that ends in one step takes none.
+A `Reading` runs the steps (`node.machine.steps`). They read through a `Moment`, which at first
+shows the live records. Before an entry can be applied between two steps, the caller calls `keep`,
+which takes the snapshot. That costs some microseconds, so a read that ends in one step takes none.
 """
 
 from __future__ import annotations
@@ -31,7 +30,7 @@ class Moment:
         self._view: View = view
         self._live: LiveView | None = view
         self.key_counts = key_counts
-        """The counts of the present keys; None = not known, or later keys may be counted too."""
+        """The cache of key counts; None = there is none, or it may no longer match this view."""
 
     def get(self, key: bytes) -> bytes | None:
         """See `View.get`."""
@@ -42,7 +41,7 @@ class Moment:
         return self._view.scan(lo, hi, reverse=reverse)
 
     def keep(self) -> None:
-        """Keep the records of this moment. It ends with the last reference to this object."""
+        """Take a snapshot of the records. It is freed with the last reference to this object."""
         if self._live is not None:
             self._view = self._live.kept()
             self._live = self.key_counts = None

@@ -4,8 +4,8 @@ A plain put has a key and a value, and neither a user, a lease nor options. A ru
 applied in one pass, without a `Change` for each. The result is identical to `Machine.apply` byte by
 byte: members split the log into different runs, but compare checksums of their records.
 
-    entries ──► plain ──► plain ──► plain ──► another: the run ends, and `Machine.apply` continues
-                  └► two records each, written together
+Each put writes two records: one in the history, and one as the key's current version. The run ends
+at the first entry that is not a plain put, and `Machine.apply` continues there.
 """
 
 from __future__ import annotations
@@ -61,7 +61,7 @@ class Puts(Struct, frozen=True, gc=False):
     replaced: list[bytes]
     """The version record that each put replaced, or empty for a new key."""
     callers: list[tuple[int, int]]
-    """Origin and sequence of each put."""
+    """For each put: the ID of the proposing member, and that member's number for the request."""
     bytes_total: int
     """The bytes of all keys and values."""
 

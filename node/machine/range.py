@@ -4,8 +4,8 @@
                   └───► sort in runs ──► merge ──► encode              in every other order
          └► count the keys beyond the limit
 
-All of it happens in steps, because an interval may contain a gigabyte. The keys of one answer show
-one moment, whatever is applied in between (`node.machine.moment.Moment`).
+All of it happens in short steps (`node.machine.steps`), because an interval may contain a gigabyte.
+The keys of one answer show one moment, whatever is applied in between (`node.machine.moment`).
 
 One oddity of etcd is kept: with a sort target but no sort order, the limit first cuts in key order
 (one key later than requested), and only these keys are sorted. Source: etcd
@@ -39,6 +39,7 @@ FIRST_KEYS = 32
 COUNT_KEYS = 2_000
 """Keys that are counted in one step."""
 _MORE = b"\x18\x01"
+"""`more = true` in a RangeResponse. The byte 0x20 starts its field `count`."""
 
 
 class Scan:

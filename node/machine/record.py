@@ -1,4 +1,5 @@
-"""The record format of the state. The first byte of a record key is its table.
+"""The record format of the state. The state is one sorted map of *records*, and the first byte of a
+record key is its *table*. `│` joins fields, and `→` leads from the key to the value.
 
     a  alarms            member u64be │ type i32be               → ""
     c  current           user key                                → version record (of a live key)
@@ -14,16 +15,18 @@
                          v                                       → auth revision i64be
     r  revisions         position                                → version record
 
-A position is `main u64be │ sub u32be` and sorts like the revisions. A version record is
+A *position* is etcd's revision `main u64be │ sub u32be`, and sorts like it. A *version record*
+holds one version of a user's key, or its deletion:
 
     length u8 │ flags u8 │ depth u32 │ position │ previous │ create i64 │ version i64 │ lease i64
     [│ near │ far] │ KeyValue as protobuf field 2
 
 `length` covers everything before the KeyValue. `previous` is the position of the key's previous
 version or tombstone, or zeros. So all versions of a key form a chain that starts in `c` or `d` and
-continues in `r`. There is no index by key and revision: a read at an old revision follows this
-chain. Records deeper than 64 have shortcuts: `near` and `far` point to the last ancestor whose
-depth is a multiple of 64 and of 4096. A million versions take about 370 steps.
+continues in `r`, and `depth` numbers them from the oldest. There is no index by key and revision: a
+read at an old revision follows this chain. Records deeper than 64 have shortcuts (`ANCHORS`):
+`near` and `far` point to the last ancestor whose depth is a multiple of 64 and of 4096. A million
+versions take about 370 steps.
 
 The records in `c` and `r` are identical, except that values above INLINE_BYTES_MAX are stored only
 in `r`. Records have no checksum, because the database and the log have their own. See

@@ -169,7 +169,8 @@ def _decoded(stored: bytes) -> kv.KeyValue:
 
 def _lease(key: bytes, stored: bytes) -> Operation:
     """Convert a lease. etcd stores leasepb.Lease, with ID = 1, TTL = 2 and RemainingTTL = 3. It is
-    decoded as LeaseGrantResponse, whose fields 2 and 3 are int64 as well."""
+    decoded as LeaseGrantResponse, whose fields 2 and 3 are int64 as well. So `lease.ID` below is
+    the TTL, and `lease.TTL` the remaining time."""
     try:
         lease = rpc.LeaseGrantResponse.FromString(stored)
     except DecodeError as error:

@@ -56,6 +56,7 @@ class Last:
 
 
 Rank = int | bytes | Last
+"""The sort key of one key of the range."""
 
 
 class Run:
@@ -149,7 +150,7 @@ class Sorting:
                 yield
 
     def _entry(self, name: bytes, record: bytes) -> bytes:
-        """What a run keeps of a version."""
+        """Return the bytes that a run keeps of a version: its KeyValue, or a reference to it."""
         if self._keeps_no_value:
             return history.without_value(name[1:], record)
         if record[1] & REFERENCE:

@@ -1,12 +1,8 @@
 """A checksum of all stored records, computed in steps, to detect damage on a single member.
 
-`digest` covers the history that clients can read. This checksum covers every record that a read may
-use:
-
-    a … c   alarms, current keys             all
-    d       dead keys                        those at or above the compact revision
-    k … r   leases, numbers, members,        all but the progress of this member's compaction
-            revisions
+`node.machine.digest` covers the history that clients can read. This checksum covers every record
+that a read may use, with two exceptions: tombstones below the compact revision in the table of dead
+keys, and the progress of this member's compaction.
 
 Members remove compacted versions at their own pace. So a member can be compared only when its
 compaction is finished.

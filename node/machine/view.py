@@ -1,7 +1,7 @@
-"""Read access to the state records, including records that are not on disk yet.
+"""Read access to the records of the state, including records that are not on disk yet.
 
-The machine never writes. It returns effects, and its owner makes them visible in the view.
-`store.overlay.StateView` is used by nodes, `MemoryView` by tests and tools.
+The state machine never writes. It returns *effects*, the records to write, and its owner makes them
+visible in the view. `store.overlay.StateView` is used by nodes, `MemoryView` by tests and tools.
 """
 
 from __future__ import annotations

@@ -47,6 +47,8 @@ def key_value_field(
 ) -> bytes:
     """Encode a KeyValue as field 2. `mod` is the encoded mod revision, which is the same for a
     whole txn."""
+    # KeyValue: 0x0a key, 0x10 create_revision, 0x18 mod_revision, 0x20 version, 0x2a value,
+    # 0x30 lease.
     head = b"\x0a%b%b\x10%b\x18%b\x20%b" % (
         varint(len(key)),
         key,

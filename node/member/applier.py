@@ -1,15 +1,19 @@
-"""Applies committed entries to the state machine and passes on the results.
+"""Applies committed entries to the state machine, and passes each result to the part that needs it.
 
-    entry ──unpack──► machine.apply ──► effects  → state view, and to disk with the next batch
-                                   ├──► events   → watch hub
-                                   ├──► leases   → the leader's expiry clock
-                                   ├──► tokens   → auth tokens of this member
-                                   ├──► all      → running digest
-                                   └──► outcome  → the client, if the request came from this member
-    plain puts ──► machine.put_each ──► the same without leases and tokens, for a run of puts
-    deletion or txn ──► machine.prepare, some steps per turn ──► then the same
-        └► if its effects are long ──► digest, in steps ──► disk ──► machine.apply ──► the others
-    membership change ──► machine.change_members ──► the same, and the new configuration if accepted
+    entry ──► machine.apply ──► effects        → the state view, then the disk with the next batch
+                           ├──► events         → watchers (`WatchHub`)
+                           ├──► lease changes  → the leader's expiry clock
+                           ├──► token changes  → the auth tokens of this member
+                           └──► outcome        → the client, if the request came from this member
+
+*Effects* are the database records that an entry writes or deletes. To *stage* them makes them
+visible to reads before they are on disk. Each entry also enters the *running digest*, a checksum
+that members compare. A *slice* is the entries of one call of `apply`. There are three other paths:
+
+- Consecutive puts without options are applied together (`node.machine.puts`).
+- A deletion, txn or lease revocation is first prepared, a few steps per turn (`Machine.prepare`).
+  If it has thousands of effects (*long effects*), they are written before the entry is applied.
+- A membership change also changes Raft's configuration, unless the state machine refuses it.
 
 Entries are applied in order and exactly once, because one batch writes both their effects and the
 applied index. The result of an entry depends neither on a clock nor on local settings. An entry of
@@ -72,8 +76,9 @@ class Applier:
         """Apply to `machine` from now on.
 
         Args:
-            complete: called with (origin, sequence, outcome) of each request.
-            changed: the same for each membership change.
+            complete: called with (origin, sequence, outcome) of each request. Origin is the member
+                that proposed the request, sequence its number there.
+            changed: like `complete`, for each membership change.
             change_conf: makes the membership change at an index effective; None = it was refused.
             checked: called with the index of each state check.
             term_applied: called with each new term before its first entry is applied.
@@ -214,7 +219,7 @@ class Applier:
     def _apply_request(self, entry: Entry) -> int:
         kind, origin, sequence, request, by = unpack(entry.data)
         if kind == RequestKind.COMPACT and self._watchers.replaying:
-            return 0  # the replay needs the previous values
+            return 0  # watchers that replay a long change still need its previous values
         if not self._machine.prepare(kind, request, by, PREPARED_STEPS):
             self._begun(origin, sequence)
             return 0

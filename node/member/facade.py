@@ -1,5 +1,5 @@
-"""Implements `node.api.member.Member`: the one object through which the client port reaches the
-loop, the state machine and the request queues."""
+"""Implements `node.api.member.Member`: the one object through which the client port, which serves
+the etcd API, reaches the member's loop, its state machine and its request queues."""
 
 from __future__ import annotations
 
@@ -63,9 +63,11 @@ class MemberFacade(Member):
         self._parts = parts
         self._sinks = sinks
         self._election_seconds = ticks.election * ticks.tick_ms / 1000
+        # Fields of ResponseHeader: 0x08 cluster_id, 0x10 member_id, 0x18 revision, 0x20 raft_term.
         ids = b"\x08" + varint(identity.cluster_id) + b"\x10" + varint(identity.member_id)
         self._header_ids = ids
         self._header_term = (-1, b"")
+        """The term of the last header, and its encoded field."""
         self.write_times = Samples()
         """Durations of writes by clients of this member."""
         self.passwords = Passwords(limits.bcrypt_cost)

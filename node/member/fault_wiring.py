@@ -1,6 +1,8 @@
 """Connects the parts of a member to the faults that its supervisor injects.
 
-Loaded only if the supervisor has a place to publish faults (`NodeConfig.faults_path`).
+The supervisor publishes the active faults in shared memory. This module subscribes the member's
+clock, disk, peer links, client connections and failpoints to them. It is loaded only if that memory
+is configured (`NodeConfig.faults_path`).
 """
 
 from __future__ import annotations
@@ -35,7 +37,8 @@ from conclave.transport.mesh.mesh import MeshPort
 from conclave.transport.shared_memory.document import DocumentReader
 
 CATCH_UP_SECONDS = 1.0
-"""After a fault, clients get this time to be read before silence counts against them."""
+"""After a fault on client connections, idle and keep-alive checks pause for this time, so that the
+member first reads what the fault has delayed."""
 
 
 class ImpairedClientPort(ClientPort):
@@ -95,7 +98,7 @@ class FaultWiring:
         return port
 
     def wrap_mesh(self, mesh: MeshPort) -> MeshPort:
-        """Return the same mesh with links that can be impaired."""
+        """Return `mesh`, the connections to the peers, with links that can be impaired."""
         faults = self._faults
         impaired = FaultMesh(
             mesh,

@@ -1,7 +1,8 @@
 """Periodic work of a member: request timeouts, expired leases, applied effects that are not yet on
 disk, the length of the log, and snapshot streams without progress.
 
-Nothing here blocks. Work that finds no room is tried again in the next round.
+The loop calls it in *rounds* of `HOUSEKEEPING_MS`. Nothing here blocks: work for which a queue has
+no room is tried again in the next round.
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ from conclave.node.storage.log_retention import last_droppable
 CHECKPOINTS_MAX = 1_000
 """Leases per checkpoint entry, as in etcd."""
 EFFECTS_IDLE_SECONDS = 0.05
-"""Applied effects are written after this time if no other write has taken them along."""
+"""Applied records are written after this time, unless a write of the log has included them."""
 
 
 class Housekeeping:
@@ -27,9 +28,9 @@ class Housekeeping:
         self._limits = limits
         self._effects_since = now
         self._last_round = (now, 0)
-        """Its time, and the index of the first entry that waited to be applied; 0 = none."""
+        """Time of the last round, and the index of the first unapplied entry then; 0 = none."""
         self._held_since: float | None = None
-        """Since when one entry has been holding up the others; None = none does."""
+        """Since when the same entry has been the first unapplied one; None = applying advances."""
 
     def tick(self, now: float, rounds: int = 1) -> None:
         """Do the work of one or more rounds of `HOUSEKEEPING_MS`."""

@@ -1,12 +1,13 @@
-"""The loop of one member. It is the only place that orders effects.
+"""The main loop of one member: it passes input to the Raft core, and orders all sends, writes and
+answers that follow.
 
 Inputs (frames from peers, client requests, finished writes) are queued and `wake` the loop. Without
-input, `node.member.timers` wakes it when something is due. A turn handles all inputs at once. So
+input, `node.member.timers` wakes it when something is due. A *turn* handles all inputs at once. So
 everything that arrived together needs one sync, one frame per peer and one socket write per client:
 
-    receive ─► ticks ─► housekeeping ─► finished writes ─► requests         (into the core)
-        └► Ready: send messages, queue for the disk, collect entries        (out of the core)
-              └► apply ─► answer reads ─► watch output ─► flush the client port ─► sleep
+    1. into the core     peers' messages, ticks, periodic work, finished writes, client requests
+    2. out of the core   its `Ready`: send messages, queue writes, collect committed entries
+    3. to the clients    apply entries, answer reads, send watch events, flush the sockets
 
 The order guarantees:
 
@@ -16,7 +17,7 @@ The order guarantees:
 
 A turn handles a limited number of frames and entries, and wakes the loop again if more are waiting.
 So client requests cannot delay heartbeats for long. With a thousand clients a turn may still be
-slow, so a leader also checks the clock between the slices of a turn (`beat`).
+slow, so a leader also sends due heartbeats between two *slices*, small batches of entries (`beat`).
 """
 
 from __future__ import annotations
@@ -47,7 +48,7 @@ IDLE_TURNS_MAX = 3
 TURN_SECONDS_MAX = 0.01
 """Longer turns are counted, because they delay heartbeats."""
 DISK_BYTES_PER_SECOND = 10 << 20
-"""Synced writes of a slow disk."""
+"""Assumed speed of a slow disk. Queued writes get this time before the disk counts as stalled."""
 COMPACT_RECORDS = 256
 """Records that one slice of a compaction reads."""
 CATCH_UP_EVENTS = 1_000
@@ -87,7 +88,7 @@ class Loop:
         self._outputs = outputs
         self._catching_up = False
         self._may_compact = True
-        """The state has changed since compacted history was last found to be removed."""
+        """Compacted history may be left to remove. Set again whenever entries are applied."""
         self._outgoing: list[Message] = []
         self._more_frames = False
         """The last turn may have left frames unread."""
@@ -98,7 +99,7 @@ class Loop:
         self._turns_at_tick = 0
         self.leaderless_since = started_at
         self.failover_deadline = started_at
-        """The leader's process has ended. A new leader is expected by this time."""
+        """After the leader's connection has ended: the time by which a new leader is expected."""
 
     # -- for the owner -------------------------------------------------------------------------
 
@@ -149,7 +150,7 @@ class Loop:
         self.figures.turns += 1
         now = self._clock()
         ticks = self.timers.take_ticks(now)
-        # Ticks that would start an election count after the inbox, which may hold a heartbeat.
+        # Ticks that would start an election count after `_receive`, which may find a heartbeat.
         ticks_left = self._parts.core.wait(ticks) if ticks else 0
 
         self._receive(now)
@@ -356,8 +357,8 @@ class Loop:
     # -- applying and answering ----------------------------------------------------------------
 
     def _apply(self, now: float) -> None:
-        """Apply some slices of the committed entries, one of a compaction, and one of the leases
-        that a new leader loads."""
+        """Apply some slices of committed entries. Then do one step of a running compaction, and one
+        of loading the leases on a new leader."""
         if self._may_apply():
             self._apply_entries(now)
             self.timers.note_activity(now)
@@ -440,10 +441,10 @@ class Loop:
     # -- after a turn --------------------------------------------------------------------------
 
     def _sleep(self, now: float) -> None:
-        """Set the alarm, and ask for another turn if work remains.
+        """Set the timer for the next turn, or wake the loop at once if work remains.
 
-        The mesh signals new frames only, so unread ones need another turn. Readers that arrived
-        during a read-index round start the next one now, not at the next tick.
+        The transport signals new frames only, so unread ones need another turn. Readers that
+        arrived during a read-index round start the next one now, not at the next tick.
         """
         readable = self._soft.leader and self._parts.reads.wants_round(now)
         unfinished = self._more_frames or self._catching_up or self._parts.leases.loading

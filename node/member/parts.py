@@ -1,7 +1,8 @@
-"""The parts of one member, and how they work together.
+"""Creates the components of one member (Raft core, state machine, disk, request queues, watchers,
+peer connections) and connects them with callbacks. `node.member.loop` decides when each one works.
 
-The disk, the network, the status page, the clock and the source of random numbers are passed in, so
-that tests can use their own.
+The disk, the network (`mesh`), the clock and the source of random numbers are passed in, so that
+tests can use their own.
 """
 
 from __future__ import annotations
@@ -63,7 +64,7 @@ def random_number(bits: int) -> int:
 
 
 class Parts:
-    """Creates the parts of one member and connects them. The loop decides when each one works."""
+    """The components of one member."""
 
     def __init__(
         self,

@@ -1,12 +1,15 @@
-"""The process of a member: timers, signals and exit codes.
+"""The process of a member: its start and stop, signals and exit codes.
 
-    serve ──► turns, until the members have compared their states
-      └──► "serving" ──► turns ──SIGTERM──► transfer leadership, finish calls ──► 0
-                              ├──removed from the cluster──► finish calls ──► 76
-                              ├──SIGINT──► finish calls (the whole cluster stops) ──► 0
-                              └──lifeline closed: the supervisor has ended──► exit at once
+The member runs its loop at once. It opens the client port only when it is in the configuration and
+`node.corruption.state_check` lets it serve. The process ends in one of these ways:
 
-A member without a supervisor has no lifeline.
+    SIGTERM                            transfer leadership, finish open calls, exit with 0
+    SIGINT (the whole cluster stops)   finish open calls, exit with 0
+    removal from the cluster           finish open calls, exit with 76
+    the lifeline closes                exit at once with 143
+
+The *lifeline* is a pipe from the supervisor, which closes when the supervisor ends. A member
+without a supervisor has none.
 
 An exception in a turn of the loop ends the process, because the member's state may be wrong. The
 traceback is in the node's log. Exit codes:
@@ -48,13 +51,14 @@ STOP_GRACE_SECONDS = 2.0
 LEAVE_GRACE_SECONDS = 0.5
 """Open calls get this time when the member was removed: enough to send finished answers."""
 SWITCH_SECONDS = 0.0005
+"""The interpreter's thread switch interval, see `tune_interpreter`."""
 ROUNDING_SECONDS = 0.0005
 """The event loop rounds timers to milliseconds. This delay makes sure that a turn is due when its
 timer fires."""
 CAMPAIGN_SECONDS_MAX = 3.0
 """The first leader of a new cluster campaigns for this time."""
 CONNECTED_CHECK_SECONDS = 0.002
-"""How often it looks whether a quorum is connected."""
+"""How often that member checks whether a quorum is connected."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,7 +97,7 @@ class Process:
         self._status_writer = status_writer
         self._reporter = reporter
         self.on_notice: Callable[[], object] = lambda: None
-        """Called when the supervisor has published faults."""
+        """Called when the supervisor writes to the lifeline: it has published faults."""
         self._alarm: asyncio.TimerHandle | None = None
         self._stopping = False
         self._signal = 0

@@ -106,7 +106,7 @@ class StatusWriter:
         for record in self._parts.machine.members():
             if record.id != spec.id:
                 continue
-            # Peer URLs with a port come from a membership change. Only another one may change them.
+            # Peer URLs with a port were set by a membership change, and publishing keeps them.
             peer_urls_ok = record.peer_urls == self._peer_urls or not record.in_directory
             if peer_urls_ok and (record.name, record.client_urls) == (spec.name, spec.client_urls):
                 if not self._reported:

@@ -1,14 +1,14 @@
 """When the next turn of a member's loop is due, and how much time has passed since the last one.
 
-Without input, a loop sleeps until the earliest of three times:
+Without input, a loop sleeps until its *alarm*, a timer for the earliest of three times:
 
     Raft has to act            a heartbeat or an election timeout, counted in ticks
     housekeeping is due        counted in rounds of `HOUSEKEEPING_MS`
-    a peer has not returned    one tick after its connection has ended
+    a peer counts as lost      one tick after its connection has ended
 
-After a pause, a member has received no heartbeats and knows nothing of the others. It counts at
-most half an election timeout. The members share a host and mostly pause together, so they would
-otherwise elect a new leader after each pause. See docs/adr/0025.
+A process that was paused has received no heartbeats and knows nothing of its peers. It therefore
+counts at most half an election timeout for the pause. The members share a host and mostly pause
+together, so they would otherwise elect a new leader after each pause. See docs/adr/0025.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from conclave.node.member.parts import HOUSEKEEPING_MS, Parts
 
 ROUND_SECONDS = HOUSEKEEPING_MS / 1000
 IDLE_ROUNDS = 5
-"""Rounds of housekeeping that an idle member leaves for later."""
+"""An idle member runs its housekeeping only once in this many rounds."""
 ROUNDING_SECONDS = 1e-6
 """Something that is due within this time is due now."""
 LATE_SHARE = 0.1
@@ -38,8 +38,8 @@ class Timers:
     ) -> None:
         """`clock` returns monotonic seconds. `wake` is called when a turn is due."""
         self.set_alarm: Callable[[float], object] = lambda seconds: None
-        """Makes `ring` be called after some seconds, instead of any time set before; set by the
-        owner."""
+        """Set by the owner: schedules a call of `ring` after the given seconds, and cancels the
+        call that was scheduled before."""
         self.tick_seconds = ticks.tick_ms / 1000
         self.lateness_seconds = 0.0
         """Delay of the last alarm."""
@@ -53,14 +53,14 @@ class Timers:
         self._host_busy_until = -inf
         self._active_until = self._round_at + ROUND_SECONDS
         self._lost_peers: Mapping[int, int] = {}
-        """Peers that have just disconnected, with their incarnations."""
+        """Peers that have just disconnected: member ID → incarnation (the ID of its process)."""
         self._lost_peers_due = inf
 
     # -- the alarm -----------------------------------------------------------------------------
 
     def sleep(self, now: float) -> None:
         """Set the alarm for the next turn. Call it at the end of each turn."""
-        # An alarm within the next tick is early enough. This saves 15 of a put's 800 calls.
+        # An alarm within the next tick is early enough. It saves 15 of a put's 800 function calls.
         if self._alarm_at - now <= self.tick_seconds:
             return
         due = max(self._due_at(), now)
@@ -119,7 +119,7 @@ class Timers:
     def take_rounds(self, now: float) -> int:
         """Return the rounds since the last housekeeping if it is due, else 0.
 
-        A member that is awake anyway does it up to two rounds early, which saves an alarm.
+        A member that is awake anyway does this work up to two rounds early, which saves an alarm.
         """
         rounds = int((now - self._round_at + ROUNDING_SECONDS) / ROUND_SECONDS)
         if not rounds or rounds < self._rounds_left() - 2:
@@ -153,7 +153,7 @@ class Timers:
         self._lost_peers_due = now + self.tick_seconds
 
     def take_lost_peers(self, now: float) -> Mapping[int, int]:
-        """Return the peers whose tick is over."""
+        """Return and forget the disconnected peers, once their tick to connect again is over."""
         if now + ROUNDING_SECONDS < self._lost_peers_due:
             return {}
         peers, self._lost_peers, self._lost_peers_due = self._lost_peers, {}, inf

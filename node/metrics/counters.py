@@ -30,7 +30,7 @@ class OperationCounters(Struct):
     deletes: int = 0
     """Ranges deleted, even if empty. The keys of a lease count one by one."""
     txns: int = 0
-    """Views of the keys that were used for more than one operation."""
+    """Requests with more than one operation, as etcd counts them."""
     put_bytes: int = 0
     """Keys and values of all puts."""
     leases_granted: int = 0
@@ -38,7 +38,7 @@ class OperationCounters(Struct):
     versions_compacted: int = 0
 
     def operations(self, ranges: int, puts: int, deletes: int) -> None:
-        """Count the operations on one view of the keys."""
+        """Count the operations of one request."""
         self.ranges += ranges
         self.puts += puts
         self.deletes += deletes

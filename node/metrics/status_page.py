@@ -3,9 +3,9 @@
 Only the node writes its page. The supervisor can read it at any time, also while the node hangs or
 after it has ended. All times are nanoseconds of the host's monotonic clock.
 
-    section 0        Status
+    section 0        `NodeStatus`
     section 1 … 16   heartbeats to one peer each; the first field is the peer's member ID, 0 = free
-    section 17       hits of each active fault: (id, hits), …, 0 = free
+    section 17       how often each injected fault has acted, its *hits*: (id, hits), …, 0 = free
 
 Round-trip times are counted in 72 buckets. Their bounds start at 50 µs and grow by the fourth root
 of two, so percentiles are exact within ±9 %. The figures cover the current window of 30 s and the
@@ -54,6 +54,7 @@ class NodeStatus(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     pid: int
     member_id: int
     incarnation: int
+    """A random number that identifies this process of the member."""
     started_at_ns: int
     updated_at_ns: int
     role: int = Role.FOLLOWER
@@ -75,7 +76,7 @@ class NodeStatus(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     """Durations of writes by this member's clients in the last ten seconds."""
     zeromq_frames: int = 0
     shared_memory_frames: int = 0
-    """Frames that this process has sent to its peers on each way."""
+    """Frames that this process has sent to its peers over ZeroMQ, and through shared memory."""
     last_index: int = 0
     """The end of its log."""
 

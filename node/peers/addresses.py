@@ -2,8 +2,8 @@
 
 Nodes of one supervisor find each other by sockets in a directory, which their peer URLs name.
 Members that are started one by one listen on TCP ports. They are started with the addresses of the
-other members and later follow the roster, which lists joined and moved members. A member that was
-down may not find the current leader in its roster. It then learns the leader's address from a peer
+other members and later follow the *roster*, the replicated member list. A member that was down may
+not find the current leader in its roster. It then learns the leader's address from a peer
 (`node.peers.connections`).
 
 A member that joins knows only the addresses of some members. It asks one of them for all members
@@ -50,7 +50,7 @@ class AddressBook:
     """Addresses by member ID, in the form of `transport.mesh.route`.
 
     Sources, best first: announced by the member itself, the roster, the configuration of the start,
-    the word of a peer about the leader.
+    a peer's answer about the leader.
     """
 
     def __init__(

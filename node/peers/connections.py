@@ -1,5 +1,8 @@
 """Keeps this member connected to the other members of the Raft configuration.
 
+The *mesh* is the transport between members. A *call* is a message that is not part of Raft
+(`node.peers.messages`). Three cases need more than the configuration:
+
 - **Removed members** get a `RemovalNotice` and stay connected for a second, so that the notice is
   sent before the socket closes. A member that was down gets it when it reconnects.
 - **Joining members** have no configuration before their first snapshot. Until then they accept

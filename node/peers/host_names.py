@@ -14,7 +14,7 @@ from pathlib import Path
 from threading import Thread
 
 VALID_S = 2.0
-"""An engine may give the address of a stopped container to another one."""
+"""Age limit of a result: Docker or Podman may give a stopped container's address to another one."""
 NAMES_MAX = 64
 
 

@@ -1,7 +1,8 @@
-"""Messages between members.
+"""Encodes, sends and decodes the messages between members.
 
-    Raft messages ──group by peer and channel──► Parcel ──msgpack──► mesh frame
-    mesh frame ──► Parcel ──► Raft messages, calls, round-trip times
+A member sends Raft messages, and *calls*: requests about leases, membership and the leader that
+are not part of Raft. Those for one peer and channel form a `Parcel`, which is the payload of one
+frame of the *mesh*, the transport between members. A *channel* is a stream with its own order.
 
 A turn of the loop sends one frame per peer and channel, or more if the messages are too large.
 The append channel carries the log and all that a client waits for. Periodic heartbeats, votes and
@@ -49,7 +50,7 @@ class LeaseAsk(msgspec.Struct, frozen=True, array_like=True, tag=1, gc=False):
 
 
 class LeaseReply(msgspec.Struct, frozen=True, array_like=True, tag=2, gc=False):
-    """The leader's answer. `refused`: it cannot prove that it still leads."""
+    """The leader's answer. `refused`: it cannot answer yet, and the request must be repeated."""
 
     number: int
     remaining: int
@@ -68,8 +69,8 @@ class ChangeAsk(msgspec.Struct, frozen=True, array_like=True, tag=3, gc=False):
 
 
 class ChangeReply(msgspec.Struct, frozen=True, array_like=True, tag=4, gc=False):
-    """The leader's answer. `verdict`: "" = the change is in its log, else the reason for refusal.
-    `term` is that of the request."""
+    """The leader's answer. `verdict`: "" = the change is in its log, "busy" = ask again, else the
+    name of the refusal. `term` is that of the request."""
 
     number: int
     term: int
@@ -164,6 +165,7 @@ class Peers:
         self._states = states
         self._stale_ns = stale_ns
         self._echoes: dict[int, int] = {}
+        """Stamp of each peer's last heartbeat, until the answer returns it."""
         self._terms: dict[int, int] = {}
         """The latest term in which each peer has used the append channel."""
         self.round_trips: dict[int, Histogram] = {}
@@ -213,7 +215,7 @@ class Peers:
         if received.channel is Channel.CONTROL:
             messages = self._note_heartbeats(sender, parcel, messages, now_ns)
         elif messages and messages[0].term > self._terms.get(sender, 0):
-            # A new leader is seen to be in touch at once, not only with its first heartbeat.
+            # Count a new leader as heard at once, not only with its first heartbeat.
             self._terms[sender] = messages[0].term
             self._links.heard(sender, now_ns)
         return messages, parcel.calls

@@ -1,4 +1,8 @@
-"""Digests of the members' states, and the comparison that finds a corrupt member.
+"""The checksums that members exchange with heartbeats, and the vote that finds a corrupt member.
+
+There are two kinds (`node.corruption.state_check`). The *running digest* covers the applied
+entries; a *checkpoint* is its value at one index. A *state check* covers all stored records at the
+index of its log entry, which also identifies it.
 
     leader    heartbeat: the checkpoint to compare, its own digest there, and the newest state check
               on which a majority agrees

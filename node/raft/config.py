@@ -23,7 +23,7 @@ class RaftConfig:
     ticks without a quorum."""
     heartbeat_ticks: int = 5
     quiet_heartbeat_ticks: int = 0
-    """Heartbeat period while all followers have everything and answer; 0 = the same."""
+    """Heartbeat period while all followers have the whole log and answer; 0 = `heartbeat_ticks`."""
     append_bytes_max: int = 256 * KIB
     """Limit per append message. One entry is always allowed."""
     inflight_messages_max: int = 256

@@ -6,8 +6,8 @@
     core.persisted(ready.token) … core.applied_to(index)      when the effects are complete
 
 The core does no I/O and is deterministic: time arrives as ticks, randomness as a seeded generator,
-and the disk is a port that it only reads. It is not thread-safe; one loop owns it. The only
-exception that it raises is `InvariantViolated`.
+and the disk is a `Storage` that it only reads. It is not thread-safe; one loop owns it. The only
+exception that it raises is `InvariantViolated`. A *note* is a remark for the node's log.
 
 Appends to peers and the heartbeat round for reads are created once per `ready`, so their cost does
 not grow with the number of inputs.
@@ -68,7 +68,7 @@ class Handoff(msgspec.Struct, frozen=True):
     own_messages: list[Message]
     """Messages to this member itself: its own vote."""
     promised: int
-    """Highest index that an acknowledgement behind this write promises to have on disk."""
+    """Highest index that the `AppendReply` messages waiting for this write acknowledge."""
 
 
 class Core:
@@ -89,6 +89,7 @@ class Core:
         tracker = Tracker(config, conf, log.last_index + 1)
         self._raft = Raft(config, log, tracker, random, hard_state)
         check(log.last_term() <= hard_state.term, "the log is ahead of the stored term")
+        # The states that the caller knows from earlier Readys.
         self._handed_hard = self._raft.hard_state
         self._handed_soft = self._raft.soft_state
         self._in_flight: deque[Handoff] = deque()
@@ -127,9 +128,9 @@ class Core:
         return len(raft.tracker.quorum.voters) > 1
 
     def set_wants_commits(self, wants_commits: bool) -> None:
-        """Set whether the leader sends commits to this member at once, because a client watches
-        here. Otherwise commits that no request here waits for arrive with the next append or within
-        two ticks."""
+        """Set whether this member asks the leader for each new commit index at once, because a
+        client watches here. Otherwise a commit index that no request here waits for arrives with
+        the next append or within two ticks."""
         self._raft.wants_commits = wants_commits
 
     # Inputs

@@ -1,16 +1,16 @@
 """Lets a follower commit an entry without waiting for the leader's commit index, if the two are a
 majority.
 
-    follower's disk ─────────────────────────► committed ──► answer
-    leader's disk ──"I have it on disk"──►─┘                          (one message instead of two)
-
 With up to three voters, an entry is committed once the leader and one follower have it on disk. So
-the leader tells the followers that wait for a commit as soon as its own write has finished. They
-need not wait until it has received an acknowledgement and answered it.
+when its own write has finished, the leader *announces* its stored index to the followers that wait
+for a commit. The code calls this message *news*; it is an `Append` with `stored`.
 
-The follower may then be ahead of the leader. A read must include everything that a client may have
-seen, so it waits for all entries that the leader has announced (`node.raft.read_index`). Under load
-this would delay reads, and the leader announces nothing.
+    usual   follower ──"stored"──► leader ──"committed"──► follower answers its client
+    early                          leader ──"stored"─────► follower answers its client
+
+The follower's commit index may then be ahead of the leader's. A read must include everything that a
+client may have seen, so it waits for all entries that the leader has announced
+(`node.raft.read_index`). Under load this would delay reads, so the leader then announces nothing.
 
 This is the rule of Raft paper §5.4.2, evaluated by another member: only entries of the current
 term are committed by counting. Both members had the entry on disk while they were in that term, and

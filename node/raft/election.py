@@ -113,6 +113,7 @@ def handle_request(raft: Raft, message: Vote | PreVote) -> None:
     """
     if armed:
         failpoint("raft.before-vote")
+    # `free`: this term's vote may go to the sender. `later`: a pre-vote for a future term.
     free = raft.vote == message.sender or (raft.vote == 0 and raft.leader == 0)
     later = isinstance(message, PreVote) and message.term > raft.term
     behind = not raft.log.up_to_date(message.last_index, message.last_term)

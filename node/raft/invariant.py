@@ -1,6 +1,6 @@
-"""Invariants of the core, checked on every turn, in production too.
+"""Invariants of the Raft core, checked for every `Ready`, in production too.
 
-A member that violates one stops before anything of that turn is written or sent. The checks are
+A member that violates one stops before anything of that `Ready` is written or sent. The checks are
 inlined, without a call for each, because a put leads to about a hundred of them.
 """
 

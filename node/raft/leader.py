@@ -40,13 +40,13 @@ def ticks_left(raft: Raft) -> int:
         config.election_ticks - raft.election_elapsed,
     )
     if tail.issued != tail.acknowledged:
-        left = config.heartbeat_ticks  # observe the disk
+        left = config.heartbeat_ticks  # a write is in progress: wake up for `_check_disk`
     return max(1, min(left, replication.deferral_ticks_left(raft) or left))
 
 
 def heartbeat_period(raft: Raft) -> int:
-    """Return the ticks between heartbeats. They are rare while they only show that the leader is
-    alive, and all are answered."""
+    """Return the ticks between heartbeats. The period is longer while the cluster is idle: all
+    entries are committed and replicated, all heartbeats answered, and the host is not busy."""
     config, last = raft.config, raft.log.last_index
     if raft.host_busy or not config.quiet_heartbeat_ticks or raft.log.commit < last:
         return config.heartbeat_ticks

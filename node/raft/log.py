@@ -2,6 +2,7 @@
 
     first … applied … applying … commit … last        applied ≤ applying ≤ min(commit, stable)
 
+- `stable`: the last entry on this member's disk. Later ones are the tail (`node.raft.unstable`).
 - `commit`: the last entry that is known to be on a quorum.
 - `applying`: the last entry that was handed out to be applied.
 - `applied`: the last entry that the state machine has applied.
@@ -57,6 +58,7 @@ class RaftLog:
         self.applying = self.applied = applied
         self.applying_bytes = 0
         self._handoffs: deque[tuple[int, int]] = deque()
+        """(last index, bytes) of each batch that was handed out and is not applied yet."""
         self.conf_indexes: list[int] = []
         """Indexes of configuration changes that are not applied yet, in order."""
         self._find_conf_changes()
@@ -251,8 +253,8 @@ class RaftLog:
         self._update_cached_ends()
 
     def _update_cached_ends(self) -> None:
-        """Update the cached ends. Call it after every change; they are read about fifty times per
-        change."""
+        """Update `last_index` and `stable_index` after every change of the tail. They are cached,
+        because they are read about fifty times per change."""
         tail = self.tail
         self.last_index = tail.last_index
         self.stable_index = tail.offset - 1 if tail.snapshot is None else self.applying

@@ -118,7 +118,7 @@ class Progress:
             return False
         self.match = index
         self.next = max(self.next, index + 1)
-        # It has found out by itself that this is committed.
+        # The follower commits by itself what it and the leader have stored (`early_commit`).
         self.sent_commit = max(self.sent_commit, min(self.told_stored, index))
         # An append from before the snapshot may be acknowledged while the snapshot is being sent.
         self.paused = self.state is ProgressState.SNAPSHOT
@@ -167,5 +167,5 @@ class Progress:
     def _reset(self, state: ProgressState) -> None:
         self.state = state
         self.paused = False
-        self.pending_snapshot = self.told_stored = 0  # news may have been lost
+        self.pending_snapshot = self.told_stored = 0  # the announcement may have been lost
         self.inflight.clear()

@@ -1,7 +1,8 @@
 """Proposals: which requests enter the leader's log.
 
-A batch is accepted or refused as a whole. There is no queue here: the caller retries, so that the
-sender of the load feels the limit.
+A batch is accepted or refused as a whole. There is no queue here: the caller retries, which gives
+back pressure. A *forward* is a `Propose` message, with which a follower passes proposals on to the
+leader.
 """
 
 from __future__ import annotations

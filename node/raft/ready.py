@@ -1,6 +1,7 @@
-"""The effects that the core requests, and the order in which they must happen.
+"""`Ready`: the sends, writes and applies that the Raft core requests, and their required order.
 
-The owner's loop takes one `Ready` per turn and does the following, in this order:
+The loop that owns the core takes a `Ready` and does the following, in this order. A *token* stands
+for one disk write, and goes back to the core when that write is synced.
 
 1. Send `messages` at once, even while the write below is in progress.
 2. With a `token`, queue `hard_state`, `snapshot` and `entries` as ONE atomic write behind all

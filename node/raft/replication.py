@@ -10,6 +10,9 @@ at the second tick. This saves work on one machine, where the members share proc
 
     put ──► leader's disk ─┐
        └──► n2's disk ─────┴─► committed ──► answer             n3: all gathered puts, every 20 ms
+
+A follower's *window* limits its unacknowledged appends (`node.raft.inflight`). *News* is an append
+without entries that carries the commit index or the leader's stored index (`early_commit`).
 """
 
 from __future__ import annotations
@@ -34,10 +37,11 @@ from conclave.node.raft.raft import Raft
 from conclave.node.raft.ready import NoteKind
 
 FIRST_INDEX = 1
-"""Every leader has the first entry on disk, so to announce it says nothing."""
+"""`Append.stored` of an append that only carries the commit index. Any value but 0 spares the
+reply, and this one announces nothing, because every leader has the first entry on disk."""
 DEFERRAL_TICKS = 2
-"""A follower gets what was held back at this tick. The first tick may come at once, and a client
-that goes round the members mostly makes the append necessary before the second."""
+"""A follower gets what was held back after this many ticks. One is too few: it may come at once,
+and a client that uses the members in turn mostly makes the append necessary before the second."""
 Batch = tuple[list[Entry], int]
 """The entries of one append, and their size in bytes."""
 
@@ -232,7 +236,7 @@ def _deferrable(raft: Raft) -> Sequence[int]:
     if quorum.outgoing or raft.id not in quorum.voters:
         return ()
     followers = []
-    were_sent = 0
+    were_sent = 0  # followers with all entries in flight
     for member, progress in peers.items():
         if member == raft.id or progress.append_due or progress.learner:
             continue

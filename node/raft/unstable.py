@@ -5,12 +5,15 @@
                       offset-1 │ offset … handed-1    │ handed … last
                                │ being written        │ not handed out
 
-Several writes may be in progress; they complete in order. A token names the last entry of its write
-by index and term, which alone proves nothing: the entries may have been written, replaced by
-another leader's and handed out again, while the replacing write is still to come (A, B, A). A
-completion therefore counts only if the log was not truncated after the token was issued and the
-term is still the same. Ignoring one loses nothing, because a truncation and a new term each cause
-another write, which covers everything before it.
+To *hand out* entries is to put them into a `Ready`, for the disk writer. Each write has a token,
+which comes back when the write is synced. Several writes may be in progress; they complete in
+order.
+
+A token names the last entry of its write by index and term. That alone proves nothing: the entries
+may have been written, replaced by another leader's and handed out again, while the replacing write
+is still to come (A, B, A). A completion therefore counts only if the log was not truncated after
+the token was issued and the term is still the same. Ignoring one loses nothing, because a
+truncation and a new term each cause another write, which covers everything before it.
 
 Source: etcd-io/raft, "async storage writes" and the ABA race scenario.
 """

@@ -1,7 +1,8 @@
-"""Renews and queries leases for clients of any member, at the leader's clock.
+"""Serves LeaseKeepAlive and LeaseTimeToLive on any member. Only the leader tracks the time of
+leases (its *clock*, `node.lease.expiry`), so a follower passes these requests on.
 
-    ask() ──► waiting ──send_waiting()──► leader is here: read barrier, then the clock
-                 ▲                        leader is elsewhere: LeaseAsk, LeaseReply
+    ask() ──► waiting ──send_waiting()──► this member leads: read barrier, then the clock
+                 ▲                        another one leads: send LeaseAsk, receive LeaseReply
                  └── no answer for RETRY_SECONDS, or refused ◄──┘
 
 - **Read barrier.** A deposed leader must not renew leases, so every request passes a linearizable
@@ -9,8 +10,8 @@
 - **Retries.** Renewing twice is harmless, so lost requests are repeated until the request timeout.
   Requests for an expired lease are repeated too until its revocation is applied: the revocation may
   be lost with this leader, and the next leader would extend the lease.
-- **Numbers** are never reused, not even after a restart (the first one is random), so that a late
-  reply cannot answer a newer request.
+- **Request numbers** are never reused, not even after a restart (the first one is random), so that
+  a late reply cannot answer a newer request.
 
 Source: etcd server/etcdserver/v3_server.go (LeaseRenew), server/lease/leasehttp.
 """

@@ -1,9 +1,9 @@
 """Adds, removes and promotes members. Any member takes the request, the leader decides on it.
 
-    ask() ──► waiting ──send_waiting()──► leader is here: check, propose
-                 ▲                        leader is elsewhere: ChangeAsk, ChangeReply
+    ask() ──► waiting ──send_waiting()──► this member leads: check, propose
+                 ▲                        another one leads: send ChangeAsk, receive ChangeReply
                  │                                    │
-                 └── busy: at the next `expire` ── verdict
+                 └── busy: at the next `expire` ── the leader's verdict ── refused ──► answered
                                                       │ accepted
                                                       ▼
                                       the entry is applied ──complete()──► answered
@@ -54,6 +54,7 @@ KINDS = (RequestKind.MEMBER_ADD, RequestKind.MEMBER_REMOVE, RequestKind.MEMBER_P
 ACCEPTED = ""
 """The leader has proposed the change. The answer follows when it is applied."""
 BUSY = "busy"
+"""The receiver does not lead in that term, or cannot propose now. The request is repeated."""
 VERDICTS: dict[str, Refusal] = {
     type(refusal).__name__: refusal
     for refusal in (
@@ -180,7 +181,7 @@ class MemberChanges:
                     asked.done(LeaderFailed())
 
     def leave(self) -> None:
-        """This member has been removed: answer clients that requested it, while it still can."""
+        """This member has been removed. Answer the clients that asked for that, before it stops."""
         self.removed = True
         for number, asked in list(self._asked.items()):
             if (asked.kind, asked.member.ID) == (RequestKind.MEMBER_REMOVE, self._member_id):

@@ -1,4 +1,5 @@
-"""Client requests on their way through the log, each with a deadline and exactly one answer.
+"""Tracks each write request of this member's clients from its arrival until its entry is applied.
+Each request has a deadline and gets exactly one answer.
 
     add ──► waiting ──take()──► proposed in a term ──complete()──► answered
                ▲                        │
@@ -18,8 +19,9 @@ client gets an error that says so.
 **Abandoned requests** (timed out or cancelled) are not repeated. Proposals of the member itself
 have no waiting client and are not kept.
 
-**Numbers** are unique across members and restarts: they consist of the member's ID and a sequence
-that starts at a random number for each process.
+**Request IDs** are unique across members and restarts: they consist of the member's ID (*origin*)
+and a *sequence* that starts at a random number for each process. The *envelope* is the entry's
+data: this ID and the request (`node.machine.envelope`).
 
 Source: etcd server/etcdserver/v3_server.go (processInternalRaftRequestOnce), pkg/wait.
 """
@@ -124,6 +126,7 @@ class Proposals:
         # (deadline, sequence) in order of arrival; all requests have the same timeout.
         self._deadlines: deque[tuple[float, int]] = deque()
         self._applying = 0
+        """Sequence of the request that is being applied in several steps, see `begun`."""
         self.failed = 0
         """Requests whose clients were not told the outcome, for metrics."""
         self.repeated = 0
@@ -301,6 +304,7 @@ def _is_abandoned(proposal: Proposal) -> bool:
 def enveloped_bytes(kind: RequestKind, request_bytes: int, credential: Credential | None) -> int:
     """Size of etcd's log entry for a request (InternalRaftRequest), which --max-request-bytes
     limits."""
+    # Each 1 or 2 below is the size of a protobuf tag.
     header = 1 + REQUEST_ID_BYTES
     if credential is not None and credential is not MEMBER:
         name_bytes = len(credential.name.encode())

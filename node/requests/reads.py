@@ -1,7 +1,8 @@
 """Linearizable reads: many waiting readers share one read index.
 
+A *round* is one ReadIndex request to Raft, and its *context* is the number that the answer repeats.
 A read index covers only what was committed before its round began. Readers that arrive during a
-round therefore wait for the next one. It begins after the answer, or after `RETRY_SECONDS`:
+round therefore wait for the next one, which begins after the answer or after `RETRY_SECONDS`:
 
     arrive ──► gathering ──start()──► asking ──confirmed(index)──► waiting for apply ──► released
                  ▲                      │                            │
@@ -28,7 +29,7 @@ from conclave.node.machine.errors import Refusal, Timeout, TooManyRequests
 RETRY_SECONDS = 0.5
 
 OnFresh = Callable[[Refusal | None], None]
-"""Called with None at a linearizable moment."""
+"""Called with None when the applied state is recent enough for a linearizable read."""
 Readers = list[tuple[float, OnFresh]]
 """Readers with their deadlines, in order of arrival."""
 

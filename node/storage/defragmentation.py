@@ -34,6 +34,7 @@ class Defragmentation:
         self._machine = machine
         self._waiting: list[OnDone] = []
         self._served: list[OnDone] = []
+        """Requests that the running rewrite will answer."""
         self._write: int | None = None
         """Number of the write that must be on disk before the rewrite; None = not determined."""
 

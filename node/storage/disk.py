@@ -1,15 +1,15 @@
 """This member's disk as Raft and the loop use it: stored entries, and the queue of writes.
 
-- **For Raft** it implements the `Storage` port. Recent entries come from a cache, older ones from
-  the log on disk.
-- **For the loop** it queues writes. Each `Ready` becomes one batch for the writer thread, together
-  with the effects applied since the last batch. When the batch is synced, its messages and token
-  are returned in order.
+- **For Raft** it implements `Storage`. Recent entries come from a cache, older ones from the log on
+  disk.
+- **For the loop** it queues writes (`write`). Each `Ready` becomes one batch for the writer thread.
+  When the batch is synced, `take_durable` returns its messages and token, in order.
 
-    Ready ──write()──► batch ──writer thread, synced──► take_durable() ──► messages, token
-      effects of applied entries ──┘  (without a batch, `flush_effects` writes them)
-
-`LongEffects` are not staged. Readers see the old state until they are on disk, as with a snapshot.
+*Effects* are the records that applied entries write. They are *staged*: visible to reads, but only
+in memory. The next batch includes them; without a `Ready`, `flush_effects` writes them. The effects
+of a very large change (`LongEffects`) are not staged. Readers see the old state until they are on
+disk, as with a snapshot. An installed snapshot is a new *generation* of the state: its records have
+a new key prefix, and the old generation is deleted afterwards.
 
 A batch with an applied index always contains the commit index too, so that the applied index on
 disk never exceeds the commit index. No call blocks: if the queue is full, `has_room()` is false,
@@ -70,7 +70,7 @@ class Write(msgspec.Struct, frozen=True):
 
 
 class Disk:
-    """Raft's storage port and the queue of writes."""
+    """Raft's `Storage` and the queue of writes."""
 
     def __init__(
         self,
@@ -95,6 +95,7 @@ class Disk:
         stored = image.hard_state
         self._hard_state = HardState(stored.term, stored.vote, stored.commit)
         self._hard_state_moved = False
+        """The hard state has changed since the last batch."""
         self.applied = image.applied
         """Position of the last applied entry; its effects are staged or written."""
         self._digest = image.digest
@@ -233,7 +234,7 @@ class Disk:
 
     @property
     def queued_bytes(self) -> int:
-        """Upper bound of the bytes that the disk writes for the oldest write in progress."""
+        """Upper bound of the bytes to write until the oldest write in progress is finished."""
         return self._writes[0].queued_bytes if self._writes else 0
 
     def queue_depth(self) -> int:

@@ -2,11 +2,12 @@
 
 LevelDB keeps a marker for each deleted record until it compacts that part of the database. A scan
 passes over adjacent markers inside one call, which the loop cannot interrupt: a quarter of a second
-for a million. So their ranges are compacted on another thread as soon as enough have gathered:
+for a million. So their ranges are compacted on another thread, a *purge*, as soon as enough have
+gathered. What waits for the purge depends on the source of the deletions:
 
-    from one change       its client, later entries and scans wait for the purge, for a limited time
-    from many changes     nothing waits
-    from a compaction     its next slice waits
+    one large request     its client, later entries and scans, for a limited time
+    many small requests   nothing
+    an etcd compaction    its next step
 """
 
 from __future__ import annotations
@@ -23,8 +24,9 @@ from conclave.store.rewrite import Rewriter
 PURGE_RECORDS = 60_000
 """A scan passes over this many markers in less than a tenth of a second."""
 RECORDS_PER_TICK = 1_000
-"""Others wait a tenth of a second for this many. With ten programs for each processor, LevelDB
-needed half of that, and a scan before its end caused an election."""
+"""Clients and entries wait at most a tenth of a second per this many deleted records. With ten
+programs for each processor, LevelDB needed half of that, and a scan before the end of the purge
+caused an election."""
 
 
 class Deletions:
@@ -65,9 +67,11 @@ class Purge:
         self._gathered = Deletions()
         """Deletions that are too few for a purge so far."""
         self._waiting: list[tuple[bytes, bytes]] = []
+        """Ranges of database keys for the next purge."""
         self._write = 0
         """Number of the write after which the deletions of `_waiting` are on disk."""
         self._done: Callable[[], None] | None = None
+        """Answers the client of a large deletion, after the purge or after `_ticks_left` ticks."""
         self._ticks_left = 0
         self.busy = False
         """Whether a purge waits or runs."""

@@ -1,13 +1,16 @@
 """Sends the whole applied state to followers that are too far behind, and receives it.
 
-    leader    InstallSnapshot from Raft ──► start() reads an engine snapshot, chunk by chunk
-    follower  chunks ──► a separate generation of the store ──► after the last: InstallSnapshot
-              Raft accepts ──► the installer finishes with the Ready's write ──► new state machine
-              Raft declines ──► abandon(): the written records are deleted
+    leader    InstallSnapshot from Raft ──► start() reads a database snapshot, chunk by chunk
+    follower  chunks ──► an `Installer` stores them ──► after the last: InstallSnapshot to Raft
+              Raft accepts ──► the next write switches to the new records ──► new state machine
+              Raft declines ──► abandon(): the stored records are deleted
 
-- **Chunks** travel on the bulk channel, at most WINDOW without acknowledgement. An acknowledgement
-  names the next expected chunk, and lost chunks are sent again. A record larger than a chunk takes
-  several.
+The installer writes a separate *generation* of the store, under its own key prefix, so the old
+state stays intact until the switch. A *stream* is one transfer of a snapshot to one peer.
+
+- **Chunks** travel on the bulk channel, apart from Raft's messages, and at most WINDOW without
+  acknowledgement. An acknowledgement names the next expected chunk, and lost chunks are sent again.
+  A record larger than a chunk takes several.
 - **Checksum.** Every chunk contains the checksum of all records so far, so a missing or doubled
   chunk is detected.
 - **Position.** The follower gets the position of the state that was sent, which may be newer than
@@ -189,6 +192,7 @@ class Snapshots:
         self._completed = (0, 0)
         """(sender, stream) of the last complete snapshot."""
         self._outcomes: list[tuple[int, bool]] = []
+        """(peer, delivered) of the streams that have ended since the last `tick`."""
 
     # -- sending -------------------------------------------------------------------------------
 

@@ -1,12 +1,12 @@
 """The watch hub: sends events to all watchers of a member, live or from history.
 
-            create, start > now                     publish: sent at once
-    ───────────────────────────────► synced ◄──┐
-            create, start <= now        │      │ reached the present
-    ───────────► behind ◄───────────────┘      │
-                   │      stream is paused     │
-                   ├───── catch_up ────────────┘
-                   └───── next revision compacted ──► canceled
+A watcher is in one of two states:
+
+    synced ──► behind   its stream is paused, or a revision has too many events to send at once
+    behind ──► synced   it has read the history up to the present
+    behind ──► canceled its next revision is compacted
+
+A new watcher is behind if its start revision exists already, else synced.
 
 A *synced* watcher gets each event when it is published. A watcher that is *behind* reads history in
 bounded steps (`catch_up`). Both write to the same output list, so the responses of a stream keep
@@ -38,9 +38,9 @@ from conclave.node.watch.watcher import Watcher, WatcherIndex
 
 CATCH_UP_WATCHERS_MAX = 1024
 PUBLISH_BYTES_MAX = 16 << 20
-"""Output of all streams above which published events are left to catching up."""
+"""With more pending output on all streams, watchers fall behind instead of getting new events."""
 PUBLISH_EVENTS_MAX = 50_000
-"""Events of one revision, counted once per watcher, above which they are left to catching up."""
+"""With more events in one revision, counted once per watcher, all watchers fall behind."""
 PROGRESS_NOTIFY_TICKS = 60_000
 
 
@@ -141,7 +141,7 @@ class WatchHub:
 
     @property
     def replaying(self) -> bool:
-        """Whether watchers are in the middle of a long revision."""
+        """Whether watchers are in the middle of a revision that takes several steps to read."""
         return self._replay is not None
 
     # Requests.
@@ -281,8 +281,8 @@ class WatchHub:
             self._replay = Replay(self._history, group, self.revision)
 
     def _next_group(self) -> list[Watcher]:
-        """Return the first watcher of the queue and those that are not before it. Cancels watchers
-        whose next revision is compacted."""
+        """Return the first watcher of the queue, and those whose next revision is not older than
+        its own. Cancels watchers whose next revision is compacted."""
         group: list[Watcher] = []
         for watcher in list(islice(self._behind, CATCH_UP_WATCHERS_MAX)):
             stream = self._streams[watcher.stream_id]

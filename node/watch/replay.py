@@ -1,4 +1,4 @@
-"""Reads a part of the history for a group of watchers that are behind.
+"""Reads a part of the history for a group of watchers that are behind the current revision.
 
 A replay ends between two revisions, because the events of a revision belong into one response. That
 is mostly after one step. A revision with more events than a step may handle, such as the deletion
@@ -38,7 +38,7 @@ class Found(Struct):
 
 
 class Replay:
-    """The events from the first watcher's next revision on. No other watcher is before it."""
+    """The events from the first watcher's next revision on. No other watcher needs older ones."""
 
     def __init__(self, history: Machine, group: list[Watcher], newest: int) -> None:
         """Read up to the revision `newest` at most."""
@@ -53,6 +53,7 @@ class Replay:
         self._events = history.events(self._revision, self.end)
         self._next = next(self._events, None)
         self._long = False
+        """A step has ended inside a revision. The replay then ends with that revision."""
 
     def step(self, events_max: int) -> bool:
         """Read about `events_max` events, or more to complete a revision. Returns True if
@@ -78,8 +79,8 @@ class Replay:
         return True
 
     def _encode_step(self) -> None:
-        """Encode the events of this step. Watchers for which there is no memory leave the group,
-        and get a replay of their own."""
+        """Encode the events of this step. Above the memory limit, the remaining watchers leave the
+        group, and get a later replay."""
         self._long = True
         encoder, held_bytes = Encoder(self._previous_kv, b""), 0
         for watcher, found in list(self.found.items()):

@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterator, Sequence
 from conclave.node.machine.answer import Event
 from conclave.node.machine.wire import as_field_3, field, varint
 
+# Encoded fields of WatchResponse; `_DELETE` is the type of an Event, `_EVENTS` a field number.
 _CREATED = b"\x18\x01"
 _CANCELED = b"\x20\x01"
 _FRAGMENT = b"\x38\x01"
