@@ -64,7 +64,7 @@ class Pool:
 
 
 def try_reset(cluster: DrillCluster, nodes: int) -> bool:
-    """Reset a cluster; False = it is down, or has other members."""
+    """Reset a cluster; False = that failed, or it has another number of nodes."""
     try:
         return len(cluster.reset().status()["nodes"]) == nodes
     except ClusterError:
@@ -102,7 +102,7 @@ def evidence(cluster: Cluster) -> list[tuple[str, str]]:
 
 
 def last_events(directory: Path) -> Iterable[Event]:
-    """The last events of a cluster, without campaigns: while there is no quorum, nodes campaign all
-    the time, and the cause would be out of sight."""
+    """The last events of a cluster, without campaigns. Without a quorum, nodes campaign all the
+    time, and those events would displace the cause."""
     events = read_events(directory / "events.jsonl")
     return deque((event for event in events if event["type"] != "raft.campaign"), maxlen=EVENTS)

@@ -1,4 +1,4 @@
-"""Lends one control plane to one test after the other, for the fixture `conclave_kube`."""
+"""Shares one Kubernetes control plane among tests, for the fixture `conclave_kube`."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ READ_AT_IMPORT: Final = "KUBE_CONFIG_DEFAULT_LOCATION"
 
 
 class SharedPlane:
-    """A new control plane, and the way back to its present state."""
+    """A new control plane, with its initial state, which is restored before each test."""
 
     def __init__(self, kube: KubeControlPlane[DrillCluster]) -> None:
         self._kube = kube.save()
@@ -30,14 +30,14 @@ class SharedPlane:
 
     @contextmanager
     def lend(self) -> Iterator[KubeControlPlane[DrillCluster]]:
-        """Undo the last test, and lead all clients in this process to the control plane."""
+        """Undo the last test, and point Kubernetes clients in this process at the control plane."""
         kube, cluster = self._kube, self._kube.cluster
         down = [
             each["name"]
             for each in cluster.status()["services"]
             if each["name"] in NAMES and each["state"] != "running"
         ]
-        if FAKE_NODES in down:  # `heal` talks to it
+        if FAKE_NODES in down:  # first, because `heal` sends a request to this service
             cluster.resume(FAKE_NODES).start(FAKE_NODES)
         cluster.heal().start().wait_leader()
         for name in (*down, ",".join(kube.nodes)):
@@ -51,7 +51,7 @@ class SharedPlane:
 
 @contextmanager
 def as_only_cluster(kube: KubeControlPlane[DrillCluster]) -> Iterator[None]:
-    """Lead all clients of Kubernetes in this process, and its children, to a control plane."""
+    """Point all Kubernetes clients in this process, and in its children, at a control plane."""
     with pytest.MonkeyPatch.context() as patch:
         for name in os.environ.keys() - kube.env().keys():
             patch.delenv(name)

@@ -19,7 +19,8 @@ marker sets fields of `ClusterConfig`. Fixtures with a wider scope use `conclave
 `conclave_kube` is a Kubernetes control plane on a cluster that tests share. At the start of each
 test, its objects are those of a new one, and KUBECONFIG names it.
 
-The first cluster of a run starts the fork server, from which all further ones are forked.
+The first cluster of a run starts the fork server: a process with all modules loaded, from which the
+supervisors of further clusters are forked.
 
 pytest imports this module in every project, also without clusters. So the work is done in
 `tools.pytest_clusters`, which the fixtures import. The hooks have the form that every pluggy

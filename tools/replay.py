@@ -1,7 +1,7 @@
-"""A recorded run of a cluster, for the replay in the dashboard.
+"""The types of a recorded run of a cluster, which the dashboard can replay.
 
-    steps      [0] n2 campaigns   [1] n1 grants its vote   [2] n2 leads term 3
-    messages   n2 → n1 sent 0, arrived 1;  n1 → n2 sent 1, arrived 2
+A replay is a list of steps, such as "n2 campaigns" or "n1 grants its vote", and a list of messages.
+Each message names the step at which it was sent, and the step at which it arrived.
 
 The replay counts steps, not time: many steps can happen at one time, or none for long. A replay
 comes from the report of a drill (`tools.drill.view.replay`) or from the simulator (`make sim SEED=…

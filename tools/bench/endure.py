@@ -80,8 +80,7 @@ class Watch(threading.Thread):
         self._over = threading.Event()
 
     def run(self) -> None:
-        """Measure once a second. A time without a leader is skipped, and counts in the
-        elections."""
+        """Measure once a second. Without a leader, the lateness is recorded as 0."""
         began = time.monotonic()
         while not self._over.wait(_POLL_SECONDS):
             nodes = self._client.status()["nodes"]

@@ -29,7 +29,7 @@ _PORTS: Final = range(61_000, 65_536)
 that is down."""
 _VERSION: Final = re.compile(r"etcd Version: (\d+)\.(\d+)\.(\d+)")
 _ports = islice(cycle(_PORTS), os.getpid() * 2803 % len(_PORTS), None)
-"""The next ports to try. Each process begins at another place, far from that of the next pid."""
+"""The next ports to try. The factor spreads processes with consecutive PIDs far apart."""
 
 
 class EtcdCluster:

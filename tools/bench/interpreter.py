@@ -3,7 +3,7 @@
     python -m conclave.tools.bench.interpreter MODULE [ARGUMENT...]
 
 Such a Python is up to twice as fast. If this one was built without, it searches PATH and /usr/bin
-for another one of the same minor version, and lends it the packages of this environment. Every
+for another one of the same minor version, and gives it the packages of this environment. Every
 process of the measurement then runs on that Python. If there is none, the module runs on this one.
 """
 
@@ -29,7 +29,7 @@ class Interpreter(NamedTuple):
     program: str
     version: str
     abi: str
-    """Extension modules can be loaded by every Python with the same one."""
+    """The ABI tag. Pythons with the same tag can load the same extension modules."""
     optimised: bool
     """Whether it was built with profile-guided optimisation."""
 

@@ -54,7 +54,7 @@ class Watchers:
         self._changed = asyncio.Event()
 
     def add(self, member: AsyncConnection, prefix: bytes) -> None:
-        """Create a watcher, which answers once."""
+        """Create a watcher. Its "created" response counts as one message for `all_seen`."""
         self._count += 1
         request = rpc.WatchCreateRequest(key=prefix, range_end=prefix + b"\xff")
         stream = member.open_stream(PATHS["watch"], self._see, self._fail)

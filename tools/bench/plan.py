@@ -79,8 +79,7 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def connection_count(self) -> int:
-        """The number of connections: at most one for each client, and at least one for each
-        endpoint if there are enough clients."""
+        """The number of connections: at most one for each client."""
         return min(self.clients, self.connections or 100)
 
     @property

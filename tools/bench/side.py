@@ -1,4 +1,4 @@
-"""The two clusters of a comparison, with a common interface: conclave's and a real etcd's.
+"""The two *sides* of a comparison, behind one interface: a conclave cluster and a real etcd.
 
 Both have the same number of members on loopback, new directories on the same file system, and their
 own default settings. The same client measures them.
@@ -31,7 +31,7 @@ NODES: Final = 3
 _SERVING_SECONDS_MAX: Final = 30.0
 _NUMBERS: Final = count(1)
 _DOWN_MS: Final = 60_000
-"""After ten minutes of writes, gigabytes have to be deleted."""
+"""Time limit of `down`. After ten minutes of writes, gigabytes have to be deleted."""
 _TRY_SECONDS: Final = 0.1
 """Time limit of one write during an election. etcd answers some of them only after 7 s."""
 
@@ -89,7 +89,7 @@ class Side(AbstractContextManager["Side"]):
         return Cost(sum(time.user + time.system for time in times), written)
 
     def restart_member(self) -> float:
-        """Kill the last member and start it again. Return the seconds until it serves reads."""
+        """Kill the last member and start it again. Return the seconds until it reports a leader."""
         last = len(self.endpoints) - 1
         self.kill(last)
         began = time.perf_counter()
@@ -235,11 +235,11 @@ class ConclaveSide(Side):
         self.client.start([f"n{member + 1}"], wait=False)
 
     def save(self) -> None:
-        """Save the state, as `conclave save` does."""
+        """Save the state, as `Cluster.save` does."""
         self.client.save("bench")
 
     def restore(self) -> None:
-        """Return to the saved state, as `conclave restore` does."""
+        """Return to the saved state, as `Cluster.restore` does."""
         self.client.restore("bench")
 
 

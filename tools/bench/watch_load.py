@@ -39,7 +39,7 @@ class Stage:
             self._seen.set()
 
     def ended(self, result: CallResult) -> None:
-        """Take the end of a watcher or put. An error ends the run."""
+        """Handle the result of a watch or put call that has ended. An error ends the run."""
         if result.status != Status.OK:
             self.errors[result.error] += 1
             self._seen.set()

@@ -144,7 +144,7 @@ def cluster_config(
     """The stored settings of a cluster, or the defaults, changed by the options that were typed.
 
     Args:
-        usual_leader_loss: of a new cluster. It makes no difference to a real etcd.
+        usual_leader_loss: the default of `--leader-loss` for a new cluster. A real etcd ignores it.
 
     Raises:
         click.UsageError: a value is wrong.

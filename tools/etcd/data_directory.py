@@ -1,4 +1,4 @@
-"""The data directory of one member.
+"""The data directory of one member that `conclave-etcd` runs.
 
     NAME.etcd/member/       the same name as in etcd, so that scripts which delete it work
       conclave.json         the identity of the member, written before all other files
@@ -25,12 +25,12 @@ from conclave.transport.claim import Claim, Claimed
 
 FORMAT = 1
 HELD_SECONDS_MAX = 5.0
-"""A killed process may need a moment to end."""
+"""Time to wait for the lock of the directory. A killed process may need a moment to end."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Record:
-    """The identity of a member, and how it began."""
+    """The content of conclave.json: the IDs of member and cluster, and how the member began."""
 
     identity: ClusterIdentity
     join: bool
@@ -43,7 +43,7 @@ class DataDirectory:
     """The data directory of one member."""
 
     def __init__(self, directory: Path) -> None:
-        """Create no files yet."""
+        """`lock` creates the files, not this constructor."""
         self.directory = directory
         self._member = directory / "member"
         self._record = self._member / "conclave.json"

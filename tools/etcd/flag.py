@@ -1,8 +1,8 @@
-"""Parses the command line and the environment as etcd does. Pure.
+"""Parses the command line and the environment of `conclave-etcd` as etcd does. Pure.
 
-It accepts one dash or two, and `-name=value` or `-name value`. A switch takes a value only after
-`=`. A flag may come from the environment instead (ETCD_NAME for --name). As in etcd, a flag in both
-places is refused.
+It accepts one dash or two, and `-name=value` or `-name value`. A boolean flag (*switch*) takes a
+value only after `=`. A flag may come from the environment instead (ETCD_NAME for --name). As in
+etcd, a flag in both places is refused.
 
 As in etcd, an unknown flag ends the program, because it may be a mistyped one. Unlike etcd 3.7,
 flags and names of former releases are accepted with a warning, because test fixtures pass them.
@@ -79,7 +79,7 @@ class Flag:
     kind: Kind
     default: str
     help: str
-    """What the flag does, or why it is not served."""
+    """What the flag does, or why conclave does not support it."""
     use: Use = Use.SERVED
 
 
@@ -90,7 +90,7 @@ class ParsedFlags:
     set_by_user: set[str] = field(default_factory=set)
     """Flags that the user set."""
     warnings: list[tuple[str, dict[str, str]]] = field(default_factory=list)
-    """Messages with their facts."""
+    """Messages for the log, each with its structured fields."""
     help_wanted: bool = False
 
     def text(self, name: str) -> str:
@@ -316,7 +316,7 @@ def read_state(text: str) -> str:
 
 
 def read_gates(text: str) -> str:
-    """Check feature gates, and return those that ask for something else than the member does."""
+    """Check feature gates, and return those that differ from conclave's fixed settings."""
     changed = []
     for pair in filter(None, text.split(",")):
         name, equals, value = (part.strip() for part in pair.partition("="))

@@ -1,4 +1,4 @@
-"""All flags of etcd since 3.4: type, default, and how conclave treats them.
+"""All flags of etcd since 3.4: type, default, and how `conclave-etcd` treats them (`flag.Use`).
 
 The sections are etcd's. Unsupported flags are listed with the reason. Most of them only cause a
 warning, so that test fixtures work. A flag is refused if the member would differ from what the user

@@ -1,4 +1,4 @@
-"""The IDs of a cluster and its members.
+"""Computes and checks the IDs of a cluster and its members, for `conclave-etcd`.
 
 All members of a new cluster get the same list of peer URLs, and compute equal IDs from it. As in
 etcd, a member's ID is a hash of its peer URLs and the cluster's token, and the cluster's ID a hash
@@ -98,11 +98,11 @@ def joined_cluster(
 
 
 def check_new(identity: ClusterIdentity, introduction: Introduction) -> None:
-    """Refuse to start a member again whose data is gone, because it would break its earlier
-    promises.
+    """Refuse to start an earlier member with an empty data directory. It has forgotten its votes
+    and its log, which Raft does not allow.
 
     Raises:
-        Refused: a running member of this cluster knows this one.
+        Refused: a running member of this cluster knows that this one has started before.
     """
     if introduction.cluster_id != identity.cluster_id:
         return

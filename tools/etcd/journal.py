@@ -1,4 +1,4 @@
-"""Writes the log in etcd's format: JSON lines, or zap's console format.
+"""Writes the log of `conclave-etcd` in etcd's format: JSON lines, or zap's console format.
 
 Most lines are conclave's own events. Lines that other programs wait for have etcd's text: clients
 are served, a signal was received, or why the start failed.
@@ -6,7 +6,7 @@ are served, a signal was received, or why the start failed.
     {"level":"info","ts":"2026-11-23T06:20:22.268114Z","msg":"ready to serve client requests"}
 
 As in etcd, "ready" means that the client port is open, there is a leader, and the cluster knows the
-name of this member. If a target cannot take a line at once, the line is dropped.
+name of this member. If an output cannot take a line without blocking, the line is dropped.
 
 Source: etcd server/embed/serve.go, etcd.go; client/pkg/logutil/zap.go (DefaultZapLoggerConfig).
 """
@@ -40,7 +40,7 @@ class Journal:
         form: str,
         clock: Callable[[], float] = time.time,
     ) -> None:
-        """`descriptors` are never waited for; `form` is json or console."""
+        """`descriptors` are the outputs; `form` is json or console."""
         self._descriptors = descriptors
         self._least = LEVELS.index(level)
         self._line = LINES[form]
@@ -148,4 +148,4 @@ LINES = {"json": json_line, "console": console_line}
 
 
 def _nothing() -> None:
-    """Do nothing."""
+    """The default of the callbacks."""

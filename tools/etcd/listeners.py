@@ -1,4 +1,4 @@
-"""Binds the sockets of a member before its data is touched.
+"""Binds the sockets of `conclave-etcd`, before the member's data is touched.
 
 For port 0, the system chooses a port, as test fixtures request. The settings are then updated, so
 that the log and the member list have the chosen port.
@@ -38,8 +38,8 @@ class Listeners:
     """All sockets of a member. Close them when the member has ended."""
 
     def __init__(self, settings: Settings, former_peer_port: int) -> None:
-        """Bind the sockets. A chosen peer port is `former_peer_port` again if it is free, because
-        other members may remember it; 0 = none.
+        """Bind the sockets. For peer port 0, `former_peer_port` is used again if it is free,
+        because other members may remember it; 0 = there was none.
 
         Raises:
             OSError: with Go's text; an address is in use, or not of this host.

@@ -1,7 +1,8 @@
-"""`conclave-etcd`: runs a member in this process, as its command line says.
+"""The program `conclave-etcd`: a replacement for `etcd` that runs one member, without a supervisor.
 
-    arguments, environment ─► ParsedFlags ─► Settings ─► ClusterIdentity ─► NodeConfig ─► member
-                              exit 2         exit 1      exit 1                    signal, or exit 1
+It parses the flags (`flag`), checks them together (`settings`), determines the IDs (`bootstrap`),
+and runs the member. A command line that cannot be parsed gives exit code 2, and any other failure
+of the start gives 1.
 
 It behaves like etcd: it binds its ports before it touches the data, logs when clients are served,
 and after a signal it closes in order and ends by that signal.
@@ -40,7 +41,7 @@ if TYPE_CHECKING:
 EXIT_FAILED = 1
 EXIT_USAGE = 2
 INIT = 1
-"""Signals have no default action for the process with this ID."""
+"""The PID of a container's first process. Signals have no default action for it."""
 NAME = "conclave-etcd"
 TLS_ONLY = (
     "cert-file",
@@ -59,7 +60,7 @@ INSECURE = "serving client traffic insecurely; this is strongly discouraged!"
 
 
 Prepare = Callable[[ParsedFlags], Settings]
-"""Makes the settings. The container image has a way of its own (`tools.image.member`)."""
+"""Turns flags into settings. The container image passes its own (`tools.image.member`)."""
 
 
 def main(
@@ -149,7 +150,7 @@ def start(arguments: Sequence[str], parsed: ParsedFlags, journal: Journal, prepa
     journal.write("info", "configuring peer listeners", listening("peer", [settings.peer_url]))
     journal.write("info", "configuring client listeners", listening("client", settings.client_urls))
     try:
-        # Before the data directory records the peer URL, because this start may still fail.
+        # Bind first, so that the data directory records no peer URL whose port cannot be bound.
         with closing(Listeners(settings, former_peer_port(settings.directory))) as listeners:
             end = run_member(listeners, journal)
     except (Refused, OSError) as error:

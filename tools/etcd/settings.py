@@ -1,4 +1,4 @@
-"""Checks all flags together, and translates them to the settings of a member. Pure.
+"""Checks the flags of `conclave-etcd` together, and translates them to a member's settings. Pure.
 
 Source: etcd server/embed/config.go (Validate, UpdateDefaultClusterFromName).
 """
@@ -24,7 +24,7 @@ from conclave.transport.tls.ciphers import CIPHERS
 from conclave.transport.tls.files import VERSIONS, ServerFiles, Version
 
 TICK_MS_MAX = 10
-"""Short enough for any timeout, and cheap."""
+"""Longest Raft tick: short enough for any timeout, and cheap."""
 ELECTION_MS_MAX = 50_000
 NEVER_MS = 365 * 24 * 3_600_000
 LEVELS = ("debug", "info", "warn", "error", "dpanic", "panic", "fatal")
@@ -71,7 +71,7 @@ class Settings:
     log_format: str
     log_outputs: tuple[str, ...]
     closed_without_users: tuple[Url, ...] = ()
-    """Listeners that accept their first client when authentication is enabled."""
+    """Listeners that accept no client until authentication is enabled."""
     snapshot: Path | None = None
     """The data with which a new cluster begins."""
 
@@ -82,7 +82,7 @@ def build_settings(parsed: ParsedFlags, *, peers_on_network: bool = False) -> Se
     Raises:
         Refused: the flags contradict each other, or are not supported.
     """
-    # With the second flag, etcd serves HTTP only there. Here, all URLs serve everything.
+    # With --listen-client-http-urls, etcd serves HTTP only there. Here, all URLs serve everything.
     client_urls = parsed.urls("listen-client-urls") + parsed.urls("listen-client-http-urls")
     peers = parsed.urls("listen-peer-urls")
     _check_bound(peers)
@@ -167,7 +167,8 @@ def _peer_address(urls: Sequence[Url], on_network: bool) -> str:
 
 
 def _announces_chosen_port(parsed: ParsedFlags) -> bool:
-    """Return whether the chosen port is the only one that can be announced."""
+    """Return whether to advertise the peer port that the system chooses, because a flag has port 0
+    and no flag advertises another one."""
     flag = "initial-advertise-peer-urls"
     unsaid = flag not in parsed.set_by_user and not parsed.urls("listen-peer-urls")[0].port
     return unsaid or any(not url.port for url in parsed.urls(flag))
@@ -217,7 +218,7 @@ def _limits(parsed: ParsedFlags) -> Limits:
     kept = min(usual.log_entries_kept, most // 2)
     if "snapshot-catchup-entries" in parsed.set_by_user:
         kept = parsed.number("snapshot-catchup-entries") or kept
-        if most <= kept:  # in etcd, the latter are added to the former
+        if most <= kept:  # etcd keeps the catch-up entries in addition to --snapshot-count
             chosen["snapshot_count"] = most + kept
     try:
         limits = Limits(

@@ -1,7 +1,7 @@
-"""Chooses the account under which a program of the image runs.
+"""Chooses the Unix user under which a program of conclave's container image runs.
 
-The image starts as user 0 in group 1000. No engine chooses this pair by itself, so it means that
-the user has chosen no account. The programs then leave root where the volumes allow it.
+The image starts as user 0 in group 1000. No container engine chooses this pair by itself, so it
+means that `--user` was not given. The programs then drop root where the volumes allow it.
 
 Sources: capabilities(7), capset(2), and execve(2) on the set-user-ID bit.
 """
@@ -41,14 +41,14 @@ def owner_of(directory: Path) -> tuple[int, int]:
 def become(
     user: int = USUAL_ID, group: int = USUAL_ID, needs: Mapping[Path, int] | None = None
 ) -> None:
-    """Continue as this account, unless the container was started with `--user`.
+    """Switch to this user and group, unless the container was started with `--user`.
 
-    Without the capability for that, this program starts again as user 1000 if that is the account.
-    Otherwise it stays user 0.
+    The container may lack the capability to switch. For user 1000, the program then starts again
+    through `AS_USUAL_USER`. For any other user, it stays user 0.
 
     Args:
-        needs: files with the access that the program needs, as for `os.access`. If the account
-            lacks one, it keeps root's access to files: keys and snapshots often belong to root.
+        needs: files with the access that the program needs, as for `os.access`. If the new user
+            lacks one, the process keeps `DAC_OVERRIDE`: keys and snapshots often belong to root.
     """
     if (os.geteuid(), os.getegid()) != (0, USUAL_ID):
         return
@@ -70,13 +70,14 @@ def become(
 
 
 def finish_becoming() -> None:
-    """Give up the real user 0, which the set-user-ID bit leaves."""
+    """After a start through `AS_USUAL_USER`, also drop the real user ID, which is still 0."""
     if (os.getuid(), os.geteuid()) == (0, USUAL_ID):
         os.setresuid(USUAL_ID, USUAL_ID, USUAL_ID)
 
 
 def _start_again_as_usual_user() -> None:
-    """Return only where the set-user-ID bit has no effect, as with `no-new-privileges`."""
+    """Replace this process by the same program as user 1000. Return if the set-user-ID bit has no
+    effect, as with `no-new-privileges`."""
     with suppress(OSError):
         tried = subprocess.run([AS_USUAL_USER, "id", "-u"], capture_output=True, check=False)
         if tried.stdout.strip() == b"%d" % USUAL_ID:

@@ -1,4 +1,4 @@
-"""What a program can find out about its container: its volumes and its address."""
+"""Finds the volumes and the address of the container in which a program of our image runs."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ DATA = Path("/data")
 """The image's own volume."""
 BITNAMI_DATA = Path("/bitnami/etcd/data")
 WORKING_DIRECTORIES = (Path("/var/lib/etcd"), Path("/"))
-"""Those of etcd's own images, newer and older ones. Relative data directories are below them."""
+"""Working directories of etcd's newer and older images. Relative data directories start there."""
 
 
 def mount_points() -> set[Path]:
@@ -46,8 +46,8 @@ def has_cluster() -> bool:
 def own_address() -> str:
     """Return the address at which other containers and the host reach this container.
 
-    Without root, slirp4netns and pasta connect a container by a tap device. Its address leads
-    nowhere from outside, and only published ports do.
+    Without root, slirp4netns and pasta connect a container by a tap device. Its address cannot be
+    reached from outside, only published ports can. The result is then "localhost".
     """
     from conclave.cluster.settings.reach import main_address, own_addresses
 
@@ -60,8 +60,9 @@ def own_address() -> str:
 
 
 def private_folder() -> Path:
-    """Return the folder for what the programs of this container tell each other.
+    """Return the folder for the member's private socket and its list of URLs.
 
-    Containers can share /dev/shm, but never their mount namespace.
+    Containers can share /dev/shm, so the name has the ID of the mount namespace, which they never
+    share.
     """
     return Path(f"/dev/shm/conclave-etcd-{os.stat('/proc/self/ns/mnt').st_ino}")  # noqa: S108

@@ -1,4 +1,4 @@
-"""The image's `etcdctl`: the commands that health checks and start scripts use.
+"""The `etcdctl` of conclave's container image: the commands that health checks and scripts use.
 
 `get`, `put`, `del` and `watch` are those of `conclave kv`. The flags for the connection may stand
 anywhere, or in ETCDCTL_* variables. Source: etcd etcdctl/README.md.

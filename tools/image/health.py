@@ -1,4 +1,5 @@
-"""The image's health check: a client port of this container says that its member serves."""
+"""The health check of conclave's container image: a client port in this container answers /health
+with status 200."""
 
 from __future__ import annotations
 
@@ -60,7 +61,7 @@ def _endpoints() -> tuple[list[str], ClientFiles | None]:
         first, *_, private = (folder / CLIENT_URLS).read_text().splitlines()
         if not first.startswith(("https:", "unixs:")):
             return [first], None
-        # The check has no certificate. So it only connects to this port.
+        # Without a certificate, only test that the TLS port is open, and ask the private socket.
         if first.startswith("https:"):
             Address.parse(first).connect(TIMEOUT_S).close()
         return [private], None

@@ -1,4 +1,5 @@
-"""The image's `etcd`: `conclave-etcd` with the defaults of etcd's own image and of Bitnami's.
+"""The `etcd` of conclave's container image: `conclave-etcd` with the defaults of etcd's own image
+and of Bitnami's.
 
 - The data lies in the user's volume, and the member runs as the owner of that folder.
 - Members in other containers of this machine are reached by their names.
@@ -117,7 +118,7 @@ def _check_data(directory: Path) -> None:
 def warnings_for(
     variables: Variables, arguments: Sequence[str], directory: Path
 ) -> Iterator[tuple[str, dict[str, str]]]:
-    """Name what differs from the wishes that the container's settings express."""
+    """Yield a warning for each setting of the container that may not do what the user expects."""
     if not container.is_in_volume(directory, container.mount_points()):
         yield "the data is in no volume, and ends with the container", {"data-dir": str(directory)}
     is_bitnami_data = directory == container.BITNAMI_DATA
@@ -142,7 +143,8 @@ def _data_directory(
     mounts = container.mount_points()
     directory = container.volume_for(given, name, mounts)
     directory = directory or Path(given or f"{name}.etcd").absolute()
-    # Bitnami's image ignores ETCD_DATA_DIR. So files with a stale value keep their data there.
+    # Bitnami's image ignores ETCD_DATA_DIR. So a compose file may have a stale value, while the
+    # data is in Bitnami's volume.
     is_stale = given == environment.get("ETCD_DATA_DIR") and not container.is_in_volume(
         directory, mounts
     )

@@ -1,7 +1,8 @@
-"""ETCD_ROOT_PASSWORD: creates the user `root` and enables authentication, beside the member.
+"""Applies ETCD_ROOT_PASSWORD in the container image: a thread of the member creates the user `root`
+and enables authentication.
 
-All members of a cluster do this at once. Each step can be repeated, and only a successful login
-ends the attempts.
+All members of a cluster do this at once, so each step can be repeated. The attempts end when the
+login succeeds, or when root has another password already.
 """
 
 from __future__ import annotations

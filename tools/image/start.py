@@ -1,4 +1,5 @@
-"""The entry point of the image, and its programs. They are one file with several names.
+"""The entry point of conclave's container image, and its programs `etcd`, `etcdctl`, `conclave` and
+`health`. All are this module, which chooses by the name under which it was called.
 
 container's command      what runs
 none                     one member if variables or a volume are those of an etcd image,
@@ -23,7 +24,7 @@ from conclave.tools.image.variables import member_variables
 
 COMMON_OPTION = re.compile(r"-[vq]+|--(json|verbose|quiet|cluster=.*|color=.*)")
 MEMBER_FLAGS = ("listen-client-urls", "advertise-client-urls", "config-file")
-"""A command of nothing but flags is one of etcd if it has one of these."""
+"""A container command that has only flags starts a member if it has one of these flags of etcd."""
 
 
 def main() -> NoReturn:
@@ -74,7 +75,8 @@ def command_of(arguments: Sequence[str]) -> str:
 
 
 def up_arguments(options: Sequence[str], address: str) -> list[str]:
-    """Return the image's own command. The engine decides which clients reach its ports."""
+    """Return the arguments of `conclave up` for a container. The cluster is open to the network,
+    because the container engine decides which clients reach its ports."""
     given = {word.partition("=")[0] for word in options}
     usual = {"--ports": "2379", "--listen": "0.0.0.0", "--advertise": address}  # noqa: S104
     defaults = [f"{name}={value}" for name, value in usual.items() if name not in given]

@@ -1,7 +1,8 @@
-"""The environment variables of etcd images: etcd's own, and those that Bitnami's image adds.
+"""Reads the environment variables that users pass to etcd images: etcd's own, and those that
+Bitnami's image adds.
 
-A variable has its effect, or the container does not start. Source: bitnami/containers,
-bitnami/etcd/README.md.
+If one of Bitnami's variables cannot have its effect, the container does not start. Source:
+bitnami/containers, bitnami/etcd/README.md.
 """
 
 from __future__ import annotations
@@ -30,13 +31,13 @@ NOT_SERVED = {
     "ETCD_ON_K8S": "the members of a cluster run on one machine",
     "ETCD_CLUSTER_DOMAIN": "name the members in ETCD_INITIAL_CLUSTER",
 }
-"""Variables that are refused unless they say no, with the advice."""
+"""Unsupported variable → advice. Each is refused unless it is empty, `no`, `false` or `0`."""
 OF_FILE = "ETCD_CFG_"
 """Bitnami's image writes variables with this prefix into a configuration file."""
 KNOWN = OF_ETCD | SERVED | NOT_SERVED.keys()
 CONFIG_FILES = ("/opt/bitnami/etcd/conf/etcd.yaml", "/opt/bitnami/etcd/conf/etcd.conf.yml")
 OF_PASSWORD = ("ETCD_ROOT_PASSWORD", "ETCD_ROOT_PASSWORD_FILE", "ALLOW_NONE_AUTHENTICATION")
-"""These count even if they are empty, as compose leaves `${PASSWORD}` when that is not set."""
+"""These count even if they are empty: compose makes an unset `${PASSWORD}` an empty value."""
 YES = ("yes", "true", "1")
 
 
@@ -68,7 +69,7 @@ def member_variables(environment: Mapping[str, str]) -> list[str]:
 
 
 def read_variables(environment: Mapping[str, str]) -> Variables:
-    """Sort the environment.
+    """Separate etcd's variables from Bitnami's, and read Bitnami's.
 
     Raises:
         Refused: a variable cannot have its effect.

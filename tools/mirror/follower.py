@@ -1,8 +1,9 @@
-"""Runs a mirror: copies all keys at one revision, then follows the changes after it.
+"""Runs a mirror, which keeps the keys of a destination etcd equal to those of a source etcd.
 
-    checkpoint ──none──► copy pages at R ──► follow from R+1 ──events──► …
-        │ copy: continue after its key ▲               │
-        └─follow: continue at R+1      └──compacted, and a restart is allowed──┘
+In the phase `copy`, the mirror reads all keys at one revision, page by page. In the phase `follow`,
+it watches the changes after that revision. A key in the destination, the *checkpoint*, records the
+progress, so a new run continues there. If the source has compacted the needed revision, the mirror
+fails, or copies again (`Options.on_compaction`).
 
 Any request may be repeated: the checkpoint protects each transaction (`plan`), reads change
 nothing, and a watch resumes after the last revision in the destination. If an endpoint cannot be
@@ -41,7 +42,7 @@ PAGE_BYTES = 1 << 20
 PAUSE_S = 0.05
 COMPACTED = "required revision has been compacted"
 PASSING = (Status.UNAVAILABLE, Status.DEADLINE_EXCEEDED)
-"""Errors that may be over at the next attempt, like "too many requests"."""
+"""gRPC statuses after which a call is repeated, as it is after "too many requests"."""
 Answer = TypeVar("Answer")
 
 
@@ -189,7 +190,7 @@ class Mirror:
             raise
 
     def _dest_keys(self, key: bytes, range_end: bytes) -> Iterator[kv_pb2.KeyValue]:
-        """Yield the keys of the destination in a window. Only this mirror writes there, so the
+        """Yield the keys of the destination in a range. Only this mirror writes there, so the
         pages may have different revisions."""
         limit = PAGE_KEYS
         while True:
@@ -275,7 +276,6 @@ class Mirror:
         self._on_progress(self._progress)
 
     def _repeat_until_answered(self, call: Callable[[], Answer]) -> Answer:
-        """Repeat a call until it is answered."""
         while True:
             try:
                 answer = call()

@@ -1,7 +1,8 @@
-"""Computes the transactions of a mirror. Pure.
+"""Computes the transactions that a mirror (`follower`) sends to its destination. Pure.
 
-    source at revision R ──pages─► difference to the destination ─► transactions: "R up to key K"
-    events after R ──────────────► whole revisions in order ──────► transactions: "up to R2"
+While it copies, the mirror compares each page of the source with the corresponding key range of
+the destination (a *window*), and writes the difference. While it follows, it writes the watch
+events, in the order of their revisions.
 
 Each transaction also moves the *checkpoint*, a key in the destination that says how far the copy
 is. The transaction only succeeds if the checkpoint still has the expected value. So it can be sent
@@ -154,7 +155,7 @@ def difference(
     """Return the changes that make a window of the destination equal to the source's, in the order
     of keys, and the number of keys that only the destination has.
 
-    A key with a lease is always written, because it would be deleted with its lease.
+    A key that has a lease in the destination is always written, or it would end with that lease.
     """
     wanted = {names.mapped(kv.key): kv.value for kv in source if names.copied(kv.key)}
     changes, extras = [], 0

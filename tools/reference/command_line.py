@@ -165,7 +165,7 @@ def describe(
     """The paragraphs of a command, or of the subcommands of a group.
 
     Args:
-        shared: groups of options that have a table elsewhere, by the link to it.
+        shared: link → a group of options that has its own table on the page.
     """
     context = click.Context(command, info_name=path)
     if isinstance(command, click.Group):

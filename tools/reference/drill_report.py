@@ -1,4 +1,4 @@
-"""The guide to reports of drills: how to read one, then each key of report.json."""
+"""Writes the guide to reports of drills: how to read one, then each key of report.json."""
 
 from __future__ import annotations
 

@@ -46,7 +46,7 @@ from conclave.tools.view.status_view import NONE, RTT_WINDOW
 from conclave.tools.view.table import printable
 
 SILENCE_S = 3.0
-"""A status that is overdue by this time is not shown any more."""
+"""A status that is overdue by this time is replaced by "no contact"."""
 HUNG_UP, TERMINATED = 128 + signal.SIGHUP, 128 + signal.SIGTERM
 """Exit codes of these signals, as in shells."""
 Action = Callable[[ClusterClient, str], Any]
@@ -170,7 +170,7 @@ class Top(App[None]):
         ).run()
 
     def show(self, news: News) -> None:
-        """Draw news."""
+        """Draw an update from the `Feed`."""
         log = self.query_one("#events", RichLog)
         for event in news.events:
             log.write(event_row(event))
@@ -199,7 +199,7 @@ class Top(App[None]):
             self._draw_curves(commit_rates(news.samples), round_trips(news.samples))
 
     def _notice_silence(self) -> None:
-        """A supervisor that hangs does not close its connection."""
+        """Show "no contact" if the status is overdue. A hanging supervisor keeps its connection."""
         if time.monotonic() - self._status_at > self._refresh_ms / 1e3 + SILENCE_S:
             self._show_no_contact("the supervisor does not answer")
 

@@ -1,4 +1,4 @@
-"""Follows the events and the status of a supervisor, in a thread."""
+"""Follows the events and the status of a supervisor for `conclave top`, in a thread."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ EVENTS_BEFORE = 100
 
 
 class News(NamedTuple):
-    """A status, events, or the reason why the supervisor does not answer."""
+    """One update: a status, events, or in `away` the reason why the supervisor does not answer."""
 
     status: StatusDocument | None = None
     samples: list[Sample] | None = None
@@ -30,7 +30,7 @@ class Feed:
     """Follows a cluster, also after a restart of its supervisor.
 
     Args:
-        tell: called with news, in the thread of `run`.
+        tell: called with each update, in the thread of `run`.
         going: returns False to end `run` after the next message of the supervisor.
     """
 

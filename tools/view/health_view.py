@@ -1,4 +1,4 @@
-"""Health and quorum in the words that `health`, `status` and `top` share."""
+"""Formats health and quorum, in the same words for `conclave health`, `status` and `top`."""
 
 from __future__ import annotations
 

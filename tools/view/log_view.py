@@ -71,8 +71,9 @@ def dated(
     """Add to each line its time, or the time of the line before it.
 
     Args:
-        times: when lines were written. Services print times of any zone, or none.
-        offset: of the first line in the log.
+        times: when each line was written. If given, it replaces the times in the text, because
+            services print times of any zone, or none.
+        offset: the position of the first line in the file, in bytes.
     """
     for number, raw in enumerate(lines):
         text = plain_line(raw.decode(errors="replace"))

@@ -1,7 +1,7 @@
 """The output of `conclave status`: the health, a row per node, and problems with their next step.
 
-An unknown figure is `-`. A figure of a node that does not report, such as a paused one, has its
-age.
+An unknown figure is `-`. If a node does not report, for example while it is paused, its applied
+index is shown with its age.
 """
 
 from __future__ import annotations
@@ -111,7 +111,7 @@ def split_view(nodes: Sequence[NodeDocument]) -> str:
 
 
 def lost_installation(document: StatusDocument) -> list[str]:
-    """The message that new processes of the cluster may fail, with the next step."""
+    """A warning if conclave's installation has changed since the start: new processes may fail."""
     change = document["supervisor"].get("installation")
     return [printable(f"{change}; next: conclave down, then conclave up")] if change else []
 
@@ -188,7 +188,6 @@ def health_cell(node: NodeDocument, paint: Paint) -> str:
 
 
 def role_cell(node: NodeDocument, paint: Paint) -> str:
-    """The role of the node."""
     role = printable(node["role"])
     return paint(role, "cyan", "bold") if role == "leader" else role
 
@@ -212,7 +211,6 @@ def faults_cell(node: NodeDocument, paint: Paint) -> str:
 
 
 def pid_cell(node: NodeDocument, _: Paint) -> str:
-    """The process id."""
     return NONE if node["pid"] is None else str(node["pid"])
 
 

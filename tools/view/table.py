@@ -45,8 +45,8 @@ def width(text: str) -> int:
 
 
 def inert(text: str) -> str:
-    """`text` with a space in each command for a CI system, so that none is carried out. A job may
-    print what a program has written to its log."""
+    """`text` with a space inserted into each command for a CI system, so that none is executed. A
+    CI job may print a program's log, which can contain anything."""
     return CI_COMMAND.sub(r"\g<0> ", text)
 
 

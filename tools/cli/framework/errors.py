@@ -23,7 +23,7 @@ ORIGINS: Mapping[ParameterSource | None, str] = {
     ParameterSource.ENVIRONMENT: "the value comes from a variable (env | grep CONCLAVE_)",
     ParameterSource.DEFAULT_MAP: "the value comes from conclave.toml or config.toml",
 }
-"""The cause of a wrong value that was not typed."""
+"""The `cause` of a usage error, by the source of a wrong value that the user has not typed."""
 
 
 def working_directory() -> Path | None:
@@ -63,7 +63,7 @@ def exit_code_after(error: BaseException, session: Session) -> int:
 
 
 def interruption_behind(error: BaseException) -> BaseException:
-    """The signal that closed the terminal, if `error` is a consequence of that; else `error`."""
+    """The interruption during which an `OSError` arose, as on a closed terminal; else `error`."""
     before = error.__context__
     interrupted = isinstance(before, KeyboardInterrupt | Terminated)
     return before if isinstance(error, OSError) and interrupted and before else error
