@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection, Iterable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from random import Random
 
 from msgspec.structs import fields
@@ -203,8 +203,9 @@ def _check_step(step: Step, path: str, expected: ExpectedState) -> None:
         case Parallel():
             for number, branch in enumerate(step.branches):
                 # The state that the other branches leave is not certain.
-                fresh = ExpectedState(expected.names, services=expected.services)
+                fresh = replace(expected, down={}, down_since="")
                 _check_steps(branch, f"{path}.parallel[{number}]", fresh)
+                expected.members_change = fresh.members_change
             expected.all_may_run()
         case Repeat() | Every():
             for _ in range(2):

@@ -59,6 +59,8 @@ def test_impossible_step_is_refused(steps: str, said: str) -> None:
         "{partition: {groups: n1/n2/n3, one_way: true}}",
         "{partition: ring}",
         "add, {kill: n4}",
+        "add, {parallel: [{kill: n4}, {sleep: 1s}]}",
+        "{parallel: [add, {sleep: 1s}]}, {kill: n4}",
         "{parallel: [{kill: n1}, {kill: n2}]}, {kill: n3}",
     ],
 )
