@@ -34,6 +34,7 @@ from conclave.tools.drill.view.figure import (
     bound_words,
     figures,
     other_budget,
+    relation,
     slow_note,
 )
 from conclave.tools.drill.view.service import (
@@ -172,7 +173,7 @@ def cost(report: Report) -> list[Block]:
     ]
     titles = ("over all faults", "min", "p50", "max", "budget")
     others = [
-        Item(f"{line.name} {line.found} ≤ {line.limit}", budget_tone(line))
+        Item(f"{line.name} {line.found} {relation(line)} {line.limit}", budget_tone(line))
         for line in other_budget(report)
         if "." not in line.name
     ]

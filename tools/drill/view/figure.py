@@ -91,6 +91,11 @@ def slow_note(report: Report) -> str:
     )
 
 
+def relation(line: BudgetLine) -> str:
+    """Return the sign between a figure and its limit."""
+    return ">" if budget_tone(line) == BROKEN else "≤"
+
+
 def bound_words(line: BudgetLine) -> str:
     """Return a limit as text: `max ≤ 1.5s`, or `max 2.2s > 1.5s` if it was exceeded."""
     which = line.name.removesuffix("_ms").rpartition("_")[2]

@@ -123,10 +123,10 @@ def test_views_of_a_slow_cluster_say_what_counts_as_an_outage() -> None:
 
 def test_report_lines_show_a_bound_of_no_figure() -> None:
     report = drill_report.leader_kill()
-    slow = msgspec.structs.replace(report.budget[0], name="write_p99_max", found="31ms", kept=False)
+    slow = msgspec.structs.replace(report.budget[0], name="write_p99_max", found="3.1s", kept=False)
     lines = report_lines(msgspec.structs.replace(report, budget=(slow,)))
 
-    assert "budget      write_p99_max 31ms ≤ 1.5s ✗ exceeded" in lines
+    assert "budget      write_p99_max 3.1s > 1.5s ✗ exceeded" in lines
 
 
 def test_unknown_figure_is_neither_kept_nor_exceeded() -> None:
