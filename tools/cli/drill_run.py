@@ -32,8 +32,6 @@ if TYPE_CHECKING:
 
 
 FILES = (".yaml", ".yml", ".json", ".toml", ".py")
-SEVERITY = (Exit.DONE, Exit.VOID, Exit.BUDGET, Exit.ABORTED, Exit.VIOLATED)
-"""From best to worst: the worst of several runs decides the exit code."""
 
 
 def find_drill(session: Session, name: str, *, found: bool = False) -> Drill:
@@ -231,6 +229,7 @@ def check_passed(ended: Sequence[tuple[Path, Report]]) -> None:
         Failure: with the exit code of the worst one.
     """
     from conclave.tools.drill.report.archive import handle
+    from conclave.tools.drill.report.document import SEVERITY
 
     folder, worst = max(ended, key=lambda run: SEVERITY.index(run[1].exit_code))
     if worst.exit_code:

@@ -39,6 +39,16 @@ class Outcome(IntEnum):
     """A step failed, or the user interrupted the drill. Its faults are undone."""
 
 
+SEVERITY: tuple[int, ...] = (
+    Outcome.PASSED,
+    Outcome.VOID,
+    Outcome.BUDGET,
+    Outcome.ABORTED,
+    Outcome.VIOLATED,
+)
+"""From best to worst: the worst of several runs decides the exit code."""
+
+
 class Injection(msgspec.Struct, frozen=True, kw_only=True):
     """One executed step that acted on the cluster."""
 

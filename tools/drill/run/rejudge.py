@@ -20,7 +20,7 @@ import msgspec
 from conclave.tools.check import load_history
 from conclave.tools.drill.judge.judge import Run, judge_run
 from conclave.tools.drill.probe.handle import HISTORY
-from conclave.tools.drill.report.document import Report
+from conclave.tools.drill.report.document import SEVERITY, Report
 from conclave.tools.drill.view.directory import write_report
 
 RUN: Final = "run.json"
@@ -69,7 +69,7 @@ def main(folders: Sequence[str]) -> int:
         save_run(report, folder)
         print(*report_lines(report), sep="\n")
         codes.append(report.exit_code)
-    return max(codes)
+    return max(codes, key=SEVERITY.index)
 
 
 if __name__ == "__main__":
