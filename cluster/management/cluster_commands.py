@@ -9,7 +9,7 @@ from conclave.cluster.management.commands import Commands, Result
 from conclave.cluster.management.condition import EventCondition, StatusCondition, parse
 from conclave.cluster.management.params import Down, Params, Resolve, Transfer, Wait
 from conclave.cluster.model.document import StatusDocument
-from conclave.cluster.model.errors import BadRequest, Degraded, WaitTimeout
+from conclave.cluster.model.errors import BadRequest, Conflict, Degraded, WaitTimeout
 from conclave.cluster.model.selector import Candidate, resolve
 from conclave.cluster.model.state import State
 from conclave.cluster.supervisor.table import Node
@@ -67,7 +67,12 @@ class ClusterCommands:
         leadership = self._supervisor.readiness.leadership
         if leadership.leader is None:
             raise Degraded("there is no leader right now", hint="conclave wait leader")
-        leader = self._supervisor.nodes[leadership.leader]
+        leader = self._supervisor.nodes.get(leadership.leader)
+        if leader is None:
+            raise Conflict(
+                f"member {leadership.leader} leads, which conclave has not started",
+                hint="etcdctl --endpoints ITS_ADDRESS move-leader ID",
+            )
         to = self._next_leader(leader, params.to)
         began_ms = self._supervisor.events.now_ms()
         if to is not leader:

@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from conclave.cluster.model.errors import Degraded
+from conclave.tools.cli.framework.exit import Exit
 from tests.support.dropin import Fixture, Seat, Started, until
 from tests.support.etcdctl import Etcdctl
 from tests.support.live_cluster import LiveCluster
@@ -105,6 +106,8 @@ def test_member_from_outside_may_lead(fresh: Callable[..., LiveCluster], fixture
 
     until(lambda: cluster.client.status()["leader"] == member["id"])
     until(lambda: cluster.client.status()["state"] == "READY")
+    refused = cluster.home("transfer", "n1", "-c", cluster.name)
+    assert (refused.returncode, "move-leader" in refused.stderr) == (Exit.CONFLICT, True)
     Etcdctl(cluster.endpoints).done("put", "a", "1")
     with seat.client() as client:
         client.move_leader(int(status["nodes"][0]["id"], 16))
