@@ -19,6 +19,8 @@ from fnmatch import fnmatchcase
 from typing import Any, Final, Protocol, cast
 from urllib.parse import quote
 
+from conclave.cluster.management.methods import METHODS
+from conclave.cluster.management.params import parse_params
 from conclave.cluster.model.document import Affected, FaultsChanged
 from conclave.cluster.model.errors import BadRequest, NoSuchNode, PartlyDone
 from conclave.cluster.model.service_settings import ServiceSettings
@@ -56,6 +58,7 @@ async def call(
     owners = [each for each in services if each.settings.parts]
     if method not in VERBS or not owners:
         return await others(method, params)
+    parse_params(method, params, METHODS[method].params)
     named = {name: owner for name in _names(params) if (owner := _owner(name, owners)) is not None}
     if method == "heal" and not any(params.values()):
         answer = await others(method, params)

@@ -50,10 +50,10 @@ def call(service, method, **params):
 
 
 def test_command_is_divided_between_service_and_nodes(service):
-    answer, passed = call(service[0], "kill", nodes=["fake-1,fake-2", "leader"], for_ms=5)
+    answer, passed = call(service[0], "kill", nodes=["fake-1,fake-2", "leader"], restart_after_ms=5)
 
     assert sorted(service[1]) == ["/kill/fake-1?undo_ms=5", "/kill/fake-2?undo_ms=5"]
-    assert passed == [("kill", {"nodes": ["leader"], "for_ms": 5})]
+    assert passed == [("kill", {"nodes": ["leader"], "restart_after_ms": 5})]
     assert answer["done"] == ["fake-1", "leader"]
     assert answer["unchanged"] == ["fake-2"]
 
@@ -85,3 +85,11 @@ def test_unknown_part_and_dead_service_are_errors(service):
     with pytest.raises(PartlyDone, match="service nodes does not answer") as refused:
         call(service[0], "kill", nodes=["fake-1"])
     assert refused.value.data.keys() == Affected.__annotations__.keys()  # for `affected_lines`
+
+
+@pytest.mark.parametrize("params", [{"nodes": ["fake-1"], "for_ms": "soon"}, {"nodes": 7}])
+def test_bad_parameter_is_refused_before_a_part_is_asked(service, params):
+    with pytest.raises(BadRequest):
+        call(service[0], "pause", **params)
+
+    assert service[1] == []
