@@ -6,7 +6,6 @@ This is a separate module because importing the messages of that API takes time.
 from __future__ import annotations
 
 import time
-from contextlib import suppress
 
 from conclave.cluster.client.etcd_access import open_client, serving_endpoints
 from conclave.cluster.client.permission import check_owned
@@ -62,8 +61,7 @@ def clear(status: StatusDocument, token: str = "") -> None:
             revision = client.delete_range(everything).header.revision
             if alarms := client.alarms():
                 # A full store has space again only after its history is compacted.
-                with suppress(CallFailed):  # already compacted
-                    client.compact(revision, physical=True)
+                _compact(client, revision)
             for alarm in alarms:
                 client.disarm(alarm)
     except ClientError as error:
@@ -78,12 +76,19 @@ def compact(status: StatusDocument, token: str = "") -> int:
     """
     try:
         revision = _revision(status, token)
-        client = open_client(status, serving_endpoints(status), token=token)
-        with client, suppress(CallFailed):  # already compacted
-            client.compact(revision, physical=True)
+        with open_client(status, serving_endpoints(status), token=token) as client:
+            _compact(client, revision)
     except ClientError as error:
         raise ClusterError(f"the history could not be compacted: {error}") from error
     return revision
+
+
+def _compact(client: EtcdClient, revision: int) -> None:
+    try:
+        client.compact(revision, physical=True)
+    except CallFailed as error:
+        if error.status != Status.OUT_OF_RANGE:  # it is compacted already
+            raise
 
 
 def _revoke(client: EtcdClient, lease: int) -> None:
