@@ -290,7 +290,7 @@ class Attendant:
                 task.cancel()
         if not isinstance(code, int):
             return -self._signalled or UNKNOWN_STATUS
-        return SHELL_SIGNALLED - code if code > SHELL_SIGNALLED else code
+        return SHELL_SIGNALLED - code if 0 < code - SHELL_SIGNALLED < signal.NSIG else code
 
     async def _wait_not_running(self) -> int | None:
         """Wait until the process does not run; returns its exit code, if `wait` tells it."""
