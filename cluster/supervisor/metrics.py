@@ -98,7 +98,7 @@ def _cluster(status: StatusDocument) -> Iterable[Metric]:
         ("conclave_quorum_up", "Voters whose process runs.", status["quorum"]["up"]),
         (
             "conclave_supervisor_loop_lag_seconds",
-            "Worst lateness of the last second.",
+            "Worst recent lateness of the supervisor's loop.",
             status["supervisor"]["loop_lag_ms"] / 1e3,
         ),
         (

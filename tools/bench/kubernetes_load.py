@@ -121,7 +121,7 @@ async def measure_kubernetes(plan: Plan) -> Report:
             *(run.write_objects(one) for one, share in connections for _ in range(share))
         )
     except (OSError, TimeoutError) as error:
-        raise BenchFailed(f"cannot connect: {error or 'timed out'}") from error
+        raise BenchFailed(f"cannot connect: {str(error) or 'timed out'}") from error
     finally:
         for connection, _ in connections:
             connection.drop()

@@ -139,7 +139,8 @@ class LoadConnection(AsyncConnection):
             return
         lost = len(self._in_flight)
         self._in_flight.clear()
-        self._run.errors["connection lost"] += lost
+        if lost:
+            self._run.errors["connection lost"] += lost
         self._loop.call_later(_PAUSE_S, self._reopen, lost)
 
     def _end_call(self, event: CallEnded, now: float) -> None:
@@ -211,7 +212,7 @@ async def _measure(plan: Plan, on_progress: Callable[[int], object]) -> Report:
         if not answered:
             run.errors["not answered in time"] += sum(one.in_flight for one in connections)
     except (OSError, TimeoutError) as error:
-        raise BenchFailed(f"cannot connect: {error or 'timed out'}") from error
+        raise BenchFailed(f"cannot connect: {str(error) or 'timed out'}") from error
     finally:
         for connection in connections:
             connection.close()

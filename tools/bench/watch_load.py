@@ -91,7 +91,7 @@ async def measure_watch(plan: Plan) -> Report:
             rounds += 1
         ended = time.monotonic()
     except (OSError, TimeoutError) as error:
-        raise BenchFailed(f"cannot watch: {error or 'timed out'}") from error
+        raise BenchFailed(f"cannot watch: {str(error) or 'timed out'}") from error
     finally:
         for connection in connections:
             connection.drop()
