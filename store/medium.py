@@ -1,5 +1,8 @@
 """The storage of one member, as `store.boot` sees it: a database and its mark (`store.mark`).
 
+The *mark* is a small file beside the database with the number of the last synced batch. A database
+that is behind its mark has lost writes.
+
 `FileMedium` is a LevelDB directory and a mark file. `store.memory.MemoryEngine` has both in memory.
 `store.boot` applies the same checks to both.
 """
@@ -39,7 +42,7 @@ class Medium(Protocol[EngineT_co]):
 
         Raises:
             FileNotFoundError: there is none.
-            Damaged: no slot is intact.
+            Damaged: neither of the file's two copies of the mark (*slots*) is intact.
         """
 
     def create_mark(self, member_id: int) -> Mark:

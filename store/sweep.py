@@ -1,15 +1,17 @@
 """Deletes obsolete records in small steps.
 
-Records become obsolete when the log is compacted, when a snapshot install replaces the set of state
-records (a *generation*), and when an install is abandoned. Deleting them is not urgent, so it does
-not happen in the same batch. Each synced write deletes a share, and the idle writer the rest.
+Records become obsolete when Raft drops old entries of its log, when a snapshot install replaces the
+set of state records (a *generation*), and when an install is abandoned. Deleting them is not
+urgent, so it does not happen in the same batch. Each synced write deletes a share, and the idle
+writer the rest.
 
 `Floor.swept` records how far the entries are deleted, so that a restart continues there. Otherwise
 it would have to pass over all tombstones: 72 ms for 200,000 of them, against 0.07 ms for a seek to
 a known key.
 
-After enough deletions, the range of deleted keys is due for a compaction, which drops the
-tombstones. A compaction blocks its caller, so the writer runs it only when idle.
+In this module, *compaction* is LevelDB's, not Raft's: it rewrites the files of a key range and
+drops the tombstones that deletions leave. After enough deletions, their range is due for one. A
+compaction blocks its caller, so the writer runs it only when idle.
 
 Used by the writer's thread.
 """
@@ -115,6 +117,7 @@ class Sweep:
         return operations, next(found, None) is not None
 
     def _extend_range(self, lo: bytes, hi: bytes, records: int) -> None:
+        # The first two bytes of a key tell the log's entries and each generation apart.
         if self._range_records and self._range_lo[:2] != lo[:2]:
             self._end_range()  # entries and generations are far apart: skip the keys between
         if not self._range_records:
@@ -130,12 +133,14 @@ class Sweep:
 
 
 def _generations(engine: Engine) -> list[int]:
+    """Return the generations that have records."""
     found: list[int] = []
     key: bytes | None = record.STATE
     while key is not None:
         first = next(engine.scan(key, record.after_prefix(record.STATE)), None)
         key = None
         if first is not None:
+            # `first` is (key, value). The key begins with STATE and one byte for the generation.
             found.append(first[0][1])
-            key = record.after_prefix(first[0][:2])
+            key = record.after_prefix(first[0][:2])  # skip the rest of this generation
     return found

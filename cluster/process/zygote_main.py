@@ -5,7 +5,8 @@ modules load, because it would find nothing. Then the heap is frozen, so that a 
 collection does not copy every shared page.
 
 When the supervisor ends (end of the forkserver's keep-alive pipe), the zygote ends and kills its
-children. Nodes also stop by themselves when their lifeline closes, but a suspended one cannot.
+children. Each node also has a *lifeline*, a pipe that closes when the supervisor ends. A node then
+stops by itself, but a suspended one cannot.
 
     python -m conclave.cluster.process.zygote_main LISTENER ALIVE MODULE…
 
@@ -51,7 +52,7 @@ def run_zygote(listener: int, alive: int, modules: Sequence[str]) -> NoReturn:
     Args:
         listener: descriptor of a listening unix socket.
         alive: read end of a pipe that closes when the supervisor ends. Since Python 3.14, the
-            forkserver's key comes first.
+            forkserver authenticates requests with a key, which the supervisor writes to this pipe.
     """
     from multiprocess import forkserver
 

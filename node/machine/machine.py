@@ -107,7 +107,7 @@ class Machine:
         """Load the state from `view`, which contains the log up to `applied_index`.
 
         `member_id` is the ID of this member. Reads depend on it, applying never does. Operations
-        are counted in `tally`.
+        are counted in `tally`, for the metrics.
         """
         self.applied_index = applied_index
         self.tally = tally or OperationCounters()
@@ -195,7 +195,11 @@ class Machine:
 
     def prepared_long(self) -> tuple[Answer, LongEffects] | None:
         """Return the answer and the effects that `apply` will have, if `prepare` has found a long
-        change. The owner can then write them before it applies the entry."""
+        change; else None.
+
+        A change is *long* if it has too many records to write in one step (`LongEffects`). The
+        caller (`node.member.applier`) can then write them in steps, before it applies the entry.
+        """
         if not isinstance(self._prepared, tuple):
             return None
         change, parts = self._prepared
@@ -300,6 +304,7 @@ class Machine:
         return Reading(moment, revision, read(moment, request, revision))
 
     def _moment(self) -> Moment:
+        """Return a view for a read in steps. After `Moment.keep`, it shows no later entries."""
         return Moment(self._keyspace.view, self._keyspace.key_counts)
 
     def key_count(self) -> KeyCount:
@@ -447,6 +452,7 @@ class Machine:
         refusal = self.access.delete_range(by, request)
         if refusal is not None:
             return refusal
+        # The arguments count ranges, puts and deletes. With `prev_kv`, a delete is also one range.
         self.tally.operations(request.prev_kv, 0, 1)
         change = Change(self._keyspace)
         parts = yield from kv.delete_range(change, request)

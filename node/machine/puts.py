@@ -6,6 +6,7 @@ byte: members split the log into different runs, but compare checksums of their 
 
 Each put writes two records: one in the history, and one as the key's current version. The run ends
 at the first entry that is not a plain put, and `Machine.apply` continues there.
+`node.machine.record` describes the records.
 """
 
 from __future__ import annotations
@@ -74,6 +75,8 @@ class Puts(Struct, frozen=True, gc=False):
         for revision, replaced in enumerate(self.replaced, self.revision):
             (_, record), (name, _) = next(effects), next(effects)
             assert record is not None
+            # The first byte of `name` is its table; the user's key follows. The first byte of
+            # `record` is the length of its header; the encoded KeyValue follows.
             yield Event(revision, 0, name[1:], False, record[record[0] :], record, replaced)
 
 
@@ -98,7 +101,7 @@ def apply_puts(keyspace: Keyspace, entries: Iterable[Logged], term: int) -> Puts
         if entry.kind or entry.term != term or not OVERHEAD_BYTES < len(data) < ENTRY_BYTES_MAX:
             break
         kind, form, origin, sequence = HEADER.unpack_from(data)
-        if kind != _PUT or form != BY_NOBODY:
+        if kind != _PUT or form != BY_NOBODY:  # BY_NOBODY: the entry has no credential
             break
         try:
             put = decode(data[OVERHEAD_BYTES:])
@@ -108,6 +111,8 @@ def apply_puts(keyspace: Keyspace, entries: Iterable[Logged], term: int) -> Puts
             break
         key, value = put.key, put.value
         name = CURRENT + key
+        # `add` returns True if the key is certainly new, which saves the lookup. `latest` has the
+        # earlier puts of this run, which the view does not show yet.
         old = None if add(name) else latest.get(name) or find(name)
         create, version = revision + 1, 1
         if old is not None:
@@ -119,9 +124,10 @@ def apply_puts(keyspace: Keyspace, entries: Iterable[Logged], term: int) -> Puts
         else:
             new_keys.append(name)
         revision += 1
+        # Each 0 below is a constant of plain puts: sub-revision 0, no lease, and no flags.
         place = position(revision, 0)
         key_value = key_value_field(key, create, varint(revision), version, value, 0)
-        record = build(0, place, old, create, version, 0, key_value)
+        record = build(0, place, old, create, version, 0, key_value)  # flags first, then lease
         latest[name] = record
         effects += (REVISION + place, record), (name, record)
         replaced.append(old or b"")

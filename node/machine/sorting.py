@@ -3,7 +3,8 @@
     versions ──add──► runs of a few hundred, each sorted ──write──► merged into the answer
 
 A run is one piece of memory without Python objects for each key, which would be larger than the
-answer. Large values stay in the view and are read when they are needed.
+answer. A run does not copy a large value. It keeps a *reference*, the header of the version record
+(`node.machine.record`), and the value is read from the state (`View`) when it is needed.
 """
 
 from __future__ import annotations
@@ -31,8 +32,9 @@ from conclave.node.proto import kv, rpc
 _NUMBERS: Final[dict[int, Callable[[bytes], int]]] = {
     rpc.RangeRequest.VERSION: version_of,
     rpc.RangeRequest.CREATE: create_of,
-    rpc.RangeRequest.MOD: main_of,
+    rpc.RangeRequest.MOD: main_of,  # the main part of a version's position is its mod revision
 }
+"""Sort targets that are numbers, each with the function that reads it from a version record."""
 _FIELD = 0x12
 """First byte of an encoded KeyValue. The record of a large value begins with its length instead."""
 
@@ -92,6 +94,8 @@ class Sorting:
         self._descending = request.sort_order == rpc.RangeRequest.DESCEND
         self._number = _NUMBERS.get(request.sort_target)
         self._by_key = request.sort_target == rpc.RangeRequest.KEY
+        """This always means descending. Scans are in ascending order, so `node.machine.range`
+        sorts by key only to reverse the keys of an old revision."""
         self._runs: list[Run] = []
 
     def add(self, versions: Sequence[Version]) -> Steps[int]:
@@ -153,11 +157,12 @@ class Sorting:
         """Return the bytes that a run keeps of a version: its KeyValue, or a reference to it."""
         if self._keeps_no_value:
             return history.without_value(name[1:], record)
-        if record[1] & REFERENCE:
+        # Byte 0 of a record is the length of its header, and byte 1 has its flags.
+        if record[1] & REFERENCE:  # it is a reference already
             return record
         if len(record) > 2 * INLINE_BYTES_MAX:  # an old version comes with its large value
             return as_reference(record)
-        return record[record[0] :]
+        return record[record[0] :]  # the KeyValue after the header
 
     @property
     def _keeps_no_value(self) -> bool:

@@ -3,10 +3,11 @@
 This is the only module here that imports a part of conclave: the generated messages. It is needed
 for recording, not for checking.
 
-    Put, Range, Txn, …  ──message_of──►  request message
-    response message    ──response_of──► PutResponse, RangeResponse, TxnResponse, …
-    error text          ──outcome_of──►  failed, or unknown
-    watch response      ──watch_record──► WatchCreated, WatchResponse, WatchCanceled
+    Put, Range, Txn, …    ──message_of─────► request message
+    response message      ──response_of────► PutResponse, RangeResponse, TxnResponse, …
+    error text            ──outcome_of─────► failed, or unknown
+    created response      ──watch_created──► WatchCreated
+    other watch response  ──watch_record───► WatchResponse, WatchCanceled
 """
 
 from __future__ import annotations

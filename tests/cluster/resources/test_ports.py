@@ -41,6 +41,7 @@ def bind(port: int, option: int | None = None) -> socket.socket:
 
 
 def test_block_etcd_ports_come_first() -> None:
+    # A block has one client port for each node. This is block number 0, for 3 nodes.
     assert block(0, 3) == [2379, 22379, 32379]
 
 
@@ -248,7 +249,8 @@ def test_reservation_is_extended_past_taken_ports() -> None:
 
 
 def test_peer_ports_lie_beside_the_clients_and_are_remembered(tmp_path: Path) -> None:
-    """The second try: the first would be the clients' own."""
+    """A peer port is its client port plus an offset (`OFFSETS`: 1, 8, …). Here, offset 1 would
+    give the second client port, so offset 8 is used."""
     path, first = tmp_path / "peers.json", free_run(17)
     clients = reserve(HOST, [first, first + 1])
 

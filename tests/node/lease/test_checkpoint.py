@@ -1,4 +1,13 @@
-"""Checkpoints of leases: when they are written, and how renewals remove them."""
+"""Checkpoints of leases: when they are written, and how renewals remove them.
+
+A checkpoint records a lease's remaining time in the log, for the next leader. The tuples are:
+
+    checkpoints() returns   (lease ID, seconds left); 0 seconds = remove the checkpoint
+    promote() takes         (lease ID, granted TTL, seconds of its checkpoint or 0)
+    remaining() returns     (seconds left, granted TTL)
+
+`renew` returns the TTL, or None while the client must wait for its answer (`unsaid` in the tests).
+"""
 
 from __future__ import annotations
 
@@ -13,7 +22,9 @@ from conclave.node.machine.answer import LeaseChange, LeaseChangeKind
 from tests.support.member_cluster import Call, MemberCluster, Node
 
 EVERY = 300.0
+"""Seconds between two checkpoints of a lease."""
 ALL = 1_000
+"""A batch size that no test reaches."""
 
 
 def leading(every: float = EVERY, extra: float = 0.0) -> LeaseExpiry:
@@ -34,7 +45,7 @@ def apply(expiry: LeaseExpiry, found: list[tuple[int, int]], now: float) -> None
         (10, []),
         (300, []),
         (301, [(300, 1)]),
-        (1_000, [(300, 700), (600, 400), (900, 100)]),
+        (1_000, [(300, 700), (600, 400), (900, 100)]),  # (time, seconds left)
     ],
 )
 def test_checkpoints_are_written_while_enough_time_is_left(
@@ -200,7 +211,7 @@ def test_leases_never_end_before_the_promised_time(
     now = 0.0
     promised = dict.fromkeys((1, 2, 3), float(TTL))
     state = dict.fromkeys(promised, 0)
-    log: list[tuple[int, int | None]] = []  # notes, and None = revocations
+    log: list[tuple[int, int | None]] = []  # proposals: (lease, seconds left); None = revoke
     expiry = LeaseExpiry(0.5, 3.0)
     expiry.promote([(lease, TTL, 0) for lease in state], now)
 
@@ -223,12 +234,12 @@ def test_leases_never_end_before_the_promised_time(
                 told = expiry.renew(number, now)
                 if told:
                     promised[number] = now + told
-            case "keep":
+            case "keep":  # the leader's periodic work: propose revocations and checkpoints
                 log += [(lease, None) for lease in expiry.due(now, 10)]
                 log += expiry.checkpoints(now, 2)
-            case "apply":
+            case "apply":  # the oldest proposals are applied
                 take(number)
-            case _:
+            case _:  # "crash": some proposals are applied, then a new leader begins
                 take(number - 1)
                 log.clear()
                 expiry.promote([(lease, TTL, left) for lease, left in state.items()], now)
@@ -237,6 +248,7 @@ def test_leases_never_end_before_the_promised_time(
 # Over whole members.
 
 NOTED = Limits(lease_checkpoint_interval_ms=2_000)
+"""Limits with a checkpoint every 2 s."""
 
 
 def granted(node: Node, ttl: int) -> float:

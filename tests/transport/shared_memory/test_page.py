@@ -15,7 +15,10 @@ from conclave.transport.shared_memory.page import PageReader, PageWriter, Shape,
 from conclave.transport.shared_memory.region import RegionUnusable
 
 SHAPE = Shape((3, 40, 1))
+"""Three sections, with 3, 40 and 1 fields."""
 COPY_BYTES = (3 + 2) * 8
+"""Size of one of the two copies of section 0: 3 fields, a sequence number and a checksum, of 8
+bytes each. It is also the offset of the second copy, which updates 1, 3, … write."""
 
 WRITE_FOR_EVER = """
 import itertools, sys

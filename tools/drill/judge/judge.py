@@ -1,8 +1,8 @@
 """Gives the verdict on a run. The worst outcome wins. Pure.
 
     violated   a check found a broken guarantee of etcd, or a failure of a user's service or command
-    void       the run shows nothing: too little traffic, an undecided check or figure, or no state
-               at the end
+    void       the run shows nothing: too little traffic, a check that could not decide, a figure of
+               the budget that could not be measured, or no state at the end
     aborted    a step failed, the run was interrupted, or a target is not as it was found
     budget     the run exceeded its budget, the drill's limits on outages and latency
     passed     none of these
@@ -102,7 +102,8 @@ class Run(msgspec.Struct, frozen=True, kw_only=True):
     aborted: str = ""
     """Why the steps ended early."""
     refused: bool = False
-    """A step was refused because it can never work, however fast the machine is."""
+    """A step was refused because it can never work, however fast the machine is. Also true if
+    the watchdog ended the steps."""
     void: str = ""
     """Why no step was executed."""
     slow: bool = False
@@ -187,6 +188,8 @@ def measure_run(run: Run, history: History) -> Report:
     services = {name for each in run.services for name in (each.name, *each.replicas)}
     on_cluster = [each for each in run.injections if {*each.nodes} - services or not each.nodes]
     losses = leader_losses(on_cluster, run.events)
+    # `stall_ms` is the latency that counts as an outage, derived from the p99 before the first
+    # fault. While there is no leader, the limit is derived from the median (0.5) instead.
     leaderless_ms = stall_of(samples, first_ms, 0.5)
     windows = windows_of(samples, on_cluster, ended_ms, stall_ms, losses, leaderless_ms)
     return Report(
@@ -226,7 +229,10 @@ def measure_run(run: Run, history: History) -> Report:
 
 
 def _warnings(injections: Sequence[Injection]) -> Iterator[str]:
-    """Yield the faults that did less than their step says."""
+    """Yield the faults that did less than their step says.
+
+    A partition "left ways open" if services on different sides can still reach each other.
+    """
     for number, fault in enumerate((each for each in injections if each.harmful), 1):
         if fault.warning:
             yield f"fault {number} left ways open: {fault.warning}"
@@ -318,6 +324,7 @@ def _violations(report: Report) -> Iterator[Reason]:
 def _cause_reasons(run: Run, report: Report, reasons: Sequence[Reason]) -> Iterator[Reason]:
     """Yield a known cause of a broken promise, or of a run that was too slow or was aborted."""
     worst = reasons[0].outcome if reasons else Outcome.PASSED
+    # A cause outside of the cluster: a busy machine, or another program that killed nodes.
     outside = busy_machine(report.environment) or killed_nodes(report.events)
     stalled = stalled_disks(report.events, report.windows)
     if worst is Outcome.VIOLATED and (replaced := replaced_data(report.events)):

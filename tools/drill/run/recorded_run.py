@@ -91,13 +91,18 @@ class RunResult:
     """The executed steps, and how they ended."""
 
     done_steps: list[DoneStep] = field(default_factory=list)
+    """What happened: each executed step with its nodes and times, also those of `always`."""
     done: list[Step] = field(default_factory=list)
-    """The steps with all choices written out; empty if the drill was aborted."""
+    """The plan for a replay: the steps with all random choices written out. Empty if the steps
+    ended early, or the drill is in Python."""
     failed: At | None = None
     """The step that failed, at its time in the report."""
     compactions: list[Operation] = field(default_factory=list)
     aborted: str = ""
+    """Why the steps ended early; "" = they did not."""
     refused: bool = False
+    """The abort does not depend on the machine's speed: a step was refused as invalid or unsafe,
+    or the watchdog ended the steps."""
     exec_failed: str = ""
     down: Mapping[str, str] = field(default_factory=dict)
     """Services that did not answer after all faults had ended, each with the reason."""
@@ -105,7 +110,9 @@ class RunResult:
     steady_ms: float = 0.0
     """When the cluster and the services were steady."""
     void: str = ""
+    """Why no step was executed: the cluster or a service did not become steady."""
     slow: bool = False
+    """The run is `void` only because of low speed: all nodes ran, and no service was in trouble."""
 
 
 class RecordedRun:
@@ -176,7 +183,9 @@ class RecordedRun:
         _record_compactions(recording, result.compactions)
         earlier, events = self._events()
         done = injections(result.done_steps, events)
-        if status is not None and "target" in status:  # its commands count no hits
+        if status is not None and "target" in status:
+            # A target is an etcd that others run. Its faults are commands, which do not report
+            # whether they impaired anything. So none of them is known to be idle.
             done = tuple(replace(each, idle=False) for each in done)
         run = Run(
             name=drill.name,

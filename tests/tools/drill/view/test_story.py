@@ -1,4 +1,11 @@
-"""The wording and data that all views share."""
+"""The wording and data that all views of a drill's report share.
+
+`course` combines the run's slices (short intervals) into at most a given number of intervals.
+`bars` draws one character for each value, and `marks` is the line of fault numbers below the bars.
+
+`leader_kill()`, `against_etcd()` and `void()` return sample reports. `void()` is a run with too
+little traffic for a verdict; some tests fill it with their own slices.
+"""
 
 from __future__ import annotations
 
