@@ -84,6 +84,8 @@ def load_script(path: Path) -> Script:
     except OSError as error:
         raise BadDrill(f"cannot read {path}: {error}") from error
     except Exception as error:  # the user's program may raise anything
+        if isinstance(error, ValueError):  # older Pythons raise it for null bytes
+            check_encoding(path.read_bytes(), path)
         raise BadDrill(f"cannot run {path}: {type(error).__name__}: {error}") from error
     if len(scripts) != 1:
         text = f"{path} defines {len(scripts)} drills instead of one"
