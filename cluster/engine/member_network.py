@@ -85,7 +85,8 @@ def isolated(members: Mapping[str, int], links: Collection[tuple[int, int]]) -> 
     return frozenset(
         name
         for name, member in members.items()
-        if all(
+        if links
+        and all(
             (member, other) in links and (other, member) in links
             for other in members.values()
             if other != member

@@ -72,3 +72,4 @@ def test_member_is_isolated_without_links_in_either_direction() -> None:
     assert isolated(members, {(1, 2), (2, 1), (1, 3), (3, 1)}) == {"a"}
     assert isolated(members, {(1, 2), (1, 3)}) == set()
     assert isolated(members, set()) == set()
+    assert isolated({"only": 1}, set()) == set()
