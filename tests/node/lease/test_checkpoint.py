@@ -309,7 +309,7 @@ def test_keep_alive_of_a_checkpointed_lease_waits_for_the_removal_and_outlives_t
     assert cluster.now - at >= 20.0
 
 
-def test_checkpoint_is_in_snapshots_and_survives_a_restart() -> None:
+def test_checkpoint_survives_a_restart() -> None:
     cluster = MemberCluster(limits=NOTED)
     leader = cluster.elect()
     granted(leader, 1_000)

@@ -42,10 +42,16 @@ def test_drill_does_not_begin_if_its_command_fails_already() -> None:
 
 
 def test_drill_within_its_limits_goes_on() -> None:
-    watchdog = Watchdog(Abort(unavailable_ms=1_000), lambda: 0.0, dict, Event().set)
-    with watchdog:
-        pass
-    assert watchdog.reason == ""
+    asked, over = Event(), Event()
+
+    def unavailable_ms() -> float:
+        asked.set()
+        return 999.0
+
+    with Watchdog(Abort(unavailable_ms=1_000), unavailable_ms, dict, over.set) as watchdog:
+        assert asked.wait(DEADLINE_S)
+
+    assert (watchdog.reason, over.is_set()) == ("", False)
 
 
 def test_long_outage_ends_a_drill_while_its_command_runs(tmp_path) -> None:
