@@ -8,6 +8,7 @@ entries shows no gap, because only state was written, only the group marker show
 from __future__ import annotations
 
 import shutil
+import time
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -61,11 +62,21 @@ def installed(tmp_path_factory: pytest.TempPathFactory) -> Installed:
             size += PAGE - (newest - last)
     number = installer.finish(Position(9, 1), b"", HardState(1, MEMBER, 9))
     wait_durable(store.writer, number)
+    wait_at_rest(folder / "live" / "n1")
     note_files(folder / "live" / "n1", logs, manifests)
     shutil.copytree(folder / "live" / "n1", folder / "n1")
     shutil.copy(folder / "live" / "n1.mark", folder / "n1.mark")
     store.close()
     return Installed(folder / "n1", logs, manifests)
+
+
+def wait_at_rest(path: Path) -> None:
+    """Wait until LevelDB has deleted the log that its newest table replaces. While that log is
+    there, the loss of the manifest's last record loses nothing."""
+    deadline = time.monotonic() + 60
+    while len(list(path.glob("*.log"))) > 1:
+        assert time.monotonic() < deadline
+        time.sleep(0.01)
 
 
 def value_of(number: int, size: int) -> bytes:
