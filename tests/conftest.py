@@ -2,10 +2,15 @@
 
 from __future__ import annotations
 
+import os
 import signal
 
 import pytest
 from hypothesis import settings
+
+# grpcio's handler for fork() waits for its threads, at times for ever, and no alarm ends that wait.
+# No test uses gRPC in a forked child.
+os.environ["GRPC_ENABLE_FORK_SUPPORT"] = "0"
 
 pytest_plugins = ["tests.support.marks", "tests.support.skips", "tests.support.time_limit"]
 
