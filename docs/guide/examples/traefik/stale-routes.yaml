@@ -19,9 +19,9 @@ services:
 workload: {rate: 20/s, linearizable: 10/s, serializable: 5/s}
 steady: {operations_min: 5/s}
 steps:
-  - partition: {groups: n1, for: 6s}
-  - sleep: 7s
-  - partition: {groups: n2, for: 6s}
-  - sleep: 7s
-  - partition: {groups: n3, for: 6s}
-  - sleep: 7s
+  - partition: {groups: n1, for: 9s}
+  - sleep: 10s
+  - partition: {groups: n2, for: 9s}
+  - sleep: 10s
+  - partition: {groups: n3, for: 9s}
+  - sleep: 10s
