@@ -1,0 +1,50 @@
+"""Tells a running command whether its client still waits for it.
+
+A command that acts on one node at a time stops when its client has gone. A client goes by closing
+the connection. Closing only the sending side is not enough, because `nc` and `socat` do that after
+every request. A client that sends the header `Interrupt: half-close` gives it that meaning. It can
+then still read what the command has done.
+"""
+
+from __future__ import annotations
+
+import select
+from collections.abc import Callable
+from contextvars import Context, ContextVar, copy_context
+from functools import partial
+
+from conclave.cluster.model.errors import ClusterError
+from conclave.transport.http1 import Request, Responder
+
+_HAS_LEFT: ContextVar[Callable[[], bool]] = ContextVar("has_left", default=lambda: False)
+
+
+def command_context(request: Request, response: Responder) -> Context:
+    """The context for the task of a command, in which `caller_has_left` works.
+
+    Raises:
+        ClusterError: the client gave up before its request was read, as it does while the
+            supervisor is paused. It has reported a failure, so the command must not run.
+    """
+    half_close = request.headers.get("interrupt") == "half-close"
+    has_left = partial(_is_closed, response, select.POLLRDHUP if half_close else 0)
+    if half_close and has_left():
+        raise ClusterError("the command was interrupted before it began")
+    context = copy_context()
+    context.run(_HAS_LEFT.set, has_left)
+    return context
+
+
+def caller_has_left() -> bool:
+    """Whether the client of the running command has disconnected, or has interrupted it."""
+    return _HAS_LEFT.get()()
+
+
+def _is_closed(response: Responder, events: int) -> bool:
+    """poll(2) always reports POLLHUP, which a unix socket has once its peer is closed."""
+    transport = response.transport
+    if transport is None or transport.is_closing():
+        return True
+    poller = select.poll()
+    poller.register(transport.get_extra_info("socket").fileno(), events)
+    return bool(poller.poll(0))
