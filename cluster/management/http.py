@@ -27,6 +27,7 @@ import msgspec
 from conclave.cluster.host.event import EventLog
 from conclave.cluster.host.ownership import peer_uid
 from conclave.cluster.host.refusal import with_limit
+from conclave.cluster.management.caller import command_context
 from conclave.cluster.management.params import Milliseconds
 from conclave.cluster.model.document import (
     EVENT_SNAPSHOT,
@@ -187,7 +188,8 @@ class ManagementSocket:
 
     def _rpc(self, request: Request, response: Responder) -> None:
         envelope = decode(request.body, Envelope, "the call")
-        task = asyncio.create_task(self._run(envelope, response))
+        context = command_context(request, response)
+        task = asyncio.create_task(self._run(envelope, response), context=context)
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
         response.on_disconnect = lambda: _cancel(task)
