@@ -21,7 +21,12 @@ from typing import TYPE_CHECKING, Any, cast
 from conclave import syscalls
 from conclave.cluster.client.unix_http import request_json
 from conclave.cluster.directories.foreign import refuse_etcd
-from conclave.cluster.directories.known_clusters import belongs_to, custom_directory, holder
+from conclave.cluster.directories.known_clusters import (
+    belongs_to,
+    custom_directory,
+    holder,
+    own_socket,
+)
 from conclave.cluster.directories.removal import holds_cluster, own_paths, remove_data
 from conclave.cluster.host.accounts import is_trusted, user_name
 from conclave.cluster.host.log_file import last_lines
@@ -363,7 +368,7 @@ def make_data_folder(config: ClusterConfig, paths: ClusterPaths) -> None:
 
 def _status(paths: ClusterPaths) -> dict[str, Any]:
     return request_json(
-        paths.socket,
+        own_socket(paths.runtime, paths.data),
         "GET",
         "/v1/status",
         timeout_s=UNDO_TIMEOUT_S,
@@ -376,7 +381,7 @@ def _call(paths: ClusterPaths, method: str, params: dict[str, Any], timeout_s: f
     call = {"id": 1, "method": method, "params": params, "deadline_ms": deadline_ms}
     content = json.dumps(call).encode()
     request_json(
-        paths.socket,
+        own_socket(paths.runtime, paths.data),
         "POST",
         "/v1/rpc",
         content,

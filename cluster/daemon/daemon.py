@@ -28,6 +28,7 @@ from random import SystemRandom
 from typing import TYPE_CHECKING, Any
 
 from conclave.cluster.daemon.directory import ClaimedDirectories, remove_recreated_logs
+from conclave.cluster.daemon.linked_socket import LinkedSocket
 from conclave.cluster.daemon.startup import ProgressPipe, Startup
 from conclave.cluster.dashboard.command import DashboardCommand
 from conclave.cluster.engine.own import Engine
@@ -192,6 +193,8 @@ class Daemon:
         await management.listen(self._paths.socket)
         if self._paths.short_sockets is not None:
             await management.listen(self._paths.short_sockets / self._paths.inner_socket.name)
+        linked = LinkedSocket(self._paths.runtime, management.handle)
+        await linked.open()
         dashboard = DashboardCommand(
             self._commands,
             self.supervisor,
@@ -210,6 +213,7 @@ class Daemon:
             asyncio.create_task(self._start(progress, launched_at)),
             asyncio.create_task(self._sample_forever()),
             asyncio.create_task(dashboard.reopen()),
+            asyncio.create_task(linked.keep_linked()),
         ]
         for helper in helpers:
             helper.add_done_callback(_report_task_error)
@@ -219,6 +223,7 @@ class Daemon:
         await asyncio.gather(*helpers, return_exceptions=True)
         self.events.append("cluster.stopped", **({"reason": self.failure} if self.failure else {}))
         dashboard.close()
+        linked.close()
         await management.close()
         self._forker.close()
         self._registry.close()

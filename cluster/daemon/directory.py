@@ -19,7 +19,8 @@ from pathlib import Path
 
 from conclave.cluster.client.launch import make_data_folder
 from conclave.cluster.directories.known_clusters import holder
-from conclave.cluster.directories.removal import remove_data, remove_location_file
+from conclave.cluster.directories.removal import remove_data, remove_location_file, remove_runtime
+from conclave.cluster.directories.socket_link import locked, remove_stale_links
 from conclave.cluster.host import exit_message
 from conclave.cluster.host.ownership import make_folder, private_folder
 from conclave.cluster.host.places import (
@@ -57,8 +58,10 @@ class ClaimedDirectories:
         try:
             with usable(paths.runtime):
                 private_folder(paths.runtime.parent)
-                private_folder(paths.runtime)
-                self._runtime_claim = _claim(paths.pid, paths.runtime)
+                with locked(paths.runtime.parent):
+                    remove_stale_links(paths.runtime.parent)
+                    private_folder(paths.runtime)
+                    self._runtime_claim = _claim(paths.pid, paths.runtime)
         except ClusterError:
             self._data_claim.close()
             raise
@@ -161,7 +164,7 @@ def sweep(root: Path) -> list[str]:
             if document["ephemeral"]:
                 remove_data(Path(document["directory"]))
                 remove_location_file(pointer.parent.name, ephemeral=True)
-        shutil.rmtree(pointer.parent, ignore_errors=True)
+        remove_runtime(pointer.parent)
         swept.append(pointer.parent.name)
     return swept
 

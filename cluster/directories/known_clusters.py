@@ -18,6 +18,7 @@ from conclave.cluster.host.ownership import SAFE, is_foreign, not_ours, read_own
 from conclave.cluster.host.places import (
     data_root,
     ephemeral_location_file,
+    has_socket_link,
     inner_socket,
     location_file,
     management_socket,
@@ -54,8 +55,13 @@ def known_clusters() -> list[KnownCluster]:
     names |= {file.parent.name for file in files if ephemeral_directory(file.parent.name)}
     with suppress(OSError):  # missing, or of another user; the data directories suffice
         if not is_foreign(runtime_root()):
-            names |= {entry.name for entry in os.scandir(runtime_root()) if entry.is_dir()}
+            names |= {path.name for path in runtime_root().iterdir() if _is_runtime(path)}
     return [describe(name) for name in sorted(names)]
+
+
+def _is_runtime(path: Path) -> bool:
+    """Whether a path is a runtime directory of this home, and holds more than another's link."""
+    return os.path.isdir(path) and (os.path.exists(path / "pid") or not has_socket_link(path))
 
 
 def describe(name: str) -> KnownCluster:
@@ -70,7 +76,7 @@ def describe(name: str) -> KnownCluster:
         if noted := _read_location(runtime / "cluster.json"):
             places.insert(0, noted)
         if pid := holder(runtime / "pid"):
-            usual = management_socket(runtime)
+            usual = own_socket(runtime, places[0])
             listening = usual if os.path.exists(usual) else inner_socket(places[0])
             return KnownCluster(name, "running", places[0], listening, pid)
     # The runtime directory was deleted, or the supervisor has another XDG_RUNTIME_DIR.
@@ -80,7 +86,13 @@ def describe(name: str) -> KnownCluster:
             return KnownCluster(name, "running", place, inner_socket(place), pid)
     stale = os.path.exists(runtime / "cluster.json") and not foreign
     state: Literal["stopped", "stale"] = "stale" if stale else "stopped"
-    return KnownCluster(name, state, places[0], management_socket(runtime), None)
+    return KnownCluster(name, state, places[0], own_socket(runtime, places[0]), None)
+
+
+def own_socket(runtime: Path, data: Path) -> Path:
+    """The socket in a runtime directory, or that in the data directory if the former leads to a
+    cluster of another home."""
+    return inner_socket(data) if has_socket_link(runtime) else management_socket(runtime)
 
 
 def usual_socket(name: str) -> Path:
@@ -92,7 +104,8 @@ def usual_socket(name: str) -> Path:
     """
     root = runtime_root()
     if not is_foreign(root):
-        return management_socket(root / name)
+        runtime = root / name
+        return describe(name).socket if has_socket_link(runtime) else management_socket(runtime)
     known = describe(name)
     if known.state != "running":
         raise not_ours(root)

@@ -13,7 +13,9 @@ from conclave.cluster.host.ownership import is_foreign
 from conclave.cluster.host.places import (
     data_root,
     ephemeral_location_file,
+    has_socket_link,
     location_file,
+    management_socket,
     runtime_root,
 )
 from conclave.cluster.host.reports import keep_reports
@@ -53,12 +55,22 @@ def remove(name: str) -> bool:
             data={"directory": str(known.directory), "pid": pid},
         )
     if not is_foreign(runtime_root()):
-        import shutil  # only a deletion needs it
-
-        shutil.rmtree(runtime_root() / name, ignore_errors=True)
+        remove_runtime(runtime_root() / name)
     found = taken or remove_data(known.directory)
     remove_location_file(name)
     return found
+
+
+def remove_runtime(runtime: Path) -> None:
+    """Delete the runtime directory of a stopped cluster. Another home's link in it stays."""
+    import shutil  # only a deletion needs it
+
+    if not has_socket_link(runtime):
+        shutil.rmtree(runtime, ignore_errors=True)
+        return
+    with suppress(OSError):
+        for path in {*runtime.iterdir()} - {management_socket(runtime)}:
+            path.unlink(missing_ok=True)
 
 
 def remove_data(directory: Path, keep: Collection[str] = ()) -> bool:

@@ -26,6 +26,14 @@ def management_socket(runtime: Path) -> Path:
     return runtime / "ctl.sock"
 
 
+def has_socket_link(runtime: Path) -> bool:
+    """Whether the socket path of a runtime directory leads to a cluster of another home.
+
+    See `cluster.directories.socket_link`.
+    """
+    return os.path.islink(management_socket(runtime))
+
+
 def inner_socket(data: Path) -> Path:
     """The management socket in a data directory."""
     return data / "sockets" / "ctl.sock"
@@ -87,7 +95,12 @@ def runtime_root(environment: Mapping[str, str] = os.environ) -> Path:
         return root
     data, usual = (os.path.realpath(data_root(each)) for each in (environment, {}))
     home = "" if data == usual else f"-{crc32(os.fsencode(data)):08x}"
-    return Path("/tmp", f"conclave-{os.getuid()}{home}")  # noqa: S108  its owner is checked on use
+    return Path(f"{account_runtime_root()}{home}")
+
+
+def account_runtime_root() -> Path:
+    """The `runtime_root` of the account's own home without a usable $XDG_RUNTIME_DIR."""
+    return Path("/tmp", f"conclave-{os.getuid()}")  # noqa: S108  its owner is checked on use
 
 
 def read_json(path: Path) -> Any:

@@ -24,6 +24,7 @@ The runtime directory has mode 0700, and a short path, because a socket address 
 
     cluster.json   the path of the data directory
     ctl.sock       the management socket
+    linked.sock    the target of `cluster.directories.socket_link`, if the cluster needs one
     pid            locked by the supervisor, with its pid
     sockets        a link to `sockets/` of the data directory
 """
