@@ -125,6 +125,17 @@ def test_password_is_in_force_from_the_first_answer_and_the_data_is_in_the_volum
     assert podman("exec", project.container(), "stat", "-c%u", "/proc/1").strip() == "1000"
 
 
+@pytest.mark.parametrize("project", ["scripts"], indirect=True)
+def test_command_may_call_the_scripts_of_bitnami(project: Project) -> None:
+    project.wait_healthy()
+    HOST.done("put", "greeting", "hello")
+
+    project.renew()
+
+    assert HOST.done("get", "greeting") == "greeting\nhello\n"
+    assert (project.folder / "store/data/member").stat().st_uid == 1000
+
+
 @pytest.mark.parametrize("project", ["members"], indirect=True)
 def test_three_containers_form_a_cluster_that_follows_new_addresses(
     project: Project, podman: Podman

@@ -126,6 +126,63 @@ def test_folder_of_the_usual_user_serves_without_any_capability(
         assert podman("exec", name, "ps", "-o", "ruid=,euid=,suid=", "1").split() == [USER] * 3
 
 
+def test_usual_user_can_change_no_file_that_root_runs(podman: Podman, image: str) -> None:
+    def find(*words: str) -> list[str]:
+        search = ("--entrypoint=find", image, "/", "-xdev", *words)
+        return podman.run(
+            "run", "--rm", "--network=none", "--user=1000:1000", *search
+        ).stdout.split()
+
+    # The owner of a file can make it writable. In a sticky directory, others' files are safe.
+    changeable = find(
+        "(", "-uid", USER, "-o", "-writable", "!", "-perm", "-1000", ")", "!", "-type", "l"
+    )
+
+    assert [path for path in changeable if not path.startswith("/dev/")] == []
+    assert "/opt/conclave/image/start" in find("-name", "start")
+
+
+def test_root_runs_no_file_of_the_data_volume(podman: Podman, image: str, tmp_path: Path) -> None:
+    (tmp_path / ".profile").write_text("echo ran\n")
+    run = ("run", "--rm", "--network=none", f"--volume={tmp_path}:/data")
+    tmp_path.chmod(0o1777)
+
+    assert podman(*run, image, "sh", "-lc", "true") == ""
+    assert podman(*run, f"--user={USER}", image, "sh", "-lc", "true") == "ran\n"
+
+
+def test_nonroot_target_serves_under_the_restricted_profile(podman: Podman) -> None:
+    options = "--cap-drop=ALL --security-opt=no-new-privileges --read-only --network=none"
+    with podman.running(
+        "--nodes", "1", image=podman.build_image("nonroot"), options=options
+    ) as name:
+        wait_ready(podman, name)
+
+        podman("healthcheck", "run", name)
+        assert podman.inspect(name)["Config"]["User"] == f"{USER}:{USER}"
+        assert podman("exec", "--user=0", name, "find", "/", "-xdev", "-perm", "/6000") == ""
+
+
+def test_variables_of_etcd_neither_stop_nor_hide_a_cluster(
+    podman: Podman, image: str, tmp_path: Path
+) -> None:
+    os.chown(tmp_path, int(USER), int(USER))
+    options = (
+        f"--network=none --volume={tmp_path}:/data --env=ETCD_NAME=a "
+        "--env=ALLOW_NONE_AUTHENTICATION=yes"
+    )
+    with podman.running("--nodes", "1", image=image, options=options) as name:
+        wait_ready(podman, name)
+        podman("exec", name, "etcdctl", "put", "greeting", "hello")
+
+    with podman.running(image=image, options=options) as name:
+        wait_ready(podman, name)
+
+        assert podman("exec", name, "etcdctl", "get", "greeting") == "greeting\nhello\n"
+        warning = "without effect: ALLOW_NONE_AUTHENTICATION, ETCD_NAME"
+        assert warning in podman.run("logs", name).stderr
+
+
 def test_command_may_be_a_drill(podman: Podman, image: str, tmp_path: Path) -> None:
     (tmp_path / "mine.yaml").write_text(DRILL)
     tmp_path.chmod(0o755)

@@ -119,15 +119,19 @@ class Podman:
             finally:
                 service.terminate()
 
-    def build_image(self) -> str:
-        """The name of the image of this checkout. Layers are kept, so only a change costs time."""
-        image = f"localhost/conclave-test-image:{crc32(bytes(ROOT)):x}"
+    def build_image(self, target: str = "") -> str:
+        """The name of the image of this checkout. Layers are kept, so only a change costs time.
+
+        Args:
+            target: a stage of the Containerfile; "" = the default one.
+        """
+        image = f"localhost/conclave-test-image:{crc32(bytes(ROOT)):x}{target}"
         with open(ROOT / "Containerfile") as lock:
             fcntl.flock(lock, fcntl.LOCK_EX)  # files of tests run in parallel
             former = self.run("image", "inspect", "--format={{.Id}}", image).stdout.strip()
             built = self.run(
                 "build", "--format=docker", "--layers", "--network=host",
-                f"--build-arg=BASE={BASE}", f"--tag={image}", str(ROOT),
+                f"--build-arg=BASE={BASE}", f"--target={target}", f"--tag={image}", str(ROOT),
             )  # fmt: skip
             if "No matching distribution" in built.stdout + built.stderr:
                 pytest.skip("a build reaches no packages here")

@@ -8,4 +8,5 @@ container   the volumes and the address of this container
 account     the user under which a program runs
 etcdctl     the commands of `etcdctl` that health checks and scripts use
 health      the image's own health check
+bitnami/    the shell scripts that compose files call in Bitnami's image
 """

@@ -20,7 +20,11 @@ from pathlib import Path
 USUAL_ID = 1000
 """User and group of conclave's commands."""
 AS_USUAL_USER = "/opt/conclave/usual-user/env"
-"""A copy of env(1) with the set-user-ID bit of user 1000. It needs no capability."""
+"""A copy of env(1) with the set-user-ID bit of user 1000. It needs no capability.
+
+Root runs this file, and its owner could rewrite it. So only root may enter its directory."""
+ROOT_HOME = "/root"
+"""The image's $HOME. Root's programs run files in it, so no other account can write there."""
 PR_SET_KEEPCAPS = 8
 CAPABILITY_VERSION = 0x20080522
 DAC_OVERRIDE = 1 << 1
@@ -73,6 +77,12 @@ def finish_becoming() -> None:
     """After a start through `AS_USUAL_USER`, also drop the real user ID, which is still 0."""
     if (os.getuid(), os.geteuid()) == (0, USUAL_ID):
         os.setresuid(USUAL_ID, USUAL_ID, USUAL_ID)
+
+
+def use_home(directory: Path) -> None:
+    """Set $HOME for the next program, unless the container was started with its own."""
+    if os.environ.get("HOME") == ROOT_HOME:
+        os.environ["HOME"] = str(directory)
 
 
 def _start_again_as_usual_user() -> None:

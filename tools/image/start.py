@@ -3,7 +3,7 @@
 
 container's command      what runs
 none                     one member if variables or a volume are those of an etcd image,
-                         otherwise a cluster of three nodes
+                         otherwise a cluster of three nodes, or the cluster that /data holds
 --nodes 1 …              that cluster, with these options of `up`
 status, drill run …      this command of conclave
 etcd …, sh -c …          this program
@@ -20,7 +20,7 @@ from pathlib import Path
 from typing import NoReturn
 
 from conclave.tools.image import account, container
-from conclave.tools.image.variables import member_variables
+from conclave.tools.image.variables import member_variables, protecting_variables
 
 COMMON_OPTION = re.compile(r"-[vq]+|--(json|verbose|quiet|cluster=.*|color=.*)")
 MEMBER_FLAGS = ("listen-client-urls", "advertise-client-urls", "config-file")
@@ -30,14 +30,16 @@ MEMBER_FLAGS = ("listen-client-urls", "advertise-client-urls", "config-file")
 def main() -> NoReturn:
     """Run the program that has the name of this process."""
     account.finish_becoming()
+    if os.geteuid() != 0:
+        account.use_home(container.DATA)
     program, arguments = Path(sys.argv[0]).name, sys.argv[1:]
-    if program in ("etcd", "conclave-etcd", "run.sh"):
-        _member(arguments, for_others=program == "run.sh")
+    if program in ("etcd", "conclave-etcd", "bitnami-etcd"):
+        _member(arguments, for_others=program == "bitnami-etcd")
     if program == "etcdctl":
         from conclave.tools.image import etcdctl
 
         sys.exit(etcdctl.main(arguments))
-    if program in ("health", "healthcheck.sh"):
+    if program == "health":
         from conclave.tools.image import health
 
         sys.exit(health.main())
@@ -84,22 +86,36 @@ def up_arguments(options: Sequence[str], address: str) -> list[str]:
 
 
 def _is_meant_as_member() -> bool:
-    has_member = os.path.exists(container.DATA / "default.etcd") and not container.has_cluster()
-    return has_member or bool(member_variables(os.environ) or _etcd_volume())
+    """Whether a container without a command runs one member. Variables do not hide a cluster."""
+    if not container.has_cluster():
+        has_member = os.path.exists(container.DATA / "default.etcd")
+        return has_member or bool(member_variables(os.environ) or _etcd_volume())
+    given, name = _data_variables()
+    has_member = bool(member_variables(os.environ)) and os.path.exists(given or f"{name}.etcd")
+    return has_member or bool(protecting_variables(os.environ) or _etcd_volume())
+
+
+def _data_variables() -> tuple[str, str]:
+    return os.environ.get("ETCD_DATA_DIR", ""), os.environ.get("ETCD_NAME") or "default"
 
 
 def _etcd_volume() -> Path | None:
-    return container.volume_for("", "default", container.mount_points())
+    """Return where a member would keep its data, if that is in another volume than /data."""
+    mounts = container.mount_points() - {container.DATA}
+    named = container.volume_for(*_data_variables(), mounts)
+    return named or container.volume_for("", "default", mounts)
 
 
 def _check_up(*, has_own_place: bool) -> None:
-    """End the container if `conclave up` would ignore what was meant for an etcd."""
-    if named := member_variables(os.environ):
+    """Warn about settings of an etcd that `conclave up` ignores. Exit if ignoring them would leave
+    the cluster unprotected, or a new cluster's data outside of the user's volume."""
+    if named := protecting_variables(os.environ):
         _refuse(f"{', '.join(named)} would have no effect on `conclave up`")
-    if not has_own_place and (volume := _etcd_volume()):
+    if not has_own_place and not container.has_cluster() and (volume := _etcd_volume()):
         _refuse(f"`conclave up` would not keep its data in {volume}")
-    if unknown := sorted(name for name in os.environ if name.startswith("ETCD_")):
-        sys.stderr.write(f"warning: without effect: {', '.join(unknown)}\n")
+    prefixed = (name for name in os.environ if name.startswith("ETCD_"))
+    if ignored := sorted({*prefixed, *member_variables(os.environ)}):
+        sys.stderr.write(f"warning: without effect: {', '.join(ignored)}\n")
 
 
 def _member(arguments: Sequence[str], *, for_others: bool) -> NoReturn:
@@ -110,6 +126,7 @@ def _member(arguments: Sequence[str], *, for_others: bool) -> NoReturn:
 
 def _conclave(arguments: Sequence[str]) -> NoReturn:
     account.become()
+    account.use_home(container.DATA)
     program = str(Path(sys.executable).with_name("conclave"))
     os.execv(program, [program, *arguments])  # noqa: S606
 

@@ -7,6 +7,7 @@ bitnami/containers, bitnami/etcd/README.md.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
@@ -39,6 +40,12 @@ CONFIG_FILES = ("/opt/bitnami/etcd/conf/etcd.yaml", "/opt/bitnami/etcd/conf/etcd
 OF_PASSWORD = ("ETCD_ROOT_PASSWORD", "ETCD_ROOT_PASSWORD_FILE", "ALLOW_NONE_AUTHENTICATION")
 """These count even if they are empty: compose makes an unset `${PASSWORD}` an empty value."""
 YES = ("yes", "true", "1")
+NO = ("", "no", "false", "0")
+PROTECTING = re.compile(
+    r"ETCD_(ROOT_PASSWORD|(CLIENT_)?(CERT|KEY|CRL)_.*|TRUSTED_CA_FILE|AUTO_TLS|CONF(IG)?_FILE|CFG_.*)"
+    r"(_FILE)?"
+)
+"""Variables that ask for a password or for TLS, or that name settings which may do so."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,6 +75,20 @@ def member_variables(environment: Mapping[str, str]) -> list[str]:
     )
 
 
+def protecting_variables(environment: Mapping[str, str]) -> list[str]:
+    """Return those of `member_variables` that would keep clients out, or encrypt their traffic."""
+    allows_no_password = environment.get("ALLOW_NONE_AUTHENTICATION", "").lower() in YES
+
+    def protects(name: str, value: str) -> bool:
+        if name in OF_PASSWORD:
+            return not allows_no_password or (name != "ALLOW_NONE_AUTHENTICATION" and value != "")
+        if name == "ETCD_LISTEN_CLIENT_URLS":
+            return "https:" in value
+        return bool(PROTECTING.fullmatch(name)) and value.lower() not in NO
+
+    return [name for name in member_variables(environment) if protects(name, environment[name])]
+
+
 def read_variables(environment: Mapping[str, str]) -> Variables:
     """Separate etcd's variables from Bitnami's, and read Bitnami's.
 
@@ -76,7 +97,7 @@ def read_variables(environment: Mapping[str, str]) -> Variables:
     """
     given = _with_files(environment)
     for name, value in given.items():
-        if name in NOT_SERVED and value.lower() not in ("", "no", "false", "0"):
+        if name in NOT_SERVED and value.lower() not in NO:
             raise Refused(f"{name} is not served", f"remove it; {NOT_SERVED[name]}")
         if name.startswith(OF_FILE):
             raise Refused(f"{name} is not served", f"write ETCD_{name.removeprefix(OF_FILE)}")
@@ -89,7 +110,7 @@ def read_variables(environment: Mapping[str, str]) -> Variables:
             "give ETCD_ROOT_PASSWORD a value, or set ALLOW_NONE_AUTHENTICATION=yes",
         )
     of_etcd = {name: value for name, value in given.items() if name not in KNOWN - OF_ETCD}
-    mounted = next((path for path in CONFIG_FILES if Path(path).exists()), "")
+    mounted = next((path for path in CONFIG_FILES if Path(path).is_file()), "")
     if config_file := given.get("ETCD_CONF_FILE") or mounted:
         of_etcd.setdefault("ETCD_CONFIG_FILE", config_file)
     return Variables(

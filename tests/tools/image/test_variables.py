@@ -8,7 +8,7 @@ import pytest
 from conclave.tools.etcd.errors import Refused
 from conclave.tools.image.container import BITNAMI_DATA
 from conclave.tools.image.member import warnings_for
-from conclave.tools.image.variables import member_variables, read_variables
+from conclave.tools.image.variables import member_variables, protecting_variables, read_variables
 
 
 def test_only_variables_for_a_member_count():
@@ -20,6 +20,29 @@ def test_only_variables_for_a_member_count():
     }
 
     assert member_variables(environment | meant) == list(meant)
+
+
+@pytest.mark.parametrize(
+    ("variables", "protects"),
+    [
+        ("ETCD_ROOT_PASSWORD=no ALLOW_NONE_AUTHENTICATION=yes", True),
+        ("ETCD_ROOT_PASSWORD=", True),
+        ("ETCD_ROOT_PASSWORD_FILE=/a", True),
+        ("ALLOW_NONE_AUTHENTICATION=no", True),
+        ("ETCD_CLIENT_CERT_AUTH=true", True),
+        ("ETCD_CERT_FILE=/a", True),
+        ("ETCD_AUTO_TLS=true", True),
+        ("ETCD_CONFIG_FILE=/a", True),
+        ("ETCD_LISTEN_CLIENT_URLS=https://0.0.0.0:2379", True),
+        ("ETCD_LISTEN_CLIENT_URLS=http://0.0.0.0:2379", False),
+        ("ETCD_ROOT_PASSWORD= ALLOW_NONE_AUTHENTICATION=yes", False),
+        ("ETCD_CLIENT_CERT_AUTH=false ETCD_NAME=a ETCD_AUTO_COMPACTION_MODE=revision", False),
+    ],
+)
+def test_variables_for_passwords_and_tls_are_told_from_the_others(variables, protects):
+    environment = dict(each.split("=") for each in variables.split())
+
+    assert bool(protecting_variables(environment)) == protects
 
 
 def test_password_comes_from_a_file_and_is_not_passed_on(tmp_path):
