@@ -37,12 +37,17 @@ def snapshot_command() -> None:
 @connection_options
 @pass_session
 def save_command(session: Session, /, **options: Any) -> None:
-    """Save keys, history, leases and users to FILE; `-` is stdout.
+    """Save keys, history, leases and users to FILE.
 
-    An existing FILE is replaced only if the snapshot is complete.
+    An existing FILE is replaced only if the snapshot is complete. `-` is stdout. On a terminal or
+    with --json, where stdout cannot take a snapshot, `-` is a file of that name.
     """
     path, to_stdout = Path(options["file"]), options["file"] in STDOUT
-    if to_stdout and (session.json or sys.stdout.isatty()):
+    is_text = session.json or sys.stdout.isatty()
+    if is_text and options["file"] == "-":
+        to_stdout = False
+        session.note("warning: a terminal cannot take a snapshot, so it is saved to the file ./-")
+    elif is_text and to_stdout:
         raise Failure(
             "a snapshot is binary, so it cannot go to a terminal or stand beside JSON",
             code=Exit.USAGE,

@@ -36,12 +36,19 @@ def test_file_is_whole_and_private(run: RunConclave, tmp_path: Path) -> None:
 def test_dash_writes_the_snapshot_to_stdout(run: RunConclave, home: Path) -> None:
     with running_etcd(home) as etcd:
         result = run("snapshot", "save", "-", "--endpoints", etcd.address)
-        with_json = run("snapshot", "save", "-", "--endpoints", etcd.address, "--json")
+        with_json = run("snapshot", "save", "/dev/stdout", "--endpoints", etcd.address, "--json")
 
     content = result.stdout_bytes
     assert (result.exit_code, content[-32:]) == (0, sha256(content[:-32]).digest())
     assert (with_json.exit_code, with_json.stdout) == (2, "")
     assert not (home / "-").exists()
+
+
+def test_dash_is_a_file_if_stdout_has_json(run: RunConclave, home: Path) -> None:
+    with running_etcd(home) as etcd:
+        found = document_of(run("snapshot", "save", "-", "--endpoints", etcd.address, "--json"))
+
+    assert (found["path"], found["sha256"]) == ("-", digest_of(home / "-"))
 
 
 def test_missing_directory_is_named(run: RunConclave, tmp_path: Path) -> None:
