@@ -68,6 +68,7 @@ from conclave.store.record import Position
 from conclave.transport import errors as transport_errors
 from conclave.transport.claim import Claimed
 from conclave.transport.errors import TransportError
+from conclave.transport.mesh.link_check import LinkChecks
 from conclave.transport.mesh.mesh import FRAME_BYTES_MAX, Mesh, MeshConfig, MeshPort
 from conclave.transport.mesh.route import Routes, TcpRoutes, UnixRoutes
 from conclave.transport.tcp_socket import ANY_ADDRESS, bind_shared
@@ -184,7 +185,8 @@ def serve(config: NodeConfig, context: ProcessContext) -> int:
     book = AddressBook(
         config.cluster_id, config.members, HostNames() if config.peers_on_network else None
     )
-    mesh: MeshPort = open_mesh(config, incarnation, book, reporter)
+    plain_mesh = open_mesh(config, incarnation, book, reporter)
+    mesh: MeshPort = plain_mesh
     page = StatusPage(config.page_path) if config.page_path else StatusPage.private()
     events = uvloop.new_event_loop()
     asyncio.set_event_loop(events)
@@ -232,7 +234,15 @@ def serve(config: NodeConfig, context: ProcessContext) -> int:
         started_at_ns=time.monotonic_ns(),
         updated_at_ns=0,
     )
-    status_writer = StatusWriter(member, loop, parts, page, spec, fixed_status, reporter.report)
+    # An election fails if a round trip exceeds the longest election timeout.
+    round_trip_ns_max = int(2 * loop.timers.election_seconds * 1e9)
+    checks = LinkChecks(config.member_id, mesh, time.monotonic_ns, page.reached, round_trip_ns_max)
+    plain_mesh.on_link_check = checks.take
+    # Only a supervisor reads the results. Other members just respond.
+    check_links = checks.request if config.page_path else lambda _: None
+    status_writer = StatusWriter(
+        member, loop, parts, page, spec, fixed_status, reporter.report, check_links
+    )
     parts.connections.set_configuration(parts.conf)
     process = Process(events, loop, parts, port, status_writer, reporter, fatal)
     if faults is not None:

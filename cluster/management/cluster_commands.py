@@ -159,7 +159,7 @@ class ClusterCommands:
         except WaitTimeout as error:
             status = self._daemon.status()
             error.data = {"condition": text, "status": status}
-            if text == "healthy":
+            if text.strip() in ("healthy", "ready"):
                 reasons = [reason["text"] for reason in status["health"]["reasons"]]
                 error.message, error.hint = "; ".join([error.message, *reasons]), "conclave health"
             raise

@@ -86,9 +86,6 @@ class ClusterApi(Protocol):
     def metrics(self) -> bytes:
         """Prometheus text."""
 
-    def ready(self) -> bool:
-        """Whether a quorum serves and a write was committed under the current leader."""
-
     def alive(self) -> bool:
         """Whether the event loop runs (it answers) and the zygote exists."""
 
@@ -119,7 +116,9 @@ class ManagementSocket:
             ),
             "/health": self._health,
             "/livez": lambda _, response: send_check(response, self._api.alive()),
-            "/readyz": lambda _, response: send_check(response, self._api.ready()),
+            "/readyz": lambda _, response: send_check(
+                response, self._api.status()["state"] == "READY"
+            ),
         }
         self._node_gets: dict[str, Callable[[str, Responder], None]] = {
             "": lambda name, response: send_json(response, 200, self._node(name)),

@@ -247,7 +247,7 @@ class SavedStates:
             self._registry.restoring = False
         await asyncio.gather(*(self._supervisor.ready(node) for node in nodes))
         await self._supervisor.until(
-            lambda: self._supervisor.readiness.ready, START_MS, "start of the restored cluster"
+            self._supervisor.health.ready, START_MS, "start of the restored cluster"
         )
 
     def _link(self, name: str, node: str) -> None:

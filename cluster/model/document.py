@@ -39,6 +39,8 @@ ReasonCode: TypeAlias = Literal[
     "out-of-touch",
     "late",
     "behind",
+    "stalled",
+    "cut",
     "no-leader",
     "no-quorum",
     "no-commit",
@@ -65,7 +67,8 @@ class MemberHealth(TypedDict):
     name: str
     """The name of its node, or the ID of an external member."""
     state: HealthState
-    """degraded: it serves late. unavailable: it is not seen to serve, or no leader does."""
+    """degraded: it serves late, or refuses to report. unavailable: it is not seen to serve, or no
+    leader does."""
     voter: bool
     contact_age_ms: float | None
     """Time since it was seen in touch with the leader; null = never, or it leads."""
@@ -79,7 +82,9 @@ class HealthDocument(TypedDict):
     state: HealthState
     """degraded: the cluster serves, but there are reasons. unavailable: it does not serve."""
     may_fail: int
-    """Number of healthy voters beyond those that a quorum needs."""
+    """Number of members that may fail, whichever they are, while the others still have a quorum."""
+    not_seen: NotRequired[list[str]]
+    """Links that `may_fail` relies on and that are not checked, as text for people."""
     reasons: list[HealthReason]
     members: list[MemberHealth]
 
@@ -161,6 +166,8 @@ class NodeDocument(TypedDict):
     """Round trips to its peers: as the leader measures them, and for the leader the worst of its
     links."""
     fsync_p99_ms: float | None
+    disk_stalled_ms: NotRequired[float | None]
+    """For how long a write has waited for its disk; null = the disk is not seen to stall."""
     write_p50_ms: float | None
     write_p99_ms: float | None
     """Recent write latency of its clients; null without writes, and for a real etcd, which does not
@@ -389,8 +396,9 @@ class StatusDocument(TypedDict):
     engine: str
     """Program of the nodes: conclave or etcd."""
     state: str
-    """READY, DEGRADED, STARTING or DOWN. READY: a quorum serves, a leader is known, and a write was
-    committed in that leader's term. DEGRADED: it was READY before, and is not now."""
+    """READY, DEGRADED, STARTING or DOWN. READY: the leader has committed a write in its term, and
+    the health is not unavailable. The value DEGRADED means that it was READY and does not serve
+    now. Text for people shows it as NOT SERVING, because the health `degraded` serves."""
     health: NotRequired[HealthDocument]
     """Missing if the supervisor is of a version without it."""
     leader: str | None
@@ -525,6 +533,11 @@ fields."""
 def faults_document(faults: list[FaultDocument], now_ms: float) -> FaultsDocument:
     """conclave/faults.v1."""
     return {"schema": FAULTS_SCHEMA, "faults": faults, "now_ms": now_ms}
+
+
+def state_text(state: str) -> str:
+    """The state of a cluster as text for people, in which "degraded" is only a health."""
+    return "NOT SERVING" if state == "DEGRADED" else state
 
 
 def service_rows(status: StatusDocument) -> dict[str, ServiceDocument]:

@@ -89,7 +89,8 @@ class PartlyDone(ClusterError):
 
 
 class Degraded(ClusterError):
-    """The cluster runs, but the command needs a quorum or a leader."""
+    """The cluster is unavailable for this command, which needs a quorum or a leader. The name is
+    unrelated to the health `degraded`."""
 
     code = "degraded"
     exit_code = 6

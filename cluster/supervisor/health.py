@@ -1,7 +1,7 @@
 """Judges the health of a cluster and of each member. Pure.
 
     healthy       all members serve, are in touch with the leader and have caught up
-    degraded      the cluster serves, but a member is not healthy or an alarm is raised
+    degraded      the cluster serves, despite an unhealthy member, a cut link or an alarm
     unavailable   the cluster does not serve
 
 A member is degraded while it is slow or behind, and unavailable while it is not seen to serve.
@@ -11,8 +11,9 @@ missing or old is unavailable. An *external member* is one that the supervisor d
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from itertools import combinations
 
 from conclave.cluster.model.document import (
     HEALTH_SCHEMA,
@@ -23,8 +24,9 @@ from conclave.cluster.model.document import (
     ReasonCode,
 )
 from conclave.cluster.model.state import State
+from conclave.cluster.supervisor.tolerance import Pair, failures_tolerated
 
-STILL_SERVING: frozenset[ReasonCode] = frozenset({"late", "behind", "alarm", "unseen"})
+STILL_SERVING: frozenset[ReasonCode] = frozenset({"late", "behind", "cut", "alarm", "unseen"})
 """Reasons that degrade. All others make a member or the cluster unavailable."""
 
 
@@ -41,6 +43,12 @@ class Limits:
         return max(1.5 * self.election_ms, 300.0)
 
     @property
+    def link_ms(self) -> float:
+        """The longest silence between two followers. They check their link about once a second,
+        and repeat a lost check."""
+        return max(self.contact_ms, 2_000.0)
+
+    @property
     def report_ms(self) -> float:
         """The greatest age of a report. An idle node reports every 500 ms, whatever its timeouts
         are."""
@@ -54,7 +62,8 @@ class Limits:
 
     @property
     def behind_ms(self) -> float:
-        """The longest time for which a member may leave a committed entry unapplied."""
+        """The longest time for which a member may leave a committed entry unapplied, or a write
+        unsynced."""
         return max(2 * self.election_ms, 1_000.0)
 
     @property
@@ -81,6 +90,10 @@ class MemberFacts:
     round_trip_ms: float | None = None
     behind_ms: float = 0.0
     """How long ago the oldest entry that the member has not applied was committed."""
+    lacks_waiting: bool = False
+    """Whether its log has none of the entries that wait for a commit."""
+    disk_wait_ms: float = 0.0
+    """For how long its oldest unfinished write has waited for the disk."""
     alarms: tuple[str, ...] = ()
     corrupt: bool = False
 
@@ -96,6 +109,9 @@ class ClusterFacts:
     """The leader has committed a write in its term."""
     stalled_ms: float = 0.0
     """For how long the leader has committed nothing, although entries wait."""
+    link_ages_ms: Mapping[Pair, float] = field(default_factory=dict)
+    """Time since the last round trip between two followers; infinite = there was none. The link of
+    a missing pair is not checked."""
 
 
 def judge(cluster: ClusterFacts, limits: Limits) -> HealthDocument:
@@ -107,9 +123,10 @@ def judge(cluster: ClusterFacts, limits: Limits) -> HealthDocument:
     for member in cluster.members:
         reason = own[member.name]
         if reason is None and leader is not None:
-            reason = _contact_reason(member, leader, limits) or _delay_reason(
-                member, cluster.stalled_ms, limits
-            )
+            reason = _contact_reason(member, leader, limits)
+        reason = reason or _unseen_reason(member, limits) or _slow_disk_reason(member, limits)
+        if reason is None and leader is not None:
+            reason = _delay_reason(member, cluster.stalled_ms, limits)
         found = [reason] if reason else []
         reasons += found
         members.append(
@@ -121,19 +138,57 @@ def judge(cluster: ClusterFacts, limits: Limits) -> HealthDocument:
             }
         )
     voters = [member["state"] for member in members if member["voter"]]
-    needed = len(voters) // 2 + 1
     general = list(_cluster_reasons(cluster, leader, voters, limits))
+    stalled = cluster.stalled_ms > limits.behind_ms
+    if stalled and not reasons and _state(general) != "unavailable":
+        general.append(_cluster_reason("behind", _no_commit_text(cluster)))
+    cut, unchecked = _doubtful_links(cluster, members, limits)
+    general += [_cluster_reason("cut", f"{a} and {b} are not connected") for a, b in cut]
     state = _state(general)
     if state == "healthy" and reasons:
         state = "degraded"
+    may_fail = 0 if state == "unavailable" or stalled else _may_fail(members, leader, cut)
+    assumed = may_fail > 0 and _may_fail(members, leader, cut + unchecked) < may_fail
     return {
         "schema": HEALTH_SCHEMA,
         "cluster": cluster.name,
         "state": state,
-        "may_fail": 0 if state == "unavailable" else max(0, voters.count("healthy") - needed),
+        "may_fail": may_fail,
+        "not_seen": [_unchecked_text(cluster, unchecked)] if assumed else [],
         "reasons": general + reasons,
         "members": members,
     }
+
+
+def disk_stalled_ms(disk_wait_ms: float, limits: Limits) -> float | None:
+    """The time that a write has waited for the disk; None = it is within the limit."""
+    return disk_wait_ms if disk_wait_ms > limits.behind_ms else None
+
+
+def _doubtful_links(
+    cluster: ClusterFacts, members: Sequence[MemberHealth], limits: Limits
+) -> tuple[list[Pair], list[Pair]]:
+    """The links between serving followers with a vote that are cut, and those not checked."""
+    followers = [
+        member["name"]
+        for member in members
+        if member["voter"] and member["state"] != "unavailable" and member["name"] != cluster.leader
+    ]
+    pairs, ages_ms = list(combinations(followers, 2)), cluster.link_ages_ms
+    cut = [pair for pair in pairs if ages_ms.get(pair, 0.0) > limits.link_ms]
+    return cut, [pair for pair in pairs if pair not in ages_ms]
+
+
+def _may_fail(members: Sequence[MemberHealth], leader: str | None, cut: Sequence[Pair]) -> int:
+    voters = [member for member in members if member["voter"]]
+    healthy = frozenset(member["name"] for member in voters if member["state"] == "healthy")
+    return failures_tolerated(healthy, leader, frozenset(cut), len(voters) // 2 + 1)
+
+
+def _unchecked_text(cluster: ClusterFacts, unchecked: Sequence[Pair]) -> str:
+    if not cluster.link_ages_ms:
+        return "the links between followers"
+    return "the links " + ", ".join(f"{a}-{b}" for a, b in unchecked)
 
 
 def _state(reasons: Sequence[HealthReason]) -> HealthState:
@@ -152,17 +207,43 @@ def _own_reason(member: MemberFacts, limits: Limits) -> HealthReason | None:
             return _member_reason(member, "paused", "is paused")
         case State.STARTING:
             return _member_reason(member, "starting", "is starting")
-        case State.RUNNING if age_ms is None or age_ms > limits.report_ms:
-            if member.refusal:
-                text = f"refuses to report to the supervisor: {member.refusal}"
-                return _member_reason(member, "silent", text)
+        case State.RUNNING if not member.refusal and _report_is_old(member, limits):
             return _member_reason(member, "silent", f"has not reported {_age_text(age_ms)}")
         case State.RUNNING if member.corrupt:
             return _member_reason(member, "corrupt", "has corrupt data and refuses clients")
+        case State.RUNNING if member.disk_wait_ms > limits.commit_ms:
+            return _member_reason(member, "stalled", _disk_text(member))
         case State.RUNNING:
             return None
         case state:
             return _member_reason(member, "down", f"is down ({state.value})")
+
+
+def _report_is_old(member: MemberFacts, limits: Limits) -> bool:
+    return member.report_age_ms is None or member.report_age_ms > limits.report_ms
+
+
+def _unseen_reason(member: MemberFacts, limits: Limits) -> HealthReason | None:
+    """A member that refuses to report still responds, so it counts as serving."""
+    if not (member.refusal and _report_is_old(member, limits)):
+        return None
+    return _member_reason(
+        member, "unseen", f"refuses to report to the supervisor: {member.refusal}"
+    )
+
+
+def _slow_disk_reason(member: MemberFacts, limits: Limits) -> HealthReason | None:
+    if disk_stalled_ms(member.disk_wait_ms, limits) is None:
+        return None
+    return _member_reason(member, "behind", _disk_text(member))
+
+
+def _disk_text(member: MemberFacts) -> str:
+    return f"has a stalled disk: a write has waited {_age_text(member.disk_wait_ms)}"
+
+
+def _no_commit_text(cluster: ClusterFacts) -> str:
+    return f"no write has been committed {_age_text(cluster.stalled_ms)}"
 
 
 def _contact_reason(member: MemberFacts, leader: str, limits: Limits) -> HealthReason | None:
@@ -178,7 +259,7 @@ def _contact_reason(member: MemberFacts, leader: str, limits: Limits) -> HealthR
 
 
 def _delay_reason(member: MemberFacts, stalled_ms: float, limits: Limits) -> HealthReason | None:
-    behind_ms = max(member.behind_ms, stalled_ms)
+    behind_ms = max(member.behind_ms, stalled_ms if member.lacks_waiting else 0.0)
     if behind_ms > limits.behind_ms:
         return _member_reason(
             member, "behind", f"is {behind_ms / 1e3:.1f} s behind the leader's log"
@@ -200,12 +281,9 @@ def _cluster_reasons(
             "no-quorum", f"{serving} of {len(voters)} voters serve, {needed} are needed"
         )
     elif not cluster.leader_committed:
-        yield _cluster_reason("no-commit", f"the leader {leader} has not committed a write yet")
+        yield _cluster_reason("no-commit", "no write has been committed since the election")
     elif cluster.stalled_ms > limits.commit_ms:
-        waited = _age_text(cluster.stalled_ms)
-        yield _cluster_reason(
-            "no-commit", f"the leader {leader} has not committed a write {waited}"
-        )
+        yield _cluster_reason("no-commit", _no_commit_text(cluster))
     if any(member.name == leader and member.process is None for member in cluster.members):
         yield _cluster_reason(
             "unseen", f"the leader {leader} is an external member and reports nothing"

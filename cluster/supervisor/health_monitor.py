@@ -12,6 +12,8 @@ from bisect import bisect_right
 from collections import deque
 from collections.abc import Mapping
 from contextlib import suppress
+from itertools import combinations
+from math import inf
 
 from conclave.cluster.host.event import EventLog
 from conclave.cluster.model.document import HealthDocument
@@ -20,11 +22,14 @@ from conclave.cluster.settings.config import ClusterConfig
 from conclave.cluster.supervisor.health import ClusterFacts, Limits, MemberFacts, judge
 from conclave.cluster.supervisor.readiness import Readiness
 from conclave.cluster.supervisor.table import Node, Table
+from conclave.cluster.supervisor.tolerance import Pair
 from conclave.node.metrics.status_page import AlarmFlag, LinkFigures, NodeStatus
 
 ETCD_ELECTION_MS = 1_000
 """etcd's default. Assumed for a target (an etcd that others run), whose timeout is not known."""
 MARKS_MAX = 1_000
+Links = Mapping[int, Mapping[int, LinkFigures]]
+"""The links on the page of each node, by the IDs of the node and of its peer."""
 
 
 class LogGrowth:
@@ -90,6 +95,11 @@ class HealthMonitor:
             )
         return health
 
+    def ready(self, health: HealthDocument | None = None) -> bool:
+        """Whether the cluster serves: the leader has committed a write in its term, and the health
+        is not unavailable. `health` is the result of `look`, if the caller has it."""
+        return self._readiness.ready and (health or self.look())["state"] != "unavailable"
+
     async def watch(self) -> None:
         """Call `look` after each event, and when a member's silence may reach its limit. Runs until
         it is cancelled."""
@@ -108,9 +118,12 @@ class HealthMonitor:
         nodes, leadership, now_ns = self._nodes, self._readiness.leadership, time.monotonic_ns()
         pages = {node.name: node.page.status() for node in nodes}
         leader, leader_page = nodes.get(leadership.leader), pages.get(leadership.leader or "")
-        of_leader = _links(leader, now_ns) if leader else {}
+        links = {node.member_id: _links(node, now_ns) for node in nodes}
+        of_leader = links[leader.member_id] if leader else {}
         stalled_ms = self._follow_log(leader_page) if leader_page else 0.0
-        members = [self._node_facts(node, pages[node.name], of_leader, now_ns) for node in nodes]
+        members = [
+            self._node_facts(node, pages[node.name], leader_page, links, now_ns) for node in nodes
+        ]
         for member, learner in sorted(nodes.external_members.items()):
             link = of_leader.get(member)
             members.append(
@@ -127,7 +140,23 @@ class HealthMonitor:
             leader=leadership.leader,
             leader_committed=self._readiness.ready_term == leadership.term,
             stalled_ms=stalled_ms,
+            link_ages_ms={} if self._config.engine == "etcd" else self._link_ages_ms(links),
         )
+
+    def _link_ages_ms(self, links: Links) -> dict[Pair, float]:
+        """Return `ClusterFacts.link_ages_ms`. An external member that has never responded to a
+        check may be a program that does not know them."""
+        names = {node.member_id: node.name for node in self._nodes}
+        names |= {member: f"{member:x}" for member in sorted(self._nodes.external_members)}
+        ages_ms = {}
+        for a, b in combinations(names, 2):
+            ends = [links.get(a, {}).get(b), links.get(b, {}).get(a)]
+            checks_ms = [end.reached_age_ms for end in ends if end is not None]
+            if (a in links and b in links) or any(age is not None for age in checks_ms):
+                # Heartbeats count, too: one of the two may have led a moment ago.
+                known = (age for age in (*checks_ms, _contact_age_ms(ends)) if age is not None)
+                ages_ms[names[a], names[b]] = min(known, default=inf)
+        return ages_ms
 
     def _follow_log(self, leader: NodeStatus) -> float:
         """Record the leader's last index and commit index; returns `ClusterFacts.stalled_ms`.
@@ -141,26 +170,36 @@ class HealthMonitor:
         return min(self._appended.waited_ms(commit, at_ns), since_commit_ms)
 
     def _node_facts(
-        self, node: Node, page: NodeStatus | None, of_leader: Mapping[int, LinkFigures], now_ns: int
+        self,
+        node: Node,
+        page: NodeStatus | None,
+        leader_page: NodeStatus | None,
+        links: Links,
+        now_ns: int,
     ) -> MemberFacts:
         process = State.EXITED if node.kill_sent and node.live else node.state
         if page is None:
             return MemberFacts(name=node.name, voter=not node.learner, process=process)
         leader = self._nodes.get(self._readiness.leadership.leader)
-        ends = [_links(node, now_ns).get(leader.member_id if leader else page.leader)]
+        own = links[node.member_id]
+        ends = [own.get(leader.member_id if leader else page.leader)]
         # A real etcd is observed at the follower alone, with reads that pass both directions.
         if leader is not None and self._config.engine != "etcd":
-            ends.append(of_leader.get(node.member_id))
+            ends.append(links[leader.member_id].get(node.member_id))
+        # A leader sends heartbeats also during a long turn, in which it writes no status.
+        sent_ms = [link.sent_age_ms for link in own.values() if link.sent_age_ms is not None]
         return MemberFacts(
             name=node.name,
             voter=not node.learner,
             process=process,
-            report_age_ms=(now_ns - page.updated_at_ns) / 1e6,
+            report_age_ms=min([(now_ns - page.updated_at_ns) / 1e6, *sent_ms]),
             refusal=node.refusal,
             follows=self._nodes.name_of(page.leader) or f"{page.leader:x}" if page.leader else None,
             contact_age_ms=None if node is leader else _contact_age_ms(ends),
             round_trip_ms=ends[-1].recent_ms if ends[-1] else None,
             behind_ms=self._committed.waited_ms(page.applied, page.updated_at_ns),
+            lacks_waiting=leader_page is not None and page.last_index <= leader_page.commit,
+            disk_wait_ms=page.disk_wait_ns / 1e6,
             alarms=tuple(str(flag.name) for flag in AlarmFlag if page.alarms & flag),
             corrupt=bool(page.corrupt),
         )

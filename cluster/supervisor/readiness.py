@@ -2,7 +2,7 @@
 
 Nodes report when they are elected or step down. The supervisor notes when a node ends, is paused or
 is killed. The cluster is ready when, in addition, a write of the supervisor was committed in the
-leader's term.
+leader's term. `HealthMonitor.ready` adds the condition that the cluster still serves.
 """
 
 from __future__ import annotations

@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from conclave.cluster.host.installation import OWN
 from conclave.cluster.model.document import (
     STATUS_SCHEMA,
+    HealthDocument,
     HealthState,
     LinkDocument,
     NodeDocument,
@@ -28,6 +29,7 @@ from conclave.cluster.process.usage import NOTHING, Usage
 from conclave.cluster.settings.config import ClusterConfig, ClusterPaths
 from conclave.cluster.settings.engine_defaults import chosen_limits
 from conclave.cluster.supervisor.exit_cause import SALVAGE
+from conclave.cluster.supervisor.health import disk_stalled_ms
 from conclave.cluster.supervisor.supervisor import Supervisor
 from conclave.cluster.supervisor.table import Node, Table
 from conclave.node.metrics.status_page import AlarmFlag, LinkFigures, NodeStatus
@@ -55,7 +57,8 @@ class NodeReading:
 
 
 def read_node(node: Node, now_ns: int, usage: Usage) -> NodeReading:
-    return NodeReading(node, node.page.status(), node.page.links(now_ns), usage)
+    links = [link for link in node.page.links(now_ns) if link.has_heartbeats]
+    return NodeReading(node, node.page.status(), links, usage)
 
 
 def status_document(
@@ -89,7 +92,7 @@ def status_document(
         "schema": STATUS_SCHEMA,
         "cluster": supervisor.config.name,
         "engine": supervisor.config.engine,
-        "state": state_word(supervisor),
+        "state": state_word(supervisor, health),
         "health": health,
         "leader": leadership.leader,
         "term": max(
@@ -151,9 +154,9 @@ def settings_of(config: ClusterConfig) -> dict[str, int | str]:
     }
 
 
-def state_word(supervisor: Supervisor) -> str:
-    """READY, DEGRADED, STARTING or DOWN."""
-    if supervisor.readiness.ready:
+def state_word(supervisor: Supervisor, health: HealthDocument) -> str:
+    """The value of `StatusDocument.state`."""
+    if supervisor.health.ready(health):
         return "READY"
     if all(node.state in DOWN for node in supervisor.nodes):
         return "DOWN"
@@ -171,6 +174,7 @@ def _node(
     node, page = reading.node, reading.status
     role = role_word(node, page)
     now_ms = supervisor.events.now_ms()
+    disk_wait_ms = page.disk_wait_ns / 1e6 if page and node.state is State.RUNNING else 0.0
     return {
         "name": node.name,
         "id": f"{node.member_id:x}",
@@ -188,6 +192,7 @@ def _node(
         "hb_age_ms": None if role == "leader" or not node.live else _heartbeat_age_ms(reading),
         "hb_rtt": _round_trip(supervisor.readiness.leadership.leader, node.name, links),
         "fsync_p99_ms": _milliseconds(page.sync_p99_ns) if page else None,
+        "disk_stalled_ms": _rounded(disk_stalled_ms(disk_wait_ms, supervisor.health.limits)),
         "write_p50_ms": _milliseconds(page.write_p50_ns) if page else None,
         "write_p99_ms": _milliseconds(page.write_p99_ns) if page else None,
         "late_p99_ms": round(page.loop_lateness_p99_ns / 1e6, 3) if page else None,

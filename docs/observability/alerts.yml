@@ -23,7 +23,7 @@ groups:
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: A member is not healthy, or an alarm is raised.
+          summary: A member is not healthy, a link is cut, or an alarm is raised.
           next: conclave health
       - alert: ConclaveNoLeader
         expr: conclave_has_leader == 0

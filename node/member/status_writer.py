@@ -13,6 +13,7 @@ Source: etcd server/etcdserver/server.go (publishV3).
 from __future__ import annotations
 
 import time
+from collections import deque
 from collections.abc import Callable
 
 from conclave.node.config import MemberSpec
@@ -32,6 +33,7 @@ PAGE_INTERVAL_SECONDS = 0.05
 """Minimum time between two writes of the page. A new term or leader is written at once."""
 UNCHANGED_INTERVAL_SECONDS = 0.35
 """Minimum time between two writes of the page while nothing changes."""
+WRITE_MARKS_MAX = 1_000
 
 
 class StatusWriter:
@@ -44,11 +46,13 @@ class StatusWriter:
         spec: MemberSpec,
         constant_status: NodeStatus,
         report: Callable[[str], None],
+        check_links: Callable[[int], None] = lambda leader: None,
     ) -> None:
         """`constant_status` has the fields that never change: PID, IDs, start time.
 
         `report` is called with "published" once the member list shows this member. At this point,
-        etcd says that it is ready.
+        etcd says that it is ready. `check_links` is called with the leader while this member does
+        not lead. It checks the links that carry no heartbeats, and records them on the page.
         """
         self._member = member
         self._loop = loop
@@ -58,11 +62,14 @@ class StatusWriter:
         self._peer_urls = spec.peer_urls or (f"unix://{spec.name}",)
         self._constant_status = constant_status
         self._report = report
+        self._check_links = check_links
+        self._write_marks: deque[tuple[int, float]] = deque()
+        """Writes that are not on disk yet: the number of each, and when it was first seen."""
         self._publishing = False
         self._reported = False
         self._written_at = 0.0
         self._written_state: tuple[object, ...] = (0, 0)
-        """(term, leader, role, applied, durable applied) at the last write of the page."""
+        """(term, leader, role, applied, durable applied, disk wait) at the last write."""
         self._lateness = Samples()
         self._lateness_p99_ns = 0
         self._percentiles_at = 0.0
@@ -77,13 +84,28 @@ class StatusWriter:
             self._lateness_p99_ns = int(self._lateness.percentiles(now)[1] * 1e9)
             self._write_times = self._member.write_times.percentiles(now)
         loop, disk = self._loop, self._parts.disk
-        state = loop.term, loop.leader, loop.role, disk.applied, disk.durable_applied
+        if loop.leader != self._spec.id:
+            self._check_links(loop.leader)
+        disk_wait = self._disk_wait_seconds(now)
+        state = loop.term, loop.leader, loop.role, disk.applied, disk.durable_applied, disk_wait
         unchanged = state == self._written_state
         interval = UNCHANGED_INTERVAL_SECONDS if unchanged else PAGE_INTERVAL_SECONDS
         if now - self._written_at >= interval or state[:2] != self._written_state[:2]:
             self._written_at, self._written_state = now, state
-            self._write_page()
+            self._write_page(disk_wait)
             self._publish_name()
+
+    def _disk_wait_seconds(self, now: float) -> float:
+        """Return a lower bound for the age of the oldest write that is not on disk. Sampling the
+        queue here keeps the clock out of the write path."""
+        disk, marks = self._parts.disk, self._write_marks
+        durable, depth = disk.durable_write, disk.queue_depth()
+        while marks and (not depth or marks[0][0] <= durable):
+            marks.popleft()
+        unmarked = depth and (not marks or marks[-1][0] < durable + depth)
+        if unmarked and len(marks) < WRITE_MARKS_MAX:
+            marks.append((durable + depth, now))
+        return now - marks[0][1] if marks else 0.0
 
     def _publish_name(self) -> None:
         if self._publishing or not self._loop.leader or self._check_published():
@@ -119,7 +141,7 @@ class StatusWriter:
         self._publishing = False
         self._check_published()
 
-    def _write_page(self) -> None:
+    def _write_page(self, disk_wait_seconds: float) -> None:
         parts, constant_status = self._parts, self._constant_status
         core = parts.core.status()
         syncs = parts.disk.sync_figures()
@@ -138,6 +160,7 @@ class StatusWriter:
                 commit=core.commit,
                 applied=core.applied,
                 last_index=core.last_index,
+                disk_wait_ns=int(disk_wait_seconds * 1e9),
                 loop_lateness_p99_ns=self._lateness_p99_ns,
                 sync_p99_ns=syncs.p99_us * 1000,
                 alarms=sum({1 << (kind - 1) for kind in raised & ALARMS.keys()}),

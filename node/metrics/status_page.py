@@ -79,6 +79,8 @@ class NodeStatus(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     """Frames that this process has sent to its peers over ZeroMQ, and through shared memory."""
     last_index: int = 0
     """The end of its log."""
+    disk_wait_ns: int = 0
+    """Lower bound for the age of the oldest write that is not on disk yet."""
 
 
 class LinkFigures(msgspec.Struct, frozen=True, kw_only=True, gc=False):
@@ -97,6 +99,13 @@ class LinkFigures(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     """Round trips measured since the process started."""
     recent_ms: float | None = None
     """The shorter of the last two round trips, so that a single delay does not count."""
+    reached_age_ms: float | None = None
+    """Time since the peer last responded to a link check (`transport.mesh.link_check`)."""
+
+    @property
+    def has_heartbeats(self) -> bool:
+        """False for a link that has carried only link checks."""
+        return bool(self.count) or self.age_ms is not None or self.sent_age_ms is not None
 
 
 class Window(msgspec.Struct, frozen=True, gc=False):
@@ -129,6 +138,7 @@ class _Heartbeats(msgspec.Struct, frozen=True, gc=False):
     max_now_ns: int
     max_before_ns: int
     recent_ns: int
+    reached_at_ns: int
 
 
 PUBLISH_NS: Final = 10_000_000
@@ -170,6 +180,7 @@ class LinkHistogram:
         self._max_before_ns = 0
         self._latest_ns = 0
         self._recent_ns = 0
+        self._reached_at_ns = 0
         self._publish_at_ns = 0
         self._publish_sent_at_ns = 0
         self._publish()
@@ -201,6 +212,11 @@ class LinkHistogram:
     def record_probe(self, now_ns: int, round_trip_ns: int) -> None:
         """A round trip was measured without a heartbeat. Always updates the page."""
         self._count_round_trip(now_ns, round_trip_ns)
+        self._publish()
+
+    def record_reached(self, now_ns: int) -> None:
+        """The peer has responded to a link check. Always updates the page."""
+        self._reached_at_ns = now_ns
         self._publish()
 
     def _count_round_trip(self, now_ns: int, round_trip_ns: int) -> None:
@@ -235,6 +251,7 @@ class LinkHistogram:
             self._max_now_ns,
             self._max_before_ns,
             self._recent_ns,
+            self._reached_at_ns,
         )
         self._writer.update(self.section, (*head, *self._now, *self._before))
 
@@ -311,6 +328,10 @@ class StatusPage:
             self._free(link.section)
         elif self._overflow is not None:
             self._overflow.drop_link(peer)
+
+    def reached(self, peer: int, now_ns: int) -> None:
+        """The peer has responded to a link check."""
+        self.link(peer).record_reached(now_ns)
 
     # As in `node.peers.messages.LinkMeter`.
 
@@ -403,6 +424,7 @@ class StatusPageReader:
             sent_age_ms=_age_ms(head.sent_at_ns, now_ns),
             count=head.count,
             recent_ms=head.recent_ns / 1e6 if head.recent_ns else None,
+            reached_age_ms=_age_ms(head.reached_at_ns, now_ns),
         )
 
 

@@ -190,10 +190,10 @@ def test_follower_with_a_slow_disk_is_behind(healthy: LiveCluster) -> None:
 
 
 @on_own_engine
-def test_writes_that_no_follower_stores_are_seen(healthy: LiveCluster) -> None:
+def test_cluster_whose_followers_store_nothing_is_not_ready(healthy: LiveCluster) -> None:
     """Heartbeats go on, and the commit index stays the same everywhere."""
     leader, followers = healthy.leader, healthy.followers
-    healthy.client.slow(followers, fsync_ms=5_000)
+    healthy.client.slow(followers, fsync_ms=120_000)
 
     with (
         EtcdClient([healthy.endpoint(leader)], timeout_s=0.5) as client,
@@ -201,7 +201,39 @@ def test_writes_that_no_follower_stores_are_seen(healthy: LiveCluster) -> None:
     ):
         client.put(rpc.PutRequest(key=b"key"))
 
-    await_reasons(healthy, *((name, "behind") for name in healthy.names))
+    await_reasons(healthy, (None, "no-quorum"), *((name, "stalled") for name in followers))
+    status = healthy.home("status", "-c", healthy.name)
+    assert (status.returncode, "unavailable  NOT SERVING" in status.stdout) == (6, True)
+    assert [
+        node["name"] for node in healthy.status()["nodes"] if node["disk_stalled_ms"]
+    ] == followers
+    assert (
+        request(healthy.runtime / "ctl.sock", "GET", "/readyz", timeout_s=DEADLINE_S).status == 503
+    )
+    with pytest.raises(WaitTimeout, match=f"{followers[0]} has a stalled disk"):
+        healthy.client.wait("ready", timeout_ms=100)
+    healthy.client.heal()
+    healthy.client.wait("ready")
+
+
+@on_own_engine
+@pytest.mark.parametrize("way", ["{0}:{1}", "{1}:{0}"])
+def test_no_member_may_fail_while_the_followers_are_cut(healthy: LiveCluster, way: str) -> None:
+    healthy.client.link([way.format(*healthy.followers)], blocked=True)
+
+    health = await_reasons(healthy, (None, "cut"))
+
+    assert (health["state"], health["may_fail"]) == ("degraded", 0)
+    healthy.client.wait("ready")
+    healthy.client.heal()
+    assert await_reasons(healthy)["may_fail"] == 1
+
+
+@on_every_engine
+def test_count_says_that_links_of_a_real_etcd_are_not_seen(healthy: LiveCluster) -> None:
+    expected = ["the links between followers"] if healthy.status()["engine"] == "etcd" else []
+
+    assert await_reasons(healthy)["not_seen"] == expected
 
 
 @on_own_engine

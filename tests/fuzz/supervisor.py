@@ -308,10 +308,6 @@ class DaemonPort:
         """No samples."""
         return b""
 
-    def ready(self) -> bool:
-        """No."""
-        return False
-
     def alive(self) -> bool:
         """Yes."""
         return True

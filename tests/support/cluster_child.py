@@ -118,6 +118,8 @@ class Child:
         for peer in self.config.members:
             if peer.id != self.config.member_id and self.leads:
                 self.page.answered(peer.id, now_ns, 300_000)
+            elif peer.id not in (self.config.member_id, leader):
+                self.page.reached(peer.id, now_ns)
         if leader and not self.leads:
             self.page.heard(leader, now_ns)
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from itertools import combinations
 from typing import Any
 
 from conclave.cluster.model.document import (
@@ -57,7 +58,8 @@ def health_document(size: int = 3, /, **facts: Any) -> HealthDocument:
     names = [f"n{number}" for number in range(1, size + 1)]
     members = [member_facts(name, **facts.pop(name, {})) for name in names]
     cluster = {"name": "default", "leader": "n2", "leader_committed": True, "members": members}
-    return judge(ClusterFacts(**(cluster | facts)), Limits(election_ms=500))
+    links = {"link_ages_ms": dict.fromkeys(combinations(names, 2), 400.0)}
+    return judge(ClusterFacts(**(cluster | links | facts)), Limits(election_ms=500))
 
 
 def status_document(*nodes: NodeDocument, **facts: Any) -> StatusDocument:

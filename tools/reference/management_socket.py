@@ -47,7 +47,7 @@ ROUTES: Mapping[str, str] = {
     "else 503",
     "/metrics": "Prometheus text",
     "/livez": "status 200 while the supervisor can start nodes, else 503",
-    "/readyz": "status 200 while a quorum serves and the leader has committed a write, else 503",
+    "/readyz": "status 200 while the cluster is ready (healthy or degraded), else 503",
 }
 EVENTS_HEAD = """\
 ## Events

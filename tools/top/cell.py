@@ -10,7 +10,7 @@ from itertools import pairwise
 
 from rich.text import Text
 
-from conclave.cluster.model.document import Event, NodeDocument, Sample, StatusDocument
+from conclave.cluster.model.document import Event, NodeDocument, Sample, StatusDocument, state_text
 from conclave.tools.quantity import format_bytes, format_duration, format_measured
 from conclave.tools.view.event_view import colour_of, facts_of, parse_time
 from conclave.tools.view.health_view import HEALTH_COLOURS, quorum_text, reason_lines, verdict
@@ -30,7 +30,7 @@ def headline(status: StatusDocument) -> Text:
     text.append(f"{printable(status['cluster'])}  ", "bold")
     if health is not None:
         text.append(f"{verdict(health)}  ", f"bold {HEALTH_COLOURS.get(health['state'], '')}")
-    text.append(status["state"], "" if status["state"] == "READY" else "bold red")
+    text.append(state_text(status["state"]), "" if status["state"] == "READY" else "bold red")
     text.append(f"  {quorum_text(status['quorum'])}\n")
     parts = [
         f"leader {printable(status['leader'] or NONE)}",
@@ -48,11 +48,14 @@ def headline(status: StatusDocument) -> Text:
 def node_row(node: NodeDocument) -> list[Text]:
     """The cells of `NODE_COLUMNS`."""
     state = " ".join([node["state"], *(word for word in node["faults"] if word != "pause")])
+    style = STATE_STYLES.get(node["state"], "red")
+    if node.get("disk_stalled_ms"):
+        state, style = "disk stalled", "red"
     cpu, memory, health = node["cpu_percent"], node["rss_bytes"], node.get("health", NONE)
     return [
         Text(printable(node["name"]), "bold"),
         Text(printable(node["role"]), "bold green" if node["role"] == "leader" else ""),
-        Text(printable(state), STATE_STYLES.get(node["state"], "red")),
+        Text(printable(state), style),
         Text(printable(health), HEALTH_COLOURS.get(health, "")),
         Text(number(node["applied"]), justify="right"),
         Text(number(node["lag"]), justify="right"),

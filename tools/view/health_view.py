@@ -34,8 +34,10 @@ def painted_verdict(health: HealthDocument, paint: Paint) -> str:
 
 
 def reason_lines(health: HealthDocument) -> list[str]:
-    """One indented line per reason."""
-    return [f"  {printable(reason['text'])}" for reason in health["reasons"]]
+    """One indented line per reason, and for what the number of members that may fail assumes."""
+    texts = [reason["text"] for reason in health["reasons"]]
+    texts += [f"not seen: {text}" for text in health.get("not_seen", ())]
+    return [f"  {printable(text)}" for text in texts]
 
 
 def quorum_text(quorum: Quorum) -> str:

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, TypeAlias
 
+from conclave.cluster.model.document import state_text
 from conclave.tools.quantity import format_bytes, format_duration, format_measured
 from conclave.tools.view.colour import PLAIN, Paint
 from conclave.tools.view.fault_view import faults_by_node
@@ -87,7 +88,7 @@ def headline(document: StatusDocument, paint: Paint) -> str:
     parts = [
         paint(printable(document["cluster"]), "bold"),
         *([painted_verdict(document["health"], paint)] if "health" in document else []),
-        paint(state, STATE_COLOURS.get(state.lower(), ""), "bold"),
+        paint(state_text(state), STATE_COLOURS.get(state.lower(), ""), "bold"),
         *([] if document["engine"] == "conclave" else [f"engine {printable(document['engine'])}"]),
         f"leader {printable(document['leader'] or NONE)}",
         f"term {number(document['term'])}",
@@ -205,6 +206,13 @@ def rtt_cell(node: NodeDocument, _: Paint) -> str:
     return NONE if p50 is None or p99 is None else f"{p50:.2f} / {p99:.1f} ms"
 
 
+def fsync_cell(node: NodeDocument, paint: Paint) -> str:
+    """The 99th percentile of finished syncs, or for how long the disk has stalled."""
+    if stalled_ms := node.get("disk_stalled_ms"):
+        return paint(f"stalled {format_duration(stalled_ms)}", "red")
+    return format_measured(node["fsync_p99_ms"])
+
+
 def faults_cell(node: NodeDocument, paint: Paint) -> str:
     """Active faults of the node."""
     return paint(printable(", ".join(node["faults"])), "yellow") or NONE
@@ -243,7 +251,7 @@ COLUMNS: Sequence[tuple[str, Cell]] = (
     ("LAG", lambda node, _: number(node["lag"])),
     ("HB-AGE", lambda node, _: format_measured(node["hb_age_ms"])),
     (f"HB RTT p50/p99 {RTT_WINDOW}", rtt_cell),
-    ("FSYNC p99", lambda node, _: format_measured(node["fsync_p99_ms"])),
+    ("FSYNC p99", fsync_cell),
     ("CPU", cpu_cell),
     ("RSS", rss_cell),
     ("CLIENT", lambda node, _: printable(node["client"])),

@@ -10,6 +10,9 @@ meanwhile, the payload is dropped.
 Delay and jitter do not change the order within a channel, like on a real connection. Only `reorder`
 and `duplicate` do, and only for `repeatable` payloads. When the last fault of a link ends, its held
 payloads are sent at once.
+
+A link check (`transport.mesh.link_check`) is impaired like any payload, but only measures the link:
+it is not a hit, and a fault with a `count` ignores it.
 """
 
 from __future__ import annotations
@@ -22,6 +25,7 @@ import msgspec
 
 from conclave.transport.mesh.fault import NOTHING, SECOND_NS, Effect, Impairment, effect_of
 from conclave.transport.mesh.frame import HEADER_BYTES, Channel
+from conclave.transport.mesh.link_check import LINK_CHECK
 from conclave.transport.mesh.port import MeshPort, Received
 from conclave.transport.mesh.traffic import Counters
 
@@ -160,10 +164,14 @@ class FaultMesh:
         faults = self._faults_by_peer.get(to)
         if faults:
             size, repeatable = len(payload) + HEADER_BYTES, self._repeatable(channel, payload)
+            is_check = channel is Channel.CONTROL and payload.startswith(LINK_CHECK)
             for fault in faults:
+                if is_check and fault.impairment.count:
+                    continue
                 effect = fault.effect(size, now_ns, self._chance, repeatable=repeatable)
                 if effect != NOTHING:
-                    self._hit(fault.number)
+                    if not is_check:
+                        self._hit(fault.number)
                     combined = combined.and_then(effect)
         return combined
 

@@ -38,6 +38,7 @@ from conclave.transport.mesh.frame import (
     decode,
     flip_bit,
 )
+from conclave.transport.mesh.link_check import LINK_CHECK
 from conclave.transport.mesh.peer_connection import PeerConnection
 from conclave.transport.mesh.port import MeshPort, Received
 from conclave.transport.mesh.rings import IncomingRings, OutgoingRing
@@ -113,6 +114,8 @@ class Mesh:
         self._routes = routes or UnixRoutes(config.directory, config.member_id)
         self._introduce = introduce
         self._ring_failed = ring_failed
+        self.on_link_check: Callable[[int, bytes], None] = lambda sender, payload: None
+        """Takes the payloads of `transport.mesh.link_check`, which `receive` does not return."""
         with ExitStack() as undo:
             self._claim = self._routes.claim()
             if self._claim is not None:
@@ -354,7 +357,11 @@ class Mesh:
         if not message:
             self._note_connection(Identity.decode(identity))
             return None
-        return self._admit_frame(channel, message)
+        received = self._admit_frame(channel, message)
+        if received.channel is Channel.CONTROL and received.payload.startswith(LINK_CHECK):
+            self.on_link_check(received.sender, received.payload)
+            return None
+        return received
 
     def _admit_frame(self, channel: Channel | None, message: bytes) -> Received:
         config = self._config

@@ -11,7 +11,8 @@ export function makeHealth() {
     element.dataset.health = health?.state ?? "";
     write(verdict, health ? verdictOf(health) : "health unknown");
     const key = ({ member, code, text }) => (member ? `${member} ${code}` : text);
-    align(reasons, health?.reasons ?? [], key, () => make("li"), (item, { text }) => write(item, text));
+    const notSeen = (health?.not_seen ?? []).map((text) => ({ text: `not seen: ${text}` }));
+    align(reasons, [...(health?.reasons ?? []), ...notSeen], key, () => make("li"), (item, { text }) => write(item, text));
   }
 
   return { element, redraw };

@@ -39,7 +39,8 @@ function show() {
 function tell({ status, connected, problem }) {
   const connection = document.getElementById("connection");
   connection.classList.toggle("lost", !connected);
-  const word = status?.health?.state ?? status?.state;  // a supervisor of an earlier version has no health
+  // A supervisor of an earlier version has no health, and its state DEGRADED does not serve.
+  const word = status?.health?.state ?? status?.state.replace("DEGRADED", "NOT SERVING");
   const state = status && `${status.cluster}: ${word}, ${status.leader ? `${status.leader} leads` : "no leader"}`;
   write(connection, connected ? state : problem || "connecting");
   document.title = `${status?.cluster ?? "conclave"}: ${connected ? word : "no contact"}`;

@@ -27,12 +27,14 @@ export function makeNodes(context, select) {
     row.dataset.role = running ? node.role : "";
     row.dataset.state = node.state;
     write(role, running ? node.role : "-");  // the last one it had is not true any more
-    write(state, [node.state, ...node.faults.filter((fault) => fault !== "pause")].join(", "));
+    const stalled = node.disk_stalled_ms ? ["disk stalled"] : [];
+    write(state, [node.state, ...stalled, ...node.faults.filter((fault) => fault !== "pause")].join(", "));
     write(health, node.health ?? "-");
     health.dataset.health = node.health;
     placeBar(log, node, first, last);
     write(writes, milliseconds(node.write_p99_ms));
-    write(syncs, milliseconds(node.fsync_p99_ms));
+    write(syncs, node.disk_stalled_ms ? `> ${milliseconds(node.disk_stalled_ms)}` : milliseconds(node.fsync_p99_ms));
+    syncs.dataset.health = node.disk_stalled_ms ? "unavailable" : "";
     write(cpu, percent(node.cpu_percent));
     write(memory, bytes(node.rss_bytes));
     buttons.get(node.name).update(node);

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from itertools import combinations
+from math import inf
 from typing import Any
 
 import pytest
@@ -48,8 +50,8 @@ def test_single_member_needs_no_contact() -> None:
         ({"process": State.PAUSED}, "paused", "unavailable", "n3 is paused"),
         (
             {"report_age_ms": 800.0, "refusal": "user name is empty"},
-            "silent",
-            "unavailable",
+            "unseen",
+            "degraded",
             "n3 refuses to report to the supervisor: user name is empty",
         ),
         ({"report_age_ms": None}, "silent", "unavailable", "n3 has not reported yet"),
@@ -60,6 +62,8 @@ def test_single_member_needs_no_contact() -> None:
         ({"follows": None}, "out-of-touch", "unavailable", "n3 does not follow the leader n2"),
         ({"round_trip_ms": 600.0}, "late", "degraded", "takes 600 ms"),
         ({"behind_ms": 1_500.0}, "behind", "degraded", "n3 is 1.5 s behind"),
+        ({"disk_wait_ms": 1_500.0}, "behind", "degraded", "n3 has a stalled disk"),
+        ({"disk_wait_ms": 6_500.0}, "stalled", "unavailable", "a write has waited for 6.5 s"),
     ],
 )
 def test_one_ill_member_degrades_the_cluster(
@@ -116,10 +120,78 @@ def test_leader_that_commits_nothing_is_unavailable(facts: dict[str, Any]) -> No
     assert (state, may_fail, reasons[0]) == ("unavailable", 0, (None, "no-commit"))
 
 
-def test_all_members_are_behind_while_commits_stall() -> None:
-    behind = [(name, "behind") for name in ("n1", "n2", "n3")]
+@pytest.mark.parametrize("cause", [{"disk_wait_ms": 1_100.0}, {"lacks_waiting": True}])
+def test_stalled_commits_are_blamed_on_their_cause(cause: dict[str, Any]) -> None:
+    health = health_document(5, stalled_ms=1_100.0, n1=cause, n3=cause, n4=cause)
 
-    assert verdict(health_document(stalled_ms=1_100.0)) == ("degraded", 0, behind)
+    assert verdict(health) == ("degraded", 0, [(name, "behind") for name in ("n1", "n3", "n4")])
+
+
+def test_stalled_commits_without_a_known_cause_degrade_the_cluster() -> None:
+    assert verdict(health_document(stalled_ms=1_100.0)) == ("degraded", 0, [(None, "behind")])
+
+
+def test_member_with_a_stalled_disk_is_no_part_of_a_quorum() -> None:
+    health = health_document(n1=DEAD, n3={"disk_wait_ms": 7_000.0})
+
+    assert verdict(health)[2] == [(None, "no-quorum"), ("n1", "down"), ("n3", "stalled")]
+
+
+def test_stalled_disk_is_named_without_a_leader() -> None:
+    health = health_document(leader=None, n2={"disk_wait_ms": 1_500.0})
+
+    assert verdict(health)[2] == [(None, "no-leader"), ("n2", "behind")]
+
+
+def test_members_that_refuse_to_report_serve_while_they_are_in_touch() -> None:
+    refusing = {"report_age_ms": 9_000.0, "refusal": "user name is empty"}
+    cut_off = {**refusing, "contact_age_ms": 900.0}
+
+    assert health_document(n1=refusing, n2=refusing, n3=refusing)["state"] == "degraded"
+    assert health_document(n1=cut_off, n2=refusing, n3=cut_off)["state"] == "unavailable"
+
+
+def links(size: int, *cut: str) -> dict[tuple[str, str], float]:
+    """The ages of all links, of which those like "n1-n3" are cut."""
+    pairs = combinations([f"n{number}" for number in range(1, size + 1)], 2)
+    return {pair: inf if "-".join(pair) in cut else 900.0 for pair in pairs}
+
+
+@pytest.mark.parametrize(
+    ("size", "cut", "may_fail"),
+    [
+        (3, ["n1-n3"], 0),
+        (4, ["n1-n3"], 0),
+        (5, ["n1-n3"], 1),
+        (5, ["n1-n3", "n4-n5"], 1),
+        (5, ["n1-n3", "n1-n4", "n1-n5"], 1),
+        (5, ["n1-n3", "n1-n4", "n3-n4"], 0),  # n5 reaches all, but may have the shortest log
+        (5, ["n1-n4", "n1-n5", "n3-n4", "n3-n5"], 0),
+        (7, ["n1-n3"], 2),
+    ],
+)
+def test_cuts_between_followers_lower_the_count(size: int, cut: list[str], may_fail: int) -> None:
+    health = health_document(size, link_ages_ms=links(size, *cut))
+
+    assert verdict(health) == ("degraded", may_fail, [(None, "cut")] * len(cut))
+    assert health["reasons"][0]["text"] == cut[0].replace("-", " and ") + " are not connected"
+
+
+def test_links_of_a_learner_or_a_dead_member_are_no_reason() -> None:
+    ages = links(4, "n1-n4", "n3-n4")
+
+    assert verdict(health_document(4, n4={"voter": False}, link_ages_ms=ages)) == ("healthy", 1, [])
+    assert verdict(health_document(4, n4=DEAD, link_ages_ms=ages))[2] == [("n4", "down")]
+
+
+def test_count_names_the_unchecked_links_that_it_relies_on() -> None:
+    ages = links(3)
+    del ages["n1", "n3"]
+
+    assert health_document()["not_seen"] == []
+    assert health_document(link_ages_ms=ages)["not_seen"] == ["the links n1-n3"]
+    assert health_document(link_ages_ms={})["not_seen"] == ["the links between followers"]
+    assert health_document(link_ages_ms={}, n3=DEAD)["not_seen"] == []
 
 
 def test_alarm_is_one_reason_and_costs_no_vote() -> None:

@@ -187,3 +187,24 @@ def test_write_times_cover_recent_writes_only(page: Path, reader: StatusPageRead
     assert later is not None
     assert lately.write_p50_ns == lately.write_p99_ns == pytest.approx(250e6, rel=0.1)
     assert later.write_p50_ns == 0
+
+
+def test_page_shows_a_stalled_disk_until_it_writes_again(
+    page: Path, reader: StatusPageReader
+) -> None:
+    cluster = MemberCluster()
+    leader = cluster.elect()
+    node = cluster.followers()[0]
+    writer = writer_of(node, page)
+
+    node.stalled = True
+    leader.put(b"k", b"v")
+    run(cluster, writer, int(3 / TICK_SECONDS))
+    stalled = reader.status()
+    node.stalled = False
+    run(cluster, writer, int(0.2 / TICK_SECONDS))
+    later = reader.status()
+
+    assert stalled is not None
+    assert later is not None
+    assert (stalled.disk_wait_ns, later.disk_wait_ns) == (pytest.approx(3e9, rel=0.1), 0)

@@ -38,7 +38,7 @@ def test_watch_repeats_in_place_until_interrupted(running: ManagementServer) -> 
     terminal.read_until("READY")
     running.status["state"] = "DEGRADED"
 
-    seen = terminal.read_until("DEGRADED")
+    seen = terminal.read_until("NOT SERVING")
     terminal.process.send_signal(signal.SIGINT)
 
     assert seen.count("\x1b[H") >= 2

@@ -10,7 +10,7 @@ from conclave.tools.top.cell import (
     node_row,
     round_trips,
 )
-from tests.support.status_document import status_document
+from tests.support.status_document import health_document, node_document, status_document
 
 
 def plain(row: list[object]) -> list[str]:
@@ -80,3 +80,15 @@ def test_curves_are_of_the_last_minute() -> None:
     assert commit_rates(samples) == [7.0] * 60  # type: ignore[arg-type]
     assert round_trips(samples)[-1] == 9.9  # type: ignore[arg-type]
     assert len(round_trips(samples)) == 60  # type: ignore[arg-type]
+
+
+def test_stalled_disk_is_shown_in_the_row_of_its_node() -> None:
+    node = node_document("n1", disk_stalled_ms=7_000.0)
+
+    assert str(node_row(node)[2]) == "disk stalled"
+
+
+def test_cluster_that_does_not_serve_is_not_called_degraded() -> None:
+    status = status_document(state="DEGRADED", health=health_document(leader=None))
+
+    assert str(headline(status)).startswith("default  unavailable  NOT SERVING")

@@ -7,6 +7,7 @@ import pytest
 
 from conclave.transport.mesh.fault_mesh import HELD_MAX, FaultMesh
 from conclave.transport.mesh.frame import Channel, Rejection
+from conclave.transport.mesh.link_check import LINK_CHECK
 from conclave.transport.mesh.memory import MemoryMesh, MemoryNetwork
 from conclave.transport.mesh.mesh import MeshConfig
 from tests.support.impairment import Time, fault, impaired
@@ -63,6 +64,22 @@ def test_blocked_link_loses_everything_silently(pair: Pair) -> None:
 
     assert pair.arrived() == [b"c"]
     assert pair.hits == [1, 1]
+
+
+def test_link_check_is_impaired_but_is_not_a_hit(pair: Pair) -> None:
+    pair.one.impair({2: [fault(blocked=True)]})
+
+    pair.send(LINK_CHECK, channel=CONTROL)
+
+    assert (pair.arrived(), pair.hits) == ([], [])
+
+
+def test_link_check_does_not_use_up_the_count_of_a_fault(pair: Pair) -> None:
+    pair.one.impair({2: [fault(blocked=True, count=1)]})
+
+    pair.send(LINK_CHECK, b"a", b"b", channel=CONTROL)
+
+    assert pair.arrived() == [LINK_CHECK, b"b"]
 
 
 def test_fault_of_one_link_leaves_the_others_alone(pair: Pair) -> None:

@@ -18,8 +18,8 @@ EXITS = {"healthy": Exit.DONE, "degraded": Exit.PARTLY_DONE, "unavailable": Exit
 def health_command(ctx: click.Context) -> None:
     """Print the health of the cluster, how many more members may fail, and the reasons.
 
-    The exit code is 0 if it is healthy, 5 if it is degraded (it serves, but a member is not healthy
-    or an alarm is raised), and 6 if it is unavailable.
+    The exit code is 0 if it is healthy, 5 if it is degraded (it serves, but a member is not
+    healthy, a link is cut or an alarm is raised), and 6 if it is unavailable.
     """
     session = ctx.ensure_object(Session)
     health = connect(session).health()

@@ -7,7 +7,7 @@ from typing import Any
 import click
 
 from conclave.cluster.client.client import ClusterClient, KnownCluster, known_clusters
-from conclave.cluster.model.document import StatusDocument
+from conclave.cluster.model.document import StatusDocument, state_text
 from conclave.cluster.model.errors import ClusterError
 from conclave.cluster.settings.config import load
 from conclave.tools.cli.framework.command import Command
@@ -74,7 +74,7 @@ def known_lines(session: Session, rows: list[dict[str, Any]]) -> list[str]:
             [
                 printable(row["name"]),
                 paint(row["state"], STATE_COLOURS[row["state"]]),
-                row["health_state"] or row["health"] or NONE,
+                row["health_state"] or state_text(row["health"] or NONE),
                 str(row["nodes"] or NONE),
                 row["leader"] or NONE,
                 NONE if row["uptime_ms"] is None else format_duration(row["uptime_ms"]),

@@ -41,7 +41,8 @@ if TYPE_CHECKING:
 def status_command(ctx: click.Context, watch: float | None, output: str) -> None:
     """Show the state of the cluster and its nodes.
 
-    The exit code is 6 unless the state is READY. For one by the health, use `conclave health`.
+    The exit code is 0 while the cluster serves (READY), and 6 while it is unavailable.
+    `conclave health` also fails for a degraded cluster, which still serves.
     """
     session = ctx.ensure_object(Session)
     client = connect(session)

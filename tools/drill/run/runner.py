@@ -27,7 +27,7 @@ from types import MappingProxyType
 from msgspec.structs import replace
 
 from conclave.cluster.client.client import ClusterClient
-from conclave.cluster.model.document import StatusDocument
+from conclave.cluster.model.document import StatusDocument, state_text
 from conclave.cluster.model.errors import BadRequest, ClusterError, NotRunning, Unsafe
 from conclave.tools.drill.errors import ExecFailed, NotSteady, StepFailed
 from conclave.tools.drill.judge.judge import INTERRUPTED
@@ -277,7 +277,7 @@ def unsteady_reason(steady: Steady, status: StatusDocument, live: Live) -> str:
         if node["faults"]:
             return f"{node['name']} has an active fault: {node['faults'][0]}"
     if status["state"] != "READY":
-        return f"it is {status['state']}"
+        return f"it is {state_text(status['state'])}"
     if live.acked_per_s < steady.operations_min:
         return (
             f"{live.acked_per_s:.0f} operations per second, {steady.operations_min:.0f} are needed"

@@ -26,17 +26,19 @@ def test_status_json_is_the_document(run: RunConclave, server: ManagementServer)
     assert document_of(run("status", "--json")) == server.status
 
 
-@pytest.mark.parametrize("state", ["DEGRADED", "STARTING", "DOWN"])
+@pytest.mark.parametrize(
+    ("state", "text"), [("DEGRADED", "NOT SERVING"), ("STARTING", "STARTING"), ("DOWN", "DOWN")]
+)
 def test_status_of_an_unready_cluster_exits_6(
-    run: RunConclave, server: ManagementServer, state: str
+    run: RunConclave, server: ManagementServer, state: str, text: str
 ) -> None:
     server.status["state"] = state
 
-    for arguments in (["status"], ["status", "--json"]):
+    for arguments, shown in ((["status"], text), (["status", "--json"], state)):
         result = run(*arguments)
 
         assert result.exit_code == Exit.DEGRADED
-        assert state in result.stdout
+        assert shown in result.stdout
 
 
 @pytest.mark.parametrize(
