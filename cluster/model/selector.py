@@ -122,11 +122,11 @@ def _no_match(text: str, nodes: Nodes) -> NoSuchNode:
     names = [node.name for node in nodes]
     message = "there is no leader right now" if text == "leader" else f"no node matches {text!r}"
     if NAME.fullmatch(text) and not NODE_NAME.fullmatch(text) and text not in WORDS:
-        from difflib import get_close_matches
+        from conclave.spelling import meant
 
-        near = get_close_matches(text, WORDS, n=1, cutoff=0.75)
+        near = meant(text, WORDS)
         message = f"there is no node or service {text!r}"
-        message += f"; did you mean {near[0]}?" if near else ""
+        message += f"; did you mean {near}?" if near else ""
     return NoSuchNode(message, hint="conclave status", data={"selector": text, "nodes": names})
 
 

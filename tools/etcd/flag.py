@@ -15,11 +15,11 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
-from difflib import get_close_matches
 from enum import Enum, auto
 
 from conclave.node.options.go_duration import go_duration
 from conclave.node.release import FEATURES
+from conclave.spelling import meant
 from conclave.tools.etcd.errors import Refused, UsageError
 from conclave.tools.etcd.former_names import FORMER_NAMES
 from conclave.tools.etcd.url import Url, read_urls
@@ -194,8 +194,8 @@ def _read_words(
 
 
 def _hint(name: str, flags: Mapping[str, Flag]) -> str:
-    near = get_close_matches(name, flags, 1)
-    return f"; did you mean --{near[0]}?" if near else ""
+    near = meant(name, flags)
+    return f"; did you mean --{near}?" if near else ""
 
 
 def _read_flag(flag: Flag, value: str | None, arguments: list[str], parsed: ParsedFlags) -> None:

@@ -32,6 +32,9 @@ HEAD = """\
 `conclave COMMAND --help` prints the same. Durations need a unit (`250ms`, `2s`, `1m30s`), and so do
 sizes (`64KiB`). Each option has a variable: `CONCLAVE_UP_NODES` sets `conclave up --nodes`.
 [Settings files](../guide/cluster.md#settings) have the same names.
+
+`conclave help COMMAND` prints the help too. The words of etcdctl, docker and systemctl, such as
+`put`, `ps` or `logs --tail`, are not aliases: their error prints the command to type instead.
 """
 INTRODUCTIONS = {
     "Nodes": """\

@@ -23,6 +23,7 @@ from conclave.tools.cli.framework.errors import (
     PROGRAM,
     exit_code_after,
     usage_failure,
+    with_lookalike,
     working_directory,
 )
 from conclave.tools.cli.framework.exit import Exit, Failure
@@ -200,7 +201,43 @@ class Command(Settable):
             return context
 
 
-class CommandGroup(click.Group):
+class UnknownCommand(click.UsageError):
+    """A group has no command of this name."""
+
+    def __init__(self, name: str, ctx: click.Context) -> None:
+        typed = name if ctx.parent is None else f"{ctx.info_name} {name}"
+        super().__init__(f"there is no command {typed!r}", ctx)
+
+
+class Group(click.Group):
+    """A command with subcommands, among them `help [COMMAND]`."""
+
+    def resolve_command(
+        self, ctx: click.Context, args: list[str]
+    ) -> tuple[str | None, click.Command | None, list[str]]:
+        """Find the command that the first argument names."""
+        if args and not args[0].startswith("-") and not ctx.resilient_parsing:
+            if args[0] == "help":
+                session_of(ctx).line(help_of(ctx, args[1:]))
+                ctx.exit()
+            if self.get_command(ctx, args[0]) is None:
+                raise UnknownCommand(args[0], ctx)
+        return super().resolve_command(ctx, args)
+
+
+def help_of(ctx: click.Context, words: Sequence[str]) -> str:
+    """The help of the command that the first words name. Its arguments are ignored."""
+    for word in words:
+        if not isinstance(ctx.command, click.Group) or word.startswith("-") or word == "help":
+            break
+        command = ctx.command.get_command(ctx, word)
+        if command is None:
+            raise UnknownCommand(word, ctx)
+        ctx = click.Context(command, ctx, word, **command.context_settings)
+    return ctx.get_help()
+
+
+class CommandGroup(Group):
     """A command with subcommands, such as `kv`."""
 
     command_class = Command
@@ -225,7 +262,7 @@ class CommandGroup(click.Group):
         return super().make_context(info_name, args, parent, **extra)
 
 
-class Root(Settable, click.Group):
+class Root(Settable, Group):
     """The program `conclave`.
 
     `sections` maps headings to commands. The command NAME is `NAME_command` in `commands/NAME.py`,
@@ -263,13 +300,7 @@ class Root(Settable, click.Group):
     def resolve_command(
         self, ctx: click.Context, args: list[str]
     ) -> tuple[str | None, click.Command | None, list[str]]:
-        """Find the command, or suggest similar ones."""
-        if args and not args[0].startswith("-") and self.get_command(ctx, args[0]) is None:
-            from difflib import get_close_matches
-
-            near = get_close_matches(args[0], self.names)
-            hint = f"; did you mean {' or '.join(near)}?" if near else ""
-            raise click.UsageError(f"there is no command {args[0]!r}{hint}", ctx)
+        """Find the command, also by an alias."""
         name, command, rest = super().resolve_command(ctx, args)
         # An alias has the variables and settings of its command.
         return self.aliases.get(name or "", name), command, rest
@@ -303,10 +334,31 @@ class Root(Settable, click.Group):
             with self.context_of(arguments, session) as ctx:
                 self.invoke(ctx)
                 code = int(Exit.DONE)
+        except click.UsageError as error:
+            code = exit_code_after(self.with_suggestion(error, arguments), session, arguments)
         except BaseException as error:
-            code = exit_code_after(error, session)
+            code = exit_code_after(error, session, arguments)
+        if session.mistake is not None:
+            with_lookalike(session.mistake, ())
         session.print_mistake()
         return code
+
+    def with_suggestion(self, error: click.UsageError, arguments: Sequence[str]) -> Failure:
+        """Convert a usage error. Its hint is the command line that was meant, if that is known."""
+        from conclave.tools.cli.framework.suggestion import suggest
+
+        failure = usage_failure(error)
+        failure.__cause__ = error  # for the traceback of -vv
+        if isinstance(error, click.NoSuchOption) and len(error.option_name) == 2:
+            short = error.option_name  # click names only `-T` of `-TERM`
+            typed = next((word for word in arguments if word.startswith(short)), short)
+            failure.message = failure.message.replace(short, typed.partition("=")[0])
+        if found := suggest(self, arguments):
+            failure.hint = found.line
+            if isinstance(error, UnknownCommand) and found.command:
+                failure.message += f"; did you mean {found.command}?"
+                failure.cause = ""
+        return failure
 
     def context_of(self, arguments: list[str], session: Session) -> click.Context:
         """Parse the common options, with the settings files as defaults."""

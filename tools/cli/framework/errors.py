@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import sys
 import traceback
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 import click
@@ -16,6 +16,7 @@ from conclave.cluster.model.errors import ClusterError
 from conclave.tools.cli.framework.chosen_cluster import failure_from
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import DEBUG, Session, concerns_output, discard
+from conclave.tools.cli.framework.settings import settings_paths
 from conclave.tools.signals import Terminated
 
 PROGRAM = "conclave"
@@ -34,7 +35,7 @@ def working_directory() -> Path | None:
         return None
 
 
-def exit_code_after(error: BaseException, session: Session) -> int:
+def exit_code_after(error: BaseException, session: Session, arguments: Sequence[str] = ()) -> int:
     """Report the exception that ended a run, and return the exit code.
 
     This is the only place that catches all exceptions. Users never get a traceback without `-vv`.
@@ -56,7 +57,7 @@ def exit_code_after(error: BaseException, session: Session) -> int:
             if failure.code == Exit.NOT_RUNNING and session.mistake is not None:
                 # The setting with the mistake may be the name of the cluster.
                 failure, session.mistake = session.mistake, None
-            session.fail(failure)
+            session.fail(with_lookalike(failure, arguments))
             if session.verbosity >= DEBUG:
                 traceback.print_exception(error, file=sys.stderr)
             return failure.code
@@ -106,11 +107,29 @@ def with_limit(failure: Failure) -> Failure:
     return failure
 
 
+def with_lookalike(failure: Failure, arguments: Sequence[str]) -> Failure:
+    """Add the cause if a message quotes a word with an invisible or look-alike character.
+
+    Its place is searched in the files that the command line names, and in the settings files.
+    """
+    if (failure.message.isascii() and "\\" not in failure.message) or "(U+" in failure.message:
+        return failure
+    from conclave.tools.cli.framework.quoted_word import lookalike_in
+
+    named = (Path(word.rpartition("=")[2]) for word in arguments)
+    files = [*named, *settings_paths(os.environ, working_directory())]
+    if cause := lookalike_in(failure.message, files):
+        failure.cause = f"{cause}\n{failure.cause}".rstrip()
+    return failure
+
+
 def usage_failure(error: click.UsageError) -> Failure:
     """A usage error of click, with the usage line and a hint to `--help`."""
     path = error.ctx.command_path if error.ctx is not None else PROGRAM
     form = " ".join(error.ctx.get_usage().split()[1:]) if error.ctx is not None else ""
-    message = error.format_message().rstrip(".")
+    # Click's own guess for an unknown option is often an unrelated one.
+    guesses = isinstance(error, click.NoSuchOption)
+    message = (error.message if guesses else error.format_message()).rstrip(".")
     if message[1:2].islower():  # not a name such as KEY
         message = message[0].lower() + message[1:]
     cause = f"usage: {form}" if form else ""

@@ -5,6 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Final
 
+from conclave.spelling import meant
 from conclave.tools.drill.errors import BadDrill
 from conclave.tools.drill.plan.drill import Drill
 from conclave.tools.drill.plan.file import load_drill
@@ -20,9 +21,7 @@ def built_in(name: str) -> Drill:
         BadDrill: no drill has that name.
     """
     if name not in NAMES:
-        from difflib import get_close_matches
-
-        near = get_close_matches(name, NAMES, 1)
-        hint = f"did you mean {near[0]}?" if near else "conclave drill ls"
+        near = meant(name, NAMES)
+        hint = f"did you mean {near}?" if near else "conclave drill ls"
         raise BadDrill(f"there is no drill {name!r}", hint=hint)
     return load_drill(FOLDER / f"{name}.yaml")
