@@ -11,7 +11,7 @@ from typing import Any, Final
 
 import yaml
 
-from conclave.transport.text_file import lookalike
+from conclave.lookalike import describe
 
 DEPTH_MAX: Final = 50
 NODES_MAX: Final = 100_000
@@ -57,12 +57,12 @@ def parse_yaml(text: str, *, aliases: bool = True) -> yaml.Node | None:
         problem = str(error.problem)
         if problem.startswith("but "):  # the context has the start of the sentence
             problem = f"{error.context}, {problem}"
-        if sign := lookalike(text, line):
-            problem += f"; the line has a {sign}"
+        if mark is not None and text[mark.index : mark.index + 1] == "\t":
+            problem = f"the line has a tab in column {mark.column + 1}; type spaces instead"
         raise BadYaml(f"invalid YAML: {problem}", line) from error
     except yaml.reader.ReaderError as error:
         line = text.count("\n", 0, error.position) + 1
-        sign = f"the character U+{ord(text[error.position]):04X}"
+        sign = describe(text[error.position])
         raise BadYaml(f"invalid YAML: {sign} is not allowed", line) from error
     if aliases and root is not None:
         _check_size(root)

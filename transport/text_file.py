@@ -11,7 +11,6 @@ import codecs
 import os
 import re
 import shlex
-import unicodedata
 from pathlib import Path
 from typing import Final
 
@@ -34,9 +33,13 @@ _ZEROS: Final[dict[tuple[bool, ...], str]] = {
 """Which of the first four bytes are zero in text without a mark that begins with two ASCII
 characters. Source: YAML 1.2.2, section 5.2."""
 
-
-_LOOKALIKE: Final = frozenset({"Zs", "Zl", "Zp", "Cf", "Pd", "Pi", "Pf"})
-"""Unicode categories: separators, invisible characters, dashes, quotes."""
+_BINARY: Final = (
+    (16, b"\xed\xda\x0c\xed", "a snapshot of etcd", "conclave up --from-snapshot {}"),
+    (0, b"\x1f\x8b", "compressed with gzip", "gunzip {}"),
+    (0, b"PK\x03\x04", "a ZIP archive or an office document", "save it as plain text"),
+    (0, b"%PDF", "a PDF document", "save it as plain text"),
+)
+"""Files that are not text: the position and the bytes that mark them, their name, and a hint."""
 
 
 class BadText(Exception):
@@ -80,19 +83,6 @@ def decode_text(content: bytes, path: Path | str) -> str:
     return text.replace("\r\n", "\n").replace("\r", "\n")
 
 
-def lookalike(text: str, line: int) -> str:
-    """Return the name of the first character of a line (from 1) that only looks like syntax, or "".
-
-    Text copied from web pages and word processors has no-break spaces, curly quotes and long
-    dashes.
-    """
-    lines = text.splitlines()
-    for sign in lines[line - 1] if 0 < line <= len(lines) else "":
-        if not sign.isascii() and unicodedata.category(sign) in _LOOKALIKE:
-            return f"{unicodedata.name(sign, 'a character').lower()} (U+{ord(sign):04X})"
-    return ""
-
-
 def to_utf8(content: bytes) -> bytes:
     """Convert text to UTF-8 without a mark. Content without a mark is returned unchanged.
 
@@ -120,6 +110,11 @@ def _bad_encoding(error: UnicodeDecodeError, path: Path | str) -> BadText:
     content = error.object
     line = content.count(b"\n", 0, error.start) + 1
     word = shlex.quote(os.fspath(path))
+    for at, mark, name, hint in _BINARY:
+        if content.startswith(mark, at):
+            return BadText(f"{path} is not text, but {name}", hint=hint.format(word))
+    if b"\0" in content:
+        return BadText(f"{path} is not text", hint=f"check that {path} is the file you mean")
     return BadText(
         f"{path}:{line}: the encoding is not UTF-8 (byte 0x{content[error.start]:02x}), "
         "but an older one such as Windows-1252 (Latin-1)",

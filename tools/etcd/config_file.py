@@ -14,10 +14,12 @@ Keys without a value are ignored. Source: etcd etcd.conf.yml.sample, server/embe
 from __future__ import annotations
 
 from collections.abc import Iterator
+from pathlib import PurePath
 from typing import Any, Final
 
 import yaml
 
+from conclave.cluster.model.file_mistake import FileKind, Problem, real_cause
 from conclave.tools.etcd.errors import Refused
 from conclave.tools.etcd.flag import Kind, current_name
 from conclave.tools.etcd.flag_table import FLAGS
@@ -42,19 +44,33 @@ def words_of(content: str | bytes, path: str = "the configuration file") -> list
     """
     try:
         text = content if isinstance(content, str) else decode_text(content, path)
-        root = parse_yaml(text)
-        document = yaml.constructor.SafeConstructor().construct_document(root) if root else None
     except BadText as error:
         raise Refused(error.message, error.hint) from error
-    except BadYaml as error:
-        raise Refused(f"{path}:{error.line}: {error.problem}") from error
-    except yaml.MarkedYAMLError as error:
-        line = error.problem_mark.line + 1 if error.problem_mark is not None else 1
-        raise Refused(f"{path}:{line}: {error.problem}") from error
-    if not isinstance(document, dict):
-        raise Refused("the configuration file has no keys with values", "name: m1")
+
+    def problem_of(changed: str) -> Problem | None:
+        found = _document(changed, path)
+        return found if isinstance(found, Problem) else None
+
+    document = _document(text, path)
+    if isinstance(document, Problem):
+        cause = real_cause(text, PurePath(path), FileKind.ETCD, problem_of) or document
+        raise Refused(cause.text, cause.hint)
     flags = _flags(document)
     return [f"--{name}={_text(name, value)}" for name, value in flags if value is not None]
+
+
+def _document(text: str, path: str) -> dict[Any, Any] | Problem:
+    try:
+        root = parse_yaml(text)
+        document = yaml.constructor.SafeConstructor().construct_document(root) if root else None
+    except BadYaml as error:
+        return Problem(f"{path}:{error.line}: {error.problem}", error.line)
+    except yaml.MarkedYAMLError as error:
+        line = error.problem_mark.line + 1 if error.problem_mark is not None else 1
+        return Problem(f"{path}:{line}: {error.problem}", line)
+    if not isinstance(document, dict):
+        return Problem("the configuration file has no keys with values", hint="name: m1")
+    return document
 
 
 def _flags(document: dict[Any, Any]) -> Iterator[tuple[str, Any]]:

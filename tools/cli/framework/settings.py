@@ -26,7 +26,7 @@ from shlex import quote
 
 from conclave.cluster.host.ownership import Untrusted, read_found
 from conclave.tools.cli.framework.exit import Exit, Failure
-from conclave.transport.text_file import BYTES_MAX, DEEP_KEY, BadText, decode_text, lookalike
+from conclave.transport.text_file import BYTES_MAX, DEEP_KEY, BadText, decode_text
 
 Settings = dict[str, object]
 OnMistake = Callable[[Failure], None]
@@ -105,14 +105,30 @@ def read_toml(path: Path) -> Settings:
             hint=f"edit {path}",
         ) from error
     except tomllib.TOMLDecodeError as error:
-        place = re.search(r"at line (\d+)", str(error))
-        sign = lookalike(text, int(place[1])) if place else ""
-        raise Failure(
-            f"{path} is not valid TOML",
-            code=Exit.USAGE,
-            cause=f"{error}; the line has a {sign}" if sign else str(error),
-            hint=f"edit {path}",
-        ) from error
+        raise invalid_toml(text, path, error) from error
+
+
+def invalid_toml(text: str, path: Path, error: ValueError) -> Failure:
+    """The failure for a settings file that the parser has refused with `error`."""
+    import tomllib
+
+    from conclave.cluster.model.file_mistake import FileKind, Problem, real_cause
+
+    def problem_of(changed: str) -> Problem | None:
+        try:
+            tomllib.loads(changed)
+        except (ValueError, RecursionError) as found:
+            place = re.search(r"at line (\d+)", str(found))
+            return Problem(str(found), int(place[1]) if place else 0)
+        return None
+
+    cause = real_cause(text, path, FileKind.SETTINGS, problem_of) or Problem(str(error))
+    return Failure(
+        f"{path} is not valid TOML",
+        code=Exit.USAGE,
+        cause=cause.text,
+        hint=cause.hint or f"edit {path}",
+    )
 
 
 def numbers_as_text(value: object) -> object:
@@ -138,8 +154,11 @@ def named_by_parameter(
     for key, value in found.items():
         name = names.get(key.replace("_", "-"), key)
         if name not in names.values():
+            from conclave.spelling import meant
+
+            near = meant(key, names)
             mistake = Failure(
-                f"unknown key {key!r} in {place}",
+                f"unknown key {key!r} in {place}" + (f"; did you mean {near}?" if near else ""),
                 code=Exit.USAGE,
                 cause="conclave.toml or config.toml has a key that is no option",
                 hint=f"use one of: {', '.join(sorted(names))}",

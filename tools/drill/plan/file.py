@@ -14,12 +14,14 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Mapping
+from functools import partial
 from pathlib import Path
 from typing import Any, Final, TypeVar
 
 import msgspec
 import yaml
 
+from conclave.cluster.model.file_mistake import FileKind, Problem, real_cause
 from conclave.tools.drill.errors import BadDrill
 from conclave.tools.drill.plan.drill import Drill
 from conclave.tools.drill.plan.notation import (
@@ -53,6 +55,10 @@ CONDITIONS: Final = frozenset({"healthy", "ready", "leader", "no-leader", "conve
 """Conditions that may stand as a key: `wait: {converged: true}`."""
 REPEAT_MAX: Final = 100_000
 STEP_LISTS: Final = frozenset({"setup", "steps", "always"})
+EXAMPLES: Final = {
+    FileKind.DRILL: "conclave drill show leader-kill prints an example",
+    FileKind.TARGET: "conclave target check --help shows an example",
+}
 Items = dict[str, YamlValue]
 Some = TypeVar("Some")
 
@@ -70,7 +76,34 @@ def load_drill(
     Raises:
         BadDrill: the file cannot be read, or is no drill.
     """
-    return read_drill(text_of(path, "conclave drill ls", read), path.name, variables)
+    text = text_of(path, "conclave drill ls", read)
+    parse = partial(read_drill, file=path.name, variables=variables)
+    return read_file(text, path, FileKind.DRILL, parse)
+
+
+def read_file(text: str, path: Path, kind: FileKind, read: Callable[[str], Some]) -> Some:
+    """Return what `read` makes of the text of a file.
+
+    Raises:
+        BadDrill: with the real cause, and a command for this kind of file.
+    """
+
+    def problem_of(changed: str) -> Problem | None:
+        try:
+            read(changed)
+        except BadDrill as error:
+            return Problem(error.message, error.data.get("line", 0))
+        return None
+
+    try:
+        return read(text)
+    except BadDrill as error:
+        again = f"edit the file, then {kind.command(path)}"
+        if cause := real_cause(text, path, kind, problem_of):
+            place = {"file": path.name, "line": cause.line or 1, "key": error.data.get("key", "")}
+            raise BadDrill(cause.text, hint=cause.hint or again, data=place) from error
+        error.hint = error.hint or (again if text.strip() else EXAMPLES[kind])
+        raise
 
 
 def text_of(path: Path, hint: str, read: Callable[[Path], str] = read_text) -> str:

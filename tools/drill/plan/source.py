@@ -20,6 +20,7 @@ from typing import Any, Final
 import msgspec
 import yaml
 
+from conclave.cluster.model.file_mistake import FileKind, Problem, real_cause
 from conclave.tools.drill.errors import BadDrill
 from conclave.tools.drill.plan.drill import Drill
 from conclave.tools.drill.plan.file import read_drill
@@ -83,8 +84,7 @@ def read_source(path: Path, on_computed: Callable[[str], None]) -> Drill:
     try:
         tree = ast.parse(content, str(path))
     except (SyntaxError, ValueError, RecursionError, MemoryError) as error:
-        check_encoding(content, path)
-        raise BadDrill(f"cannot read {path}: {error}") from error
+        raise not_python(content, path, error) from error
     found = list(_decorated(tree))
     if len(found) != 1:
         raise BadDrill(f"{path} defines {len(found)} drills instead of one", hint=HINT)
@@ -146,15 +146,43 @@ class _Named(ast.NodeTransformer):
         return ast.Constant(self._constants[node.id]) if node.id in self._constants else node
 
 
+def not_python(content: bytes, path: Path, error: Exception) -> BadDrill:
+    """Return the error for a file that Python has refused with `error`.
+
+    Raises:
+        BadDrill: the encoding is the reason.
+    """
+
+    def problem_of(text: str) -> Problem | None:
+        try:
+            ast.parse(text)
+        except (SyntaxError, ValueError, RecursionError, MemoryError) as found:
+            return Problem(str(found), getattr(found, "lineno", 0) or 0)
+        return None
+
+    check_encoding(content, path)
+    cause = real_cause(content.decode("utf-8-sig", "replace"), path, FileKind.DRILL, problem_of)
+    text, _, hint = cause or Problem(f"cannot read {path}: {error}")
+    return BadDrill(text, hint=hint or f"edit the file, then {FileKind.DRILL.command(path)}")
+
+
 def check_encoding(content: bytes, path: Path) -> None:
     """Explain a file that is not UTF-8. Python's own error names neither the encoding nor the line.
 
     Raises:
         BadDrill: the encoding is the reason why Python cannot read the file.
     """
-    if b"\0" in content:
+    if b"\0" in content[:4]:
         raise BadDrill(f"{path} is UTF-16, and Python reads UTF-8", hint=f"save {path} as UTF-8")
-    if tokenize.detect_encoding(io.BytesIO(content).readline)[0].startswith("utf-8"):
+    if b"\0" in content:
+        line = content.count(b"\n", 0, content.index(b"\0")) + 1
+        text = f"{path}:{line}: the line has a NUL byte, as text in UTF-16 has"
+        raise BadDrill(text, hint=f"delete it, and save {path} as UTF-8")
+    try:
+        encoding = tokenize.detect_encoding(io.BytesIO(content).readline)[0]
+    except SyntaxError:  # the first lines are not UTF-8, or name an unknown encoding
+        encoding = "utf-8"
+    if encoding.startswith("utf-8"):
         try:
             decode_text(content, path)
         except BadText as error:

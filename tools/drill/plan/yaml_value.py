@@ -10,10 +10,10 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, replace
-from difflib import get_close_matches
 
 import yaml
 
+from conclave.spelling import meant
 from conclave.tools.drill.errors import BadDrill
 from conclave.tools.drill.plan.toml_tree import parse_toml
 from conclave.tools.drill.plan.variable import VARIABLE, disguise, fill
@@ -46,10 +46,10 @@ class YamlValue:
         )
 
     def unknown(self, noun: str, word: str, allowed: Collection[str]) -> BadDrill:
-        """Return an error about a word that is not allowed here, with the closest allowed one."""
-        near = get_close_matches(word, allowed, 1, 0.5)
+        """Return an error about a word that is not allowed here, with the one that was meant."""
+        near = meant(word, allowed)
         known = ", ".join(sorted(allowed))
-        hint = f"did you mean {near[0]}?" if near else f"use one of {known}"
+        hint = f"did you mean {near}?" if near else f"use one of {known}"
         return self.wrong(f"unknown {noun} {word!r}, {hint}")
 
     def text(self) -> str:
@@ -109,7 +109,7 @@ class YamlValue:
 
 
 def open_tree(text: str, file: str, variables: Mapping[str, str]) -> YamlValue:
-    """Parse a drill file: YAML, JSON, or TOML if its name ends in `.toml`.
+    """Parse a drill file or a target file: YAML, JSON, or TOML if its name ends in `.toml`.
 
     Raises:
         BadDrill: the text is empty or in no such format, or uses aliases. With them, a short text
@@ -119,11 +119,11 @@ def open_tree(text: str, file: str, variables: Mapping[str, str]) -> YamlValue:
     try:
         tree = parse_toml(text) if is_toml else parse_yaml(text, aliases=False)
     except BadYaml as error:
-        raise BadDrill(
-            f"{file}:{error.line}: {error.problem}",
-            hint="conclave drill show leader-kill prints an example",
-        ) from error
+        is_json = file.lower().endswith(".json")
+        problem = error.problem.replace("YAML", "JSON", 1) if is_json else error.problem
+        place = {"file": file, "line": error.line}
+        raise BadDrill(f"{file}:{error.line}: {problem}", data=place) from error
     if tree is None:
-        raise BadDrill(f"{file} is empty", hint="conclave drill new")
+        raise BadDrill(f"{file} is empty")
     used = {name: variables[name] for name in VARIABLE.findall(text) if name in variables}
     return YamlValue(file, tree, variables, used)

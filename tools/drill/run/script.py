@@ -30,7 +30,13 @@ from conclave.cluster.management.params import parse_params
 from conclave.tools.api.cluster import Cluster
 from conclave.tools.drill.errors import BadDrill
 from conclave.tools.drill.plan.drill import Drill
-from conclave.tools.drill.plan.source import HINT, check_encoding, declared_faults, drill_of
+from conclave.tools.drill.plan.source import (
+    HINT,
+    check_encoding,
+    declared_faults,
+    drill_of,
+    not_python,
+)
 from conclave.tools.drill.plan.step import STEP_TYPES, Command
 from conclave.tools.drill.probe import Probe
 from conclave.tools.drill.run.perform import Performer
@@ -79,8 +85,7 @@ def load_script(path: Path) -> Script:
     except BadDrill:
         raise
     except SyntaxError as error:
-        check_encoding(path.read_bytes(), path)
-        raise BadDrill(f"cannot read {path}: {error}") from error
+        raise not_python(path.read_bytes(), path, error) from error
     except OSError as error:
         raise BadDrill(f"cannot read {path}: {error}") from error
     except Exception as error:  # the user's program may raise anything

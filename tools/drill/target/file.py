@@ -16,18 +16,19 @@ from __future__ import annotations
 import os
 import shlex
 from collections.abc import Mapping
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
 import msgspec
 
+from conclave.cluster.model.file_mistake import FileKind
 from conclave.cluster.model.names import NAME
 from conclave.cluster.model.selector import WORDS
 from conclave.cluster.settings.config import NODES_MAX
 from conclave.node.client.connection import Address, ClientError
-from conclave.tools.drill.errors import BadDrill
 from conclave.tools.drill.plan.drill import Abort
-from conclave.tools.drill.plan.file import text_of
+from conclave.tools.drill.plan.file import EXAMPLES, read_file, text_of
 from conclave.tools.drill.plan.notation import fields_of, read_field
 from conclave.tools.drill.plan.variable import FilledText
 from conclave.tools.drill.plan.yaml_value import YamlValue, open_tree
@@ -38,12 +39,13 @@ LOCAL: Final = "local"
 """The value of `via` for this machine."""
 RESERVED: Final = frozenset({"client", "supervisor", *WORDS})
 """Names with another meaning in steps."""
-HINT: Final = "conclave target check --help shows an example"
+HINT: Final = EXAMPLES[FileKind.TARGET]
 
 
 class Member(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """A member, and the commands that act on its process. A preset writes them: `unit`, `container`
-    or `pod`. Own commands complete or replace those of the preset. They run in `/bin/sh`."""
+    or `pod`. Own commands complete or replace those of the preset. They run in `/bin/sh`,
+    or in bash if that is the login shell of `ssh HOST`."""
 
     endpoint: str
     """Where clients connect, such as `https://a.staging.example:2379`."""
@@ -127,11 +129,8 @@ def load_target(path: Path, variables: Mapping[str, str] = os.environ) -> Target
         BadDrill: the file cannot be read, or is no target.
     """
     text = text_of(path, HINT)
-    try:
-        found = read_target(text, path.name, variables)
-    except BadDrill as error:
-        error.hint = error.hint or HINT
-        raise
+    parse = partial(read_target, file=path.name, variables=variables)
+    found = read_file(text, path, FileKind.TARGET, parse)
     return _with_absolute_paths(found, path.absolute().parent)
 
 

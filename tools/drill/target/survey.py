@@ -19,7 +19,7 @@ from conclave.node.client.etcd_client import ClientError, EtcdClient
 from conclave.node.client.http import http_get
 from conclave.node.machine.interval import prefix_range
 from conclave.node.proto import rpc
-from conclave.tools.drill.errors import BadDrill
+from conclave.tools.drill.plan.file import text_of
 from conclave.tools.drill.target.file import HINT, Target, Tls
 from conclave.transport.tls import ClientFiles
 
@@ -158,11 +158,7 @@ def login_of(target: Target) -> tuple[str, str] | None:
         return None
     if target.password:
         return str(target.user), str(target.password)
-    try:
-        return str(target.user), Path(target.password_file).read_text().strip()
-    except OSError as error:
-        text = f"cannot read {target.password_file}: {error.strerror}"
-        raise BadDrill(text, hint=HINT) from error
+    return str(target.user), text_of(Path(target.password_file), HINT).strip()
 
 
 def at_once(names: Mapping[str, object], act: Callable[[str], T]) -> list[T]:
