@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import sys
 from collections.abc import Callable
 from typing import TypeVar
 
@@ -22,7 +23,7 @@ T = TypeVar("T")
 class PathType(click.Path):
     """A path. An empty one, usually from an unset variable, does not mean the working directory.
 
-    `-` is refused, unless `allow_dash` says that the command takes it for a standard stream.
+    `-` is a file of that name, unless `allow_dash` says that it stands for a standard stream.
     """
 
     def convert(
@@ -34,8 +35,8 @@ class PathType(click.Path):
         """Check the path as click does."""
         if not os.fspath(value):
             self.fail("the path is empty", param, ctx)
-        if value == "-" and not self.allow_dash:
-            self.fail("'-' for stdin or stdout does not work here; a file is ./-", param, ctx)
+        if value == "-" and not self.allow_dash and sys.stderr.isatty():
+            click.echo("warning: '-' is not stdin or stdout here, but the file ./-", err=True)
         return super().convert(value, param, ctx)
 
 

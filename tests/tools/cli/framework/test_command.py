@@ -203,10 +203,10 @@ def test_group_without_a_command_says_that_one_is_missing(run: RunConclave, grou
     assert f"try: conclave {group} --help" in result.stderr
 
 
-@pytest.mark.parametrize("words", ["drill new", "drill report --junit", "up --data"])
-def test_dash_does_not_become_the_name_of_a_file(run: RunConclave, home: Path, words: str) -> None:
-    result = run(*words.split(), "-")
+def test_dash_is_the_name_of_a_file_where_no_stream_is_offered(
+    run: RunConclave, home: Path
+) -> None:
+    result = run("drill", "new", "-")
 
-    assert result.exit_code == Exit.USAGE
-    assert "'-' for stdin or stdout does not work here" in result.stderr
-    assert not (home / "-").exists()
+    assert result.exit_code == Exit.DONE, result.stderr
+    assert "steps" in (home / "-").read_text()
