@@ -4,12 +4,13 @@ A new leader gives each lease its full TTL again, so with frequent elections a l
 never expire. The leader therefore writes the remaining time of long leases to the log every
 `every_seconds`, and the next leader starts from there.
 
-    granted ──every_seconds──► checkpoint ──renewal──► removal requested ──applied──► renewed
+    granted ──every_seconds──► checkpoint ──renewal──► removal requested ──committed──► confirmed
 
-A renewal takes effect only after the lease's checkpoint is removed. Otherwise the next leader would
-give the lease less time than its client was promised. A checkpoint counts from the moment when it
-is proposed. In etcd it counts when applied, and a renewal may come in between. The cost is one
-entry for each batch of checkpoints, and one for each batch of removals.
+The leader confirms a renewal only after the lease's checkpoint is removed. Otherwise the next
+leader would give the lease less time than its client was promised. A checkpoint counts from the
+moment when it is proposed. In etcd it counts when applied, and a renewal may come in between. A
+removal counts when it is committed, so the renewal does not wait for the apply queue. The cost is
+one entry for each batch of checkpoints, and one for each batch of removals.
 
 Source: etcd server/lease/lessor.go (Checkpoint, scheduleCheckpointIfNeeded, Renew).
 """
@@ -17,11 +18,7 @@ Source: etcd server/lease/lessor.go (Checkpoint, scheduleCheckpointIfNeeded, Ren
 from __future__ import annotations
 
 import heapq
-import math
 from collections.abc import Iterator
-
-RETRY_SECONDS = 3.0
-"""Time until the removal of a checkpoint is proposed again."""
 
 
 class LeaseCheckpoints:
@@ -34,8 +31,8 @@ class LeaseCheckpoints:
         # May contain outdated entries; `_next` has the valid time of each lease.
         self._heap: list[tuple[float, int]] = []
         self._existing: set[int] = set()
-        self._removals: dict[int, float] = {}
-        """Leases whose checkpoints must be removed, and when that was last proposed."""
+        self._removals: dict[int, int] = {}
+        """Leases whose checkpoints must be removed → index of the removal; 0 = not in the log."""
 
     def clear(self) -> None:
         """Forget everything, because another member leads."""
@@ -62,13 +59,9 @@ class LeaseCheckpoints:
         self._existing.discard(lease_id)
         self._removals.pop(lease_id, None)
 
-    def applied(self, lease_id: int, remaining: int) -> None:
-        """A checkpoint was applied; `remaining` 0 = it was removed."""
-        if remaining:
-            self._existing.add(lease_id)
-        else:
-            self._existing.discard(lease_id)
-            self._removals.pop(lease_id, None)
+    def add(self, lease_id: int) -> None:
+        """A checkpoint of a lease was proposed, or an earlier leader has left one."""
+        self._existing.add(lease_id)
 
     def exists(self, lease_id: int) -> bool:
         """Whether a lease has a checkpoint, applied or proposed."""
@@ -76,14 +69,23 @@ class LeaseCheckpoints:
 
     def remove(self, lease_id: int) -> None:
         """Request the removal of a checkpoint."""
-        self._removals.setdefault(lease_id, -math.inf)
+        self._removals.setdefault(lease_id, 0)
 
-    def removals(self, now: float) -> Iterator[int]:
-        """Leases whose checkpoints must be removed now. Each is repeated after RETRY_SECONDS."""
-        for lease_id, proposed_at in self._removals.items():
-            if now - proposed_at >= RETRY_SECONDS:
-                self._removals[lease_id] = now
-                yield lease_id
+    def removals(self) -> Iterator[int]:
+        """Leases whose checkpoints must be removed, until that is `logged`."""
+        return (lease_id for lease_id, index in self._removals.items() if not index)
+
+    def logged(self, lease_id: int, index: int) -> None:
+        """The removal of a checkpoint is in the leader's log at `index`."""
+        self._removals[lease_id] = index
+
+    def committed(self, commit: int) -> list[int]:
+        """Return the leases whose checkpoints are removed with this commit index."""
+        removed = [lease_id for lease_id, index in self._removals.items() if 0 < index <= commit]
+        for lease_id in removed:
+            del self._removals[lease_id]
+            self._existing.remove(lease_id)
+        return removed
 
     def due(self, now: float) -> Iterator[int]:
         """Leases that need a checkpoint now, each once. Leases with a pending removal are
@@ -94,7 +96,3 @@ class LeaseCheckpoints:
                 del self._next[lease_id]
                 if lease_id not in self._removals:
                     yield lease_id
-
-    def proposed(self, lease_id: int) -> None:
-        """A checkpoint of a lease was proposed."""
-        self._existing.add(lease_id)

@@ -13,6 +13,8 @@ A new leader does not know how much time has passed. It gives each lease its ful
 remaining time of its checkpoint (`node.lease.checkpoint`), plus one election timeout. After an
 election, leases may live longer than their TTL, but never shorter.
 
+The clock never stops, however long the apply queue is. Renewals do not wait for that queue.
+
 Source: etcd server/lease/lessor.go (Promote, expireExists, Renew).
 """
 
@@ -20,7 +22,7 @@ from __future__ import annotations
 
 import heapq
 import math
-from collections.abc import Iterable, Iterator
+from collections.abc import Container, Iterable, Iterator
 from itertools import islice
 from typing import assert_never
 
@@ -29,7 +31,7 @@ from conclave.node.lease.checkpoint import LeaseCheckpoints
 from conclave.node.machine.answer import LeaseChange, LeaseChangeKind
 
 RETRY_SECONDS = 3.0
-"""Time until a revocation that was lost (leader change, full queue) is proposed again."""
+"""Time until a revocation that was lost (full queue) is proposed again."""
 LOADED_LEASES = 2_000
 """Leases that a new leader loads at a time: some milliseconds."""
 
@@ -55,6 +57,10 @@ class LeaseExpiry:
         self._ttls: dict[int, int] = {}
         # May contain outdated entries; `_deadlines` has the valid deadline of each lease.
         self._heap: list[tuple[float, int]] = []
+        self._expired_until = -math.inf
+        """The time of the last `due`. Earlier deadlines are final."""
+        self._extended: set[int] = set()
+        """Leases that `resume` has extended since their last renewal."""
 
     @property
     def leading(self) -> bool:
@@ -71,6 +77,10 @@ class LeaseExpiry:
         """Whether the clock runs for any lease."""
         return bool(self._deadlines)
 
+    def knows(self, lease_id: int) -> bool:
+        """Whether the clock runs for this lease."""
+        return self._leading and lease_id in self._deadlines
+
     def promote(self, leases: Iterable[tuple[int, int, int]], now: float) -> None:
         """This member leads. `leases` are (ID, granted TTL, seconds of the checkpoint or 0) of the
         applied state."""
@@ -84,19 +94,22 @@ class LeaseExpiry:
         for lease_id, ttl, remaining in leases:
             left = remaining or ttl
             self._set_deadline(lease_id, ttl, now + left + self._extra_seconds)
-            self._checkpoints.applied(lease_id, remaining)
+            if remaining:
+                self._checkpoints.add(lease_id)
             self._checkpoints.schedule(lease_id, left, now)
         if self.loading and len(leases) < LOADED_LEASES:
             self._leading, self._unloaded = True, None
             changes, self._changes_while_loading = self._changes_while_loading, []
             self.note(changes, now)
 
-    def postpone(self, seconds: float, now: float) -> None:
-        """Clients could not renew for `seconds`, for example because this process was paused.
-        Extend all leases that had not expired before."""
+    def resume(self, now: float) -> None:
+        """This process was paused, so renewals may be waiting in its sockets. Leases that would
+        expire now get one election timeout. A lease gets that only once without a renewal."""
+        end = now + self._extra_seconds
         for lease_id, deadline in self._deadlines.items():
-            if deadline > now - seconds:
-                self._deadlines[lease_id] = deadline + seconds
+            if self._expired_until < deadline < end and lease_id not in self._extended:
+                self._deadlines[lease_id] = end
+                self._extended.add(lease_id)
         self._rebuild_heap()
 
     def demote(self) -> None:
@@ -105,10 +118,11 @@ class LeaseExpiry:
         self._deadlines.clear()
         self._ttls.clear()
         self._heap.clear()
+        self._extended.clear()
         self._checkpoints.clear()
 
     def note(self, changes: Iterable[LeaseChange], now: float) -> None:
-        """An applied entry has granted, revoked or checkpointed leases."""
+        """An applied entry has granted or revoked leases."""
         if self.loading:
             self._changes_while_loading += changes
             return
@@ -118,8 +132,6 @@ class LeaseExpiry:
                     self.granted(change.id, change.ttl, now)
                 case LeaseChangeKind.REVOKED:
                     self.revoked(change.id)
-                case LeaseChangeKind.CHECKPOINTED:
-                    self.checkpointed(change.id, change.ttl, now)
                 case _:
                     assert_never(change.kind)
 
@@ -133,43 +145,42 @@ class LeaseExpiry:
         """A revocation was applied."""
         self._deadlines.pop(lease_id, None)
         self._ttls.pop(lease_id, None)
+        self._extended.discard(lease_id)
         self._checkpoints.forget(lease_id)
 
-    def checkpointed(self, lease_id: int, remaining: int, now: float) -> None:
-        """A checkpoint was applied. `remaining == 0` clears it after a renewal, so the full TTL
-        starts now. This holds even if an earlier leader requested it.
-
-        An expired lease is not extended, because its revocation is already proposed.
-        """
-        deadline = self._deadlines.get(lease_id)
-        if deadline is None:
-            return
-        self._checkpoints.applied(lease_id, remaining)
-        if not remaining and deadline > now:
-            ttl = self._ttls[lease_id]
-            self._set_deadline(lease_id, ttl, now + ttl)
-            self._checkpoints.schedule(lease_id, ttl, now)
-
-    def checkpoints(self, now: float, count_max: int) -> list[tuple[int, int]]:
+    def checkpoints(
+        self, now: float, count_max: int, being_revoked: Container[int] = ()
+    ) -> list[tuple[int, int]]:
         """Checkpoints to propose now: (lease ID, seconds left; 0 = remove the checkpoint)."""
         if self.loading:
             return []
-        found = [(lease_id, 0) for lease_id in islice(self._checkpoints.removals(now), count_max)]
+        found = [(lease_id, 0) for lease_id in islice(self._checkpoints.removals(), count_max)]
         for lease_id in islice(self._checkpoints.due(now), count_max - len(found)):
             left = math.ceil(self._deadlines[lease_id] - now)
             if left <= 0:
                 continue  # expired
             self._checkpoints.schedule(lease_id, left, now)
-            if left < self._ttls[lease_id]:  # otherwise just renewed
-                self._checkpoints.proposed(lease_id)
+            if left < self._ttls[lease_id] and lease_id not in being_revoked:
+                self._checkpoints.add(lease_id)
                 found.append((lease_id, left))
         return found
+
+    def logged(self, checkpoints: Iterable[tuple[int, int]], index: int) -> None:
+        """A result of `checkpoints` is in this leader's log at `index`."""
+        for lease_id, left in checkpoints:
+            if not left:
+                self._checkpoints.logged(lease_id, index)
+
+    def committed(self, commit: int, now: float) -> None:
+        """This leader's log is committed up to `commit`."""
+        for lease_id in self._checkpoints.committed(commit):
+            self._checkpoints.schedule(lease_id, self._deadlines[lease_id] - now, now)
 
     def renew(self, lease_id: int, now: float) -> int | None:
         """Renew a lease. Returns its TTL; 0 = the lease does not exist.
 
-        None = not known yet, ask again. Either the lease has expired but is not revoked
-        yet, and a new leader might extend it, or its checkpoint must be removed first.
+        None = not certain yet, ask again. Either the lease has expired but is not revoked yet, and
+        a new leader might extend it. Or it is renewed, but its checkpoint must be removed first.
         """
         if armed:
             failpoint("lease.before-renew")
@@ -178,11 +189,12 @@ class LeaseExpiry:
             return 0
         if deadline <= now:
             return None
+        ttl = self._ttls[lease_id]
+        self._set_deadline(lease_id, ttl, now + ttl)
+        self._extended.discard(lease_id)
         if self._checkpoints.exists(lease_id):
             self._checkpoints.remove(lease_id)
             return None
-        ttl = self._ttls[lease_id]
-        self._set_deadline(lease_id, ttl, now + ttl)
         self.renewed += 1
         return ttl
 
@@ -193,8 +205,9 @@ class LeaseExpiry:
             return -1, 0
         return max(0, math.floor(deadline - now)), self._ttls[lease_id]
 
-    def due(self, now: float, count_max: int) -> list[int]:
-        """At most `count_max` expired leases, oldest deadline first."""
+    def due(self, now: float, count_max: int, being_revoked: Container[int] = ()) -> list[int]:
+        """At most `count_max` expired leases that need a revocation, oldest deadline first."""
+        self._expired_until = now
         ids: list[int] = []
         heap = self._heap
         while self._leading and heap and heap[0][0] <= now and len(ids) < count_max:
@@ -202,7 +215,8 @@ class LeaseExpiry:
             deadline = self._deadlines.get(lease_id)
             if deadline is None or deadline > now:
                 continue  # revoked or renewed
-            ids.append(lease_id)
+            if lease_id not in being_revoked:
+                ids.append(lease_id)
             heapq.heappush(heap, (now + RETRY_SECONDS, lease_id))
         self.expired += len(ids)
         return ids

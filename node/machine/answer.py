@@ -58,17 +58,15 @@ class Event(msgspec.Struct, frozen=True, gc=False):
 class LeaseChangeKind(IntEnum):
     GRANTED = 0
     REVOKED = 1
-    CHECKPOINTED = 2
 
 
 class LeaseChange(msgspec.Struct, frozen=True, gc=False):
-    """A lease was granted, revoked or checkpointed. The leader's lease clock follows these
-    changes."""
+    """A lease was granted or revoked. The leader's lease clock follows these changes."""
 
     kind: LeaseChangeKind
     id: int
     ttl: int
-    """Seconds granted. For a checkpoint: seconds left, or 0 after a renewal. 0 if revoked."""
+    """Seconds granted; 0 if revoked."""
 
 
 class TokenChangeKind(IntEnum):

@@ -14,7 +14,7 @@ from itertools import islice
 from typing import NamedTuple
 
 from conclave.failpoint import armed, failpoint
-from conclave.node.machine.answer import LeaseChange, LeaseChangeKind, Operation
+from conclave.node.machine.answer import Operation
 from conclave.node.machine.body import Body, Part
 from conclave.node.machine.change import Change
 from conclave.node.machine.errors import LeaseExists, LeaseNotFound, LeaseTtlTooLarge, Refusal
@@ -100,20 +100,15 @@ def grant(change: Change, request: rpc.LeaseGrantRequest) -> Lease | Refusal:
     return lease
 
 
-def checkpoint(
-    view: View, request: rpc.LeaseCheckpointRequest
-) -> tuple[list[Operation], list[LeaseChange]]:
+def checkpoint(view: View, request: rpc.LeaseCheckpointRequest) -> list[Operation]:
     """Store the remaining times of leases. Leases that have ended are skipped."""
     effects: list[Operation] = []
-    changes: list[LeaseChange] = []
     for note in request.checkpoints:
         lease = find(view, note.ID)
         if lease is not None:
             noted = lease._replace(remaining=max(0, note.remaining_TTL))
             effects.append((LEASE + number(noted.id), encoded(noted)))
-            kind = LeaseChangeKind.CHECKPOINTED
-            changes.append(LeaseChange(kind, noted.id, noted.remaining))
-    return effects, changes
+    return effects
 
 
 def encoded(lease: Lease) -> bytes:

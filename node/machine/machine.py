@@ -533,8 +533,8 @@ class Machine:
 
     def _lease_checkpoint(self, encoded: bytes, by: Credential | None) -> Applied:
         request = rpc.LeaseCheckpointRequest.FromString(encoded)
-        effects, changes = lease.checkpoint(self._keyspace.view, request)
-        return Applied(Answer(self.revision, b""), effects, leases=changes)
+        effects = lease.checkpoint(self._keyspace.view, request)
+        return Applied(Answer(self.revision, b""), effects)
 
     def _alarm(self, encoded: bytes, by: Credential | None) -> Applied:
         body, effects = self._alarms.apply(rpc.AlarmRequest.FromString(encoded))

@@ -7,11 +7,14 @@ no room is tried again in the next round.
 
 from __future__ import annotations
 
+from collections.abc import Container
+
 from conclave.failpoint import armed, failpoint
 from conclave.node.config import Limits
 from conclave.node.machine.envelope import RequestKind
 from conclave.node.member.parts import HOUSEKEEPING_MS, Parts
 from conclave.node.proto import rpc_pb2
+from conclave.node.raft.ready import Proposed
 from conclave.node.storage.log_retention import last_droppable
 
 CHECKPOINTS_MAX = 1_000
@@ -27,10 +30,6 @@ class Housekeeping:
         self._parts = parts
         self._limits = limits
         self._effects_since = now
-        self._last_round = (now, 0)
-        """Time of the last round, and the index of the first unapplied entry then; 0 = none."""
-        self._held_since: float | None = None
-        """Since when the same entry has been the first unapplied one; None = applying advances."""
 
     def tick(self, now: float, rounds: int = 1) -> None:
         """Do the work of one or more rounds of `HOUSEKEEPING_MS`."""
@@ -51,49 +50,37 @@ class Housekeeping:
         parts.tokens.kind.expire()
         parts.state_checker.tick()
         parts.core.set_wants_commits(parts.hub.watchers > 0)
-        if not self._suspend_lease_clock(now):
-            self._expire_leases(now)
-            self._checkpoint_leases(now)
+        if parts.leases.running and (being_revoked := parts.revocations.unapplied()) is not None:
+            self._expire_leases(now, being_revoked)
+            self._checkpoint_leases(now, being_revoked)
         self._flush_effects(now)
         self._compact_log()
         for member, delivered in parts.snapshots.tick(now):
             parts.core.report_snapshot(member, delivered)
 
-    def _suspend_lease_clock(self, now: float) -> bool:
-        """Stop the time of leases while one entry takes long to apply, because their renewals wait
-        for it. Returns whether it is stopped."""
-        waiting = self._parts.applier.committed
-        first = waiting[0].index if waiting else 0
-        (before, first_before), self._last_round = self._last_round, (now, first)
-        if first and first == first_before:
-            self._held_since = self._held_since or before
-            return True
-        if self._held_since is not None:
-            self._parts.leases.postpone(now - self._held_since, now)
-            self._held_since = None
-        return False
-
-    def _expire_leases(self, now: float) -> None:
+    def _expire_leases(self, now: float, being_revoked: Container[int]) -> None:
         """Propose to revoke expired leases. Only the leader's clock finds any. A former leader must
         not forward them, because the new leader has its own clock."""
         parts = self._parts
         per_round = max(1, int(self._limits.lease_expiries_per_second * HOUSEKEEPING_MS / 1000))
-        due = parts.leases.due(now, per_round)
+        due = parts.leases.due(now, per_round, being_revoked)
         if due:
             parts.core.propose(
                 [parts.proposals.own_request(RequestKind.LEASE_REVOKE, revocation(i)) for i in due],
                 forward=False,
             )
 
-    def _checkpoint_leases(self, now: float) -> None:
+    def _checkpoint_leases(self, now: float, being_revoked: Container[int]) -> None:
         """Propose to record the remaining time of leases; not forwarded either."""
-        parts = self._parts
-        found = parts.leases.checkpoints(now, CHECKPOINTS_MAX)
+        parts, core = self._parts, self._parts.core
+        parts.leases.committed(core.commit, now)
+        found = parts.leases.checkpoints(now, CHECKPOINTS_MAX, being_revoked)
         if found:
             notes = [rpc_pb2.LeaseCheckpoint(ID=i, remaining_TTL=left) for i, left in found]
             request = rpc_pb2.LeaseCheckpointRequest(checkpoints=notes).SerializeToString()
             envelope = parts.proposals.own_request(RequestKind.LEASE_CHECKPOINT, request)
-            parts.core.propose([envelope], forward=False)
+            if core.propose([envelope], forward=False) is Proposed.ACCEPTED:
+                parts.leases.logged(found, core.last_index)
 
     def promote_leases(self, now: float) -> None:
         """Start the clock of all leases, because this member leads."""

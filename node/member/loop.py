@@ -302,7 +302,9 @@ class Loop:
         taken: list[Ready] = []
         while core.has_ready():
             if not disk.has_room():
-                self._outgoing += core.ready(room=False).messages
+                ready = core.ready(room=False)
+                self._outgoing += ready.messages
+                self._confirm_reads(ready)
                 break
             ready = core.ready()
             if ready.notes:
@@ -315,14 +317,18 @@ class Loop:
                 parts.applier.add(ready.committed)
             if ready.dropped:
                 parts.proposals.dropped(ready.dropped)
-            for state in ready.read_states:
-                if armed:
-                    failpoint("read.before-confirm")
-                parts.reads.confirmed(state.context, state.index)
+            if ready.read_states:
+                self._confirm_reads(ready)
         if self._outgoing:
             self._send(now)
         for ready in taken:
             self._store(ready)
+
+    def _confirm_reads(self, ready: Ready) -> None:
+        for state in ready.read_states:
+            if armed:
+                failpoint("read.before-confirm")
+            self._parts.reads.confirmed(state.context, state.index)
 
     def _store(self, ready: Ready) -> None:
         parts = self._parts
@@ -425,11 +431,13 @@ class Loop:
             failpoint("snapshot.after-install")
 
     def _answer_reads(self) -> None:
-        """Answer linearizable reads, and ask the leader about leases."""
+        """Answer linearizable reads and renewals, and ask the leader about leases."""
         parts = self._parts
         # While a snapshot or long effects are being written, readers would see the old state.
         if parts.reads.pending and not parts.disk.installing:
             parts.reads.release(parts.disk.applied.index)
+        if parts.reads.leader_checks:
+            parts.reads.release_leader_checks()
         parts.lease_requests.send_waiting(self._soft.leader, parts.member_id)
 
     def _send_events(self) -> None:

@@ -22,6 +22,7 @@ from conclave.node.config import Limits, NodeConfig
 from conclave.node.corruption.running_digest import RunningDigest
 from conclave.node.corruption.state_check import StateChecker
 from conclave.node.lease.expiry import LeaseExpiry
+from conclave.node.lease.revocations import Revocations
 from conclave.node.machine.answer import OnOutcome
 from conclave.node.machine.envelope import RequestKind
 from conclave.node.machine.machine import Machine
@@ -142,6 +143,7 @@ class Parts:
             random.Random(draw(64)),  # noqa: S311
             disk.applied.index,
         )
+        self.revocations = Revocations(self.core)
 
         # Other members.
         self.running_digest = RunningDigest(disk.digest, disk.applied.index)
@@ -181,7 +183,8 @@ class Parts:
         )
         self.lease_requests = LeaseRequests(
             self.leases,
-            lambda done: self.reads.add(done, clock()),
+            self.reads,
+            self.revocations.unapplied,
             self.peers.call,
             clock,
             timeout_s,

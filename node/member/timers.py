@@ -107,7 +107,7 @@ class Timers:
         self._ticked_at += ticks * self.tick_seconds
         if ticks >= self._election_ticks:
             self._parts.reporter.report("node.late", seconds=round(passed, 3))
-            self._parts.leases.postpone(passed, now)
+            self._parts.leases.resume(now)
         return min(ticks, self._election_ticks // 2)
 
     def host_is_busy(self, now: float) -> bool:

@@ -16,7 +16,7 @@ not grow with the number of inputs.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterator, Sequence
 
 import msgspec
 
@@ -34,13 +34,14 @@ from conclave.node.raft import (
 from conclave.node.raft.config import RaftConfig
 from conclave.node.raft.election import Campaign
 from conclave.node.raft.invariant import Invariants
-from conclave.node.raft.log import RaftLog
+from conclave.node.raft.log import SCAN_BYTES, RaftLog
 from conclave.node.raft.membership import with_change
 from conclave.node.raft.message import (
     NO_MEMBER,
     AppendReply,
     ConfChange,
     ConfState,
+    Entry,
     EntryKind,
     HardState,
     Message,
@@ -109,6 +110,28 @@ class Core:
     def leader(self) -> int:
         """The leader of the current term, or NO_MEMBER if it is unknown."""
         return self._raft.leader
+
+    @property
+    def last_index(self) -> int:
+        """Index of the last entry in the log. It may not be on disk yet."""
+        return self._raft.log.last_index
+
+    @property
+    def commit(self) -> int:
+        """The commit index."""
+        return self._raft.log.commit
+
+    @property
+    def applied(self) -> int:
+        """The index of the last `applied_to`."""
+        return self._raft.log.applied
+
+    def entries_after(self, index: int) -> Iterator[Entry]:
+        """Read the log from `index + 1` to its end. `index` must be at least `applied`."""
+        log = self._raft.log
+        while entries := log.entries(index + 1, log.last_index + 1, SCAN_BYTES):
+            yield from entries
+            index = entries[-1].index
 
     @property
     def forwards(self) -> int:
@@ -284,15 +307,14 @@ class Core:
 
     def ready(self, *, room: bool = True) -> Ready:
         """Return all pending effects, each of them once. With `room=False` the caller cannot write
-        now and gets only messages that need no write, such as heartbeats.
+        now. It then gets only messages that need no write, such as heartbeats, and a leader's
+        `read_states`.
 
         Raises: InvariantViolated.
         """
         raft, tail = self._raft, self._raft.log.tail
         if not room:
-            ready, raft.messages = Ready(messages=raft.messages), []
-            self._invariants.verify(raft, ready)
-            return ready
+            return self._ready_without_write()
         if raft.role is Role.LEADER:
             if raft.reads.waiting:
                 read_index.flush(raft)
@@ -362,6 +384,16 @@ class Core:
         if raft.role is not Role.LEADER or member == raft.id:
             return None
         return raft.tracker.progress.get(member)
+
+    def _ready_without_write(self) -> Ready:
+        raft, ready = self._raft, Ready()
+        # `read_states` must not overtake a change of the soft state.
+        if raft.role is Role.LEADER and raft.soft_state == self._handed_soft:
+            read_index.flush(raft)
+            ready.read_states, raft.read_states = raft.read_states, []
+        ready.messages, raft.messages = raft.messages, []
+        self._invariants.verify(raft, ready)
+        return ready
 
     def _take_states(self, ready: Ready) -> None:
         raft = self._raft

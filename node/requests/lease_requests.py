@@ -1,34 +1,40 @@
 """Serves LeaseKeepAlive and LeaseTimeToLive on any member. Only the leader tracks the time of
 leases (its *clock*, `node.lease.expiry`), so a follower passes these requests on.
 
-    ask() ──► waiting ──send_waiting()──► this member leads: read barrier, then the clock
+    ask() ──► waiting ──send_waiting()──► this member leads: confirm that, then ask the clock
                  ▲                        another one leads: send LeaseAsk, receive LeaseReply
                  └── no answer for RETRY_SECONDS, or refused ◄──┘
 
-- **Read barrier.** A deposed leader must not renew leases, so every request passes a linearizable
-  read first. All requests of a turn share one.
+- **Leader check.** A deposed leader must not renew leases, so a quorum confirms the leader first.
+  A renewal does not wait for the apply queue.
+- **Read barrier.** Other requests wait for that queue, like a linearizable read: LeaseTimeToLive,
+  and the renewal of a lease that is unknown or being revoked. Its grant or revocation may be in
+  the queue. A new leader's clock knows no lease until it has applied the entries of earlier terms.
 - **Retries.** Renewing twice is harmless, so lost requests are repeated until the request timeout.
   Requests for an expired lease are repeated too until its revocation is applied: the revocation may
   be lost with this leader, and the next leader would extend the lease.
 - **Request numbers** are never reused, not even after a restart (the first one is random), so that
   a late reply cannot answer a newer request.
 
-Source: etcd server/etcdserver/v3_server.go (LeaseRenew), server/lease/leasehttp.
+Source: etcd server/etcdserver/v3_server.go (LeaseRenew with FastLeaseKeepAlive),
+server/lease/leasehttp.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Container, Iterable, Sequence
 from dataclasses import dataclass
+from functools import partial
 
 from conclave.node.lease.expiry import LeaseExpiry
 from conclave.node.machine.errors import NoLeader, Refusal, Timeout, TooManyRequests
 from conclave.node.peers.messages import Call, LeaseAsk, LeaseReply
-from conclave.node.requests.reads import OnFresh
+from conclave.node.requests.reads import Reads
 
 RETRY_SECONDS = 0.5
 
 OnAnswer = Callable[[tuple[int, int] | Refusal], None]
+Reply = Callable[[list[LeaseReply]], object]
 
 
 @dataclass(slots=True)
@@ -48,17 +54,19 @@ class LeaseRequests:
     def __init__(
         self,
         clock: LeaseExpiry,
-        barrier: Callable[[OnFresh], None],
+        reads: Reads,
+        being_revoked: Callable[[], Container[int] | None],
         send: Callable[[int, list[Call]], object],
         now: Callable[[], float],
         timeout_seconds: float,
         pending_max: int,
         first_number: int,
     ) -> None:
-        """`barrier` is a linearizable read, `send` sends messages to a member. Request numbers
-        count up from `first_number`."""
+        """`being_revoked` is `Revocations.unapplied`. `send` sends messages to a member. Request
+        numbers count up from `first_number`."""
         self._clock = clock
-        self._barrier = barrier
+        self._reads = reads
+        self._being_revoked = being_revoked
         self._send = send
         self._now = now
         self._timeout_seconds = timeout_seconds
@@ -97,15 +105,15 @@ class LeaseRequests:
         now = self._now()
         for _, request in requests:
             request.sent_at = now
+        asks = [LeaseAsk(number, request.lease_id, request.renew) for number, request in requests]
         if leader == member_id:
-            self._answer_as_leader([(n, r.lease_id, r.renew) for n, r in requests], self._finish)
+            self._answer_as_leader(asks, self._finish)
         else:
-            self._send(leader, [LeaseAsk(n, r.lease_id, r.renew) for n, r in requests])
+            self._send(leader, list(asks))
 
     def take(self, sender: int, calls: Sequence[Call]) -> None:
         """Handle messages of another member: its requests, and replies to ours."""
-        asks = [(c.number, c.lease_id, c.renew) for c in calls if isinstance(c, LeaseAsk)]
-        if asks:
+        if asks := [call for call in calls if isinstance(call, LeaseAsk)]:
             self._answer_as_leader(asks, lambda replies: self._send(sender, list(replies)))
         self._finish(call for call in calls if isinstance(call, LeaseReply))
 
@@ -120,30 +128,47 @@ class LeaseRequests:
                 self._unsent.append(number)
         self._unsent = [number for number in self._unsent if number in self._requests]
 
-    def _answer_as_leader(
-        self,
-        asks: list[tuple[int, int, bool]],
-        reply: Callable[[Iterable[LeaseReply]], object],
-    ) -> None:
-        """Answer from the clock after a read barrier has confirmed that this member leads."""
+    def _answer_as_leader(self, asks: list[LeaseAsk], reply: Reply) -> None:
+        renewals: list[LeaseAsk] = []
+        others: list[LeaseAsk] = []
+        for ask in asks:
+            (renewals if ask.renew and self._clock.knows(ask.lease_id) else others).append(ask)
+        if renewals:
+            self._reads.check_leader(partial(self._renew, renewals, reply))
+        if others:
+            self._answer_after_barrier(others, reply)
 
+    def _renew(self, asks: list[LeaseAsk], reply: Reply) -> None:
+        """Renew leases after a leader check. A lease that is being revoked is renewed too, because
+        the state machine may refuse its revocation. Only the reply waits."""
+        being_revoked = self._being_revoked()
+        replies, uncertain = [], []
+        for ask in asks:
+            known, renewed = self._clock.knows(ask.lease_id), self._reply_to(ask)
+            if not known or being_revoked is None or ask.lease_id in being_revoked:
+                uncertain.append(ask)
+            else:
+                replies.append(renewed)
+        if replies:
+            reply(replies)
+        if uncertain:
+            self._answer_after_barrier(uncertain, reply)
+
+    def _answer_after_barrier(self, asks: list[LeaseAsk], reply: Reply) -> None:
         def fresh(refusal: Refusal | None) -> None:
-            refused = refusal is not None or not self._clock.leading
-            reply([self._reply_to(*ask, refused=refused) for ask in asks])
+            if refusal is None and self._clock.leading:
+                reply([self._reply_to(ask) for ask in asks])
+            else:
+                reply([_refused(ask) for ask in asks])
 
-        self._barrier(fresh)
+        self._reads.add(fresh, self._now())
 
-    def _reply_to(self, number: int, lease_id: int, renew: bool, *, refused: bool) -> LeaseReply:
-        if refused:
-            return LeaseReply(number, 0, 0, True)
+    def _reply_to(self, ask: LeaseAsk) -> LeaseReply:
         now = self._now()
-        if renew:
-            ttl = self._clock.renew(lease_id, now)
-            if ttl is None:
-                return LeaseReply(number, 0, 0, True)
-            return LeaseReply(number, ttl, ttl, False)
-        remaining, granted = self._clock.remaining(lease_id, now)
-        return LeaseReply(number, remaining, granted, False)
+        if not ask.renew:
+            return LeaseReply(ask.number, *self._clock.remaining(ask.lease_id, now), False)
+        ttl = self._clock.renew(ask.lease_id, now)
+        return _refused(ask) if ttl is None else LeaseReply(ask.number, ttl, ttl, False)
 
     def _finish(self, replies: Iterable[LeaseReply]) -> None:
         for reply in replies:
@@ -152,3 +177,7 @@ class LeaseRequests:
             request = self._requests.pop(reply.number, None)
             if request is not None:
                 request.done((reply.remaining, reply.granted))
+
+
+def _refused(ask: LeaseAsk) -> LeaseReply:
+    return LeaseReply(ask.number, 0, 0, True)

@@ -13,6 +13,9 @@ An answer counts for the readers of its own round and of all earlier ones, howev
 A change of leader delays a reader by an election and does not fail it. Confirmed readers ask again
 too: their index may include entries that the next leader does not have (docs/adr/0026).
 
+A *leader check* shares these rounds, but needs only the answer: it does not wait for the apply
+queue. The leader renews leases after one (`node.requests.lease_requests`).
+
 Contexts are never reused, not even after a restart (the first one is random), so that a late answer
 cannot release a newer reader. Each reader gets exactly one answer. The queue is bounded.
 
@@ -52,6 +55,10 @@ class Reads:
         """Readers without an answer."""
         self.failed = 0
         """Refused readers."""
+        self.leader_checks: deque[tuple[int, Callable[[], None]]] = deque()
+        """Waiting leader checks, each with the context of its first round, oldest first."""
+        self._answered = first_context
+        """The newest context that was answered."""
 
     def add(self, done: OnFresh, now: float) -> None:
         """Add a reader, or refuse it if the queue is full. `done(None)` = read now."""
@@ -62,12 +69,19 @@ class Reads:
         self.pending += 1
         self._gathering.append((now + self._timeout_seconds, done))
 
+    def check_leader(self, done: Callable[[], None]) -> None:
+        """Call `done` when a round that begins from now on is answered. The check is dropped if
+        too many wait, or if the leader changes. So the caller has to repeat it after a while."""
+        if len(self.leader_checks) < self._pending_max:
+            self.leader_checks.append((self._context + 1, done))
+
     def wants_round(self, now: float) -> bool:
-        """Whether to call `start`: readers wait, and no round is in progress or its answer is
-        late."""
-        if self._asking:
+        """Whether to call `start`: readers or leader checks wait, and no round is in progress or
+        its answer is late."""
+        checks = self.leader_checks
+        if self._asking or (checks and checks[0][0] <= self._context):
             return now - self._asked_at >= RETRY_SECONDS
-        return bool(self._gathering)
+        return bool(self._gathering or checks)
 
     def start(self, now: float) -> int:
         """Begin a round for all readers that are not confirmed. Returns its context."""
@@ -83,6 +97,8 @@ class Reads:
         `index` is applied."""
         if context > self._context:
             return  # an earlier process of this member has asked
+        if context > self._answered:
+            self._answered = context
         while self._asking and self._asking[0][0] <= context:
             self._confirmed.append((index, self._asking.popleft()[1]))
 
@@ -94,12 +110,19 @@ class Reads:
             for _, done in readers:
                 done(None)
 
+    def release_leader_checks(self) -> None:
+        """Complete the leader checks whose round was answered."""
+        checks = self.leader_checks
+        while checks and checks[0][0] <= self._answered:
+            checks.popleft()[1]()
+
     def leader_changed(self) -> None:
         """Let all readers join the next round, because the leader or the term has changed."""
         rounds = (*self._confirmed, *self._asking)
         self._gathering[:0] = [reader for _, readers in rounds for reader in readers]
         self._confirmed.clear()
         self._asking.clear()
+        self.leader_checks.clear()
 
     def expire(self, now: float) -> None:
         """Refuse readers that have waited longer than the request timeout."""

@@ -19,7 +19,7 @@ is virtual, and the network, disks, clients and faults use random generators of 
     coincidence  rare combinations              clients     requests of clients, and their checks
     invariants   checks after every step        calm        liveness checks after the faults
     shrink       reduces a failing run          seeds       runs that failed once
-    mutants      planted bugs that must be found
+    backlog      leases beside long queues      mutants     planted bugs that must be found
 
 A trace line is `step  virtual time  member  verb  facts`. To add a fault, write a function of world
 and member, and add it to a table of actions with its weight. To add a check, write an `Observer`.
@@ -34,6 +34,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from conclave.tools.progress_bar import ProgressBar
+from tests.simulator.backlog import BACKLOG
 from tests.simulator.coincidence import COINCIDENCE
 from tests.simulator.coup import REVOLT
 from tests.simulator.determinism import differing
@@ -55,7 +56,9 @@ def main(arguments: list[str] | None = None) -> int:
     parser.add_argument("--first", type=int, default=0, help="the first of them")
     parser.add_argument("--steps", type=int, help="steps of each run")
     parser.add_argument(
-        "--family", choices=[*FAMILIES, REVOLT, COINCIDENCE], help="instead of what each seed draws"
+        "--family",
+        choices=[*FAMILIES, REVOLT, COINCIDENCE, BACKLOG],
+        help="instead of what each seed draws",
     )
     parser.add_argument("--workers", type=int, help="processes; by default one per core")
     parser.add_argument("--json", action="store_true", help="the summary as one JSON document")

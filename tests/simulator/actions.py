@@ -80,7 +80,7 @@ def pause(world: World, node: Node) -> None:
                 node.paused = False
                 world.trace.say(node.id, "resumes")
 
-        _for_a_while(world, node, "pauses", resume)
+        for_a_while(world, node, "pauses", resume)
 
 
 def freeze(world: World, node: Node) -> None:
@@ -93,7 +93,7 @@ def freeze(world: World, node: Node) -> None:
             if node.life is life:
                 node.frozen = False
 
-        _for_a_while(world, node, "freezes", thaw)
+        for_a_while(world, node, "freezes", thaw)
 
 
 def stall(world: World, node: Node) -> None:
@@ -106,10 +106,10 @@ def stall(world: World, node: Node) -> None:
             if node.life is life:
                 node.stalled = False
 
-        _for_a_while(world, node, "stalls", flow)
+        for_a_while(world, node, "stalls", flow)
 
 
-def _for_a_while(world: World, node: Node, verb: str, end: Callable[[], None]) -> None:
+def for_a_while(world: World, node: Node, verb: str, end: Callable[[], None]) -> None:
     lo, hi = world.plan.pause_ms
     milliseconds = world.rng.uniform(lo, hi)
     world.trace.say(node.id, verb, ms=round(milliseconds))

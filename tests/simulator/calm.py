@@ -8,6 +8,7 @@ In this order, with T = the shortest election timeout:
     20 T    (longer in some plans) the leader does not change
     20 T    under partial partitions, writes succeed while a member reaches a majority both ways
     50 T    all members are back, and their states are equal
+    3 s     in some plans, leases keep their time while no member applies entries (`backlog`)
     20 T    after a change of leaders, a read succeeds without a write before it
     50 T    at rest, each member answers a read and a keep-alive, in some runs over slow links
 
@@ -26,7 +27,7 @@ from conclave.node.machine.errors import Refusal
 from conclave.node.raft.message import ConfState
 from conclave.node.raft.quorum import majority
 from conclave.node.raft.ready import Role
-from tests.simulator import rest
+from tests.simulator import backlog, rest
 from tests.simulator.observer import fail
 from tests.support.member_cluster import Call, Node, Put
 
@@ -108,6 +109,8 @@ class Calm:
         for _ in range(PARTIAL_CUTS):
             self._make_progress_under_cuts()
             self._within(self._equal_timeouts, "not all are equal", lambda: self._equal(everybody))
+        if backlog.BACKLOG in self._world.plan.weights:
+            self._keep_leases()
         self._read_from_successor()
         self._within(self._equal_timeouts, "not all are equal", lambda: self._equal(everybody))
         self._end_at_rest()
@@ -122,6 +125,8 @@ class Calm:
         for node in world.nodes:
             node.paused = node.frozen = node.stalled = False
             self._keep_time(node)
+            if node.up and node.holds_applying:
+                node.resume_applying()
         self._start_members()
 
     def _start_members(self) -> None:
@@ -295,6 +300,14 @@ class Calm:
             return False
 
         self._within(self._equal_timeouts, "nothing can be written", written)
+
+    def _keep_leases(self) -> None:
+        world = self._world
+        leader = self._leader(world.nodes)
+        if leader is None:
+            return
+        backlog.check_leases(world, leader, present(world.nodes, leader))
+        self._within(self._equal_timeouts, "not all are equal", lambda: self._equal(world.nodes))
 
     def _read_from_successor(self) -> None:
         """Restart the leader of an idle cluster. The next leader must answer a read."""

@@ -136,7 +136,7 @@ class CommittedLog:
         applier.add = noted  # type: ignore[method-assign]
 
     def calming(self) -> None:
-        """From now on, the simulator may make its own puts."""
+        """From now on, the simulator may make its own puts and grants."""
         self._calm_ns = self._clock()
 
     def note(self, committed: Iterable[Entry]) -> None:
@@ -220,13 +220,15 @@ class Replay:
         if logged.kind == RequestKind.LEASE_REVOKE:
             lease = rpc.LeaseRevokeRequest.FromString(logged.request).ID
             self._serve(LeaseRevoke(lease), logged.request)
-        elif self._calm_ns is not None and self._calm_ns < logged.at_ns:
+        elif self._calm_ns is None or logged.at_ns <= self._calm_ns:
+            self.object(f"entry {index} has no request: {logged.request!r}")
+        elif logged.kind == RequestKind.LEASE_GRANT:
+            self._serve(LeaseGrant(0, 0), logged.request)
+        else:
             put = rpc.PutRequest.FromString(logged.request)
             request = Put(put.key, put.value)
             self.store.serve(request)
             self.foreign.append(Foreign(self._calm_ns, logged.at_ns, request, self.store.revision))
-        else:
-            self.object(f"entry {index} has no request: {logged.request!r}")
 
     def _compare(self, index: int, asked: Asked, response: Response | None) -> None:
         if asked.outcome == "unknown":

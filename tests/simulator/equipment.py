@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from tests.simulator import coincidence, coup, invariants
+from tests.simulator import backlog, coincidence, coup, invariants
 from tests.simulator.actions import ACTIONS, WEIGHTS, Action
 from tests.simulator.clients import CLIENT_ACTIONS, CLIENT_WEIGHTS, Clients
 from tests.simulator.disks import DISK_ACTIONS, DISK_WEIGHTS
@@ -22,6 +22,7 @@ ALL_ACTIONS: dict[str, Action] = {
     **SITUATIONS,
     **coup.COUPS,
     **coincidence.COINCIDENCES,
+    backlog.BACKLOG: backlog.backlog,
 }
 ALL_WEIGHTS: dict[str, float] = {
     **WEIGHTS,
@@ -32,13 +33,15 @@ ALL_WEIGHTS: dict[str, float] = {
 
 
 def plan_of(seed: int, steps: int | None = None, family: str | None = None) -> Plan:
-    """Return the plan of a seed. `family` may be REVOLT or COINCIDENCE."""
-    special = family in (coup.REVOLT, coincidence.COINCIDENCE)
+    """Return the plan of a seed. `family` may be REVOLT, COINCIDENCE or BACKLOG."""
+    special = family in (coup.REVOLT, coincidence.COINCIDENCE, backlog.BACKLOG)
     plan = draw(seed, ALL_WEIGHTS, None if special else family)
     if family == coup.REVOLT or (family is None and coup.is_revolt(seed)):
         plan = coup.revolt(plan)
     elif family == coincidence.COINCIDENCE or (family is None and coincidence.is_coincidence(seed)):
         plan = coincidence.coincide(plan)
+    if family == backlog.BACKLOG or (family is None and backlog.has_backlog(seed)):
+        plan = backlog.with_backlog(plan)
     return plan if steps is None else replace(plan, steps=steps)
 
 

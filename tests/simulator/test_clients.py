@@ -221,7 +221,7 @@ def test_lease_that_ends_early_is_found_out(monkeypatch: pytest.MonkeyPatch) -> 
 
 
 def test_lease_that_does_not_end_is_found_out(monkeypatch: pytest.MonkeyPatch) -> None:
-    def due(self: LeaseExpiry, now: float, count_max: int) -> list[int]:
+    def due(self: LeaseExpiry, *_: object) -> list[int]:
         return []
 
     monkeypatch.setattr(LeaseExpiry, "due", due)

@@ -184,6 +184,18 @@ class Node:
         life.loop.written()
         return True
 
+    def hold_applying(self) -> None:
+        """Let committed entries wait, as they do behind a long request."""
+        self.loop._may_apply = lambda: False
+
+    @property
+    def holds_applying(self) -> bool:
+        return "_may_apply" in vars(self.loop)
+
+    def resume_applying(self) -> None:
+        vars(self.loop).pop("_may_apply", None)
+        self.loop.wake()
+
     # What it knows.
 
     @property

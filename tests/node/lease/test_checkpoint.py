@@ -16,9 +16,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from conclave.node.config import Limits
-from conclave.node.lease.checkpoint import RETRY_SECONDS
 from conclave.node.lease.expiry import LeaseExpiry
-from conclave.node.machine.answer import LeaseChange, LeaseChangeKind
 from tests.support.member_cluster import Call, MemberCluster, Node
 
 EVERY = 300.0
@@ -33,10 +31,10 @@ def leading(every: float = EVERY, extra: float = 0.0) -> LeaseExpiry:
     return expiry
 
 
-def apply(expiry: LeaseExpiry, found: list[tuple[int, int]], now: float) -> None:
-    """Apply the checkpoints, as if they had gone through the log."""
-    kind = LeaseChangeKind.CHECKPOINTED
-    expiry.note([LeaseChange(kind, lease, left) for lease, left in found], now)
+def commit(expiry: LeaseExpiry, found: list[tuple[int, int]], now: float) -> None:
+    """Append the checkpoints to the log, and commit them."""
+    expiry.logged(found, 1)
+    expiry.committed(1, now)
 
 
 @pytest.mark.parametrize(
@@ -58,7 +56,7 @@ def test_checkpoints_are_written_while_enough_time_is_left(
     for now in range(0, ttl, 10):
         for lease, left in expiry.checkpoints(float(now), ALL):
             found.append((now, left))
-            apply(expiry, [(lease, left)], float(now))
+            commit(expiry, [(lease, left)], float(now))
 
     assert found == expected
 
@@ -111,15 +109,15 @@ def test_lease_granted_again_starts_a_new_interval() -> None:
 def test_renew_waits_until_the_checkpoint_is_removed() -> None:
     expiry = leading()
     expiry.granted(1, 900, 0.0)
-    apply(expiry, expiry.checkpoints(300.0, ALL), 300.0)
+    commit(expiry, expiry.checkpoints(300.0, ALL), 300.0)
 
     unsaid = expiry.renew(1, 350.0)
     removal = expiry.checkpoints(350.0, ALL)
     still = expiry.renew(1, 350.5)
-    apply(expiry, removal, 351.0)
+    commit(expiry, removal, 351.0)
 
     assert (unsaid, removal, still) == (None, [(1, 0)], None)
-    assert expiry.remaining(1, 351.0) == (900, 900)
+    assert expiry.remaining(1, 351.0) == (899, 900)
     assert expiry.renew(1, 352.0) == 900
     assert expiry.checkpoints(352.0, ALL) == []
 
@@ -133,24 +131,26 @@ def test_renew_waits_for_a_proposed_checkpoint_too() -> None:
 
     unsaid = expiry.renew(1, 300.1)
     removal = expiry.checkpoints(300.2, ALL)
-    apply(expiry, noted, 300.3)
-    apply(expiry, removal, 300.4)
+    commit(expiry, noted, 300.3)
+    commit(expiry, removal, 300.4)
 
     assert (unsaid, removal) == (None, [(1, 0)])
     assert expiry.renew(1, 300.5) == 900
 
 
-def test_lost_removal_is_proposed_again() -> None:
+def test_removal_is_proposed_until_it_is_in_the_log() -> None:
     expiry = leading()
     expiry.granted(1, 900, 0.0)
-    apply(expiry, expiry.checkpoints(300.0, ALL), 300.0)
+    commit(expiry, expiry.checkpoints(300.0, ALL), 300.0)
     expiry.renew(1, 310.0)
     first = expiry.checkpoints(310.0, ALL)
 
-    early = expiry.checkpoints(311.0, ALL)
-    again = expiry.checkpoints(310.0 + RETRY_SECONDS, ALL)
+    again = expiry.checkpoints(310.1, ALL)
+    expiry.logged(again, 5)
+    expiry.committed(4, 310.2)
 
-    assert (first, early, again) == ([(1, 0)], [], [(1, 0)])
+    assert (first, again, expiry.checkpoints(320.0, ALL)) == ([(1, 0)], [(1, 0)], [])
+    assert expiry.renew(1, 320.0) is None
 
 
 def test_promote_starts_from_the_checkpoint() -> None:
@@ -169,26 +169,24 @@ def test_promote_knows_the_checkpoints_of_the_last_leader() -> None:
 
     unsaid = expiry.renew(1, 5.0)
     removal = expiry.checkpoints(5.0, ALL)
-    apply(expiry, removal, 6.0)
+    commit(expiry, removal, 6.0)
 
     assert (unsaid, removal) == (None, [(1, 0)])
-    assert expiry.remaining(1, 6.0) == (900, 900)
+    assert expiry.remaining(1, 6.0) == (899, 900)
 
 
-def test_renew_of_an_expired_lease_is_too_late() -> None:
-    """Its revocation follows the removal of the checkpoint in the log. The lease must not look
-    renewed in between."""
+def test_lease_does_not_expire_while_its_renewal_waits_for_the_removal() -> None:
     expiry = leading()
     expiry.granted(1, 900, 0.0)
-    apply(expiry, expiry.checkpoints(300.0, ALL), 300.0)
+    commit(expiry, expiry.checkpoints(300.0, ALL), 300.0)
     expiry.renew(1, 899.9)
     removal = expiry.checkpoints(899.9, ALL)
     due = expiry.due(900.0, 10)
 
-    apply(expiry, removal, 900.1)
+    commit(expiry, removal, 900.1)
 
-    assert (removal, due) == ([(1, 0)], [1])
-    assert expiry.renew(1, 900.2) is None
+    assert (removal, due) == ([(1, 0)], [])
+    assert expiry.renew(1, 900.2) == 900
 
 
 TTL = 20
@@ -215,7 +213,10 @@ def test_leases_never_end_before_the_promised_time(
     expiry = LeaseExpiry(0.5, 3.0)
     expiry.promote([(lease, TTL, 0) for lease in state], now)
 
+    taken = 0
+
     def take(count: int) -> None:
+        nonlocal taken
         for lease, left in log[:count]:
             if left is None:
                 assert now >= promised[lease]
@@ -223,8 +224,9 @@ def test_leases_never_end_before_the_promised_time(
                 expiry.revoked(lease)
             elif lease in state:
                 state[lease] = left
-                apply(expiry, [(lease, left)], now)
+        taken += len(log[:count])
         del log[:count]
+        expiry.committed(taken, now)
 
     for step, number, seconds in todo:
         match step:
@@ -236,7 +238,8 @@ def test_leases_never_end_before_the_promised_time(
                     promised[number] = now + told
             case "keep":  # the leader's periodic work: propose revocations and checkpoints
                 log += [(lease, None) for lease in expiry.due(now, 10)]
-                log += expiry.checkpoints(now, 2)
+                log += (found := expiry.checkpoints(now, 2))
+                expiry.logged(found, taken + len(log))
             case "apply":  # the oldest proposals are applied
                 take(number)
             case _:  # "crash": some proposals are applied, then a new leader begins

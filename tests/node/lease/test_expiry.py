@@ -46,16 +46,39 @@ def test_due_is_limited_oldest_first() -> None:
     assert second == [3]
 
 
-def test_pause_extends_only_leases_that_had_not_expired() -> None:
-    expiry = leading()
-    expiry.granted(1, 10, 0.0)
-    expiry.granted(2, 30, 0.0)
+def after_pause() -> LeaseExpiry:
+    """Leases of 10, 30 and 200 s, on a leader that was paused from 20 s to 120 s."""
+    expiry = LeaseExpiry(0.5)
+    expiry.promote([], 0.0)
+    for lease, ttl in enumerate((10, 30, 200), 1):
+        expiry.granted(lease, ttl, 0.0)
+    assert expiry.due(20.0, 10) == [1]
+    expiry.resume(120.0)
+    return expiry
 
-    expiry.postpone(100.0, 120.0)  # from 20.0 on
 
-    assert expiry.due(120.0, 10) == [1]
-    assert expiry.due(129.9, 10) == [1]  # again, as its revocation seems lost
-    assert expiry.due(130.0, 10) == [2]
+def test_pause_leaves_time_for_the_renewals_that_it_has_delayed() -> None:
+    expiry = after_pause()
+
+    assert [expiry.renew(lease, 120.4) for lease in (1, 2)] == [None, 30]
+
+
+def test_pause_does_not_stop_the_clock() -> None:
+    expiry = after_pause()
+
+    expiry.resume(121.0)
+
+    assert expiry.due(121.0, 10) == [1, 2]
+    assert expiry.remaining(3, 121.0) == (79, 200)
+
+
+def test_renewed_lease_survives_the_next_pause_too() -> None:
+    expiry = after_pause()
+    expiry.renew(2, 120.4)
+
+    expiry.resume(180.0)
+
+    assert expiry.renew(2, 180.4) == 30
 
 
 def test_renew_gives_the_full_ttl_again() -> None:

@@ -255,7 +255,7 @@ def test_purge_that_does_not_end_holds_up_clients_for_a_limited_time(
 
 
 @pytest.mark.usefixtures("short_segments")
-def test_lease_does_not_expire_while_its_renewal_waits_for_a_long_deletion() -> None:
+def test_renewal_gets_through_while_a_long_deletion_is_written() -> None:
     cluster = filled(keys=100)
     node = cluster.elect()
     node.grant(8, 2)
@@ -265,11 +265,10 @@ def test_lease_does_not_expire_while_its_renewal_waits_for_a_long_deletion() -> 
     node.stalled = True
 
     renewal = node.keep_alive(8)
-    cluster.tick(300)
-    node.stalled = False
-    cluster.until(lambda: renewal.done)
+    cluster.settle()
 
     assert renewal.answer == 2
+    assert node.parts.disk.installing
 
 
 def test_new_leader_loads_leases_in_slices_and_misses_no_change(

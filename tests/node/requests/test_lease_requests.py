@@ -8,7 +8,7 @@ from conclave.node.peers.messages import Call as LeaseMessage
 from conclave.node.peers.messages import LeaseAsk, LeaseReply
 from conclave.node.raft.ready import Role
 from conclave.node.requests.lease_requests import RETRY_SECONDS, LeaseRequests
-from conclave.node.requests.reads import OnFresh
+from conclave.node.requests.reads import Reads
 from tests.support.member_cluster import Call, MemberCluster
 
 Answer = tuple[int, int] | Refusal
@@ -16,15 +16,15 @@ ME, LEADER = 1, 2
 
 
 class Harness:
-    """The `LeaseRequests` of one member. The test plays the read barrier and the peers."""
+    """The `LeaseRequests` of one member. The test plays Raft and the peers."""
 
     def __init__(self) -> None:
         self.now = 100.0
-        self.barriers: list[OnFresh] = []
+        self.reads = Reads(0, 10, 5.0)
         self.sent: list[tuple[int, list[LeaseMessage]]] = []
         self.clock = LeaseExpiry(0.0)
         self.calls = LeaseRequests(
-            self.clock, self.barriers.append, self._send, lambda: self.now, 5.0, 10, 0
+            self.clock, self.reads, set, self._send, lambda: self.now, 5.0, 10, 0
         )
 
     def ask(self, renew: bool = True) -> Call[Answer]:
@@ -32,17 +32,18 @@ class Harness:
         self.calls.ask(7, renew, call)
         return call
 
-    def fresh(self, refusal: Refusal | None = None) -> None:
-        """The read barrier answers."""
-        barriers, self.barriers[:] = list(self.barriers), []
-        for barrier in barriers:
-            barrier(refusal)
+    def fresh(self) -> None:
+        """A quorum confirms the leader, and everything is applied."""
+        while self.reads.wants_round(self.now):
+            self.reads.confirmed(self.reads.start(self.now), 1)
+            self.reads.release(1)
+            self.reads.release_leader_checks()
 
     def _send(self, to: int, calls: list[LeaseMessage]) -> None:
         self.sent.append((to, calls))
 
 
-def test_at_the_leader_the_barrier_comes_before_the_clock() -> None:
+def test_leader_is_confirmed_before_it_renews() -> None:
     desk = Harness()
     desk.clock.promote([(7, 30, 0)], desk.now)
     call = desk.ask()
@@ -151,10 +152,22 @@ def test_leader_without_a_read_barrier_refuses() -> None:
     desk = Harness()
     desk.clock.promote([(7, 30, 0)], desk.now)
 
-    desk.calls.take(3, [LeaseAsk(5, 7, True)])
-    desk.fresh(Timeout())
+    desk.calls.take(3, [LeaseAsk(5, 7, False)])
+    desk.reads.expire(desk.now + 5.0)
 
     assert desk.sent == [(3, [LeaseReply(5, 0, 0, True)])]
+
+
+def test_round_that_began_before_a_renewal_does_not_confirm_it() -> None:
+    desk = Harness()
+    desk.clock.promote([(7, 30, 0)], desk.now)
+    earlier = desk.reads.start(desk.now)
+
+    desk.calls.take(3, [LeaseAsk(5, 7, True)])
+    desk.reads.confirmed(earlier, 1)
+    desk.reads.release_leader_checks()
+
+    assert desk.sent == []
 
 
 def test_deposed_leader_refuses() -> None:

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Container
 from contextlib import suppress
 
 import pytest
 
+from conclave.node.lease.revocations import Revocations
 from conclave.node.machine.envelope import RequestKind
 from conclave.node.machine.key_filter import KeyFilter
 from conclave.node.machine.machine import Machine
@@ -17,6 +18,7 @@ from conclave.node.raft import proposal, step, tracker
 from conclave.node.raft.message import ConfState, Entry, Message, Propose
 from conclave.node.raft.raft import Raft
 from conclave.node.raft.ready import Role, SoftState
+from conclave.node.requests.lease_requests import LeaseRequests
 from conclave.node.requests.proposals import Proposals
 from conclave.node.watch.hub import WatchHub
 from conclave.node.watch.stream import Stream
@@ -73,16 +75,51 @@ def deposed_revokes(patch: pytest.MonkeyPatch) -> None:
     Caught by: 9, the judge of leases: a lease ends before its time.
     """
 
-    def expire_leases(self: Housekeeping, now: float) -> None:
+    def expire_leases(self: Housekeeping, now: float, being_revoked: Container[int]) -> None:
         parts = self._parts
         per_round = max(1, int(self._limits.lease_expiries_per_second * HOUSEKEEPING_MS / 1000))
-        due = parts.leases.due(now, per_round)
+        due = parts.leases.due(now, per_round, being_revoked)
         if due:
             parts.core.propose(
                 [parts.proposals.own_request(RequestKind.LEASE_REVOKE, revocation(i)) for i in due]
             )
 
+    unapplied = Revocations.unapplied
     patch.setattr(Housekeeping, "_expire_leases", expire_leases)
+    patch.setattr(Revocations, "unapplied", lambda self: unapplied(self) or ())
+
+
+@mutant(47, "the lease clock stops behind a long entry", family="backlog")
+def clock_stops(patch: pytest.MonkeyPatch) -> None:
+    """The leader lets no lease expire while committed entries wait to be applied.
+
+    Caught by: 15, a lease without renewals is not revoked after its TTL.
+    """
+    expire_leases = Housekeeping._expire_leases
+
+    def expire_when_idle(self: Housekeeping, now: float, being_revoked: Container[int]) -> None:
+        if not self._parts.applier.committed:
+            expire_leases(self, now, being_revoked)
+
+    patch.setattr(Housekeeping, "_expire_leases", expire_when_idle)
+
+
+@mutant(48, "a renewal waits for the apply queue", family="backlog")
+def renewal_waits(patch: pytest.MonkeyPatch) -> None:
+    """Every renewal begins with a linearizable read.
+
+    Caught by: 16, a renewal has no response while entries wait to be applied.
+    """
+    patch.setattr(LeaseRequests, "_answer_as_leader", LeaseRequests._answer_after_barrier)
+
+
+@mutant(49, "a renewal overlooks a revocation in the apply queue", family="backlog")
+def revocation_overlooked(patch: pytest.MonkeyPatch) -> None:
+    """The leader renews a lease whose revocation a follower has applied and acknowledged.
+
+    Caught by: 9, the judge of leases: a lease is renewed after its revocation.
+    """
+    patch.setattr(Revocations, "unapplied", lambda self: () if self._core.leads else None)
 
 
 @mutant(35, "a repeated forward is taken again", weights={"weather": 3.0, "put": 20.0})
