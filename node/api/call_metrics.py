@@ -13,6 +13,7 @@ from itertools import accumulate
 from typing import Final
 
 from conclave.node.api.call import Method
+from conclave.node.api.metrics_text import go_number
 
 GRPC_CODES: Final = (
     "OK",
@@ -78,8 +79,8 @@ def _handled(method: Method, labels: str) -> Iterator[str]:
 
 def _durations(method: Method, labels: str) -> Iterator[str]:
     durations = method.durations
-    bounds = (*map(str, durations.bounds_seconds), "+Inf")
+    bounds = (*map(go_number, durations.bounds_seconds), "+Inf")
     for bound, total in zip(bounds, accumulate(durations.counts), strict=True):
         yield f'grpc_server_handling_seconds_bucket{{{labels},le="{bound}"}} {total}'
     yield f"grpc_server_handling_seconds_count{{{labels}}} {sum(durations.counts)}"
-    yield f"grpc_server_handling_seconds_sum{{{labels}}} {durations.sum_seconds}"
+    yield f"grpc_server_handling_seconds_sum{{{labels}}} {go_number(durations.sum_seconds)}"

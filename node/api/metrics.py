@@ -17,7 +17,7 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from itertools import accumulate
 
-from prometheus_client import CollectorRegistry, ProcessCollector, generate_latest
+from prometheus_client import CollectorRegistry, ProcessCollector
 from prometheus_client.core import (
     CounterMetricFamily,
     GaugeMetricFamily,
@@ -29,6 +29,7 @@ from prometheus_client.registry import Collector
 from conclave.node.api.call import Method
 from conclave.node.api.call_metrics import render_calls
 from conclave.node.api.member import Member
+from conclave.node.api.metrics_text import go_number, render
 from conclave.node.api.port import Port
 from conclave.node.api.probe import Probes
 from conclave.node.api.steps import Scheduler, run_in_steps
@@ -87,7 +88,7 @@ class Metrics(Collector):
     def render(self) -> bytes:
         """The current figures as Prometheus text."""
         timed = self._member.limits.metrics == "extensive"
-        return generate_latest(self._registry) + render_calls(self._methods(), timed=timed)
+        return render(self._registry) + render_calls(self._methods(), timed=timed)
 
     def collect(self) -> Iterator[Metric]:
         """The current samples. The registry calls this."""
@@ -248,7 +249,7 @@ def _peers(own: str, peers: tuple[PeerFigures, ...]) -> Iterator[Metric]:
 def _add_durations(
     family: HistogramMetricFamily, labels: tuple[str, ...], durations: Durations
 ) -> None:
-    bounds = (*map(str, durations.bounds_seconds), "+Inf")
+    bounds = (*map(go_number, durations.bounds_seconds), "+Inf")
     buckets = list(zip(bounds, accumulate(durations.counts), strict=True))
     family.add_metric(labels, buckets=buckets, sum_value=durations.sum_seconds)
 
