@@ -17,7 +17,10 @@ has disconnected.
 from __future__ import annotations
 
 import asyncio
+import time
 from collections.abc import Callable, Mapping, Sequence
+from functools import lru_cache
+from http import HTTPStatus
 from typing import cast
 from urllib.parse import parse_qs, unquote, urlsplit
 
@@ -31,6 +34,11 @@ SMALL_BYTES = 16 * 1024
 """Bytes that each connection may buffer for incomplete or pipelined requests."""
 EVENTS_PER_PASS = 1_000
 """Limit per pass, so that a body in chunks of one byte does not block other connections."""
+REASONS = {status.value: status.phrase for status in HTTPStatus} | {
+    413: "Request Entity Too Large",
+    414: "Request URI Too Long",
+}
+"""The text of each status, as Go's servers write it. Shell scripts search for `200 OK`."""
 
 
 class Limits(msgspec.Struct, frozen=True, kw_only=True):
@@ -76,16 +84,24 @@ class Responder:
         """Send a complete answer and add content-length. Ignored after a disconnect, as in all
         methods."""
         if self._protocol is not None:
-            length = ("content-length", str(len(body)))
+            length = ("Content-Length", str(len(body)))
             self._protocol.send_answer(status, [*headers, *self.always, length], body)
 
-    def start(self, status: int, headers: Headers = (), *, finite: bool = False) -> None:
-        """Begin a streamed answer: chunked, or until the connection ends for HTTP/1.0.
-
-        `finite`: the whole answer exists already, and is streamed only to keep the client's pace.
-        """
+    def start(self, status: int, headers: Headers = ()) -> None:
+        """Begin a streamed answer. Without a Content-Length in `headers` it is chunked, or lasts
+        until the connection ends for HTTP/1.0."""
         if self._protocol is not None:
-            self._protocol.send_head(status, [*headers, *self.always], finite=finite)
+            self._protocol.send_head(status, [*headers, *self.always])
+
+    def complete(self) -> None:
+        """Note that the rest of the answer is known, and waits only for the client to read it."""
+        if self._protocol is not None:
+            self._protocol.complete_answer()
+
+    def begin_chunk(self, size: int) -> None:
+        """Make one chunk of the next writes, which must add up to exactly `size` bytes."""
+        if self._protocol is not None:
+            self._protocol.begin_chunk(size)
 
     def write(self, chunk: bytes) -> bool:
         """Send a part; False = the client reads too slowly, wait for `on_drain`."""
@@ -144,9 +160,12 @@ class Http1Protocol(asyncio.Protocol):
         self._bodiless = False
         """The request was HEAD: the answer has the headers of a body, but no body."""
         self._streaming = False
-        """An answer is being streamed that may never end."""
-        self._finite = False
-        """A complete answer is being streamed."""
+        """An answer is being streamed."""
+        self._complete = False
+        """The rest of the answer is known; see `Responder.complete`."""
+        self._chunk_left = 0
+        """Missing bytes of a chunk that is written in parts."""
+        self._chunk_end = b""
         self._writable = True
         self._advancing = False
         self._finishing = False
@@ -159,13 +178,12 @@ class Http1Protocol(asyncio.Protocol):
     @property
     def waits_for_client(self) -> bool:
         """Whether an answer is complete, but the client has not read all of it."""
-        return self._finite or self._responder is None
+        return self._complete or self._responder is None
 
     def finish(self) -> None:
-        """Accept no more requests, and close after the current answer. An answer that is streamed
-        or may take long is cut off."""
+        """Accept no more requests, and close after the current answer."""
         self._finishing = True
-        if self._responder is None or self._streaming or self._responder.may_wait:
+        if self._responder is None:
             self._transport.close()
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
@@ -189,7 +207,9 @@ class Http1Protocol(asyncio.Protocol):
         For an answer that is streamed or may take long, the end of the input counts as a
         disconnect. Such an answer might never end, and a client that waits keeps its side open.
         """
-        if self._responder is None or self._streaming or self._responder.may_wait:
+        if self._responder is None:
+            return False
+        if not self._complete and (self._streaming or self._responder.may_wait):
             return False
         self._parser.receive_data(b"")
         return True
@@ -248,7 +268,9 @@ class Http1Protocol(asyncio.Protocol):
         event = self._parser.next_event()
         if event is h11.NEED_DATA:
             if self._parser.they_are_waiting_for_100_continue:
-                self._write(h11.InformationalResponse(status_code=100, headers=[]))
+                self._write(
+                    h11.InformationalResponse(status_code=100, headers=[], reason=REASONS[100])
+                )
             return False
         if event is h11.PAUSED or isinstance(event, h11.ConnectionClosed):
             self._transport.close()
@@ -341,47 +363,71 @@ class Http1Protocol(asyncio.Protocol):
         """Send an error, then close the connection."""
         if self._parser.our_state in (h11.IDLE, h11.SEND_RESPONSE):
             body = reason.encode() + b"\n"
-            headers = [("content-length", str(len(body))), ("connection", "close")]
+            headers = [("Content-Length", str(len(body))), ("Connection", "close")]
             self.send_answer(status, headers, body)
         self._transport.close()
 
     def send_answer(self, status: int, headers: Headers, body: bytes) -> None:
         """Write a complete answer. Called by the responder."""
         data = h11.Data(data=b"" if self._bodiless else body)
-        if self._finishing:
-            headers = [*headers, ("connection", "close")]
-        self._write(h11.Response(status_code=status, headers=_encode(headers)), data)
+        self._transport.write(self._encode_head(status, headers) + self._parser.send(data))
         self.send_end()
 
-    def send_head(self, status: int, headers: Headers, *, finite: bool) -> None:
+    def send_head(self, status: int, headers: Headers) -> None:
         """Write the head of an answer. Called by the responder."""
-        self._streaming, self._finite = not finite, finite
-        if self._finishing and finite:
-            headers = [*headers, ("connection", "close")]
-        self._write(h11.Response(status_code=status, headers=_encode(headers)))
+        self._streaming = True
+        self._transport.write(self._encode_head(status, headers))
+
+    def complete_answer(self) -> None:
+        """Note that the rest of the answer is known. Called by the responder."""
+        self._complete = True
+
+    def begin_chunk(self, size: int) -> None:
+        """Write the beginning of a chunk. Called by the responder."""
+        if self._bodiless:
+            return
+        content = cast(bytes, range(size))  # h11 needs only its length, and passes it through
+        framed = self._parser.send_with_data_passthrough(h11.Data(data=content)) or []
+        place = framed.index(content)
+        self._chunk_left, self._chunk_end = size, b"".join(framed[place + 1 :])
+        self._transport.write(b"".join(framed[:place]))
 
     def send_chunk(self, chunk: bytes) -> bool:
         """Write a part of a streamed answer. Called by the responder."""
-        if not self._bodiless:
+        if self._chunk_left:
+            self._chunk_left -= len(chunk)
+            self._transport.write(chunk if self._chunk_left else chunk + self._chunk_end)
+        elif not self._bodiless:
             self._write(h11.Data(data=chunk))
         return self._writable
 
     def send_end(self) -> None:
         """End an answer and continue with the next request. Called by the responder."""
         self._write(h11.EndOfMessage())
-        self._streaming = self._finite = self._bodiless = False
+        self._streaming = self._complete = self._bodiless = False
         responder, self._responder = self._responder, None
         if responder is not None:
             responder.detach(disconnected=False)
-        if self._parser.our_state is h11.DONE and self._parser.their_state is h11.DONE:
+        done = self._parser.our_state is h11.DONE and self._parser.their_state is h11.DONE
+        if done and not self._finishing:
             self._parser.start_next_cycle()
             self._advance()
         else:
             self._transport.close()
 
-    def _write(self, *events: h11.Event) -> None:
-        pieces = [self._parser.send(event) for event in events]
-        self._transport.write(b"".join(piece for piece in pieces if piece))
+    def _write(self, event: h11.Event) -> None:
+        self._transport.write(self._parser.send(event) or b"")
+
+    def _encode_head(self, status: int, headers: Headers) -> bytes:
+        headers = [*headers, ("Date", _http_date(int(time.time())))]
+        if self._finishing:
+            headers.append(("Connection", "close"))
+        reason = REASONS.get(status, f"status code {status}")
+        head = h11.Response(status_code=status, headers=_encode(headers), reason=reason)
+        encoded = self._parser.send(head)
+        if self._parser.their_http_version == b"1.0":  # h11 always writes 1.1, unlike Go
+            return encoded.replace(b"HTTP/1.1", b"HTTP/1.0", 1)
+        return encoded
 
 
 def split_target(target: str) -> tuple[str, str]:
@@ -402,6 +448,12 @@ def split_target(target: str) -> tuple[str, str]:
 def _length_of(head: h11.Request) -> int:
     """The announced length of the body. The parser has already checked the header."""
     return max((int(value) for name, value in head.headers if name == b"content-length"), default=0)
+
+
+@lru_cache(maxsize=1)
+def _http_date(seconds: int) -> str:
+    weekday, month, day, clock, year = time.asctime(time.gmtime(seconds)).split()  # in English
+    return f"{weekday}, {int(day):02} {month} {year} {clock} GMT"
 
 
 def _encode(headers: Headers) -> list[tuple[bytes, bytes]]:

@@ -193,7 +193,7 @@ class ClientConnection(Scheduler, Protocol):
         """Pause the stream if its client does not read. Called after each message that is sent."""
 
     def forget_stream(self, call: StreamCall) -> None:
-        """Forget a stream that the server has ended."""
+        """Forget a stream that is over."""
 
 
 class Call:
@@ -286,6 +286,9 @@ class Call:
 class Stream:
     """The handler of a streaming call. By default it ignores everything but messages."""
 
+    ends_with_leader = True
+    """The stream ends without a leader if its client requires one."""
+
     @property
     def congested(self) -> bool:
         """Whether so many messages wait that the client has to be slowed down."""
@@ -351,6 +354,15 @@ class StreamCall:
         connection.request_flush()
         connection.apply_backpressure(self)
 
+    def set_paused(self, *, paused: bool) -> None:
+        """Pause or resume the handler, unless it is in that state already."""
+        if paused is not self.paused and self.stream is not None:
+            self.paused = paused
+            if paused:
+                self.stream.pause()
+            else:
+                self.stream.resume()
+
     def refuse(self, refusal: Refusal) -> None:
         """End the stream with etcd's error for a refusal."""
         self.fail(error_of(refusal))
@@ -369,6 +381,7 @@ class StreamCall:
             return
         self.over = True
         self.method.handled[status] += 1
+        self.connection.forget_stream(self)
         # Break the reference cycle. The garbage collector runs rarely here, and would keep the
         # connection with all its buffers until then.
         stream, self.stream = self.stream, None
@@ -382,7 +395,6 @@ class StreamCall:
         connection.grpc.finish(self.call_id, status, text)
         connection.request_flush()
         self.abandon(status)
-        connection.forget_stream(self)
 
 
 def availability_error(member: Member, method: Method, metadata: Metadata) -> GrpcError | None:

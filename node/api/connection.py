@@ -23,24 +23,10 @@ from collections import OrderedDict, deque
 from collections.abc import Callable, Sequence
 from functools import partial
 
-from google.protobuf.message import DecodeError
-
 from conclave.failpoint import armed, failpoint
-from conclave.node.api.call import (
-    Call,
-    Kind,
-    StreamCall,
-    UnaryHandler,
-    availability_error,
-    requires_leader,
-)
-from conclave.node.api.errors import (
-    CORRUPT,
-    INTERNAL_ERROR,
-    NO_REQUEST,
-    GrpcError,
-    malformed_message,
-)
+from conclave.node.api.call import Call, Kind, StreamCall, availability_error
+from conclave.node.api.dispatch import receive, run_handler
+from conclave.node.api.errors import NO_REQUEST, GrpcError
 from conclave.node.api.identity import admit
 from conclave.node.api.port import Port
 from conclave.node.machine.body import Part, flat
@@ -172,9 +158,9 @@ class GrpcConnection(asyncio.Protocol):
             call.fail(grpc_error)
             return
         if self.member.machine.auth.enabled:
-            admit(call, event.metadata, partial(_run_handler, handler, call, event.message))
+            admit(call, event.metadata, partial(run_handler, handler, call, event.message))
         else:
-            _run_handler(handler, call, event.message)
+            run_handler(handler, call, event.message)
 
     def _handle_event(self, event: ServerEvent, now: float) -> None:
         match event:
@@ -212,31 +198,18 @@ class GrpcConnection(asyncio.Protocol):
             self.grpc.finish(event.call_id, grpc_error.status, grpc_error.text)
             return
         method, handler = entry
-        method.started += 1
         call = self._services.new_stream(self, event.call_id, method, event.metadata)
         if event.timeout is not None:
             call.deadline = now + event.timeout
             self._port.timed.add(call)
-        unavailable = availability_error(self.member, method, event.metadata)
-        if unavailable is not None:
-            call.fail(unavailable)
-            return
         self._streams[event.call_id] = call
-        call.stream = handler(call)
+        self._port.streams.open(call, handler)
 
     def _receive_message(self, call_id: int, message: bytes) -> None:
         call = self._streams.get(call_id)
-        if call is None or call.stream is None:
+        if call is None:
             return  # the server has ended the call, or refused it
-        call.asked = True
-        call.method.received += 1
-        call.method.bytes_received += len(message)
-        try:
-            call.stream.received(message)
-        except DecodeError as error:
-            call.fail(malformed_message(str(error)))
-        except Exception as error:
-            _fail_with_internal_error(call, error)
+        receive(call, message)
         if call not in self._congested and _is_congested(call):
             self._congested.add(call)
             self.transport.pause_reading()
@@ -352,16 +325,13 @@ class GrpcConnection(asyncio.Protocol):
                     or grpc.buffered_total > self._backlog_max
                 )
             )
-        if full is not call.paused and call.stream is not None:
-            call.paused = full
-            if full:
-                call.stream.pause()
-            else:
-                call.stream.resume()
+        if full is not call.paused:
+            call.set_paused(paused=full)
 
     def forget_stream(self, call: StreamCall) -> None:
-        """Forget a stream that the server has ended."""
+        """Forget a stream that is over."""
         self._streams.pop(call.call_id, None)
+        self._port.streams.forget(call)
 
     def pause_writing(self) -> None:
         """The socket buffer is full: stop reading and pause all streams."""
@@ -384,10 +354,8 @@ class GrpcConnection(asyncio.Protocol):
     # Closing.
 
     def drain(self, grpc_error: GrpcError) -> None:
-        """End all streams, refuse new calls, and close after the open calls are answered."""
+        """Refuse new calls, and close after the open calls are answered."""
         self._draining = True
-        for call in list(self._streams.values()):
-            call.fail(grpc_error)
         self.grpc.goaway(grpc_error.text)
         self.request_flush()
 
@@ -408,18 +376,6 @@ class GrpcConnection(asyncio.Protocol):
             self.grpc.ping()
             self.request_flush()
 
-    def end_state_streams(self) -> None:
-        """End the streams that show this member's state, which is corrupt."""
-        for call in list(self._streams.values()):
-            if not call.method.allowed_if_corrupt:
-                call.fail(CORRUPT)
-
-    def end_leaderless_streams(self, grpc_error: GrpcError) -> None:
-        """End the streams of clients that require a leader."""
-        for call in list(self._streams.values()):
-            if requires_leader(call.metadata):
-                call.fail(grpc_error)
-
     def eof_received(self) -> bool:
         """Close: HTTP/2 does not use half-open connections."""
         return False
@@ -437,20 +393,3 @@ class GrpcConnection(asyncio.Protocol):
 
 def _is_congested(call: StreamCall) -> bool:
     return call.stream is not None and call.stream.congested
-
-
-def _run_handler(handler: UnaryHandler, call: Call, message: bytes) -> None:
-    try:
-        handler(call, message)
-    except DecodeError as error:
-        call.fail(malformed_message(str(error)))
-    except Exception as error:
-        _fail_with_internal_error(call, error)
-
-
-def _fail_with_internal_error(call: Call | StreamCall, error: Exception) -> None:
-    """Fail a call whose handler raised, and report the exception. Other calls of the connection
-    continue. The event loop's exception handler decides whether the process does."""
-    context = {"message": f"{call.method.path} failed", "exception": error}
-    asyncio.get_running_loop().call_exception_handler(context)
-    call.fail(INTERNAL_ERROR)

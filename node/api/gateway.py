@@ -6,102 +6,63 @@ Handlers cannot tell a gateway call from a gRPC call. A stream answers in chunks
 …}` per line, until the call ends or the client disconnects. The body contains all requests of the
 stream, one JSON object after the other.
 
-Errors have the keys of both generations of etcd's gateway; `error` is the older one.
-Source: etcd server/embed/serve.go, grpc-gateway runtime (handler.go, errors.go).
+`node.api.dispatch` has the rules that both protocols share, and `node.api.json_response` writes the
+responses.
+
+Source: etcd server/embed/serve.go.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import Any, Final
 
-import msgspec
 from google.protobuf.message import Message
 
-from conclave.node.api.call import Call, Kind, Method, StreamCall, availability_error
-from conclave.node.api.errors import CORRUPT, GrpcError
-from conclave.node.api.identity import admit
-from conclave.node.api.json_message import (
-    BadRequest,
-    TooLarge,
-    document_of,
-    documents,
-    encode,
-    fill,
+from conclave.node.api.call import (
+    Call,
+    Kind,
+    Method,
+    StreamCall,
+    StreamHandler,
+    UnaryHandler,
+    availability_error,
 )
-from conclave.node.api.json_stream import json_pieces
-from conclave.node.api.member import Member
+from conclave.node.api.dispatch import receive, run_handler
+from conclave.node.api.errors import GrpcError
+from conclave.node.api.identity import admit
+from conclave.node.api.json_message import BadRequest, TooLarge, documents, fill
+from conclave.node.api.json_response import JsonResponse, refuse
+from conclave.node.api.port import Port
 from conclave.node.api.route import ROUTES
-from conclave.node.api.service import ELECTION, LOCK, Services, messages_of
-from conclave.node.api.steps import STEP_SECONDS
+from conclave.node.api.service import ELECTION, LOCK, messages_of
 from conclave.node.machine.body import Part
 from conclave.transport.grpc import Metadata
 from conclave.transport.grpc.head import parse_timeout
 from conclave.transport.grpc.status import Status
-from conclave.transport.http1 import Headers, Request, Responder
+from conclave.transport.http1 import Request, Responder
 
 PREFIX: Final = "/v3/"
 OLD_PREFIX: Final = "/v3beta/"
 
-HTTP_STATUS: Final[dict[int, int]] = {
-    Status.OK: 200,
-    Status.CANCELLED: 499,
-    Status.UNKNOWN: 500,
-    Status.INVALID_ARGUMENT: 400,
-    Status.DEADLINE_EXCEEDED: 504,
-    Status.NOT_FOUND: 404,
-    Status.ALREADY_EXISTS: 409,
-    Status.PERMISSION_DENIED: 403,
-    Status.RESOURCE_EXHAUSTED: 429,
-    Status.FAILED_PRECONDITION: 400,
-    Status.ABORTED: 409,
-    Status.OUT_OF_RANGE: 400,
-    Status.UNIMPLEMENTED: 501,
-    Status.INTERNAL: 500,
-    Status.UNAVAILABLE: 503,
-    Status.DATA_LOSS: 500,
-    Status.UNAUTHENTICATED: 401,
-}
-
 NOT_FOUND = GrpcError(Status.NOT_FOUND, "Not Found")
 METHOD_NOT_ALLOWED = GrpcError(Status.UNIMPLEMENTED, "Method Not Allowed")
 
-INLINE_JSON_BYTES: Final = 64 << 10
-"""Larger answers are written in pieces."""
-CHUNK_BYTES: Final = 256 << 10
-PIECES_PER_CLOCK_CHECK: Final = 64
-
-_JSON: Final[Headers] = (("content-type", "application/json"),)
 _TIMEOUT: Final = "grpc-timeout"
 _METADATA_PREFIX: Final = "grpc-metadata-"
 _CALL_ID: Final = 1
 """An HTTP request is one call, which always has this ID."""
 
-Later = Callable[[float, Callable[[], None]], None]
-"""Calls a function after a delay in seconds: `ClientPort.later`."""
-Schedule = Callable[[Callable[[], None]], None]
-"""Calls a function in a later pass of the event loop: `ClientPort.schedule`."""
-
 
 class Gateway:
     """Answers all requests below /v3/."""
 
-    def __init__(
-        self,
-        member: Member,
-        services: Services,
-        later: Later,
-        schedule: Schedule,
-        timed: set[Call | StreamCall],
-    ) -> None:
-        """`timed` collects the calls that have a deadline."""
-        self._member = member
-        self._services = services
-        self._later = later
-        self._schedule = schedule
-        self._timed = timed
+    def __init__(self, port: Port) -> None:
+        self._port = port
+        self._member = port.member
+        self._services = port.services
 
     def serves(self, path: str) -> bool:
         """Whether the path belongs to the gateway, even if no method has it."""
@@ -124,20 +85,13 @@ class Gateway:
         service, name = route
         request_type, response_type = messages_of(service, name)
         path = f"/{service}/{name}"
-        connection = GatewayConnection(
-            self._member,
-            self._services,
-            responder,
-            response_type,
-            self._later,
-            self._schedule,
-        )
         metadata, timeout = metadata_of(request.headers), timeout_of(request.headers)
         call: Call | StreamCall
         if path in self._services.unary:
             method, handler = self._services.unary[path]
             message = first_message(request_type, request.body)
             self._check_size(message)
+            connection = GatewayConnection(self._port, responder, response_type)
             call = connection.start_unary(method, handler, metadata, message)
         elif path in self._services.streams:
             method, open_stream = self._services.streams[path]
@@ -149,13 +103,14 @@ class Gateway:
             )
             for message in messages:
                 self._check_size(message)
+            connection = GatewayConnection(self._port, responder, response_type)
             call = connection.start_stream(method, open_stream, metadata, messages)
         else:
             refuse(responder, self._services.unserved(path))
             return
         if timeout is not None and not call.over:
             call.deadline = self._member.now() + timeout
-            self._timed.add(call)
+            self._port.timed.add(call)
 
     def _check_size(self, message: bytes) -> None:
         """Apply the size limit of the gRPC server, because etcd's gateway is a client of that
@@ -173,28 +128,16 @@ class GatewayConnection:
     """Presents one HTTP request to a handler as a gRPC connection, and sends the answers as
     JSON."""
 
-    def __init__(
-        self,
-        member: Member,
-        services: Services,
-        responder: Responder,
-        response_type: type[Message],
-        later: Later,
-        schedule: Schedule,
-    ) -> None:
-        self.member = member
+    def __init__(self, port: Port, responder: Responder, response_type: type[Message]) -> None:
+        self.member = port.member
         self.common_name = ""
         """Always empty. etcd's gateway connects to gRPC with its own certificate, so only a token
         can identify its users."""
         self.unwritten = 0
-        self.later = later
-        self.schedule = schedule
-        self._services = services
+        self._port = port
         self._responder = responder
-        self._response_type = response_type
-        self._stream: StreamCall | None = None
-        self._streaming = False
-        self._writable = True
+        self._response = JsonResponse(responder, response_type, port, port.member.now)
+        self._is_stream = False
 
     @property
     def grpc(self) -> GatewayConnection:
@@ -207,53 +150,42 @@ class GatewayConnection:
         return self._responder.transport
 
     def start_unary(
-        self,
-        method: Method,
-        handler: Callable[[Call, bytes], None],
-        metadata: Metadata,
-        message: bytes,
+        self, method: Method, handler: UnaryHandler, metadata: Metadata, message: bytes
     ) -> Call:
         """Run a unary call."""
         method.started += 1
         method.bytes_received += len(message)
-        call = self._services.new_call(self, _CALL_ID, method)
-        self._responder.on_disconnect = lambda: call.abandon(Status.CANCELLED)
+        call = self._port.services.new_call(self, _CALL_ID, method)
+        self._responder.on_disconnect = partial(self._on_disconnect, call)
         self._responder.may_wait = method.service in (LOCK, ELECTION)
         grpc_error = availability_error(self.member, method, metadata)
         if grpc_error is not None:
             call.fail(grpc_error)
         elif self.member.machine.auth.enabled:
-            admit(call, metadata, lambda: handler(call, message))
+            admit(call, metadata, partial(run_handler, handler, call, message))
         else:
-            handler(call, message)
+            run_handler(handler, call, message)
         return call
 
     def start_stream(
-        self,
-        method: Method,
-        handler: Callable[[StreamCall], Any],
-        metadata: Metadata,
-        messages: list[bytes],
+        self, method: Method, handler: StreamHandler, metadata: Metadata, messages: list[bytes]
     ) -> StreamCall:
         """Open a stream and pass it all of its requests."""
-        method.started += 1
-        call = self._stream = self._services.new_stream(self, _CALL_ID, method, metadata)
-        self._responder.on_disconnect = lambda: call.abandon(Status.CANCELLED)
-        self._responder.on_drain = self._resume_stream
+        call = self._port.services.new_stream(self, _CALL_ID, method, metadata)
+        self._is_stream = True
+        self._responder.on_disconnect = partial(self._on_disconnect, call)
         self._responder.may_wait = True
-        grpc_error = availability_error(self.member, method, metadata)
-        if grpc_error is not None:
-            call.fail(grpc_error)
-            return call
-        call.stream = handler(call)
+        self._response.on_room = partial(call.set_paused, paused=False)
+        self._port.streams.open(call, handler)
         for message in messages:
-            if not call.over:
-                method.received += 1
-                method.bytes_received += len(message)
-                call.stream.received(message)
-        if not call.over:
+            receive(call, message)
+        if call.stream is not None:
             call.stream.half_closed()
         return call
+
+    def _on_disconnect(self, call: Call | StreamCall) -> None:
+        self._response.discard()
+        call.abandon(Status.CANCELLED)
 
     # The interfaces `ClientConnection` and `ResponseSender`.
 
@@ -265,91 +197,44 @@ class GatewayConnection:
         """Whether the client is still connected."""
         return self._responder.connected
 
+    def later(self, seconds: float, callback: Callable[[], None]) -> None:
+        """Call `callback` after a delay."""
+        self._port.later(seconds, callback)
+
+    def schedule(self, callback: Callable[[], None]) -> None:
+        """Schedule a step of long work; see `ClientPort.schedule`."""
+        self._port.schedule(callback)
+
     def request_flush(self) -> None:
-        """Nothing to do: answers are written at once."""
+        """Nothing to do: `JsonResponse` schedules its own writes."""
 
     def apply_backpressure(self, call: StreamCall) -> None:
-        """Pause the stream if its client does not read."""
-        if not self._writable and not call.paused and call.stream is not None:
-            call.paused = True
-            call.stream.pause()
+        """Pause a stream whose messages pile up. It resumes when all of them have left."""
+        if self._response.full:
+            call.set_paused(paused=True)
 
     def forget_stream(self, call: StreamCall) -> None:
-        """Nothing to do: the stream ends with the HTTP request."""
+        """Forget a stream that is over."""
+        self._port.streams.forget(call)
 
     def reply(self, call_id: int, message: bytes) -> None:
-        """Send the answer of a unary call."""
-        if len(message) <= INLINE_JSON_BYTES:
-            body = encode(self._response_type.FromString(message))
-            self._responder.respond(200, _JSON, body)
-        else:
-            self._send_pieces([message])
+        """Send the response of a unary call."""
+        self._response.reply([message], len(message))
 
     def send_parts(self, call: Call, parts: Sequence[Part], size: int) -> None:
-        """Send a large answer as fast as the client reads it."""
-        self._send_pieces(parts)
-
-    def _send_pieces(self, parts: Sequence[Part]) -> None:
-        """Write a large answer as JSON, in steps: a hundred thousand keys take a second, which
-        would block the event loop."""
-        pieces = json_pieces(self._response_type.DESCRIPTOR, parts)
-        self._responder.on_drain = lambda: self.schedule(partial(self._write_next_chunk, pieces))
-        self._responder.start(200, _JSON, finite=True)
-        self._write_next_chunk(pieces)
-
-    def _write_next_chunk(self, pieces: Iterator[bytes]) -> None:
-        """Write the next pieces, and continue when the client has read them."""
-        if not self._responder.connected:
-            return
-        chunk: list[bytes] = []
-        size, until = 0, self.member.now() + STEP_SECONDS
-        for piece in pieces:
-            chunk.append(piece)
-            size += len(piece)
-            if size >= CHUNK_BYTES or (
-                not len(chunk) % PIECES_PER_CLOCK_CHECK and self.member.now() > until
-            ):
-                if self._responder.write(b"".join(chunk)):
-                    self.schedule(partial(self._write_next_chunk, pieces))
-                return
-        self._responder.write(b"".join(chunk))
-        self._responder.end()
+        """Send a large response as fast as the client reads it."""
+        self._response.reply(parts, size)
 
     def send(self, call_id: int, message: bytes) -> None:
         """Send one message of a stream."""
-        stream = self._stream
-        if stream is not None and self.member.corrupt and not stream.method.allowed_if_corrupt:
-            stream.fail(CORRUPT)
-            return
-        result = document_of(self._response_type.FromString(message))
-        self._write({"result": result}, 200)
+        self._response.send(message)
 
     def finish(self, call_id: int, status: int = Status.OK, text: str = "") -> None:
         """End a failed call or a stream."""
-        if self._stream is None:
+        if self._is_stream:
+            self._response.end(status, text)
+        else:
             refuse(self._responder, GrpcError(Status(status), text))
-            return
-        if status != Status.OK:
-            self._write({"error": error_document(status, text)}, HTTP_STATUS[status])
-        elif not self._streaming:
-            self._send_headers(200)
-        self._responder.end()
-
-    def _write(self, document: dict[str, Any], status: int) -> None:
-        if not self._streaming:
-            self._send_headers(status)
-        self._writable = self._responder.write(msgspec.json.encode(document) + b"\n")
-
-    def _send_headers(self, status: int) -> None:
-        self._streaming = True
-        self._responder.start(status, _JSON)
-
-    def _resume_stream(self) -> None:
-        self._writable = True
-        call = self._stream
-        if call is not None and call.paused and call.stream is not None:
-            call.paused = False
-            call.stream.resume()
 
 
 def first_message(request_type: type[Message], body: bytes) -> bytes:
@@ -401,14 +286,3 @@ def timeout_of(headers: Mapping[str, str]) -> float | None:
     if timeout is None:
         raise BadRequest(f"invalid grpc-timeout: {raw}")
     return timeout
-
-
-def refuse(responder: Responder, grpc_error: GrpcError) -> None:
-    """Answer with an error."""
-    body = msgspec.json.encode(error_document(grpc_error.status, grpc_error.text))
-    responder.respond(HTTP_STATUS[grpc_error.status], _JSON, body)
-
-
-def error_document(status: int, text: str) -> dict[str, Any]:
-    """An error with the keys of old and new gateways."""
-    return {"error": text, "code": int(status), "message": text}

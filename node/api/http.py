@@ -111,6 +111,11 @@ class HttpConnection(Http1Protocol):
         self._active_at = self._now()
         super().resume_writing()
 
+    def complete_answer(self) -> None:
+        """The client's time for reading the rest of its answer begins now."""
+        self._active_at = self._now()
+        super().complete_answer()
+
     def connection_lost(self, exc: Exception | None) -> None:
         super().connection_lost(exc)
         self._on_disconnect(self.transport, self)
@@ -123,7 +128,7 @@ class HttpEndpoints:
         member = self._member = port.member
         probes = Probes(member)
         self._metrics = Metrics(member, port.services.methods, port, probes, KeyTotal(member, port))
-        self._gateway = Gateway(member, port.services, port.later, port.schedule, port.timed)
+        self._gateway = Gateway(port)
         self._origins = frozenset(items_of(member.limits.cors) or (ANY_ORIGIN,))
         self._limits = Limits(
             body_bytes_max=BASE64_GROWTH * member.limits.message_bytes_max,
@@ -227,7 +232,7 @@ class HttpEndpoints:
         elif request.path not in self._endpoints:
             responder.respond(*PAGE_NOT_FOUND)
         elif request.method != "GET" and request.path != "/metrics":  # accepts any method in etcd
-            responder.respond(405, (("allow", "GET"), *TEXT), b"Method Not Allowed\n")
+            responder.respond(405, (("Allow", "GET"), *TEXT), b"Method Not Allowed\n")
         else:
             self._endpoints[request.path](request, responder)
 
@@ -241,7 +246,7 @@ class HttpEndpoints:
     def _cors_headers(self, origin: str) -> Headers:
         """Headers that allow a page of this origin to read the answer; empty = it may not."""
         if self._rules is not None:
-            return (*cors_headers(origin), ("vary", "origin")) if self._rules.admits(origin) else ()
+            return (*cors_headers(origin), ("Vary", "origin")) if self._rules.admits(origin) else ()
         if ANY_ORIGIN in self._origins:
             return cors_headers(ANY_ORIGIN)
         return cors_headers(origin) if origin in self._origins else ()
@@ -253,10 +258,10 @@ class HttpEndpoints:
         responder.respond(200, JSON, msgspec.json.encode(body))
 
     def _serve_metrics(self, request: Request, responder: Responder) -> None:
-        responder.respond(200, (("content-type", CONTENT_TYPE),), self._metrics.render())
+        responder.respond(200, (("Content-Type", CONTENT_TYPE),), self._metrics.render())
 
     def _serve_variables(self, request: Request, responder: Responder) -> None:
-        content_type = (("content-type", debug.CONTENT_TYPE),)
+        content_type = (("Content-Type", debug.CONTENT_TYPE),)
         responder.respond(200, content_type, debug.variables(self._member))
 
 
@@ -274,10 +279,10 @@ def clean_location(target: str) -> str:
 
 def redirect(request: Request, responder: Responder, location: str) -> None:
     """Redirect a client to another path. After 307, it repeats a POST as a POST."""
-    headers: Headers = (("location", location),)
+    headers: Headers = (("Location", location),)
     body = b""
     if request.method in ("GET", "HEAD"):
-        headers = (*headers, ("content-type", "text/html; charset=utf-8"))
+        headers = (*headers, ("Content-Type", "text/html; charset=utf-8"))
         body = f'<a href="{escape(location)}">Temporary Redirect</a>.\n\n'.encode()
     responder.respond(307, headers, body)
 
@@ -285,7 +290,7 @@ def redirect(request: Request, responder: Responder, location: str) -> None:
 def cors_headers(origin: str) -> Headers:
     """Headers that allow pages of an origin to read an answer."""
     return (
-        ("access-control-allow-methods", "POST, GET, OPTIONS, PUT, DELETE"),
-        ("access-control-allow-origin", origin),
-        ("access-control-allow-headers", "accept, content-type, authorization"),
+        ("Access-Control-Allow-Headers", "accept, content-type, authorization"),
+        ("Access-Control-Allow-Methods", "POST, GET, OPTIONS, PUT, DELETE"),
+        ("Access-Control-Allow-Origin", origin),
     )

@@ -262,6 +262,7 @@ _decoder = json.JSONDecoder(
 )
 
 
+@cache
 def converter_of(field: Field) -> Callable[[Any], Any]:
     """The function that turns a value of the field, or an element of a list, into a plain value."""
     if field.message_type is not None:

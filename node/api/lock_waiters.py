@@ -14,7 +14,7 @@ from collections.abc import Callable
 from random import Random
 
 from conclave.node.api.call import Call, StreamCall
-from conclave.node.api.errors import GrpcError, error_of
+from conclave.node.api.errors import STOPPED, GrpcError, error_of
 from conclave.node.api.lease import LEASE_ID_BITS
 from conclave.node.api.member import Member, Outcome
 from conclave.node.api.reading import when_scans_may_run
@@ -44,6 +44,8 @@ class LockWaiters:
         self._waiting: list[Waiter] = []
         self._callers: dict[bytes, list[Call]] = {}
         """Calls waiting on each key. A retry uses the same key."""
+        self.stopped = False
+        """The member stops, so no caller may wait."""
 
     def wait(self, waiter: Waiter) -> None:
         """Let a caller wait for its turn."""
@@ -71,6 +73,13 @@ class LockWaiters:
                 waiter.stop()
             else:
                 waiter.give_up()
+
+    def stop(self) -> None:
+        """Fail the callers that wait, because the member stops."""
+        self.stopped = True
+        for waiter in self._waiting:
+            if waiter.watching:
+                waiter.interrupt()
 
     def drop_abandoned(self, key: bytes) -> None:
         """A call has won the lock with `key`. Stop the waiters for the same key whose clients have
@@ -127,6 +136,17 @@ class Waiter:
         self._then = then
         self._stream = 0
 
+    @property
+    def watching(self) -> bool:
+        """Whether the caller waits for the deletion of an older key."""
+        return bool(self._stream)
+
+    def interrupt(self) -> None:
+        """Fail the call, because the member stops. The key stays: the caller keeps its place if it
+        calls another member with the same lease."""
+        self.stop()
+        self.call.fail(STOPPED)
+
     def check(self) -> None:
         """Read whether an older key exists. If so, watch it; if not, the caller has won."""
         read_queue(self.call, self._older, self._on_read)
@@ -145,7 +165,9 @@ class Waiter:
             refuse(self.call, outcome)
             return
         older = rpc.RangeResponse.FromString(outcome.body).kvs
-        if older:
+        if older and self._waiters.stopped:
+            self.interrupt()
+        elif older:
             self._watch(older[0].key, outcome.revision)
         else:
             self.stop()

@@ -200,6 +200,9 @@ class Maintenance:
 class SnapshotStream(Stream):
     """One snapshot: waits until the state is on disk, converts it, and sends it."""
 
+    ends_with_leader = False
+    """As in etcd. A backup is most valuable when the cluster has lost quorum."""
+
     def __init__(self, member: Member, call: StreamCall) -> None:
         self._member = member
         self._call = call

@@ -7,6 +7,7 @@ from collections.abc import Callable, Collection
 from typing import Protocol
 
 from conclave.node.api.call import Call, StreamCall
+from conclave.node.api.dispatch import OpenStreams
 from conclave.node.api.handshake import HandshakeQueue, RefusedClients
 from conclave.node.api.member import Member
 from conclave.node.api.service import Services
@@ -18,6 +19,7 @@ class Port(Scheduler, Protocol):
 
     member: Member
     services: Services
+    streams: OpenStreams
     page_origins: Collection[str] | None
     timed: set[Call | StreamCall]
     handshakes: HandshakeQueue

@@ -28,10 +28,10 @@ OnResult = Callable[[str], None]
 Check = Callable[[OnResult], None]
 Endpoint = Callable[[Request, Responder], None]
 
-JSON: Final[Headers] = (("content-type", "application/json"),)
+JSON: Final[Headers] = (("Content-Type", "application/json"),)
 TEXT: Final[Headers] = (
-    ("content-type", "text/plain; charset=utf-8"),
-    ("x-content-type-options", "nosniff"),
+    ("Content-Type", "text/plain; charset=utf-8"),
+    ("X-Content-Type-Options", "nosniff"),
 )
 _PROBE = rpc.RangeRequest(key=b"health", serializable=True)
 """Reads one key, so that the cost does not depend on the size of the store."""

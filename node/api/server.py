@@ -33,7 +33,8 @@ from typing import TYPE_CHECKING, cast
 
 from conclave.node.api.call import Call, StreamCall
 from conclave.node.api.connection import GrpcConnection
-from conclave.node.api.errors import DEADLINE_EXCEEDED, NO_LEADER, STOPPED
+from conclave.node.api.dispatch import OpenStreams
+from conclave.node.api.errors import DEADLINE_EXCEEDED, STOPPED
 from conclave.node.api.handshake import (
     HandshakeQueue,
     Log,
@@ -78,8 +79,6 @@ needed, as in etcd."""
 RESERVED_DESCRIPTORS = 256
 """File descriptors reserved for database files and peers, because a member without them cannot
 write and exits. The reserve is a quarter of the limit if that is more, and at most half of it."""
-LEADERLESS_ELECTIONS = 3
-"""Election timeouts without a leader after which streams that require a leader end, as in etcd."""
 
 
 def client_descriptors() -> int:
@@ -134,6 +133,7 @@ class ClientPort:
         self._certificates = certificates
         self._work = WorkQueue(WORK_SECONDS, member.now, self._call_soon)
         self.services = Services(member, rng or random.SystemRandom())
+        self.streams = OpenStreams(member)
         self.timed: set[Call | StreamCall] = set()
         """Calls with a deadline."""
         self.writes = 0
@@ -216,18 +216,19 @@ class ClientPort:
             flush()
 
     async def close(self, grace: float) -> None:
-        """Stop: refuse new clients and calls, wait up to `grace` seconds for open calls, then
-        disconnect."""
+        """Stop: refuse new clients and calls, and end streams and waits for locks. Wait up to
+        `grace` seconds for the other calls, then disconnect."""
         self._closing = True
         for task in self._opening:
             task.cancel()
         for server in self._servers:
             server.close()
-        self.services.stop()
-        for connection in list(self._grpc_connections):
-            connection.drain(STOPPED)
         for client in list(self._http_connections):
             client.finish()
+        self.services.stop()
+        self.streams.stop()
+        for connection in list(self._grpc_connections):
+            connection.drain(STOPPED)
         grpc, plain = (
             {each.transport for each in kind}
             for kind in (self._grpc_connections, self._http_connections)
@@ -432,13 +433,7 @@ class ClientPort:
         if self._remote and not self.member.machine.auth.enabled:
             for transport in list(self._remote):
                 self._refuse_remote(transport)
-        if self.member.corrupt:
-            for connection in list(self._grpc_connections):
-                connection.end_state_streams()
-        timeout = LEADERLESS_ELECTIONS * self.member.election_timeout_seconds()
-        if self.member.leaderless_seconds() > timeout:
-            for connection in list(self._grpc_connections):
-                connection.end_leaderless_streams(NO_LEADER)
+        self.streams.poll()
         self._sweeper = None
         if self._loop is not None and self._transports:
             self._sweeper = self._loop.call_later(SWEEP_SECONDS, self._sweep)

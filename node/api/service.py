@@ -147,7 +147,8 @@ class Services:
         self._health.poll()
 
     def stop(self) -> None:
-        """Tell health checks that the server is stopping."""
+        """Tell health checks and the callers that wait for a lock that the server is stopping."""
+        self._waiters.stop()
         self._health.stop()
 
     def _add_auth(self, auth: Auth) -> None:

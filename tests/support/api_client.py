@@ -41,6 +41,7 @@ class ApiClient:
     """One connection."""
 
     def __init__(self, address: str, tls: ClientFiles | None = None) -> None:
+        self.address = address
         options = [
             ("grpc.max_send_message_length", -1),
             ("grpc.max_receive_message_length", -1),

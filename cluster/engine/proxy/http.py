@@ -15,15 +15,9 @@ from conclave.cluster.engine.proxy.rules import MEMBER_LIST, Rules, method_of
 from conclave.cluster.engine.proxy.upstream import Upstream
 from conclave.cluster.model.errors import Unsafe
 from conclave.node.api.errors import GrpcError
-from conclave.node.api.gateway import (
-    NOT_FOUND,
-    OLD_PREFIX,
-    PREFIX,
-    all_messages,
-    first_message,
-    refuse,
-)
+from conclave.node.api.gateway import NOT_FOUND, OLD_PREFIX, PREFIX, all_messages, first_message
 from conclave.node.api.json_message import BadRequest, encode
+from conclave.node.api.json_response import refuse
 from conclave.node.api.route import ROUTES
 from conclave.node.api.service import messages_of
 from conclave.node.proto import rpc
@@ -35,7 +29,10 @@ PAGES: Final = frozenset({"health", "livez", "readyz", "metrics", "version"})
 """The first segments of the read-only paths."""
 REQUEST_HEADERS: Final = ("accept", "authorization", "content-type", "grpc-")
 """Prefixes of the names of the headers that are forwarded."""
-ANSWER_HEADERS: Final = (b"content-type", b"content-encoding")
+ANSWER_HEADERS: Final = (b"content-", b"grpc-", b"www-authenticate", b"x-content-type-options")
+"""The same for the member's response."""
+CHUNK_BYTES_MAX: Final = 256 << 20
+"""Chunks up to this size stay whole, because etcd3gw parses each chunk as a JSON document."""
 
 
 class HttpProxy:
@@ -98,20 +95,23 @@ class HttpProxy:
         self, client: Http1Client, method: str, status: int, responder: Responder
     ) -> None:
         """Pass the answer on as it arrives. A slow program slows the member down."""
-        headers = [
-            (name.decode(), text.decode())
+        headers = {
+            name.decode().title(): text.decode("latin-1")
             for name, text in client.headers
-            if name in ANSWER_HEADERS
-        ]
+            if name.startswith(ANSWER_HEADERS)
+        }
         if method == MEMBER_LIST and status == 200:
             body = b"".join([piece async for piece in client.content()])
             listed = self._rules.answer(method, first_message(rpc.MemberListResponse, body))
-            responder.respond(status, headers, encode(rpc.MemberListResponse.FromString(listed)))
+            headers.pop("Content-Length", None)
+            body = encode(rpc.MemberListResponse.FromString(listed))
+            responder.respond(status, list(headers.items()), body)
             return
         room = asyncio.Event()
         responder.on_drain = room.set
-        responder.start(status, headers)
-        async for piece in client.content():
+        responder.start(status, list(headers.items()))
+        chunked = any(name == b"transfer-encoding" for name, _ in client.headers)
+        async for piece in client.chunks(CHUNK_BYTES_MAX) if chunked else client.content():
             room.clear()
             if not responder.write(piece):
                 await room.wait()

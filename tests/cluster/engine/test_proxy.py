@@ -24,7 +24,10 @@ from conclave.node.client.etcd_client import CallFailed, ClientError, EtcdClient
 from conclave.node.proto import rpc
 from conclave.transport.grpc import GrpcClient, Status
 from conclave.transport.tls import ClientFiles
+from tests.node.api.test_watch import Watching
+from tests.support.api_client import ApiClient, Failed
 from tests.support.api_member import ApiMember, ServedMember
+from tests.support.gateway_client import GatewayClient
 
 OWN = OWN_KEYS + b"k"
 PERMISSION = Permission(prefixes=("/shop/",))
@@ -145,6 +148,35 @@ def test_watch_gets_later_writes(direct: tuple[str, EtcdClient], client: EtcdCli
         direct[1].put(rpc.PutRequest(key=b"theirs", value=b"2"))
 
         assert (first, next(values)) == (b"1", b"2")
+
+
+@pytest.mark.parametrize("connect", [ApiClient, GatewayClient], ids=["grpc", "json"])
+def test_stream_keeps_its_messages_and_its_end(connect: type[ApiClient], tmp_path: Path) -> None:
+    with (
+        ServedMember(ApiMember()) as served,
+        proxy_of(served.address, tmp_path) as proxy,
+        connect(proxy.endpoint("a")) as client,
+        Watching(client, require_leader=True) as watching,
+    ):
+        watching.create(rpc.WatchCreateRequest(key=OWN))
+        client.put(OWN, bytes(1_000_000))
+        assert len(next(watching.responses).events[0].kv.value) == 1_000_000
+
+        served.call(served.member.lose_leader)
+
+        assert watching.failed() == Failed(14, "etcdserver: no leader")
+
+
+def test_response_keeps_its_headers(direct: tuple[str, EtcdClient], proxy: Proxy) -> None:
+    names = ("Content-Type", "Content-Length", "Grpc-Metadata-Content-Type", "Transfer-Encoding")
+    heads = []
+    for address in (direct[0], proxy.endpoint("a")):
+        with closing(HTTPConnection(address, timeout=DEADLINE_S)) as http:
+            http.request("POST", "/v3/lease/leases", "{}")
+            response = http.getresponse()
+            heads.append([response.reason, *map(response.getheader, names)])
+
+    assert heads[0] == heads[1]
 
 
 def test_list_of_members_names_the_proxy(proxy: Proxy, client: EtcdClient) -> None:

@@ -10,6 +10,7 @@ from tests.support.api_client import ApiClient
 from tests.support.api_member import ApiMember, ServedMember
 from tests.support.auth_client import enable, make_users
 from tests.support.etcd_process import EtcdProcess, running_etcd
+from tests.support.gateway_client import GatewayClient
 
 
 @pytest.fixture
@@ -30,6 +31,13 @@ def etcd(clusters: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[E
 def client(served: ServedMember) -> Iterator[ApiClient]:
     """A client of `served`."""
     with ApiClient(served.address) as client:
+        yield client
+
+
+@pytest.fixture(params=[ApiClient, GatewayClient], ids=["grpc", "json"])
+def streamer(request: pytest.FixtureRequest, served: ServedMember) -> Iterator[ApiClient]:
+    """A client of `served`, once with streams over gRPC and once over the JSON gateway."""
+    with request.param(served.address) as client:
         yield client
 
 

@@ -69,10 +69,10 @@ def test_alarm_of_another_member_stops_nothing_here(client: ApiClient) -> None:
     client.put(b"k", b"2")
 
 
-def test_open_streams_end_when_the_alarm_is_raised(client: ApiClient) -> None:
-    with Watching(client) as watching:
+def test_open_streams_end_when_the_alarm_is_raised(streamer: ApiClient) -> None:
+    with Watching(streamer) as watching:
         watching.create(rpc.WatchCreateRequest(key=b"k"))
-        alarm(client, "ACTIVATE", OWN)
+        alarm(streamer, "ACTIVATE", OWN)
 
         assert watching.failed() == DATA_LOSS
 

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import http.client
 import json
+import re
+import socket
 from dataclasses import dataclass
 
 import pytest
@@ -363,3 +365,36 @@ def test_probes_need_no_user(served: ServedMember, client: ApiClient) -> None:
 
     for target in ("/health", "/livez", "/readyz", "/version", "/metrics", "/debug/vars"):
         assert get(served, target).status == 200, target
+
+
+def raw_head(address: str, request: str) -> list[str]:
+    """The status line and the headers of a response, without the values that vary."""
+    host, _, port = address.rpartition(":")
+    with socket.create_connection((host, int(port)), 10) as connection:
+        connection.sendall(f"{request}\r\nHost: {host}\r\nContent-Length: 0\r\n\r\n".encode())
+        with connection.makefile("r", newline="\r\n") as lines:
+            head = [line.strip() for line in iter(lines.readline, "\r\n")]
+    return [re.sub(r"(?<=Length:) \d+|(?<=Date:) \w{3}, \d\d \w{3} .* GMT", "", x) for x in head]
+
+
+@pytest.mark.parametrize(
+    "request_",
+    ["GET /version HTTP/1.1", "POST /v3/lease/leases HTTP/1.1", "GET /missing HTTP/1.1"],
+)
+def test_head_of_a_response_has_etcds_bytes(
+    served: ServedMember, etcd: EtcdProcess, request_: str
+) -> None:
+    ours, theirs = (raw_head(address, request_) for address in (served.address, etcd.address))
+
+    assert (ours[0], sorted(ours)) == (theirs[0], sorted(theirs))
+
+
+def test_status_line_has_the_clients_version(served: ServedMember) -> None:
+    assert raw_head(served.address, "GET /health HTTP/1.0")[0] == "HTTP/1.0 200 OK"
+
+
+def test_whole_numbers_in_metrics_have_no_fraction(served: ServedMember) -> None:
+    text = get(served, "/metrics").body
+
+    assert "\netcd_server_has_leader 1\n" in text
+    assert not re.search(r' \d+\.0$|le="\d+\.0"', text, re.MULTILINE)

@@ -8,6 +8,7 @@ from conclave.node.config import Limits
 from conclave.node.proto import rpc
 from conclave.transport.grpc import CallEnded, ClientEvent
 from conclave.transport.http2 import frame
+from tests.node.api.test_streams import end_of
 from tests.support.api_client import ApiClient, Failed
 from tests.support.api_member import ApiMember, ServedMember
 from tests.support.raw_client import RawClient
@@ -104,10 +105,10 @@ def test_keep_alive_that_requires_a_leader_ends_without_one(served: ServedMember
 
 
 def test_keep_alive_that_requires_a_leader_is_refused_without_one(
-    served: ServedMember, client: ApiClient
+    served: ServedMember, streamer: ApiClient
 ) -> None:
     served.call(served.member.lose_leader)
 
-    answer = client.raw(KEEP_ALIVE, b"", metadata=[("hasleader", "true")])
+    call = streamer.stream(KEEP_ALIVE, [b""], [("hasleader", "true")])
 
-    assert answer == Failed(14, "etcdserver: no leader")
+    assert end_of(call) == Failed(14, "etcdserver: no leader")

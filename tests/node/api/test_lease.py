@@ -87,10 +87,10 @@ def test_leases_lists_ids(client: ApiClient) -> None:
     assert sorted(lease.ID for lease in response.leases) == [7, 8]
 
 
-def test_keep_alive_answers_every_request_and_ends_with_the_client(client: ApiClient) -> None:
-    grant(client, 7)
+def test_keep_alive_answers_every_request_and_ends_with_the_client(streamer: ApiClient) -> None:
+    grant(streamer, 7)
 
-    call = client.stream(KEEP_ALIVE, [keep_alive(7), keep_alive(9), keep_alive(7)])
+    call = streamer.stream(KEEP_ALIVE, [keep_alive(7), keep_alive(9), keep_alive(7)])
     answers = [(answer.ID, answer.TTL) for answer in messages(call, rpc.LeaseKeepAliveResponse)]
 
     assert answers == [(7, 60), (9, 0), (7, 60)]
@@ -116,9 +116,9 @@ def test_keep_alive_stream_stays_open_between_requests(client: ApiClient) -> Non
 
 
 def test_keep_alive_stream_that_is_slowed_down_gets_all_answers(
-    served: ServedMember, client: ApiClient, monkeypatch: pytest.MonkeyPatch
+    served: ServedMember, streamer: ApiClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    grant(client, 7)
+    grant(streamer, 7)
     renew = served.member.keep_alive
     monkeypatch.setattr(lease_api, "RENEWALS_MAX", 10)
     monkeypatch.setattr(
@@ -127,14 +127,14 @@ def test_keep_alive_stream_that_is_slowed_down_gets_all_answers(
         lambda *request: asyncio.get_running_loop().call_later(0.01, renew, *request),
     )
 
-    call = client.stream(KEEP_ALIVE, [keep_alive(7)] * 500)
+    call = streamer.stream(KEEP_ALIVE, [keep_alive(7)] * 500)
 
     assert [answer.TTL for answer in messages(call, rpc.LeaseKeepAliveResponse)] == [60] * 500
 
 
-def test_keep_alive_without_leader_fails(served: ServedMember, client: ApiClient) -> None:
+def test_keep_alive_without_leader_fails(served: ServedMember, streamer: ApiClient) -> None:
     served.call(served.member.lose_leader)
-    call = client.stream(KEEP_ALIVE, [keep_alive(7)])
+    call = streamer.stream(KEEP_ALIVE, [keep_alive(7)])
     failed: Failed | None = None
     try:
         next(call)

@@ -25,6 +25,7 @@ from tests.node.api.test_watch import Watching
 from tests.support.api_client import ApiClient
 from tests.support.api_member import ApiMember, ServedMember
 from tests.support.etcd_process import EtcdProcess, running_etcd
+from tests.support.gateway_client import GatewayClient
 from tests.support.http2 import Peer
 from tests.support.raw_client import RawClient
 
@@ -33,9 +34,10 @@ STATUS = "/etcdserverpb.Maintenance/Status"
 KIB = 1024
 
 
-def test_fragments_follow_the_largest_request() -> None:
+@pytest.mark.parametrize("connect", [ApiClient, GatewayClient], ids=["grpc", "json"])
+def test_fragments_follow_the_largest_request(connect: type[ApiClient]) -> None:
     limits = Limits(max_request_bytes=100 * KIB, message_overhead_bytes=10 * KIB)
-    with ServedMember(ApiMember(limits)) as served, ApiClient(served.address) as client:
+    with ServedMember(ApiMember(limits)) as served, connect(served.address) as client:
         for _ in range(10):
             client.put(b"k", bytes(50 * KIB))
         create = rpc.WatchCreateRequest(key=b"k", start_revision=1, fragment=True)

@@ -10,9 +10,10 @@ import pytest
 
 from conclave.node.proto import election, lock, rpc
 from conclave.transport.grpc import CallEnded, Status
-from tests.support.api_client import ApiClient, Failed
+from tests.support.api_client import ApiClient, Failed, messages
 from tests.support.api_member import ServedMember
 from tests.support.etcd_process import EtcdProcess
+from tests.support.gateway_client import GatewayClient
 from tests.support.raw_client import RawClient
 
 LOCK, UNLOCK = "/v3lockpb.Lock/Lock", "/v3lockpb.Lock/Unlock"
@@ -239,14 +240,16 @@ def test_leader_has_to_be_named(api: Conversation, path: str) -> None:
     assert api.client.refused(path, request) == Failed(2, '"leader" field must be provided')
 
 
-def test_election_can_be_followed(api: Conversation) -> None:
+@pytest.fixture(params=[ApiClient, GatewayClient], ids=["grpc", "json"])
+def observer(request: pytest.FixtureRequest, api: Conversation) -> Iterator[ApiClient]:
+    with request.param(api.client.address) as client:
+        yield client
+
+
+def test_election_can_be_followed(api: Conversation, observer: ApiClient) -> None:
     name = b"seen"
-    observing = api.client.channel.unary_stream(
-        OBSERVE,
-        request_serializer=lambda message: message.SerializeToString(),
-        response_deserializer=election.LeaderResponse.FromString,
-    )(election.LeaderRequest(name=name), timeout=PATIENCE_S)
-    told = (each.kv.value for each in observing)
+    observing = observer.stream(OBSERVE, [election.LeaderRequest(name=name).SerializeToString()])
+    told = (each.kv.value for each in messages(observing, election.LeaderResponse))
     first = api.call(CAMPAIGN, campaign(name, A, b"first"), election.CampaignResponse).leader
     assert next(told) == b"first"
     request = election.ProclaimRequest(leader=first, value=b"changed")

@@ -181,7 +181,9 @@ def test_lease_ends_for_all_users_when_its_time_is_over(
     served.wait(lambda: not served.member.machine.leases())
 
 
-def test_watcher_of_forbidden_keys_is_refused_and_the_stream_continues(guarded: ApiClient) -> None:
+def test_watcher_of_forbidden_keys_is_refused_and_the_stream_continues(
+    guarded: ApiClient, streamer: ApiClient
+) -> None:
     alice = log_in(guarded, "alice")
     creates = [
         rpc.WatchCreateRequest(key=b"b", watch_id=1),
@@ -190,7 +192,7 @@ def test_watcher_of_forbidden_keys_is_refused_and_the_stream_continues(guarded: 
     ]
     alice.put(b"a/1")
     requests = [rpc.WatchRequest(create_request=c).SerializeToString() for c in creates]
-    call = guarded.stream("/etcdserverpb.Watch/Watch", requests, alice.metadata)
+    call = streamer.stream("/etcdserverpb.Watch/Watch", requests, alice.metadata)
 
     response = messages(call, rpc.WatchResponse)
 
@@ -213,24 +215,26 @@ def test_watcher_of_forbidden_keys_is_refused_and_the_stream_continues(guarded: 
         ("no.1", "rpc error: code = Unauthenticated desc = etcdserver: invalid auth token"),
     ],
 )
-def test_watcher_of_an_unknown_user_is_refused(guarded: ApiClient, token: str, reason: str) -> None:
+def test_watcher_of_an_unknown_user_is_refused(
+    guarded: ApiClient, streamer: ApiClient, token: str, reason: str
+) -> None:
     create = rpc.WatchRequest(create_request=rpc.WatchCreateRequest(key=b"a/1"))
     metadata = AuthClient(guarded, token).metadata
-    call = guarded.stream("/etcdserverpb.Watch/Watch", [create.SerializeToString()], metadata)
+    call = streamer.stream("/etcdserverpb.Watch/Watch", [create.SerializeToString()], metadata)
 
     assert next(messages(call, rpc.WatchResponse)).cancel_reason == reason
     call.cancel()
 
 
-def test_snapshot_is_for_root(guarded: ApiClient) -> None:
+def test_snapshot_is_for_root(guarded: ApiClient, streamer: ApiClient) -> None:
     """A snapshot contains all keys and password hashes."""
     request = rpc.SnapshotRequest()
     path = f"{MAINTENANCE}/Snapshot"
 
-    root = first(guarded, log_in(guarded, "root"), path, request, rpc.SnapshotResponse)
+    root = first(streamer, log_in(guarded, "root"), path, request, rpc.SnapshotResponse)
     assert isinstance(root, rpc.SnapshotResponse)
-    assert first(guarded, log_in(guarded, "alice"), path, request, rpc.SnapshotResponse) == DENIED
-    assert first(guarded, AuthClient(guarded), path, request, rpc.SnapshotResponse) == NOBODY
+    assert first(streamer, log_in(guarded, "alice"), path, request, rpc.SnapshotResponse) == DENIED
+    assert first(streamer, AuthClient(guarded), path, request, rpc.SnapshotResponse) == NOBODY
 
 
 def test_range_stream_needs_the_permissions_of_a_range(guarded: ApiClient) -> None:
