@@ -16,9 +16,8 @@ COMMANDS: Final[Mapping[str, str]] = {
     "ls": "list, clusters",
     "status": "status, ps, info, show, describe, cluster-info, list-units, nodes, members, "
     "get nodes, endpoint, member list, member ls, node list, node ls, container ls, "
-    "stats --no-stream",
+    "stats --no-stream, health --watch",
     "status --json": "inspect",
-    "status --watch": "health --watch",
     "health": "health, endpoint health, is-active, is-failed, is-system-running, ping",
     "wait healthy": "health --wait",
     "wait ready": "status --wait, rollout status",

@@ -13,6 +13,7 @@ import re
 import shlex
 import signal
 from collections.abc import Iterator, Mapping, Sequence
+from itertools import takewhile
 from typing import Final, NamedTuple
 
 import click
@@ -87,8 +88,9 @@ def _split_leading(words: list[str]) -> tuple[list[str], list[str]]:
 def _find_template(root: click.Group, words: list[str]) -> tuple[str, list[str]] | None:
     """Return the command that the first words mean, as a key of COMMANDS, and the other words."""
     options = [word.partition("=")[0] for word in words if word.startswith("-")]
-    for count in (2, 1):
-        start = " ".join(words[:count])
+    names = list(takewhile(lambda word: not word.startswith("-"), words[:2]))
+    for count in range(len(names), 0, -1):
+        start = " ".join(names[:count])
         for phrase in (*(f"{start} {option}" for option in options), start):
             if phrase in PHRASES:
                 return PHRASES[phrase], words[count:]
@@ -180,7 +182,9 @@ def _our_option(
             return [Word(word)] if word[:2] in options and word[1] != "-" else None
         word, option = near + word.removeprefix(option), near
     takes_value = not (options[option].is_flag or options[option].count or equals)
-    return [Word(word), Word(left.pop(0))] if takes_value and left else [Word(word)]
+    if takes_value and not left:
+        return [Word(word)] if name == "status" else None  # only its --watch needs no value
+    return [Word(word), Word(left.pop(0))] if takes_value else [Word(word)]
 
 
 def _replacement(ours: str, value: str) -> Iterator[Word]:
