@@ -13,20 +13,27 @@ A *selector* is a text that names nodes, such as `n2`, `leader` or `minority`. A
 program of the user that runs beside the nodes.
 
 Every method may raise `NotRunning` (immediately, not after a timeout), `WaitTimeout`, or the error
-that the supervisor answered. All are `ClusterError`s with an `exit_code`.
+that the supervisor answered. All are `ClusterError`s with an `exit_code`. `cluster.client.patience`
+has the limits for a supervisor that does not respond.
 """
 
 from __future__ import annotations
 
+import copy
 import json
 import os
 import time
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, NoReturn, cast
+from typing import TYPE_CHECKING, Any, NoReturn, Self, cast
 
 from conclave.cluster.client.launch import launch
-from conclave.cluster.client.supervisor_process import SupervisorProcess, end_by_signal
+from conclave.cluster.client.patience import LATE_S, SILENCE_S, Countdown, Patience, Unresponsive
+from conclave.cluster.client.supervisor_process import (
+    SupervisorProcess,
+    end_by_signal,
+    resume_supervisor,
+)
 from conclave.cluster.client.unix_http import HttpAnswer, checked, connect, request, request_json
 from conclave.cluster.directories.known_clusters import (
     KnownCluster,
@@ -64,6 +71,11 @@ __all__ = ["ClusterClient", "KnownCluster", "known_clusters", "launch", "remove"
 
 ROLLING_MS = 600_000
 """Time limit of a rolling command, which takes as long as the nodes need."""
+ROLLING_PAUSES = 100
+"""A rolling command also gets the time for this many of the pauses that it asks for."""
+DEADLINE_MAX_MS = 2**31 - 1
+KILLING_TIMEOUTS = frozenset({"stop", "restart", "down"})
+"""Commands that do not give up at their timeout, but go on with SIGKILL."""
 GRACE_MS = 5_000
 """Added to a command's own timeout, so that the supervisor's answer arrives."""
 PROMISES_MS = 120_000
@@ -85,6 +97,14 @@ class ClusterClient:
         self.name = name
         self._given_socket = socket
         self.timeout_ms = timeout_ms
+        self._until: float | None = None
+
+    def within(self, timeout_s: float) -> Self:
+        """A client for the requests of one wait. They share its timeout, which alone limits their
+        wait for a supervisor that does not respond."""
+        limited = copy.copy(self)
+        limited._until = time.monotonic() + timeout_s
+        return limited
 
     def status(self) -> StatusDocument:
         """The status of the whole cluster, never cached."""
@@ -121,7 +141,7 @@ class ClusterClient:
     def trend(self, *, since_ms: int = 0) -> list[Sample]:
         """One sample per second of the last 15 minutes, or those after `since_ms`."""
         target = f"/v1/trend?since_ms={since_ms}"
-        answer = checked(self._open_get(target, self.timeout_ms / 1e3))
+        answer = checked(self._open_get(target))
         return [json.loads(line) for line in answer.body().splitlines()]
 
     def events(
@@ -136,8 +156,7 @@ class ClusterClient:
         target = f"/v1/events?since={since}&follow={int(follow)}"
         if status_ms:
             target += f"&status_ms={status_ms}"
-        timeout_s = None if follow else self.timeout_ms / 1e3
-        answer = checked(self._open_get(target, timeout_s))
+        answer = checked(self._open_get(target, follow=follow))
         for line in answer.lines():
             event = json.loads(line)
             if event["type"] == "snapshot":
@@ -146,7 +165,7 @@ class ClusterClient:
 
     def metrics(self) -> str:
         """Prometheus text about the supervisor and all nodes."""
-        return checked(self._open_get("/metrics", self.timeout_ms / 1e3)).body().decode()
+        return checked(self._open_get("/metrics")).body().decode()
 
     def start(self, selectors: Sequence[str], *, wait: bool = True) -> Affected:
         """Start nodes; by default, return when they serve clients."""
@@ -343,13 +362,34 @@ class ClusterClient:
     def down(self, *, wipe: bool = False, timeout_ms: int = 10_000) -> dict[str, Any]:
         """Stop all nodes and the supervisor; returns when its process has ended.
 
+        A paused supervisor is resumed first. One that still does not respond is ended by signals.
+
         Raises:
             WaitTimeout: the supervisor still runs after the timeout and some grace.
         """
+        until = time.monotonic() + (timeout_ms + GRACE_MS) / 1e3
         try:
-            pid = int(self.ping()["pid"])
+            try:
+                return self._down_by_command(wipe=wipe, timeout_ms=timeout_ms)
+            except Unresponsive as error:
+                if not error.data["paused"]:
+                    raise
+            resume_supervisor(self._socket_from_data_directory())
+            return self._down_by_command(wipe=wipe, timeout_ms=timeout_ms)
         except Unreachable:
             return self._down_by_signal(wipe=wipe, timeout_ms=timeout_ms)
+        except Unresponsive as error:
+            known = describe(self.name)
+            if known.pid is None or known.pid != error.data["pid"]:
+                raise
+        end_by_signal(known, until - time.monotonic(), kill=True)
+        if wipe:
+            remove(self.name)
+        return {}
+
+    def _down_by_command(self, *, wipe: bool, timeout_ms: int) -> dict[str, Any]:
+        silence_s = min(SILENCE_S, timeout_ms / 1e3 + LATE_S)
+        pid = int(self._post("ping", {}, self.timeout_ms, Patience(silence_s))["pid"])
         with self.supervisor_process() as supervisor_process:
             until = time.monotonic() + (timeout_ms + GRACE_MS) / 1e3
             answer = self.call("down", wipe=wipe, timeout_ms=timeout_ms)
@@ -439,7 +479,7 @@ class ClusterClient:
             NotRunning: no supervisor answers.
         """
         return SupervisorProcess(
-            *connect(self._socket, self.timeout_ms / 1e3, self._socket_from_data_directory)
+            *connect(self._socket, Countdown(self._patience()), self._socket_from_data_directory)
         )
 
     def call(self, method: str, *, deadline_ms: int = 0, **params: Any) -> dict[str, Any]:
@@ -451,15 +491,27 @@ class ClusterClient:
         given = {name: value for name, value in params.items() if value is not None}
         if given.get("force") is False:
             del given["force"]  # the supervisor of an earlier version refuses the parameter
-        own_ms = ROLLING_MS if given.get("rolling") else given.get("timeout_ms", 0) + GRACE_MS
-        deadline_ms = max(deadline_ms, own_ms, self.timeout_ms)
-        body = {"id": 1, "method": method, "params": given, "deadline_ms": deadline_ms}
-        patience_s = (deadline_ms + GRACE_MS) / 1e3
+        deadline_ms = max(deadline_ms, _own_limit_ms(given), self.timeout_ms)
+        patience = self._patience(deadline_ms + GRACE_MS)
+        if isinstance(timeout_ms := given.get("timeout_ms"), int) and self._until is None:
+            if method == "wait":
+                patience = Patience.of_wait(timeout_ms / 1e3)
+            elif method not in KILLING_TIMEOUTS:
+                silence_s = min(patience.silence_s, timeout_ms / 1e3 + LATE_S)
+                patience = Patience(patience.total_s, silence_s)
+        return self._post(method, given, deadline_ms, patience)
+
+    def _post(
+        self, method: str, params: Mapping[str, Any], deadline_ms: int, patience: Patience
+    ) -> dict[str, Any]:
+        body = {"id": 1, "method": method, "params": params, "deadline_ms": deadline_ms}
         content = json.dumps(body, default=_reject_json_value).encode()
-        post = (self._socket, "POST", "/v1/rpc", content)
         try:
             document = request_json(
-                *post, timeout_s=patience_s, otherwise=self._socket_from_data_directory
+                *(self._socket, "POST", "/v1/rpc", content),
+                timeout_s=patience,
+                otherwise=self._socket_from_data_directory,
+                rolling=_is_rolling(params),
             )
         except BadRequest as error:
             if method in error.data.get("verbs", [method]):
@@ -479,23 +531,30 @@ class ClusterClient:
         return cast("FaultsChanged", self.call(method, **params))
 
     def _get(self, target: str) -> Mapping[str, Any]:
-        timeout_s = self.timeout_ms / 1e3
         return request_json(
             self._socket,
             "GET",
             target,
-            timeout_s=timeout_s,
+            timeout_s=self._patience(),
             otherwise=self._socket_from_data_directory,
         )
 
-    def _open_get(self, target: str, timeout_s: float | None) -> HttpAnswer:
+    def _open_get(self, target: str, *, follow: bool = False) -> HttpAnswer:
         return request(
             self._socket,
             "GET",
             target,
-            timeout_s=timeout_s,
+            timeout_s=self._patience(),
             otherwise=self._socket_from_data_directory,
+            follow=follow,
         )
+
+    def _patience(self, total_ms: int | None = None) -> Patience:
+        """The limits of a request. A client with a long timeout also accepts a longer silence."""
+        if self._until is not None:
+            return Patience.of_wait(max(0.0, self._until - time.monotonic()))
+        silence_s = max(SILENCE_S, self.timeout_ms / 3e3)
+        return Patience((total_ms or self.timeout_ms) / 1e3, silence_s)
 
     @property
     def _socket(self) -> Path:
@@ -514,6 +573,20 @@ class ClusterClient:
                 data={"directory": str(known.directory), "pid": known.pid},
             )
         return known.socket
+
+
+def _is_rolling(params: Mapping[str, Any]) -> bool:
+    """Whether a command takes nodes down one at a time."""
+    return bool(params.get("rolling") or params.get("gap_ms"))
+
+
+def _own_limit_ms(params: Mapping[str, Any]) -> int:
+    """The time that a command may need, by its parameters."""
+    if not _is_rolling(params):
+        return int(params.get("timeout_ms", 0)) + GRACE_MS
+    pauses = (params.get(name) for name in ("gap_ms", "restart_after_ms"))
+    pause_ms = sum(each for each in pauses if isinstance(each, int))
+    return min(ROLLING_MS + ROLLING_PAUSES * pause_ms, DEADLINE_MAX_MS)
 
 
 def _with_new_fields(status: Mapping[str, Any]) -> StatusDocument:

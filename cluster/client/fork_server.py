@@ -30,6 +30,7 @@ from typing import Any
 
 from conclave import syscalls
 from conclave.cluster.model.errors import StartFailed
+from conclave.node.kernel import readable
 from conclave.start import python_command
 
 INHERITED = frozenset(
@@ -37,6 +38,8 @@ INHERITED = frozenset(
 )
 """Lines of /proc/self/status that describe what only a parent can pass on."""
 LIMITS = sorted({value for name, value in vars(resource).items() if name.startswith("RLIMIT_")})
+PIDFD_S = 2.0
+"""Limit of the wait for the fork server's pidfd, which it sends before it loads modules."""
 
 
 class ForkServer:
@@ -49,6 +52,7 @@ class ForkServer:
     def __init__(self) -> None:
         self.inherited = inherited()
         self._starter = os.getpid()
+        self._pidfd: int | None = None
         self._channel, remote = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         command = python_command("conclave.cluster", "3", str(os.getpid()))
         actions = (
@@ -75,6 +79,7 @@ class ForkServer:
         Raises:
             OSError: the fork server has ended.
         """
+        self._signal(signal.SIGCONT, 0.0)  # in case it was paused
         content = syscalls.memfd_create("conclave-request")
         try:
             with open(content, "w", encoding="ascii", closefd=False) as file:
@@ -90,16 +95,22 @@ class ForkServer:
             with suppress(ChildProcessError):  # where the caller ignores SIGCHLD
                 os.waitpid(first, 0)
 
-    def close(self) -> None:
-        """End the fork server, unless this is a fork of the process that started it."""
+    def _signal(self, number: signal.Signals, wait_s: float) -> None:
+        """Signal the fork server, unless this is a fork of the process that started it."""
         if self._starter == os.getpid():
-            # The fork server sends its pidfd before it loads modules. It would notice a closed
-            # channel only after that.
             with suppress(OSError):
-                _, own, _, _ = socket.recv_fds(self._channel, 1, 1, socket.MSG_DONTWAIT)
-                for process in own:
-                    syscalls.pidfd_send_signal(process, signal.SIGKILL)
-                    os.close(process)
+                if self._pidfd is None and readable(self._channel.fileno(), timeout_s=wait_s):
+                    for pidfd in socket.recv_fds(self._channel, 1, 1)[1]:
+                        os.set_inheritable(pidfd, False)
+                        self._pidfd = pidfd
+                if self._pidfd is not None:
+                    syscalls.pidfd_send_signal(self._pidfd, number)
+
+    def close(self) -> None:
+        """End the fork server. It would notice a closed channel only after it has loaded."""
+        self._signal(signal.SIGKILL, PIDFD_S)
+        if self._pidfd is not None:
+            os.close(self._pidfd)
         self._channel.close()
         self.settle()
 

@@ -1,4 +1,4 @@
-"""Waits for the end of a supervisor's process, also of one in a container.
+"""Finds, signals and waits for a supervisor's process, also for one in a container.
 
 A pid is valid only in its own PID namespace: the supervisor of a container, reached through a
 folder that is shared with the host, has another pid here, or none. So the kernel is asked which
@@ -21,6 +21,9 @@ from conclave.cluster.host.ownership import peer_credentials
 from conclave.cluster.model.errors import Held, NotRunning, WaitTimeout
 from conclave.node.kernel import readable
 
+KILLED_S = 5.0
+"""Time limit for the exit after SIGKILL."""
+
 
 class SupervisorProcess:
     """The process that listens at the other end of a connection.
@@ -31,8 +34,7 @@ class SupervisorProcess:
 
     def __init__(self, connection: socket.socket, path: Path) -> None:
         """`path` is the socket: in the runtime directory, or in `sockets` of the data directory."""
-        data_lock = path.parent.parent / "supervisor.lock"
-        self._lock = data_lock if data_lock.exists() else path.parent / "pid"
+        self._lock = _lock_beside(path)
         with connection:
             self.pid = listening_pid(connection)
         """0 = the process is in a PID namespace that cannot be seen from here."""
@@ -79,8 +81,30 @@ def listening_pid(connection: socket.socket) -> int:
     return pid
 
 
-def end_by_signal(cluster: KnownCluster, timeout_s: float) -> None:
-    """End a supervisor with SIGTERM, for when its sockets cannot be reached.
+def locking_pid(path: Path) -> int:
+    """The supervisor of a socket that accepts no connection; 0 = it cannot be seen from here."""
+    lock = _lock_beside(path)
+    pid = holder(lock) or 0
+    process = _locking_process(lock, pid)
+    if process is None:
+        return 0
+    os.close(process)
+    return pid
+
+
+def resume_supervisor(path: Path) -> None:
+    """Send SIGCONT to the supervisor of a socket, if it can be seen from here."""
+    lock = _lock_beside(path)
+    if (process := _locking_process(lock, holder(lock) or 0)) is not None:
+        _send(process, signal.SIGCONT)
+        os.close(process)
+
+
+def end_by_signal(cluster: KnownCluster, timeout_s: float, *, kill: bool = False) -> None:
+    """End a supervisor with SIGTERM, for when it cannot be reached or does not respond.
+
+    Args:
+        kill: send SIGKILL after the timeout. The nodes and services end with the supervisor.
 
     Raises:
         Held: its process cannot be seen from here.
@@ -90,17 +114,31 @@ def end_by_signal(cluster: KnownCluster, timeout_s: float) -> None:
     process = _locking_process(lock, cluster.pid or 0)
     if process is None:
         raise Held(
-            f"cluster {cluster.name!r} runs in another container, and no socket leads there",
+            f"cluster {cluster.name!r} runs in another container, and does not respond here",
             hint=f"kill {cluster.pid}, in that container",
             data={"directory": str(cluster.directory), "pid": cluster.pid},
         )
     try:
-        with suppress(ProcessLookupError):
-            syscalls.pidfd_send_signal(process, signal.SIGTERM)
-        if not readable(process, timeout_s=timeout_s):
+        _send(process, signal.SIGTERM)
+        _send(process, signal.SIGCONT)
+        if not readable(process, timeout_s=timeout_s) and kill:
+            _send(process, signal.SIGKILL)
+            readable(process, timeout_s=KILLED_S)
+        if not readable(process, timeout_s=0):
             raise WaitTimeout(f"supervisor {cluster.pid} still runs", hint=f"kill -9 {cluster.pid}")
     finally:
         os.close(process)
+
+
+def _send(process: int, number: signal.Signals) -> None:
+    with suppress(ProcessLookupError):
+        syscalls.pidfd_send_signal(process, number)
+
+
+def _lock_beside(path: Path) -> Path:
+    """The lock file of the supervisor that listens at a socket."""
+    data_lock = path.parent.parent / "supervisor.lock"
+    return data_lock if data_lock.exists() else path.parent / "pid"
 
 
 def _locking_process(lock: Path, pid: int) -> int | None:

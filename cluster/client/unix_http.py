@@ -9,38 +9,43 @@ from __future__ import annotations
 import json
 import os
 import socket
+import time
 from collections.abc import Callable, Iterator
-from contextlib import suppress
+from contextlib import ExitStack, closing, suppress
 from pathlib import Path
 from shlex import quote
 from typing import Any, BinaryIO
 
+from conclave.cluster.client.interruption import REPORT_S, add_report, half_close, interruptible
+from conclave.cluster.client.patience import SILENCE_S, Countdown, Patience, unresponsive
+from conclave.cluster.client.supervisor_process import listening_pid, locking_pid
 from conclave.cluster.directories.known_clusters import holder
 from conclave.cluster.host import exit_message
 from conclave.cluster.host.accounts import is_trusted, user_name
 from conclave.cluster.host.ownership import peer_uid
 from conclave.cluster.host.places import SOCKET_PATH_MAX
 from conclave.cluster.host.refusal import refusal
-from conclave.cluster.model.errors import (
-    ClusterError,
-    Forbidden,
-    NotRunning,
-    WaitTimeout,
-    error_from,
-)
+from conclave.cluster.model.errors import ClusterError, Forbidden, NotRunning, error_from
+from conclave.node.kernel import readable
 
 LINE_BYTES_MAX = 64 * 1024
 FORBIDDEN = 403
 REFUSED = 400
 """The lowest HTTP status of an error."""
+LOOK_S = 0.1
+"""Time between two looks at a supervisor that has not responded yet."""
+PING_S = 1.0
+"""During a long command, the client asks this often whether the supervisor still responds."""
+PING = b"GET /livez HTTP/1.1\r\nHost: conclave\r\nConnection: close\r\n\r\n"
 
 
 class HttpAnswer:
     """A response whose headers were read. Read its body once, with `body` or `lines`."""
 
-    def __init__(self, connection: socket.socket, stream: BinaryIO) -> None:
+    def __init__(self, connection: socket.socket, path: Path) -> None:
         self._connection = connection
-        self._stream = stream
+        self._path = path
+        self._stream: BinaryIO = connection.makefile("rb")
         version, _, rest = self._line().partition(b" ")
         if not version:
             raise NotRunning("the supervisor ended while it answered")
@@ -71,9 +76,11 @@ class HttpAnswer:
     def __enter__(self) -> HttpAnswer:
         return self
 
-    def __exit__(self, *_: object) -> None:
-        self._stream.close()
-        self._connection.close()
+    def __exit__(self, _: object, error: BaseException | None, __: object) -> None:
+        with self._connection as connection, self._stream:
+            if isinstance(error, TimeoutError):
+                waited_s = connection.gettimeout() or 0.0
+                raise unresponsive(self._path, listening_pid(connection), waited_s) from None
 
     def _headers(self) -> Iterator[tuple[str, str]]:
         while line := self._line():
@@ -97,6 +104,7 @@ def dial(path: Path, timeout_s: float | None) -> socket.socket:
     """Connect to a socket of this user or of root. Root may connect to every user's.
 
     Raises:
+        BlockingIOError: too many connections wait to be accepted.
         OSError: no process listens there.
         Forbidden: a process of another user listens there.
     """
@@ -124,7 +132,7 @@ def dial(path: Path, timeout_s: float | None) -> socket.socket:
 
 
 def connect(
-    path: Path, timeout_s: float | None, otherwise: Callable[[], Path] | None = None
+    path: Path, countdown: Countdown, otherwise: Callable[[], Path] | None = None
 ) -> tuple[socket.socket, Path]:
     """Connect to a supervisor; returns the connection and the path of its socket.
 
@@ -133,23 +141,31 @@ def connect(
 
     Raises:
         NotRunning: no process listens.
-        WaitTimeout: the supervisor accepts no connection.
+        Unresponsive: the supervisor accepts no connection.
         Forbidden, Conflict: the supervisor, or a folder above its socket, belongs to another user.
     """
     try:
         try:
-            return dial(path, timeout_s), path
+            return _dial_in_time(path, countdown), path
         except (FileNotFoundError, ConnectionRefusedError, PermissionError):
             if otherwise is None or (other := otherwise()) == path:
                 raise
             path = other
-            return dial(path, timeout_s), path
-    except TimeoutError:
-        raise _no_answer(timeout_s) from None
+            return _dial_in_time(path, countdown), path
     except PermissionError as error:
         raise refusal(error, path) from error
     except (OSError, ValueError) as error:
         raise _not_running(path, error) from error
+
+
+def _dial_in_time(path: Path, countdown: Countdown) -> socket.socket:
+    """Connect, also if the listen backlog is full for a while. connect(2) then fails at once."""
+    while True:
+        try:
+            return dial(path, SILENCE_S)
+        except BlockingIOError:
+            time.sleep(LOOK_S)
+        countdown.check(path, locking_pid(path))
 
 
 def request(
@@ -158,39 +174,115 @@ def request(
     target: str,
     body: bytes = b"",
     *,
-    timeout_s: float | None,
+    timeout_s: float | Patience,
     otherwise: Callable[[], Path] | None = None,
+    follow: bool = False,
+    rolling: bool = False,
 ) -> HttpAnswer:
     """Send one request.
 
     Args:
-        timeout_s: limit for each read; None = no limit, for a followed stream.
+        timeout_s: limit for the begin of the response.
         otherwise: as `connect`.
+        follow: the body is a stream that may be silent for any time.
+        rolling: the request is a rolling command. An exception that interrupts it gets its report.
 
     Raises:
         ClusterError: as `connect`, or the supervisor does not answer.
     """
-    connection, path = connect(path, timeout_s, otherwise)
-    try:
-        head = (
-            f"{method} {target} HTTP/1.1\r\nHost: conclave\r\nConnection: close\r\n"
-            f"Content-Type: application/json\r\nContent-Length: {len(body)}\r\n\r\n"
-        )
-        # The supervisor may refuse and close before it has read everything. Its answer still
-        # counts.
-        with suppress(BrokenPipeError):
-            connection.sendall(head.encode("ascii") + body)
-        answer = HttpAnswer(connection, connection.makefile("rb"))
-    except TimeoutError:
-        connection.close()
-        raise _no_answer(timeout_s) from None
-    except (OSError, ValueError) as error:
-        connection.close()
-        raise _not_running(path, error) from error
+    patience = timeout_s if isinstance(timeout_s, Patience) else Patience(timeout_s)
+    countdown, read_s = Countdown(patience), min(patience.total_s, patience.silence_s)
+    connection, path = connect(path, countdown, otherwise)
+    head = (
+        f"{method} {target} HTTP/1.1\r\nHost: conclave\r\nConnection: close\r\n"
+        "Interrupt: half-close\r\n"
+        f"Content-Type: application/json\r\nContent-Length: {len(body)}\r\n\r\n"
+    )
+    with ExitStack() as on_failure:
+        on_failure.enter_context(connection)
+        try:
+            connection.settimeout(max(read_s, LOOK_S))
+            # The supervisor may refuse and close before it has read everything. Its answer still
+            # counts.
+            with suppress(BrokenPipeError):
+                connection.sendall(head.encode("ascii") + body)
+            (_await_rolling if rolling else _await_response)(connection, path, countdown)
+            answer = HttpAnswer(connection, path)
+        except TimeoutError:
+            raise unresponsive(path, listening_pid(connection), read_s) from None
+        except (OSError, ValueError) as error:
+            raise _not_running(path, error) from error
+        on_failure.pop_all()
+    if follow:
+        connection.settimeout(None)
     if answer.status == FORBIDDEN:
         answer.body()
         raise Forbidden(f"the cluster at {path} belongs to another user")
     return answer
+
+
+def _await_response(connection: socket.socket, path: Path, countdown: Countdown) -> None:
+    """Wait until the response begins. A second connection tells a long command from a supervisor
+    that hangs.
+
+    Raises:
+        Unresponsive: as `Countdown.check`.
+    """
+    with closing(_Pings(path)) as pings:
+        while not readable(connection.fileno(), timeout_s=LOOK_S):
+            countdown.check(path, listening_pid(connection), pings.silent_s())
+
+
+class _Pings:
+    """Asks a supervisor every PING_S whether it responds."""
+
+    def __init__(self, path: Path) -> None:
+        self._path = path
+        self._heard = time.monotonic()
+        self._asked: float | None = None
+        """When the unanswered ping was first tried. Silence counts from then, because this process
+        may have been paused itself."""
+        self._ping: socket.socket | None = None
+
+    def silent_s(self) -> float:
+        """Send or receive a ping; returns for how long the supervisor has been silent."""
+        now = time.monotonic()
+        if now - self._heard < PING_S:
+            return 0.0
+        self._asked = self._asked or now
+        try:
+            if self._ping is None:
+                self._ping = dial(self._path, 0.0)
+                self._ping.send(PING)
+            self._ping.recv(LINE_BYTES_MAX)
+        except BlockingIOError:  # no response yet, or a full backlog
+            return now - self._asked + PING_S
+        except (OSError, Forbidden):
+            pass  # it is shutting down, or its socket was deleted
+        self.close()
+        self._heard, self._asked, self._ping = now, None, None
+        return 0.0
+
+    def close(self) -> None:
+        """Close the connection of an unanswered ping."""
+        if self._ping is not None:
+            self._ping.close()
+
+
+def _await_rolling(connection: socket.socket, path: Path, countdown: Countdown) -> None:
+    """As `_await_response`. An interruption stops the command and waits for its report."""
+    try:
+        with interruptible(connection):
+            _await_response(connection, path, countdown)
+    except ClusterError:
+        raise
+    except BaseException as interruption:
+        half_close(connection)
+        with suppress(ClusterError, OSError, ValueError):
+            _await_response(connection, path, Countdown(Patience(REPORT_S)))
+            document = json.loads(HttpAnswer(connection, path).body())
+            add_report(interruption, document.get("result") or document["error"]["data"])
+        raise
 
 
 def checked(answer: HttpAnswer) -> HttpAnswer:
@@ -202,11 +294,6 @@ def checked(answer: HttpAnswer) -> HttpAnswer:
     if answer.status >= REFUSED:
         raise error_from(json.loads(answer.body())["error"])
     return answer
-
-
-def _no_answer(timeout_s: float | None) -> WaitTimeout:
-    text = f"the supervisor did not answer within {timeout_s or 0:g} s"
-    return WaitTimeout(text, hint="conclave doctor")
 
 
 def _not_running(path: Path, error: Exception) -> NotRunning:
@@ -225,8 +312,9 @@ def request_json(
     target: str,
     body: bytes = b"",
     *,
-    timeout_s: float | None,
+    timeout_s: float | Patience,
     otherwise: Callable[[], Path] | None = None,
+    rolling: bool = False,
 ) -> dict[str, Any]:
     """Send one request and return the JSON document of the response.
 
@@ -234,10 +322,10 @@ def request_json(
         ClusterError: as `request`, or the error that the supervisor answered.
     """
     try:
-        answer = request(path, method, target, body, timeout_s=timeout_s, otherwise=otherwise)
+        answer = request(
+            path, method, target, body, timeout_s=timeout_s, otherwise=otherwise, rolling=rolling
+        )
         document: dict[str, Any] = json.loads(answer.body())
-    except TimeoutError:
-        raise WaitTimeout(f"the supervisor did not finish within {timeout_s:g} s") from None
     except (ConnectionError, ValueError) as error:
         raise NotRunning("the supervisor ended while it answered") from error
     if "error" in document:

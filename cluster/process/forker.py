@@ -20,6 +20,7 @@ from conclave.cluster.host.refusal import with_limit
 from conclave.cluster.model.errors import StartFailed
 from conclave.cluster.process.child import wait_exit
 from conclave.cluster.process.zygote import EntryPoint, ForkedChild, Zygote
+from conclave.node.faults.service_sockets import state_of
 
 ANSWER_TIMEOUT_S = 10.0
 """Timeout of a fork by a zygote that has forked before."""
@@ -85,6 +86,8 @@ class Forker:
         raise StartFailed(text, hint=HINT if change else "conclave doctor")
 
     def _timeout_s(self) -> float:
+        if state_of(self._zygote.pid or 0) == "T":  # paused
+            return 0.0
         return ANSWER_TIMEOUT_S if self._zygote.pid == self._warm_pid else LOADING_TIMEOUT_S
 
     async def watch(self) -> None:

@@ -44,18 +44,19 @@ from conclave.cluster.settings.engine_defaults import default_config
 from conclave.cluster.settings.variables import program_variables
 from conclave.tools.api.diagnostics import with_diagnostics
 from conclave.tools.api.handle import (
-    POLL_MS,
     TIMEOUT_S,
     Duration,
     Fault,
     NodeHandle,
     Nodes,
+    await_event,
     fault_of,
     maybe_milliseconds,
     milliseconds,
     seconds,
 )
 from conclave.tools.api.service_handle import ServiceHandle
+from conclave.tools.kube.control_plane.part import FAKE_NODES, FAKE_NODES_PATTERN
 from conclave.tools.own_program import conclave_command
 
 if TYPE_CHECKING:
@@ -413,6 +414,9 @@ class Cluster(Nodes):
         """Restore a clean cluster: no faults, all nodes running, no keys. Only the history
         remains."""
         self.heal().start().wait_leader()
+        if any(each["name"] == FAKE_NODES for each in self.status()["services"]):
+            with suppress(NoSuchNode):  # a service of the user has this name
+                self.start(FAKE_NODES_PATTERN)
         return self.clear().wait_converged()
 
     # Waiting.
@@ -435,15 +439,15 @@ class Cluster(Nodes):
         self, what: str, true: Callable[[StatusDocument], bool], timeout: Duration
     ) -> StatusDocument:
         deadline = time.monotonic() + seconds(timeout)
+        client = self.client.within(seconds(timeout))
         with with_diagnostics(self.client):
-            while not true(status := self.status()):
+            while not true(status := client.status()):
                 if time.monotonic() > deadline:
                     raise WaitTimeout(
                         f"{what}: timed out after {milliseconds(timeout)} ms",
                         data={"condition": what, "status": status},
                     )
-                with suppress(WaitTimeout):
-                    self.client.wait("event *", timeout_ms=POLL_MS)
+                await_event(client)
         return status
 
     def wait_leader(
@@ -512,7 +516,8 @@ class Cluster(Nodes):
         from conclave.cluster.client.contents import compare  # loads the messages of etcd's API
 
         with with_diagnostics(self.client):
-            return compare(self.status(), seconds(timeout), self.client.token())
+            client = self.client.within(seconds(timeout))
+            return compare(client.status(), seconds(timeout), client.token())
 
     def compact(self) -> int:
         """Remove the history of all keys up to the newest revision; returns it. Watches from an

@@ -11,8 +11,9 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from conclave.cluster.client.client import ClusterClient
+from conclave.cluster.client.patience import Unresponsive
 from conclave.cluster.host.log_file import last_lines
-from conclave.cluster.model.document import NodeDocument, StatusDocument
+from conclave.cluster.model.document import NodeDocument, StatusDocument, state_text
 from conclave.cluster.model.errors import ClusterError, WaitTimeout
 
 LINES = 5
@@ -23,6 +24,9 @@ def with_diagnostics(client: ClusterClient) -> Iterator[None]:
     """Add `status` and `logs` (node → last lines) to a `WaitTimeout` that leaves the block."""
     try:
         yield
+    except Unresponsive as error:
+        error.add_note(f"try: {error.hint}")
+        raise
     except WaitTimeout as error:
         with suppress(ClusterError):  # the supervisor has ended too
             status = error.data.get("status") or client.status()
@@ -43,7 +47,8 @@ def status_lines(status: StatusDocument) -> list[str]:
     """One line for the cluster, for each node, and for each reason why it is not healthy. Pure."""
     reasons = status["health"]["reasons"] if "health" in status else []
     leader = status["leader"] or "no node"
-    head = f"{status['cluster']} {status['state']}, {leader} leads, term {status['term']}"
+    state = state_text(status["state"])
+    head = f"{status['cluster']} {state}, {leader} leads, term {status['term']}"
     return [
         f"{head}, commit {status['commit']}",
         *(f"  {node_line(node)}" for node in status["nodes"]),

@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import Concatenate, ParamSpec, Self, TypeAlias, TypeVar
 
 from conclave.cluster.client.client import ClusterClient
+from conclave.cluster.client.patience import Unresponsive
 from conclave.cluster.host.log_file import size_of, text_after
 from conclave.cluster.model.document import (
     DiskFailure,
@@ -53,6 +54,19 @@ def milliseconds(duration: Duration) -> int:
 def maybe_milliseconds(duration: Duration | None) -> int | None:
     """An optional duration in milliseconds; None stays None."""
     return None if duration is None else milliseconds(duration)
+
+
+def await_event(client: ClusterClient) -> None:
+    """Wait for the cluster's next event, but at most POLL_MS.
+
+    Raises:
+        Unresponsive: the supervisor does not respond.
+    """
+    try:
+        client.wait("event *", timeout_ms=POLL_MS)
+    except WaitTimeout as error:
+        if isinstance(error, Unresponsive):
+            raise
 
 
 class Fault:
@@ -314,12 +328,12 @@ class NodeHandle(ProcessHandle):
         Raises:
             WaitTimeout: with the status and the last lines of all logs.
         """
-        path, wanted = self.log, re.compile(f".*(?:{pattern}).*")
+        client, wanted = self.client.within(seconds(timeout)), re.compile(f".*(?:{pattern}).*")
         deadline = time.monotonic() + seconds(timeout)
         with with_diagnostics(self.client):
+            path = NodeHandle(client, self.name).log
             while (found := wanted.search(text_after(path, since))) is None:
                 if time.monotonic() > deadline:
                     raise WaitTimeout(f"{self.name} has not logged {pattern!r} in time")
-                with suppress(WaitTimeout):
-                    self.client.wait("event *", timeout_ms=POLL_MS)
+                await_event(client)
         return found[0]

@@ -23,10 +23,17 @@ from shlex import quote
 from typing import Literal
 
 from conclave import syscalls
-from conclave.cluster.client.client import KnownCluster
+from conclave.cluster.client.client import ClusterClient, KnownCluster
+from conclave.cluster.client.patience import Unresponsive
 from conclave.cluster.host.places import HOMELESS, SOCKET_PATH_MAX
 from conclave.cluster.host.refusal import LIMITS, Limit, unusable, with_limit
-from conclave.cluster.model.errors import BadRequest, Conflict, StartFailed
+from conclave.cluster.model.errors import (
+    BadRequest,
+    ClusterError,
+    Conflict,
+    StartFailed,
+    Unreachable,
+)
 from conclave.cluster.resources.ports import recall
 from conclave.cluster.settings.config import ClusterConfig, load, open_to, reach_of
 from conclave.cluster.settings.reach import is_known
@@ -55,6 +62,8 @@ CERTIFICATE_DAYS_LEFT = 30
 SYNC_SLOW_MS = 10.0
 SYNCS = 20
 FIRST_PORTS = (2379, 22379, 32379)
+RESPONSE_MS = 2_000
+"""Time limit for each supervisor."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -275,6 +284,22 @@ def check_stale(stale: Sequence[str]) -> Finding:
     return Finding("stale clusters", "ok", "none")
 
 
+def check_supervisors(running: Sequence[KnownCluster]) -> list[Finding]:
+    """The supervisor of each running cluster responds. There is a finding for each other one."""
+    found = []
+    for cluster in running:
+        try:
+            ClusterClient(cluster.name, timeout_ms=RESPONSE_MS).status()
+        except Unresponsive as error:
+            level: Level = "fail" if error.data["paused"] else "warn"  # it may only be busy
+            found.append(Finding("supervisor", level, error.message, error.hint))
+        except Unreachable as error:
+            found.append(Finding("supervisor", "warn", error.message, error.hint))
+        except ClusterError:
+            continue  # it has just ended, or belongs to another user
+    return found
+
+
 def check_disk(path: Path) -> list[Finding]:
     """The disk of the data directory has space, and syncs are fast."""
     if path.is_relative_to(HOMELESS):
@@ -409,6 +434,7 @@ def examine(
         *check_disk(data),
         check_ports(FIRST_PORTS, partial(port_holder, clusters=running), runtime.name),
         check_stale(stale),
+        *check_supervisors(running),
         *check_files(data),
         *of_cluster,
         check_etcdctl(find_program("etcdctl")),

@@ -139,3 +139,12 @@ def test_fork_server_and_clusters_end_with_a_killed_program(home: Path) -> None:
     wait_ended([*servers, supervisor, *members])
     assert not Path(directory).exists()
     assert list(home.glob("conclave/*")) == []
+
+
+def test_paused_fork_server_is_resumed(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("XDG_RUNTIME_DIR", str(home))
+    with Cluster.up(1, ephemeral=True, ready_timeout=START_S):
+        for server in fork_servers(os.getpid()):
+            server.suspend()
+        with Cluster.up(1, ephemeral=True, ready_timeout=START_S) as second:
+            assert second.status()["state"] == "READY"

@@ -33,7 +33,9 @@ MARKS: Mapping[str, tuple[str, str]] = {
 @click.option("--data", type=PathType(file_okay=False), help="Data directory to check.")
 @pass_session
 def doctor_command(session: Session, data: str | None) -> None:
-    """Check Python, packages, limits, ports, memory, directories and disk. Nothing is changed."""
+    """Check Python, packages, limits, ports, memory, directories, disk and running supervisors.
+    Nothing is changed.
+    """
     from conclave.cluster.client.client import known_clusters
     from conclave.cluster.directories.known_clusters import describe
     from conclave.cluster.host.places import runtime_root
