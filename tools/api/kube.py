@@ -16,8 +16,9 @@ from __future__ import annotations
 
 import os
 import time
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final, Generic, Self, TypeVar
 
@@ -37,8 +38,10 @@ from conclave.tools.api.kv import KeyValues
 from conclave.tools.kube.control_plane import plane
 from conclave.tools.kube.control_plane.files import PlaneFiles
 from conclave.tools.kube.control_plane.kubeconfig_file import server_url
-from conclave.tools.kube.control_plane.part import FAKE_NODES_MAX
-from conclave.tools.kube.control_plane.programs import find_all
+from conclave.tools.kube.control_plane.part import FAKE_NODES_MAX, Part
+from conclave.tools.kube.control_plane.preset import preset
+from conclave.tools.kube.control_plane.programs import NoProgram, Program, find_all
+from conclave.tools.quantity import parse_duration
 
 C = TypeVar("C", bound=Nodes)
 NOT_READY: Final = b"node.kubernetes.io/not-ready"
@@ -164,13 +167,15 @@ def start_parts(
         raise StartFailed(f"bin_folder {os.fspath(bin_folder)!r} is no folder")
     folder = None if bin_folder is None else Path(bin_folder).resolve()
     try:
-        programs, _ = find_all(folder, plane.running_folders(client))
         wanted = plane.Wanted(
-            programs=programs,
+            programs=_programs(folder, plane.running_folders(client)),
             arguments=flags,
             fake_nodes=fake_nodes,
             node_timeout_ms=node_timeout_ms,
         )
+        with suppress(ValueError):  # there is none
+            timeout_ms = max(wanted.ready_timeout_ms, parse_duration(preset("timeout")))
+            wanted = replace(wanted, ready_timeout_ms=timeout_ms)
         if client.status()["state"] != "READY":
             client.start(["down"])
             client.wait("ready", timeout_ms=round(wanted.ready_timeout_ms))
@@ -182,3 +187,17 @@ def start_parts(
         raise StartFailed(said, hint=error.hint, data=error.data) from error
     except OSError as error:
         raise StartFailed(f"cannot write the files of the control plane: {error}") from error
+
+
+def _programs(folder: Path | None, running: Sequence[Path]) -> Mapping[Part, Program]:
+    """Find the programs of Kubernetes. The setting `bin` of `kube up` is the last resort.
+
+    Raises:
+        ClusterError: as `find_all`.
+    """
+    try:
+        return find_all(folder, running)[0]
+    except NoProgram:
+        if folder is not None or not (chosen := preset("bin", "bin_folder")):
+            raise
+    return find_all(Path(chosen).resolve(), running)[0]

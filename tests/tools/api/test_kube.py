@@ -70,3 +70,23 @@ def test_control_plane_that_cannot_start_says_why(given, said, tmp_path):
 
     with pytest.raises(StartFailed, match=said):
         start_parts(ClusterClient("no-such-cluster"), **usual | given)
+
+
+@pytest.mark.parametrize("source", ["variable", "file"])
+def test_programs_that_are_nowhere_else_are_taken_from_the_settings(tmp_path, monkeypatch, source):
+    program = tmp_path / "programs" / "kube-apiserver"
+    program.parent.mkdir()
+    program.write_text("#!/bin/sh\necho Kubernetes v1.2.3\n")
+    program.chmod(0o700)
+    monkeypatch.chdir(tmp_path)
+    for name in ("PATH", "HOME", "XDG_DATA_HOME", "XDG_CONFIG_HOME", "KUBEBUILDER_ASSETS"):
+        monkeypatch.setenv(name, str(tmp_path))
+    if source == "file":
+        (tmp_path / "conclave.toml").write_text('[kube.up]\nbin = "programs"')
+    else:
+        monkeypatch.setenv("CONCLAVE_KUBE_UP_BIN", "programs")
+
+    with pytest.raises(StartFailed, match=r"v1\.2\.3"):  # too old
+        start_parts(
+            ClusterClient("none"), fake_nodes=0, node_timeout_ms=None, bin_folder=None, flags=()
+        )
