@@ -12,7 +12,6 @@ import pytest
 
 from conclave.tools.api.kube import KubeControlPlane
 from conclave.tools.drill.load import DrillCluster
-from conclave.tools.kube.control_plane.part import FAKE_NODES
 from conclave.tools.kube.control_plane.plane import NAMES
 
 PACKAGES: Final = ("kubernetes.", "kubernetes_asyncio.")
@@ -37,8 +36,6 @@ class SharedPlane:
             for each in cluster.status()["services"]
             if each["name"] in NAMES and each["state"] != "running"
         ]
-        if FAKE_NODES in down:  # first, because `heal` sends a request to this service
-            cluster.resume(FAKE_NODES).start(FAKE_NODES)
         cluster.heal().start().wait_leader()
         for name in (*down, ",".join(kube.nodes)):
             cluster.start(name)

@@ -24,6 +24,7 @@ from conclave.cluster.faults.fault import (
     CpuFault,
     InjectedFault,
     NewFault,
+    PartFault,
     PauseFault,
     describe,
     kind_of,
@@ -130,7 +131,8 @@ class ActiveFaults:
             Conflict: there would be more than `FAULTS_MAX`.
         """
         for _, fault in wanted:
-            self.check_supported(fault)
+            if not isinstance(fault, PartFault):  # no member is involved
+                self.check_supported(fault)
         if len(self._entries) + len(wanted) > FAULTS_MAX:
             raise Conflict(
                 f"{len(wanted)} more faults are too many: {len(self._entries)} are active, "
@@ -259,7 +261,7 @@ class ActiveFaults:
         faults = list[AnyFault]()
         for entry in self:
             match entry.fault:
-                case CpuFault() | PauseFault():
+                case CpuFault() | PauseFault() | PartFault():
                     continue
                 case LinkFault() as fault if entry.service:
                     pid = self.process_of(entry.service)

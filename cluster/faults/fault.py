@@ -42,7 +42,13 @@ class PauseFault(Fault, frozen=True, tag="pause"):
     """As `CpuFault.member`."""
 
 
-InjectedFault: TypeAlias = AnyFault | CpuFault | PauseFault
+class PartFault(Fault, frozen=True, tag="link"):
+    """A part of a service, such as a fake Kubernetes node, is cut off. Its service applies this."""
+
+    member: int = CLIENTS
+
+
+InjectedFault: TypeAlias = AnyFault | CpuFault | PauseFault | PartFault
 NewFault: TypeAlias = tuple[str, InjectedFault]
 """A fault to inject, after the name of its target: a node, a service, or a link such as n1:n2."""
 
@@ -80,6 +86,8 @@ def describe(fault: InjectedFault) -> str:
             return f"cpu {_percent(fault.share)}"
         case PauseFault():
             return "pause"
+        case PartFault():
+            return "blocked"
 
 
 def _impairment(given: Impairment) -> Iterator[str]:

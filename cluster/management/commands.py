@@ -2,11 +2,13 @@
 
 A *selector* names nodes or services (programs of the user): `n2`, `leader`, `down`. Selectors are
 resolved once, when the command acts, and the answer names what they matched. A *wave* is a group of
-processes on which a command acts at the same time. A command *hits* a node if it keeps the node
+processes on which a command acts at the same time. A *subject* is a node, a service, or a part of a
+service (`cluster.management.parts`). A command *hits* a node if it keeps the node
 from serving clients, as `kill` does. Hits are checked on a *target*, an etcd that others run.
 
 Unknown commands and parameters are refused, so that a misspelt option is noticed. If the client
-disconnects, the command stops waiting, but what it has started continues.
+disconnects, what the command has started continues. A command that acts on one node at a time
+leaves the remaining nodes alone.
 """
 
 from __future__ import annotations
@@ -18,8 +20,10 @@ from random import Random
 from typing import Any
 
 from conclave.cluster.engine.own import Engine, OwnEngine
+from conclave.cluster.management.caller import caller_has_left
 from conclave.cluster.management.methods import METHODS
 from conclave.cluster.management.params import OnNodes, parse_params
+from conclave.cluster.management.parts import Part, Parts
 from conclave.cluster.model.document import Affected
 from conclave.cluster.model.errors import (
     BadRequest,
@@ -31,7 +35,7 @@ from conclave.cluster.model.errors import (
 )
 from conclave.cluster.model.selector import Candidate, resolve_all
 from conclave.cluster.model.state import DOWN, State
-from conclave.cluster.process.process import P, Process, Processes, Waves, in_waves
+from conclave.cluster.process.process import Process, Processes, in_waves
 from conclave.cluster.services.service import Service
 from conclave.cluster.services.services import Services
 from conclave.cluster.supervisor.status import next_command
@@ -41,16 +45,21 @@ from conclave.node.raft.ready import Role
 
 Result = Mapping[str, Any]
 Handler = Callable[[Any], Awaitable[Result]]
-Order = Callable[[Sequence[Process]], Waves[Process]]
+Subject = Process | Part
+Action = Callable[[Any], Awaitable[bool]]
+"""Acts on one subject, and returns whether it has changed something."""
+Order = Callable[[Sequence[Subject]], Iterable[Sequence[Subject]]]
+"""Divides subjects into waves. A generator can choose each wave when the one before has ended."""
+INTERRUPTED = "because the command was interrupted"
 OF_BOTH = {"down": DOWN, "paused": frozenset({State.PAUSED})}
 """The selectors that match services as well as nodes → the states that they match."""
 OPTIONS_OF_NODES = {"power_loss": "--power-loss", "rolling": "--rolling", "gap_ms": "--gap"}
 """Parameters that services do not have → options of the command line."""
 
 
-def together(processes: Sequence[Process]) -> Waves[Process]:
-    """Put all nodes into one wave, so that a command acts on them at the same time."""
-    return [list(processes)]
+def together(subjects: Sequence[Subject]) -> list[Sequence[Subject]]:
+    """Put all subjects into one wave, so that a command acts on them at the same time."""
+    return [subjects]
 
 
 class Commands:
@@ -67,6 +76,7 @@ class Commands:
         self.engine = engine or OwnEngine()
         self.supervisor = supervisor
         self.services = services
+        self.parts = Parts(services, supervisor.faults)
         self.random = random
         self._handlers: dict[str, Handler] = {}
         self._hit: list[str] = []
@@ -94,9 +104,13 @@ class Commands:
         try:
             return await self._handlers[method](parsed)
         except NoSuchNode as error:
-            if (name := str(error.data.get("selector"))) not in self.services:
+            name = str(error.data.get("selector"))
+            if name in self.services:
+                text = f"{name} is a service, and {method} needs a node"
+            elif "nodes" in error.data and (part := self.parts.find(name)):
+                text = f"{name} is run by the service {part.service.name}, and has no {method}"
+            else:
                 raise
-            text = f"{name} is a service, and {method} needs a node"
             raise NoSuchNode(text, hint="conclave status", data=error.data) from error
 
     # Selection.
@@ -149,6 +163,18 @@ class Commands:
         names = resolve_all(selectors, self.candidates(), self.random)
         return [self.supervisor.nodes[name] for name in names]
 
+    def subjects(self, params: OnNodes, selectors: Sequence[str]) -> list[Subject]:
+        """The parts, nodes and services that selectors of a command name, in this order.
+
+        Raises:
+            BadRequest: an option that only nodes have was given for a service.
+            NoSuchNode: as `select`.
+        """
+        parts, rest = self.parts.split(selectors)
+        processes = self.select(rest, words=not node_option(params)) if rest or not parts else []
+        check_node_options(params, [each.name for each in processes if isinstance(each, Service)])
+        return [*parts, *processes]
+
     def keeper_of(self, process: Process) -> Processes[Any]:
         """Return the manager of a process: `services` or `supervisor`."""
         return self.services if isinstance(process, Service) else self.supervisor
@@ -158,37 +184,35 @@ class Commands:
     async def on_each(
         self,
         params: OnNodes,
-        act: Callable[[Any], Awaitable[bool]],
+        act: Action,
         order: Order = together,
         patience_s: float | None = None,
         *,
         harmful: bool = False,
+        subjects: Sequence[Subject] | None = None,
     ) -> Result:
-        """Run an action on every selected node and service.
+        """Run an action on every selected subject.
 
         Args:
-            act: returns whether it has changed something.
             harmful: the action keeps nodes from serving clients.
-            order: divides the processes into waves. By default, all are in one.
+            order: by default, all subjects are in one wave.
             patience_s: as `in_waves`.
+            subjects: those of `params`, if the caller has selected them already.
 
         Raises:
             BadRequest: an option that only nodes have was given for a service.
             PartlyDone: it failed for some of them.
             ClusterError: it failed for all of them.
         """
-        processes = self.select(params.nodes, words=not node_option(params))
-        services = [each.name for each in processes if isinstance(each, Service)]
-        check_node_options(params, services)
-        waves = order(processes)
-        hit = [each.name for each in processes if harmful and isinstance(each, Node)]
+        subjects = self.subjects(params, params.nodes) if subjects is None else subjects
+        hit = [each.name for each in subjects if harmful and isinstance(each, Node)]
         if harmful:
             command = next(name for name, each in METHODS.items() if each.params is type(params))
-            for wave in waves:
+            for wave in order(subjects):
                 self.check_hit(command, (each.name for each in wave if isinstance(each, Node)))
         with self.hitting(hit):
-            answer = await self._run(params, processes, act, waves, patience_s)
-        for process in processes if harmful else ():
+            answer = await self._run(params, act, order(subjects), patience_s)
+        for process in subjects if harmful else ():
             if isinstance(process, Node) and process.outside:
                 self._note_silence(process)
                 self.engine.on_hit(process)
@@ -240,37 +264,43 @@ class Commands:
         Raises:
             PartlyDone, ClusterError: as `on_each`.
         """
-        nodes = self.select_nodes(params.nodes)
-        return await self._run(params, nodes, act, one_by_one(nodes))
+        # Nodes that are down go first, because the quorum may need them.
+        nodes = sorted(self.select_nodes(params.nodes), key=lambda node: node.live)
+
+        async def act_unless_interrupted(node: Node) -> bool:
+            if node is not nodes[0] and caller_has_left():
+                raise ClusterError(f"skipped, {INTERRUPTED}")
+            return await act(node)
+
+        return await self._run(params, act_unless_interrupted, [[node] for node in nodes])
 
     async def _run(
         self,
         params: OnNodes,
-        processes: Sequence[P],
-        act: Callable[[P], Awaitable[bool]],
-        waves: Waves[P],
+        act: Action,
+        waves: Iterable[Sequence[Subject]],
         patience_s: float | None = None,
     ) -> Result:
         began_ms = self.supervisor.events.now_ms()
-        outcomes = dict[str, bool | ClusterError]()
+        in_order, outcomes = list[Subject](), dict[str, bool | ClusterError]()
 
-        async def run(process: P) -> None:
+        async def run(subject: Subject) -> None:
+            in_order.append(subject)
             try:
-                outcomes[process.name] = await act(process)
+                outcomes[subject.name] = await act(subject)
             except Stopping:
-                raise  # concerns the whole cluster, not this process
+                raise  # concerns the whole cluster, not this subject
             except ClusterError as error:
-                outcomes[process.name] = error
+                outcomes[subject.name] = error
 
         await in_waves(waves, run, patience_s)
-        in_order = [process for wave in waves for process in wave]
-        names = [process.name for process in in_order]
+        names = [subject.name for subject in in_order]
         failures = dict[str, ClusterError]()
-        for process in in_order:
-            if isinstance(failure := outcomes[process.name], ClusterError):
+        for subject in in_order:
+            if isinstance(failure := outcomes[subject.name], ClusterError):
                 # Only now, because the next command may depend on how many have failed.
-                failure.hint = failure.hint or self._next_command(process)
-                failures[process.name] = failure
+                failure.hint = failure.hint or self._next_command(subject)
+                failures[subject.name] = failure
         answer: Affected = {
             "selector": " ".join(params.nodes),
             "resolved": names,
@@ -283,10 +313,10 @@ class Commands:
             raise self._failure(answer, failures)
         return answer
 
-    def _next_command(self, process: Process) -> str:
-        if isinstance(process, Node):
-            return next_command(self.supervisor, process)
-        return process.next_command
+    def _next_command(self, subject: Subject) -> str:
+        if isinstance(subject, Node):
+            return next_command(self.supervisor, subject)
+        return (subject.service if isinstance(subject, Part) else subject).next_command
 
     def _failure(self, answer: Affected, failures: Mapping[str, ClusterError]) -> ClusterError:
         """The error of a command that failed for some or all processes. If it failed for all nodes
@@ -294,6 +324,8 @@ class Commands:
         text = "; ".join(f"{name}: {reason}" for name, reason in answer["failed"].items())
         hint = next(iter(failures.values())).hint
         kinds = {type(error) for error in failures.values()}
+        if kinds == {NoSuchNode} and all(map(self.parts.find, failures)) and not answer["done"]:
+            return next(iter(failures.values()))  # as for a selector that matches no node
         if len(failures) < len(answer["resolved"]) or any(n in self.services for n in failures):
             kinds = {PartlyDone}
         kind = kinds.pop() if len(kinds) == 1 else ClusterError
@@ -339,12 +371,6 @@ def check_led(node: Node) -> None:
             f"{node.name} did not lead any more when the command for it ran",
             hint="run the drill again",
         )
-
-
-def one_by_one(nodes: Sequence[P]) -> Waves[P]:
-    """Put each node into its own wave. Nodes that are down go first, because the quorum may need
-    them."""
-    return [[node] for node in sorted(nodes, key=lambda node: node.live)]
 
 
 def reason_of(error: ClusterError) -> str:

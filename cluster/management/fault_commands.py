@@ -31,6 +31,7 @@ from conclave.cluster.management.params import (
     Partition,
     Slow,
 )
+from conclave.cluster.management.parts import Part
 from conclave.cluster.management.profile import profile_of
 from conclave.cluster.management.service_links import (
     check_answer,
@@ -80,6 +81,7 @@ class FaultCommands:
         self._supervisor = commands.supervisor
         self._services = commands.services
         self._faults = commands.supervisor.faults
+        self._parts = commands.parts
         self._commands = commands
         commands.register(
             partition=self._timed(self._partition),
@@ -91,11 +93,12 @@ class FaultCommands:
         )
 
     def _timed(
-        self, act: Callable[[Asked], FaultsChanged]
+        self, act: Callable[[Asked], FaultsChanged | Awaitable[FaultsChanged]]
     ) -> Callable[[Asked], Awaitable[Mapping[str, Any]]]:
         async def run(params: Asked) -> Mapping[str, Any]:
             began_ms = self._supervisor.events.now_ms()
-            answer = act(params)
+            result = act(params)
+            answer = await result if isinstance(result, Awaitable) else result
             try:
                 await self._commands.engine.settled()
             except ClusterError:
@@ -112,12 +115,15 @@ class FaultCommands:
 
     # Links.
 
-    def _partition(self, params: Partition) -> FaultsChanged:
+    async def _partition(self, params: Partition) -> FaultsChanged:
         if (params.shape is None) == (not params.groups):
             raise BadRequest(
                 "name either groups of nodes or a shape",
                 hint="conclave partition minority, or ring",
             )
+        parts, rest = self._parts.split([each for group in params.groups for each in group])
+        if parts:
+            return await self._cut_parts(params, parts, rest)
         nodes, random = self._commands.candidates(), self._commands.random
         if params.shape is not None:
             if params.one_way:
@@ -137,6 +143,20 @@ class FaultCommands:
         if ways:
             answer["warning"] = "; ".join(filter(None, [answer.get("warning"), ways]))
         return answer
+
+    async def _cut_parts(
+        self, params: Partition, parts: Sequence[Part], others: Sequence[str]
+    ) -> FaultsChanged:
+        """Cut parts off. A part is unreachable as soon as its own messages are lost."""
+        if others:
+            raise BadRequest(
+                f"{parts[0].name} can only be cut off from Kubernetes, not from {others[0]}",
+                hint="use one command for each",
+            )
+        if params.one_way:
+            parts = self._parts.split(params.groups[0])[0]
+        names = [each.name for each in parts]
+        return changed(" ".join(names), names, await self._parts.cut(parts, params.for_ms))
 
     def _with_replicas(self, selectors: Sequence[str]) -> list[str]:
         """Replace each selector of services, such as a group's name, by the services' names."""
@@ -197,11 +217,11 @@ class FaultCommands:
         )
 
     def _ends(self, faults: Sequence[FaultDocument]) -> list[str]:
-        """The nodes and services of faults, in this order."""
+        """The nodes, services and parts of faults, in this order."""
         ends = {end for fault in faults for end in fault["target"].split(":")}
-        return [
-            name for name in (*self._supervisor.nodes.names, *self._services.names) if name in ends
-        ]
+        parts = sorted(end for end in ends if self._parts.find(end))
+        names = (*self._supervisor.nodes.names, *self._services.names, *parts)
+        return [name for name in names if name in ends]
 
     def _with_quorum_warning(self, answer: FaultsChanged) -> FaultsChanged:
         """Add a warning if, with all active faults, no node could lead."""
@@ -246,19 +266,25 @@ class FaultCommands:
 
     # Healing.
 
-    def _heal(self, params: Heal) -> FaultsChanged:
-        over = self._faults.clear(sorted(self._faults_to_heal(params)))
+    async def _heal(self, params: Heal) -> FaultsChanged:
+        named = [*params.ways, *params.nodes, *map(str, params.faults)]
+        parts, nodes = self._parts.split(params.nodes)
+        ids = {entry.fault.id for entry in self._faults}
+        if named:
+            others = msgspec.structs.replace(params, nodes=tuple(nodes))
+            ids = self._faults_to_heal(others) | {*self._parts.fault_ids(parts)}
+        over = self._faults.clear(sorted(ids))
         for fault in over:
             if fault["kind"] == "pause":
                 (process,) = self._commands.select([fault["target"]])
                 self._commands.keeper_of(process).resume(process)
-        named = [*params.ways, *params.nodes, *map(str, params.faults)]
-        return changed(" ".join(named) or "all", self._ends(over), over)
+        await self._parts.heal(parts if named else self._parts.all())
+        await self._parts.reconnect()
+        resolved = [*(each.name for each in parts), *self._ends(over)]
+        return changed(" ".join(named) or "all", dict.fromkeys(resolved), over)
 
     def _faults_to_heal(self, params: Heal) -> set[int]:
-        """IDs of the faults to end."""
-        if not (params.faults or params.ways or params.nodes):
-            return {entry.fault.id for entry in self._faults}
+        """IDs of the faults that the parameters name."""
         chosen, clients = set(params.faults), self._clients
         # The caller does not know the services' names, and may take `my-service` for a link.
         ways = [way for way in params.ways if way not in clients]

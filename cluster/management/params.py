@@ -102,7 +102,8 @@ class RestartNodes(OnNodes, frozen=True):
     """Kill the nodes after this time."""
     rolling: bool = False
     """One node at a time, each after the previous has caught up. Refused if the others are not a
-    healthy quorum."""
+    healthy quorum. Selectors are taken in their order, and within one of them the leader is last.
+    The command stops when its client disconnects."""
     force: bool = False
     """Go on with a rolling restart that loses the quorum."""
 
@@ -117,10 +118,10 @@ class Kill(OnNodes, frozen=True):
     restart_after_ms: Milliseconds | None = None
     """Start the nodes again after this time."""
     rolling: bool = False
-    """One node at a time. Each is started again and has caught up before the next. Refused if
-    the others are not a healthy quorum."""
+    """One node at a time. Each is started again and has caught up before the next. The order
+    and the refusal are those of a rolling restart."""
     gap_ms: Milliseconds = 0
-    """Pause between two nodes of a rolling kill."""
+    """Kill one node at a time, with this pause between two nodes."""
     force: bool = False
     """Go on with a rolling kill that loses the quorum."""
 

@@ -1,19 +1,21 @@
 """The commands for processes: start, stop, restart, kill, pause, resume and logs.
 
-They mean the same for nodes and for services (programs of the user), and one command takes both:
-`conclave kill lockd leader`. Services need the nodes, so they are started after them, and stopped
-before. A *wave* is a group of processes on which a command acts at the same time.
+They mean the same for nodes, for services (programs of the user) and for the parts of services. One
+command takes all of them: `conclave kill lockd leader fake-2`. Services need the nodes, so they are
+started after them, and stopped before.
+A *wave* is a group of processes on which a command acts at the same time.
 """
 
 from __future__ import annotations
 
-import asyncio
 import signal
 import time
 from collections.abc import Sequence
+from functools import partial
 from typing import Protocol
 
-from conclave.cluster.management.commands import Commands, Result, one_by_one
+from conclave.cluster.management.caller import caller_has_left
+from conclave.cluster.management.commands import Action, Commands, Result, Subject
 from conclave.cluster.management.params import (
     Kill,
     OnNodes,
@@ -22,9 +24,17 @@ from conclave.cluster.management.params import (
     Start,
     Stop,
 )
+from conclave.cluster.management.parts import Part
 from conclave.cluster.management.rolling import Rolling
 from conclave.cluster.model.errors import BadRequest, ClusterError
-from conclave.cluster.process.process import KILL_TIMEOUT_MS, START_TIMEOUT_MS, Process, Waves
+from conclave.cluster.model.state import State
+from conclave.cluster.process.process import (
+    HARMLESS,
+    KILL_TIMEOUT_MS,
+    START_TIMEOUT_MS,
+    Process,
+    check_restart,
+)
 from conclave.cluster.services.service import Service
 from conclave.cluster.supervisor.table import Node
 
@@ -72,7 +82,9 @@ class ProcessCommands:
         )
 
     async def _start(self, params: Start) -> Result:
-        async def act(process: Process) -> bool:
+        async def act(process: Subject) -> bool:
+            if isinstance(process, Part):
+                return await self._start_service_of(process) | await process.send("start")
             keeper, was_down = self._commands.keeper_of(process), not process.live
             if was_down and isinstance(process, Service):
                 for needed in self._services.needed_by(process):
@@ -85,10 +97,18 @@ class ProcessCommands:
 
         return await self._commands.on_each(params, act, self._start_waves)
 
+    async def _start_service_of(self, part: Part) -> bool:
+        """Start the service that runs a part, and wait until it is ready; False = it was up."""
+        if part.service.state in (State.RUNNING, State.PAUSED):
+            return False
+        return bool((await self._start(Start(nodes=(part.service.name,))))["done"])
+
     async def _stop(self, params: Stop) -> Result:
         deadline = time.monotonic() + params.timeout_ms / 1e3
 
-        async def act(process: Process) -> bool:
+        async def act(process: Subject) -> bool:
+            if isinstance(process, Part):
+                return await process.send("stop")
             left_ms = max(0.0, (deadline - time.monotonic()) * 1e3)
             return await self._commands.keeper_of(process).end(process, left_ms)
 
@@ -98,33 +118,40 @@ class ProcessCommands:
 
     async def _restart(self, params: RestartNodes) -> Result:
         nodes = self._supervisor.nodes
-        rolling = Rolling(self._commands, "restarted", force=params.force)
 
-        async def act(process: Process) -> bool:
+        async def act(process: Subject) -> bool:
+            if isinstance(process, Part):
+                await self._start_service_of(process)
+                return await process.send("restart")
             await self._commands.keeper_of(process).restart(process, params.timeout_ms)
             return True
 
-        async def roll(node: Node) -> bool:
+        if not params.rolling:
+            return await self._commands.on_each(params, act, self._start_waves, harmful=True)
+        rolling = Rolling(self._commands, params, "restarted")
+
+        async def roll(node: Node | Part) -> bool:
+            if isinstance(node, Part):
+                return await act(node)
             await rolling.check(node)
             await rolling.hand_over(node)
-            was_down = not node.live
+            was_away = node.state is not State.RUNNING
             await act(node)
-            more_needed = was_down and nodes.voters_up < nodes.quorum_needed
+            more_needed = was_away and nodes.voters_up < nodes.quorum_needed
             if not more_needed:
                 await rolling.caught_up(node)
             return True
 
-        if params.rolling:
-            each = rolling.in_turn(roll)
-            return await self._commands.on_each(params, each, one_by_one, harmful=True)
-        return await self._commands.on_each(params, act, self._start_waves, harmful=True)
+        return await rolling.run(roll)
 
     async def _kill(self, params: Kill) -> Result:
         number = signal_of(params)
-        if params.power_loss:
-            self._disks.check_power_loss()
+        if params.power_loss and self._commands.parts.split(params.nodes)[1]:
+            self._disks.check_power_loss()  # parts have no disks
 
-        async def act(process: Process) -> bool:
+        async def act(process: Subject) -> bool:
+            if isinstance(process, Part):
+                return await signal_part(process, number, restart_delay_ms(params))
             keeper = self._commands.keeper_of(process)
             await process.prepare(number)
             if number is not signal.SIGKILL:
@@ -133,27 +160,38 @@ class ProcessCommands:
                 return sent
             return await self._end_at_once(process, params)
 
-        rolling = Rolling(self._commands, "killed", force=params.force)
+        if not (params.rolling or params.gap_ms):
+            return await self._commands.on_each(params, act, harmful=True)
+        rolling = Rolling(self._commands, params, "killed")
+        if params.rolling:
+            return await rolling.run(partial(self._kill_and_await, rolling, params, act))
+        # The nodes stay down, so they are all hit in the end.
+        self._commands.check_hit("kill", (e.name for e in rolling.subjects if isinstance(e, Node)))
+        return await rolling.run(act)
 
-        async def roll(node: Node) -> bool:
-            await rolling.check(node)
-            life = node.starts
-            if not await act(node):
-                return False
-            await self._supervisor.until(
-                lambda: node.starts > life,
-                START_TIMEOUT_MS + (params.restart_after_ms or 0),
-                f"restart of {node.name}",
-            )
+    async def _kill_and_await(
+        self, rolling: Rolling, params: Kill, kill: Action, node: Node | Part
+    ) -> bool:
+        """One step of a rolling kill. An interruption waits for the node's return, unless the user
+        has delayed it."""
+        after_ms = params.restart_after_ms or 0
+        if isinstance(node, Part):
+            if killed := await kill(node):
+                await rolling.sleep(after_ms)
+                if not (after_ms and caller_has_left()):
+                    await node.send("start")  # the service's own timer may be late
+            return killed
+        await rolling.check(node)
+        life = node.starts
+        if not await kill(node):
+            return False
+        until = rolling.until if after_ms else self._supervisor.until
+        timeout_ms = START_TIMEOUT_MS + after_ms
+        await until(lambda: node.starts > life, timeout_ms, f"restart of {node.name}")
+        if node.starts > life:
             await self._supervisor.ready(node)
             await rolling.caught_up(node)
-            await asyncio.sleep(params.gap_ms / 1e3)
-            return True
-
-        if params.rolling:
-            each = rolling.in_turn(roll)
-            return await self._commands.on_each(params, each, one_by_one, harmful=True)
-        return await self._commands.on_each(params, act, harmful=True)
+        return True
 
     async def _end_at_once(self, process: Process, params: Kill) -> bool:
         """Kill a process, with its power loss and restart; False = there is none."""
@@ -169,10 +207,7 @@ class ProcessCommands:
                 self._supervisor.events.append("node.power_lost", process.name, bytes=lost_bytes)
 
         # The supervisor restarts it, even if the client has disconnected.
-        after_ms = params.restart_after_ms
-        if params.rolling and after_ms is None:
-            after_ms = 0
-        if not keeper.kill(process, signal.SIGKILL, after_ms):
+        if not keeper.kill(process, signal.SIGKILL, restart_delay_ms(params)):
             return False
         if params.power_loss:
             process.after_exit = lose_power
@@ -188,21 +223,24 @@ class ProcessCommands:
             raise failure
         return True
 
-    def _start_waves(self, processes: Sequence[Process]) -> Waves[Process]:
-        """All nodes, then one service after the other, each with all of its replicas."""
-        names = {process.name for process in processes}
-        waves: Waves[Process] = [
+    def _start_waves(self, subjects: Sequence[Subject]) -> list[Sequence[Subject]]:
+        """All nodes, then one service after the other with all of its replicas, then all parts."""
+        names = {subject.name for subject in subjects}
+        waves = [
             [each for each in wave if each.name in names] for wave in self._services.in_waves()
         ]
-        nodes: list[Process] = [each for each in processes if isinstance(each, Node)]
-        return [nodes, *filter(None, waves)]
+        nodes = [each for each in subjects if isinstance(each, Node)]
+        parts = [each for each in subjects if isinstance(each, Part)]
+        return [nodes, *waves, parts]
 
-    def _stop_waves(self, processes: Sequence[Process]) -> Waves[Process]:
+    def _stop_waves(self, subjects: Sequence[Subject]) -> list[Sequence[Subject]]:
         """The waves of `_start_waves` in reverse order."""
-        return self._start_waves(processes)[::-1]
+        return self._start_waves(subjects)[::-1]
 
     async def _pause(self, params: Pause) -> Result:
-        async def act(process: Process) -> bool:
+        async def act(process: Subject) -> bool:
+            if isinstance(process, Part):
+                return await process.send("pause", params.for_ms)
             await process.prepare(signal.SIGSTOP)
             paused = self._commands.keeper_of(process).pause(process, params.for_ms)
             await process.obeyed()
@@ -211,7 +249,9 @@ class ProcessCommands:
         return await self._commands.on_each(params, act, harmful=True)
 
     async def _resume(self, params: OnNodes) -> Result:
-        async def act(process: Process) -> bool:
+        async def act(process: Subject) -> bool:
+            if isinstance(process, Part):
+                return process.service.live and await process.send("resume")
             resumed = self._commands.keeper_of(process).resume(process)
             await process.obeyed()
             return resumed
@@ -231,6 +271,23 @@ class ProcessCommands:
             for each in found
         }
         return {"paths": {name: str(path) for name, path in (paths | logs).items()}}
+
+
+async def signal_part(part: Part, number: signal.Signals, restart_after_ms: int | None) -> bool:
+    """Give a signal the effect on a part that it has on a process.
+
+    Raises:
+        ClusterError: as `check_restart` and `Part.send`.
+    """
+    check_restart(number, restart_after_ms)
+    if number is signal.SIGCONT:
+        return await part.send("resume")
+    return await part.send("signal" if number in HARMLESS else "kill", restart_after_ms)
+
+
+def restart_delay_ms(params: Kill) -> int | None:
+    """The time after which a killed node starts again; None = it stays down."""
+    return (params.restart_after_ms or 0) if params.rolling else params.restart_after_ms
 
 
 def signal_of(params: Kill) -> signal.Signals:

@@ -2,54 +2,127 @@
 
     check that the others are a healthy quorum ─► restart the node ─► wait until it has caught up
 
-After a node has failed the check or has not recovered, no further running node is touched.
+After a node has failed the check or has not recovered, no further running node is touched. After
+the client has left, no further node at all is touched, and the current one still comes back.
 """
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 
-from conclave.cluster.management.commands import Commands
+from conclave.cluster.management.caller import caller_has_left
+from conclave.cluster.management.commands import INTERRUPTED, Action, Commands, Result, Subject
+from conclave.cluster.management.params import Kill, RestartNodes
+from conclave.cluster.management.parts import Part
 from conclave.cluster.model.document import HealthDocument
-from conclave.cluster.model.errors import ClusterError, NoSuchNode, Unsafe, WaitTimeout
+from conclave.cluster.model.errors import BadRequest, ClusterError, NoSuchNode, Unsafe, WaitTimeout
 from conclave.cluster.model.state import State
 from conclave.cluster.process.process import START_TIMEOUT_MS
 from conclave.cluster.supervisor.table import Node
 
 
 class Rolling:
-    """One rolling command.
+    """One command that acts on one node at a time.
 
     Args:
         done: what the command does to a node, for messages: "restarted".
-        force: take nodes out without the check.
+
+    Raises:
+        BadRequest, NoSuchNode: as `Commands.subjects`.
     """
 
-    def __init__(self, commands: Commands, done: str, *, force: bool) -> None:
+    def __init__(self, commands: Commands, params: Kill | RestartNodes, done: str) -> None:
         self._commands = commands
         self._supervisor = commands.supervisor
         self._nodes = commands.supervisor.nodes
+        self._params = params
         self._done = done
-        self._force = force
         self._refusal: ClusterError | None = None
+        self._gap_due = False
+        self._places: dict[str, int] = {}
+        """For each subject, the position of the first selector that matched it."""
+        self.subjects: list[Subject] = []
+        commands.subjects(params, params.nodes)  # checks the size of the request
+        for place, word in enumerate(word for each in params.nodes for word in each.split(",")):
+            for subject in commands.subjects(params, [word]):
+                self._add(subject, place)
+        self._waiting = [subject.name for subject in self.subjects]
 
-    def in_turn(self, act: Callable[[Node], Awaitable[bool]]) -> Callable[[Node], Awaitable[bool]]:
-        """Wrap an action so that, once it has failed for a node, it refuses all running nodes."""
+    def _add(self, subject: Subject, place: int) -> None:
+        if isinstance(subject, Part) and subject.is_all:
+            raise BadRequest(
+                f"{subject.name!r} cannot be {self._done} one at a time",
+                hint="name each of them",
+            )
+        if subject.name not in self._places:
+            self._places[subject.name] = place
+            self.subjects.append(subject)
 
-        async def act_unless_refused(node: Node) -> bool:
-            if self._refusal is not None and node.live:
-                raise self._refusal
+    async def run(self, act: Action) -> Result:
+        """Run an action on each subject in its turn.
+
+        Raises:
+            ClusterError: as `Commands.on_each`.
+        """
+
+        async def in_turn(subject: Subject) -> bool:
+            self._waiting.remove(subject.name)
+            if isinstance(subject, Part) or subject.live:
+                if self._refusal is not None:
+                    raise self._refusal
+                if self._gap_due and isinstance(self._params, Kill):
+                    await self.sleep(self._params.gap_ms)
+            self._check_caller()
             try:
-                return await act(node)
+                changed = await act(subject)
             except NoSuchNode:  # removed in the meantime
                 raise
             except ClusterError as error:
-                away = ClusterError(f"not {self._done}, because {node.name} has not recovered")
-                self._refusal = self._refusal or (error if isinstance(error, Unsafe) else away)
+                away = ClusterError(f"not {self._done}, because {subject.name} has not recovered")
+                if not caller_has_left():
+                    self._refusal = self._refusal or (error if isinstance(error, Unsafe) else away)
                 raise
+            self._gap_due |= changed
+            return changed
 
-        return act_unless_refused
+        return await self._commands.on_each(
+            self._params, in_turn, self._order, harmful=True, subjects=self.subjects
+        )
+
+    def _order(self, subjects: Sequence[Subject]) -> Iterator[list[Subject]]:
+        """Choose each subject when its turn has come, because the leader may have changed."""
+        waiting = list(subjects)
+        while waiting:
+            chosen = min(waiting, key=self._rank)
+            waiting = [each for each in waiting if each is not chosen]
+            yield [chosen]
+
+    def _rank(self, subject: Subject) -> tuple[bool, int, bool, bool]:
+        """The user's order comes first. Among the nodes of one selector, those that do not serve
+        come first, and the leader last. A node that the quorum needs is never left waiting."""
+        nodes = self._nodes
+        away = isinstance(subject, Node) and subject.state is not State.RUNNING
+        needed = away and nodes.voters_up <= nodes.quorum_needed and self._params.rolling
+        leads = subject.name == self._supervisor.readiness.leadership.leader
+        return not needed, self._places[subject.name], not away, leads
+
+    def _check_caller(self) -> None:
+        if caller_has_left():
+            raise ClusterError(f"not {self._done}, {INTERRUPTED}", hint="conclave status")
+
+    async def until(self, condition: Callable[[], bool], timeout_ms: float, what: str) -> None:
+        """Wait until a condition holds, or the client has left.
+
+        Raises:
+            WaitTimeout: neither happened in time.
+        """
+        await self._supervisor.until(lambda: condition() or caller_has_left(), timeout_ms, what)
+
+    async def sleep(self, for_ms: float) -> None:
+        """Wait for a time, or until the client has left."""
+        with suppress(WaitTimeout):
+            await self.until(lambda: False, for_ms, "pause")
 
     async def check(self, node: Node) -> None:
         """Wait until the cluster is seen to have a quorum without a node.
@@ -59,6 +132,7 @@ class Rolling:
 
         Raises:
             Unsafe: it has none. The message names the members that are not healthy.
+            ClusterError: the client has left.
         """
         if not self._needs_check(node):
             return
@@ -67,8 +141,12 @@ class Rolling:
 
         def spared() -> bool:
             waited_ms = supervisor.events.now_ms() - asked_ms
-            others = _quorum_without(node.name, supervisor.health.look(), waited_ms)
-            return len(others) >= self._nodes.quorum_needed or not self._needs_check(node)
+            health = supervisor.health.look()
+            enough = len(_quorum_without(node.name, health, waited_ms)) >= self._nodes.quorum_needed
+            # Without the leader, the followers need their links to each other.
+            leads = node.name == supervisor.readiness.leadership.leader
+            cut = not health["may_fail"] and any(r["code"] == "cut" for r in health["reasons"])
+            return (enough and not (leads and cut)) or not self._needs_check(node)
 
         def hopeless() -> bool:
             away = [each for each in self._nodes if not each.live or each.state is State.PAUSED]
@@ -78,7 +156,8 @@ class Rolling:
         # Members need some time after an election, or after the restart of the node before.
         with suppress(WaitTimeout):
             patience_ms = supervisor.health.limits.commit_ms
-            await supervisor.until(lambda: spared() or hopeless(), patience_ms, "health")
+            await self.until(lambda: spared() or hopeless(), patience_ms, "health")
+        self._check_caller()
         if not spared():
             reasons = supervisor.health.look()["reasons"]
             causes = "; ".join(each["text"] for each in reasons if each["member"] != node.name)
@@ -95,6 +174,8 @@ class Rolling:
             return
         others = _quorum_without(node.name, self._supervisor.health.look(), float("inf"))
         successors = [name for name in others if name in self._nodes]
+        # A successor that is restarted later would cost another election.
+        successors.sort(key=lambda name: (name in self._waiting, -self._places.get(name, 0)))
         with suppress(ClusterError):  # the node tries again when it stops
             await self._commands.call("transfer", {"to": next(iter(successors), None)})
         await self.check(node)
@@ -120,7 +201,7 @@ class Rolling:
             return page.applied >= commit
 
         try:
-            await supervisor.until(back, START_TIMEOUT_MS, f"recovery of {node.name}")
+            await self.until(back, START_TIMEOUT_MS, f"recovery of {node.name}")
         except WaitTimeout as error:
             texts = [reason["text"] for reason in supervisor.health.look()["reasons"]]
             raise WaitTimeout("; ".join([error.message, *texts]), hint="conclave health") from None
@@ -129,7 +210,7 @@ class Rolling:
         """Whether the quorum must be checked before this node goes down. Not with one or two
         voters: they lose the quorum in any case."""
         votes = node.state is State.RUNNING and not node.learner and not node.removed
-        return votes and self._nodes.voters > 2 and not self._force
+        return votes and self._nodes.voters > 2 and not self._params.force
 
 
 def _quorum_without(name: str, health: HealthDocument, within_ms: float) -> list[str]:

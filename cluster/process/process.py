@@ -16,7 +16,7 @@ from __future__ import annotations
 import asyncio
 import signal
 from abc import ABC, abstractmethod
-from collections.abc import Awaitable, Callable, Coroutine
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import Any, ClassVar, Generic, TypeVar
 
@@ -173,6 +173,7 @@ class Process:
 
 
 P = TypeVar("P", bound=Process)
+T = TypeVar("T")
 Waves = list[list[P]]
 """Groups of processes. A command acts on one group at a time, in this order."""
 
@@ -405,17 +406,22 @@ class Processes(ABC, Generic[P]):
     async def restart(self, process: P, timeout_ms: float) -> None:
         """Stop a process and start it again; returns when it is ready.
 
+        The process is started again also if the caller is cancelled.
+
         Raises:
             ClusterError: as `start` and `ready`.
         """
         process.restarting += 1
+        await asyncio.shield(self._spawn(self._end_and_start(process, timeout_ms)))
+        await self.ready(process)
+
+    async def _end_and_start(self, process: P, timeout_ms: float) -> None:
         try:
             await self.end(process, timeout_ms)
             await self.start(process)
         finally:
             process.restarting -= 1
             self._wake()
-        await self.ready(process)
 
     def kill(self, process: P, number: signal.Signals, restart_after_ms: int | None) -> bool:
         """Send a signal; False = there is no process.
@@ -423,10 +429,7 @@ class Processes(ABC, Generic[P]):
         Raises:
             BadRequest: a restart was requested after a signal that ends no process.
         """
-        if restart_after_ms is not None and number in HARMLESS:
-            raise BadRequest(
-                f"{number.name} does not end a process, so there is nothing to restart"
-            )
+        check_restart(number, restart_after_ms)
         if number is signal.SIGCONT and self.resume(process):
             return True
         if not process.send(number):
@@ -592,8 +595,20 @@ class Processes(ABC, Generic[P]):
             raise error
 
 
+def check_restart(number: signal.Signals, restart_after_ms: int | None) -> None:
+    """Check that a restart is only requested after a signal that ends a process.
+
+    Raises:
+        BadRequest: the signal ends none.
+    """
+    if restart_after_ms is not None and number in HARMLESS:
+        raise BadRequest(f"{number.name} does not end a process, so there is nothing to restart")
+
+
 async def in_waves(
-    waves: Waves[P], act: Callable[[P], Awaitable[None]], patience_s: float | None = None
+    waves: Iterable[Sequence[T]],
+    act: Callable[[T], Awaitable[None]],
+    patience_s: float | None = None,
 ) -> None:
     """Act on the processes of a wave at the same time, and on the next wave when all have finished.
 

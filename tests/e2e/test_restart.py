@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from concurrent.futures import ThreadPoolExecutor
+
 import pytest
 
 from conclave.node.proto import rpc
@@ -43,6 +45,27 @@ def test_node_that_missed_every_kind_of_write_catches_up(cluster: LiveCluster) -
         )
     assert "required revision has been compacted" in failed.text
     assert granted.ID in [lease.ID for lease in leases.leases]
+
+
+@pytest.mark.parametrize("command", ["restart", "kill"])
+def test_rolling_command_takes_the_leader_last(cluster: LiveCluster, command: str) -> None:
+    cluster.client.transfer("n1")
+
+    assert getattr(cluster.client, command)(["all"], rolling=True)["done"] == ["n2", "n3", "n1"]
+
+
+def test_rolling_command_follows_a_change_of_leader(cluster: LiveCluster) -> None:
+    client = cluster.client
+    client.transfer("n1")
+    with ThreadPoolExecutor() as pool:
+        rolling = pool.submit(client.kill, ["all"], rolling=True, restart_after_ms=60_000)
+        for name in ("n2", "n1", "n3"):
+            client.wait(f"node {name}=down")
+            if name == "n2":
+                client.transfer("n3")
+            client.start([name])
+
+        assert rolling.result()["done"] == ["n2", "n1", "n3"]
 
 
 def test_rolling_restart_under_writes_loses_nothing(cluster: LiveCluster) -> None:

@@ -13,7 +13,8 @@ Methods take node selectors and return node names.
 Each method runs the blocking one of `tools.api.cluster` in a thread of its own, because the
 command line needs the blocking client and cannot afford to load asyncio. With a thread, an undo
 that has begun is also completed when its task is cancelled. A cancelled wait ends by its own
-timeout and blocks neither the event loop nor the exit of the interpreter.
+timeout and blocks neither the event loop nor the exit of the interpreter. A cancelled rolling
+command stops after its current node.
 """
 
 from __future__ import annotations

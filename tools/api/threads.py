@@ -9,6 +9,9 @@ from functools import partial
 from threading import Thread
 from typing import Any, Generic, TypeVar
 
+from conclave.cluster.client.interruption import REPORT_S, Interrupter, add_report
+from conclave.cluster.model.errors import ClusterError
+
 R = TypeVar("R")
 
 
@@ -29,8 +32,24 @@ def start_thread(call: Callable[[], R], *, daemon: bool = True) -> Future[R]:
 
 
 async def in_thread(call: Callable[[], R]) -> R:
-    """The result of a blocking call, run in a thread."""
-    return await asyncio.wrap_future(start_thread(call))
+    """The result of a blocking call, run in a thread.
+
+    A cancellation stops a rolling command, and waits until its current node is back. Other calls go
+    on in their thread.
+    """
+    interrupter = Interrupter()
+    result = start_thread(partial(interrupter.run, call))
+    try:
+        return await asyncio.wrap_future(result)
+    except asyncio.CancelledError as cancellation:
+        if interrupter.interrupt():
+            try:
+                await asyncio.wait_for(asyncio.wrap_future(result), REPORT_S)
+            except ClusterError as error:
+                add_report(cancellation, error.data)
+            except TimeoutError:
+                cancellation.add_note("the supervisor has not reported which nodes are done")
+        raise
 
 
 class AsyncResource(Generic[R]):

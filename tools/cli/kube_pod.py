@@ -42,6 +42,10 @@ def pod_command(session: Session, /, name: str, namespace: str, **chosen: Any) -
 
     if not any(value for key, value in chosen.items() if key != "code") and chosen["ready"] is None:
         raise click.UsageError("use --fail, --crash-loop, --not-ready, --evict or --heal")
+    exits = chosen["crash_loop"] or (chosen["fail"] and not chosen["evict"])
+    if chosen["code"] != 1 and not exits:
+        text = "--code only applies to --crash-loop, and to --fail without --evict"
+        session.note(f"{session.err('warning:', 'yellow', 'bold')} {text}")
     client = kube_client(session)
     asyncio.run(change(client, f"/api/v1/namespaces/{namespace}/pods/{name}", chosen))
     document = {"schema": "conclave/kube-pod.v1", "namespace": namespace, "pod": name}

@@ -11,14 +11,16 @@ from typing import Any, cast
 
 import click
 
+from conclave.cluster.client.interruption import report_lines, report_of
 from conclave.cluster.model.document import Affected
 from conclave.cluster.model.errors import ClusterError, NoSuchNode
 from conclave.tools.cli.framework.chosen_cluster import connect
 from conclave.tools.cli.framework.completion import complete_selector
 from conclave.tools.cli.framework.exit import Exit, Failure
-from conclave.tools.cli.framework.session import Session
+from conclave.tools.cli.framework.session import Session, encode
 from conclave.tools.click_types import whole_duration
 from conclave.tools.quantity import format_duration
+from conclave.tools.signals import Terminated
 from conclave.tools.view.table import printable
 
 
@@ -68,6 +70,10 @@ def run_on_nodes(session: Session, command: str, **params: Any) -> None:
     failure = None
     try:
         affected = cast(Affected, connect(session).call(command, **params))
+    except (KeyboardInterrupt, Terminated) as interruption:
+        if params.get("rolling") or params.get("gap_ms"):
+            report_interruption(session, command, interruption, params.get("restart_after_ms"))
+        raise
     except ClusterError as error:
         if command == "remove" and isinstance(error, NoSuchNode):
             others = "for a cluster: conclave rm NAME; for a service: conclave service rm NAME"
@@ -80,6 +86,29 @@ def run_on_nodes(session: Session, command: str, **params: Any) -> None:
     session.done(document, affected_lines(command, affected))
     if failure is not None:
         raise failure
+
+
+def report_interruption(
+    session: Session,
+    command: str,
+    interruption: KeyboardInterrupt | Terminated,
+    restart_after_ms: int | None,
+) -> None:
+    """Print what an interrupted rolling command has done."""
+    code = Exit(interruption.code) if isinstance(interruption, Terminated) else Exit.INTERRUPTED
+    failure = Failure(f"{command} was interrupted", code=code, hint="conclave status")
+    if (affected := report_of(interruption)) is None:
+        failure.cause = "the supervisor has not reported which nodes are done"
+    else:
+        lines = report_lines(affected)
+        if restart_after_ms and affected["done"]:
+            delay = format_duration(restart_after_ms)
+            lines.append(f"the supervisor starts each killed node {delay} after its kill")
+        failure.cause = "\n".join(lines)
+        failure.data = {"done": affected["done"], "failed": affected["failed"]}
+        if session.json:
+            session.line(encode({"schema": f"conclave/{command}.v1", **affected}))
+    session.fail(failure)
 
 
 def affected_lines(command: str, affected: Affected) -> list[str]:

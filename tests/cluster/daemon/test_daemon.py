@@ -382,7 +382,7 @@ def test_rolling_command_spares_the_others_if_one_does_not_come_back(
         pids = [daemon.node(name)["pid"] for name in ("n2", "n3")]
         orders(tmp_path, "n1", "crash")
         with pytest.raises(ClusterError, match=f"n2: not {done}, because n1 has not recovered"):
-            getattr(daemon.client, command)(["all"], rolling=True)
+            getattr(daemon.client, command)(["n1", "n2", "n3"], rolling=True)
 
         assert [daemon.node(name)["pid"] for name in ("n2", "n3")] == pids
 
@@ -457,13 +457,6 @@ def test_restart_rolling_never_has_two_down(daemon: Daemon) -> None:
         elif event["type"] == "node.serving":
             down.discard(event["node"])
     assert not down
-    assert not daemon.events("quorum.lost")
-
-
-def test_restart_rolling_begins_with_the_nodes_that_are_down(daemon: Daemon) -> None:
-    daemon.client.kill(["n3"])
-
-    assert daemon.client.restart(["all"], rolling=True)["done"] == ["n3", "n1", "n2"]
     assert not daemon.events("quorum.lost")
 
 

@@ -1,95 +1,177 @@
-"""Commands for the parts of a service go to the service, the rest to the nodes."""
+"""The parts of a service take the commands and options of nodes."""
 
-import asyncio
-import threading
-from http.server import BaseHTTPRequestHandler, HTTPServer
-from types import SimpleNamespace
+from __future__ import annotations
+
+import sys
+import time
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
-from conclave.cluster.management import parts
-from conclave.cluster.model.document import Affected
-from conclave.cluster.model.errors import BadRequest, NoSuchNode, PartlyDone
-from conclave.cluster.model.service_settings import ServiceSettings
+from conclave.cluster.model.errors import BadRequest, ClusterError, NoSuchNode, PartlyDone
+from conclave.tools.api.handle import fault_of
+from conclave.tools.kube.control_plane.part import FAKE_NODES, FAKE_NODES_PATTERN
+from conclave.tools.service_declaration import build_settings
+from tests.support.cluster_daemon import PATIENCE_S, ROOT, Daemon
+
+
+class Fakes:
+    """A cluster with fake nodes, and their changes."""
+
+    def __init__(self, daemon: Daemon, record: Path) -> None:
+        self.client = daemon.client
+        self.record = record
+
+    def changes(self, count: int = 0) -> list[str]:
+        """All changes, as soon as there are `count`."""
+        deadline = time.monotonic() + PATIENCE_S
+        while len(lines := self.record.read_text().splitlines()) < count:
+            assert time.monotonic() < deadline, lines
+            time.sleep(0.01)
+        return [line.partition(" ")[2] for line in lines]
+
+    def times(self) -> list[float]:
+        return [float(line.split()[0]) for line in self.record.read_text().splitlines()]
+
+
+@pytest.fixture(scope="module")
+def running(clusters: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Fakes]:
+    record = tmp_path_factory.mktemp("record") / "changes"
+    run = [sys.executable, "-m", "tests.support.fake_machines", str(record)]
+    settings = build_settings(
+        FAKE_NODES, run, directory=ROOT, ready="tcp://127.0.0.1:{port}", ready_timeout_ms=60_000
+    )
+    with Daemon(tmp_path_factory.mktemp("shared")) as daemon:
+        daemon.client.add_service(replace(settings, parts=FAKE_NODES_PATTERN))
+        yield Fakes(daemon, record)
 
 
 @pytest.fixture
-def service():
-    """A service with the parts `fake-1` and `fake-2`, the second of which is broken already."""
-    asked = []
-
-    class Answer(BaseHTTPRequestHandler):
-        def do_POST(self):
-            asked.append(self.path)
-            name = self.path.partition("?")[0].rpartition("/")[2]
-            self.send_response({"fake-1": 200, "fake-2": 204, "all": 200}.get(name, 404))
-            self.end_headers()
-
-        def log_message(self, *_):
-            pass
-
-    server = HTTPServer(("127.0.0.1", 0), Answer)
-    threading.Thread(target=server.serve_forever, daemon=True).start()
-    settings = ServiceSettings(name="nodes", run=("true",), parts="fake-*")
-    found = SimpleNamespace(settings=settings, port=server.server_port)
-    yield found, asked
-    server.shutdown()
-    server.server_close()
+def fakes(running: Fakes) -> Fakes:
+    running.client.heal()
+    running.client.start(["down", FAKE_NODES_PATTERN])
+    running.record.write_text("")
+    return running
 
 
-def call(service, method, **params):
-    """Run a command; returns its answer, and what was passed on."""
-    passed = []
+def test_command_acts_on_parts_and_nodes(fakes: Fakes) -> None:
+    fakes.client.kill(["fake-2"])
 
-    async def others(method, params):
-        passed.append((method, params))
-        nodes = list(params.get("nodes", ()))
-        return {"resolved": nodes, "done": nodes, "unchanged": [], "failed": {}}
+    answer = fakes.client.kill(["FAKE-1,fake-2", "n3"])
 
-    return asyncio.run(parts.call([service], others, method, params)), passed
+    assert (answer["done"], answer["unchanged"]) == (["fake-1", "n3"], ["fake-2"])
+    assert fakes.changes() == ["fake-2 killed", "fake-1 killed"]
 
 
-def test_command_is_divided_between_service_and_nodes(service):
-    answer, passed = call(service[0], "kill", nodes=["fake-1,fake-2", "leader"], restart_after_ms=5)
+@pytest.mark.parametrize(
+    ("signal", "changes"),
+    [("TERM", ["fake-1 killed"]), ("CONT", ["fake-1 works"]), ("WINCH", [])],
+)
+def test_signal_has_the_effect_that_it_has_on_a_process(
+    fakes: Fakes, signal: str, changes: list[str]
+) -> None:
+    fakes.client.pause(["fake-1"])
 
-    assert sorted(service[1]) == ["/kill/fake-1?undo_ms=5", "/kill/fake-2?undo_ms=5"]
-    assert passed == [("kill", {"nodes": ["leader"], "restart_after_ms": 5})]
-    assert answer["done"] == ["fake-1", "leader"]
-    assert answer["unchanged"] == ["fake-2"]
+    fakes.client.kill(["fake-1"], signal=signal)
 
-
-def test_partition_takes_parts_alone(service):
-    answer, passed = call(service[0], "partition", groups=[["fake-1"]])
-
-    assert (answer["resolved"], passed) == (["fake-1"], [])
-    with pytest.raises(BadRequest, match="n1 is no part of it"):
-        call(service[0], "partition", groups=[["fake-1"], ["n1"]])
+    assert fakes.changes() == ["fake-1 paused", *changes]
 
 
-def test_healing_everything_heals_parts_too(service):
-    _, passed = call(service[0], "heal")
+@pytest.mark.parametrize(
+    ("params", "text"),
+    [
+        ({"signal": "STOP"}, "only pauses"),
+        ({"signal": "NONE"}, "unknown signal"),
+        ({"signal": "TERM", "rolling": True}, "need SIGKILL"),
+        ({"signal": "CONT", "restart_after_ms": 1}, "nothing to restart"),
+        ({"gap_ms": "soon"}, "gap_ms"),
+    ],
+)
+def test_meaningless_kill_is_refused(fakes: Fakes, params: dict[str, Any], text: str) -> None:
+    with pytest.raises(BadRequest, match=text):
+        fakes.client.kill(["fake-1"], **params)
 
-    assert (service[1], passed) == (["/heal/all?undo_ms=0"], [("heal", {})])
-
-
-def test_commands_without_parts_are_passed_on_unchanged(service):
-    _, passed = call(service[0], "kill", nodes=["leader"])
-
-    assert (service[1], passed) == ([], [("kill", {"nodes": ["leader"]})])
-
-
-def test_unknown_part_and_dead_service_are_errors(service):
-    with pytest.raises(NoSuchNode, match="service nodes has no 'fake-9'"):
-        call(service[0], "kill", nodes=["fake-9"])
-    service[0].port = 1
-    with pytest.raises(PartlyDone, match="service nodes does not answer") as refused:
-        call(service[0], "kill", nodes=["fake-1"])
-    assert refused.value.data.keys() == Affected.__annotations__.keys()  # for `affected_lines`
+    assert fakes.changes() == []
 
 
-@pytest.mark.parametrize("params", [{"nodes": ["fake-1"], "for_ms": "soon"}, {"nodes": 7}])
-def test_bad_parameter_is_refused_before_a_part_is_asked(service, params):
-    with pytest.raises(BadRequest):
-        call(service[0], "pause", **params)
+def test_gap_separates_two_kills(fakes: Fakes) -> None:
+    fakes.client.kill(["fake-2", "fake-1"], gap_ms=200)
 
-    assert service[1] == []
+    first, second = fakes.times()
+    assert fakes.changes() == ["fake-2 killed", "fake-1 killed"]
+    assert second - first >= 0.19
+
+
+def test_rolling_kill_brings_each_part_back(fakes: Fakes) -> None:
+    fakes.client.kill(["fake-1", "fake-2"], rolling=True, restart_after_ms=20)
+
+    assert fakes.changes() == ["fake-1 killed", "fake-1 works", "fake-2 killed", "fake-2 works"]
+
+
+def test_restart_after_no_time_restarts(fakes: Fakes) -> None:
+    fakes.client.kill(["fake-1"], restart_after_ms=0)
+
+    assert fakes.changes(2) == ["fake-1 killed", "fake-1 works"]
+
+
+def test_partition_is_a_fault_that_its_handle_heals(fakes: Fakes) -> None:
+    fakes.client.pause(["fake-1"])
+
+    with fault_of(fakes.client, fakes.client.partition([["fake-1"]])):
+        (fault,) = fakes.client.faults()["faults"]
+
+    assert (fault["target"], fault["text"]) == ("fake-1:apiserver", "blocked")
+    assert fakes.changes() == ["fake-1 paused", "fake-1 cut+paused", "fake-1 paused"]
+
+
+def test_partition_expires(fakes: Fakes) -> None:
+    fakes.client.partition([["fake-1"], ["fake-2"]], one_way=True, for_ms=20)
+
+    assert fakes.changes(2) == ["fake-1 cut", "fake-1 works"]
+
+
+def test_heal_of_one_part_leaves_the_other(fakes: Fakes) -> None:
+    fakes.client.partition([["fake-1", "fake-2"]])
+
+    fakes.client.heal(nodes=["fake-2"])
+
+    assert [each["target"] for each in fakes.client.faults()["faults"]] == ["fake-1:apiserver"]
+    assert fakes.changes()[2:] == ["fake-2 works"]
+
+
+def test_partition_takes_parts_alone(fakes: Fakes) -> None:
+    with pytest.raises(BadRequest, match="not from n1"):
+        fakes.client.partition([["fake-1"], ["n1"]])
+
+
+def test_unknown_part_and_unsupported_command_are_errors(fakes: Fakes) -> None:
+    with pytest.raises(NoSuchNode, match="service fake-nodes has no 'fake-9'"):
+        fakes.client.kill(["fake-9"])
+    with pytest.raises(NoSuchNode, match="fake-1 is run by the service fake-nodes"):
+        fakes.client.slow(["fake-1"], cpu=0.5)
+
+
+def test_heal_resumes_a_paused_service_and_its_parts(fakes: Fakes) -> None:
+    fakes.client.pause(["fake-1"])
+    fakes.client.pause([FAKE_NODES])
+    with pytest.raises(ClusterError, match="is paused"):
+        fakes.client.kill(["fake-1"])
+
+    fakes.client.heal()
+
+    assert fakes.changes() == ["fake-1 paused", "fake-1 works"]
+
+
+def test_heal_and_start_work_while_the_service_is_down(fakes: Fakes) -> None:
+    fakes.client.partition([["fake-1"]])
+    fakes.client.stop([FAKE_NODES])
+    with pytest.raises(PartlyDone, match="is stopped") as refused:
+        fakes.client.kill(["fake-1"])
+
+    assert refused.value.hint == "conclave start fake-nodes"
+    assert fakes.client.faults()["faults"] == []
+    assert fakes.client.heal()["faults"] == fakes.client.heal(nodes=["fake-1"])["faults"] == []
+    assert fakes.client.start(["fake-1"])["done"] == ["fake-1"]

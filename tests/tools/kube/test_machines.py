@@ -27,3 +27,18 @@ def test_end_of_a_timed_partition_leaves_a_pause():
         return machines.works("one")
 
     assert not asyncio.run(works())
+
+
+def test_later_commands_change_a_timed_fault_as_for_real_nodes():
+    async def working_nodes():
+        machines = Machines(["shortened", "stopped", "started"])
+        machines.act("pause", "shortened", undo_s=3600)
+        machines.act("pause", "shortened", undo_s=0.01)
+        machines.act("kill", "stopped", undo_s=0.01)
+        machines.act("stop", "stopped")
+        for verb in ("pause", "kill", "start"):
+            machines.act(verb, "started")
+        await asyncio.sleep(0.02)
+        return [name for name in machines if machines.works(name)]
+
+    assert asyncio.run(working_nodes()) == ["shortened", "started"]

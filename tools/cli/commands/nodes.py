@@ -68,7 +68,9 @@ restart_command = _command(
     "Stop nodes and start them again.",
     "Stop nodes and services as `conclave stop` does, and start them. Those that are down are "
     "started.\n\n"
-    "--rolling refuses a node if the others are not a healthy quorum.",
+    "--rolling takes nodes that are down, then followers, then the leader, unless you name the "
+    "nodes in another order. It refuses a node if the others are not a healthy quorum. Ctrl-C "
+    "stops it after the current node.",
     click.option(
         "--rolling", is_flag=True, help="One by one: wait for each until it has caught up."
     ),
@@ -95,7 +97,11 @@ kill_command = _command(
     click.option("--power-loss", is_flag=True, help="Also drop written data that was not synced."),
     click.option("--rolling", is_flag=True, help="One by one: wait for each until it is back."),
     click.option(
-        "--gap", "gap_ms", type=whole_duration, default="0", help="Time between two nodes."
+        "--gap",
+        "gap_ms",
+        type=whole_duration,
+        default="0",
+        help="One by one, with this pause between two nodes.",
     ),
     force_option,
 )

@@ -19,6 +19,7 @@ from typing import Any, TypeVar
 
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.client.etcd_access import open_client
+from conclave.cluster.client.interruption import Interrupter
 from conclave.cluster.model.document import StatusDocument, endpoints_of
 from conclave.cluster.model.errors import ClusterError, WaitTimeout
 from conclave.node.client.etcd_client import ClientError
@@ -103,6 +104,7 @@ class Performer:
         self._term = 0
         """The term before the last fault."""
         self._stopped = Event()
+        self._interrupter = Interrupter()
         self.done_steps: list[DoneStep] = []
         self.compactions: list[Operation] = []
         """Compactions, which the checks have to know."""
@@ -115,8 +117,9 @@ class Performer:
         return max(LIFETIME_MIN_MS, (self._deadline_s - time.monotonic()) * 1e3)
 
     def stop(self) -> None:
-        """Interrupt all steps."""
+        """Interrupt all steps. A rolling command stops after its current node."""
         self._stopped.set()
+        self._interrupter.interrupt()
 
     def proceed(self) -> None:
         """Check that no interruption was asked for.
@@ -221,7 +224,14 @@ class Performer:
 
         def call_and_note() -> dict[str, Any]:
             at_ms = self.now_ms()
-            answer = call()
+            try:
+                answer = self._interrupter.run(call)
+            except ClusterError as error:
+                if not self._stopped.is_set():
+                    raise
+                if error.data.get("done"):
+                    self._note(done_step(step, error.data, at_ms, self.now_ms()))
+                raise Stopped("the drill was stopped") from error
             self._note(done_step(step, answer, at_ms, self.now_ms()))
             return answer
 

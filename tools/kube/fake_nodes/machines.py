@@ -29,6 +29,8 @@ MENDS: Final = {
     "restart": {"killed", "paused"},
     "resume": {"paused"},
     "heal": {"cut", "paused"},
+    "reconnect": {"cut"},
+    "signal": set[str](),
 }
 """Command → the conditions that it removes."""
 
@@ -68,12 +70,20 @@ class Machines:
             undo_s: the condition that the command adds ends after this time; 0 = it lasts.
         """
         before = self._broken[name]
-        after = before | {BREAKS[verb]} if verb in BREAKS else before - MENDS[verb]
-        self._change(name, after)
-        if undo_s and after > before:
-            loop, condition = asyncio.get_running_loop(), BREAKS[verb]
+        if verb in MENDS:
+            self._change(name, before - MENDS[verb])
+            return self._broken[name] != before or verb == "restart"
+        condition = BREAKS[verb]
+        if "killed" in before and verb in ("kill", "pause"):
+            return False
+        self._change(name, (before - {"paused"} if condition == "killed" else before) | {condition})
+        # As for real nodes, `stop` cancels a restart, and a new duration replaces the old one.
+        if (undo_s or verb == "stop") and (undo := self._undos.pop((name, condition), None)):
+            undo.cancel()
+        if undo_s:
+            loop = asyncio.get_running_loop()
             self._undos[name, condition] = loop.call_later(undo_s, self._undo, name, condition)
-        return after != before or verb == "restart"
+        return self._broken[name] != before or bool(undo_s)
 
     def _undo(self, name: str, condition: str) -> None:
         self._change(name, self._broken[name] - {condition})
@@ -114,6 +124,8 @@ class Machines:
     def _handle(self, request: Request, responder: Responder) -> None:
         _, verb, name = [*request.path.split("/"), "", ""][:3]
         names = list(self._broken) if name == "all" else [name]
+        if verb == "heal" and request.query.get("only") == ["partition"]:
+            verb = "reconnect"
         known = verb in BREAKS or verb in MENDS
         if request.method != "POST" or not known or not {*names} <= self._broken.keys():
             responder.respond(HTTPStatus.NOT_FOUND)
