@@ -115,14 +115,19 @@ class Shell:
 
 
 def for_login_shell(text: str) -> str:
-    """Return a line with which any login shell hands a text to /bin/sh.
+    """Return a line with which any login shell hands a text to a POSIX shell.
 
     ssh gives its command to the login shell, and sh, tcsh and fish quote differently. All three
     leave octal escapes alone. They also keep the text out of the process list, where a `pkill -f`
     would find it.
+
+    If the login shell is bash, bash runs the text. It runs each POSIX command, and also what the
+    user would type there, such as `[[` or `kill -SIGSTOP`. Its `echo` expands escapes, as dash's.
     """
     escaped = "".join(f"\\{byte:03o}" for byte in os.fsencode(text))
-    return f"""exec /bin/sh -c 'eval "set --; $(printf "$1")"' sh '{escaped}'"""
+    run = 'eval "set --; $(printf "$1")"'
+    in_bash = 'case $SHELL in */bash) exec "$SHELL" --norc -O xpg_echo -c "$2" sh "$1"; esac'
+    return f"exec /bin/sh -c '{in_bash}; {run}' sh '{escaped}' '{run}'"
 
 
 def end_group(process: subprocess.Popen[bytes]) -> None:
