@@ -415,10 +415,6 @@ class Daemon:
         own = self.supervisor.config.engine == "conclave"
         return exposition(self.status(), self._frames.update(pages) if own else {})
 
-    def ready(self) -> bool:
-        """Whether the cluster is ready, as `up` defines it."""
-        return self.supervisor.readiness.ready
-
     def alive(self) -> bool:
         """Whether the zygote runs. That this code runs shows that the event loop does."""
         return self._forker.alive()

@@ -109,12 +109,16 @@ class Startup:
         self._progress.report("ready", ms, status=status())
 
     async def _await_contact(self) -> None:
-        """Wait briefly until all running nodes are in touch with the leader, so that the cluster is
-        healthy when `up` returns."""
+        """Wait briefly until all running nodes are connected, so that the cluster is healthy when
+        `up` returns. Wait longer while it is not even seen to serve."""
         health, nodes = self._supervisor.health, self._supervisor.nodes
+        deadline = time.monotonic() + health.limits.commit_ms / 1e3
+        while time.monotonic() < deadline and not health.ready():
+            await asyncio.sleep(0.005)
         deadline = time.monotonic() + health.limits.contact_ms / 1e3
         while time.monotonic() < deadline and any(
-            reason["code"] in ("silent", "out-of-touch") and reason["member"] in nodes.names
+            reason["code"] == "cut"
+            or (reason["code"] in ("silent", "out-of-touch") and reason["member"] in nodes.names)
             for reason in health.look()["reasons"]
         ):
             await asyncio.sleep(0.005)
