@@ -110,12 +110,22 @@ def read_variables(environment: Mapping[str, str]) -> Variables:
             "give ETCD_ROOT_PASSWORD a value, or set ALLOW_NONE_AUTHENTICATION=yes",
         )
     of_etcd = {name: value for name, value in given.items() if name not in KNOWN - OF_ETCD}
-    mounted = next((path for path in CONFIG_FILES if Path(path).is_file()), "")
+    mounted = next((path for path in CONFIG_FILES if has_settings(Path(path))), "")
     if config_file := given.get("ETCD_CONF_FILE") or mounted:
         of_etcd.setdefault("ETCD_CONFIG_FILE", config_file)
     return Variables(
         of_etcd, not SERVED.isdisjoint(given), password, allows_no_password, _snapshot(given)
     )
+
+
+def has_settings(path: Path) -> bool:
+    """Return whether a configuration file has more than comments. Compose files mount empty files
+    as placeholders, and engines mount a directory for a missing file."""
+    try:
+        lines = path.read_bytes().splitlines() if path.is_file() else []
+    except OSError:
+        return True  # reading it as the configuration reports the error
+    return any(line.partition(b"#")[0].strip() for line in lines)
 
 
 def _with_files(environment: Mapping[str, str]) -> dict[str, str]:

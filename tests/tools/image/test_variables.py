@@ -8,7 +8,12 @@ import pytest
 from conclave.tools.etcd.errors import Refused
 from conclave.tools.image.container import BITNAMI_DATA
 from conclave.tools.image.member import warnings_for
-from conclave.tools.image.variables import member_variables, protecting_variables, read_variables
+from conclave.tools.image.variables import (
+    has_settings,
+    member_variables,
+    protecting_variables,
+    read_variables,
+)
 
 
 def test_only_variables_for_a_member_count():
@@ -43,6 +48,15 @@ def test_variables_for_passwords_and_tls_are_told_from_the_others(variables, pro
     environment = dict(each.split("=") for each in variables.split())
 
     assert bool(protecting_variables(environment)) == protects
+
+
+@pytest.mark.parametrize(
+    ("content", "counts"), [("", False), ("# name: a\n\n", False), ("name: a # b", True)]
+)
+def test_mounted_configuration_file_counts_only_with_settings(tmp_path, content, counts):
+    (tmp_path / "etcd.yaml").write_text(content)
+
+    assert has_settings(tmp_path / "etcd.yaml") == counts
 
 
 def test_password_comes_from_a_file_and_is_not_passed_on(tmp_path):
