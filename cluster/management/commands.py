@@ -108,7 +108,9 @@ class Commands:
             if name in self.services:
                 text = f"{name} is a service, and {method} needs a node"
             elif "nodes" in error.data and (part := self.parts.find(name)):
-                text = f"{name} is run by the service {part.service.name}, and has no {method}"
+                text = (
+                    f"{name} is run by the service {part.service.name}, and {method} needs a node"
+                )
             else:
                 raise
             raise NoSuchNode(text, hint="conclave status", data=error.data) from error

@@ -269,9 +269,11 @@ class FaultCommands:
     async def _heal(self, params: Heal) -> FaultsChanged:
         named = [*params.ways, *params.nodes, *map(str, params.faults)]
         parts, nodes = self._parts.split(params.nodes)
+        like_links, ways = self._parts.split(params.ways)  # the caller takes `fake-1` for a link
+        parts += like_links
         ids = {entry.fault.id for entry in self._faults}
         if named:
-            others = msgspec.structs.replace(params, nodes=tuple(nodes))
+            others = msgspec.structs.replace(params, nodes=tuple(nodes), ways=tuple(ways))
             ids = self._faults_to_heal(others) | {*self._parts.fault_ids(parts)}
         over = self._faults.clear(sorted(ids))
         for fault in over:

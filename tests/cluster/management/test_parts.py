@@ -133,10 +133,11 @@ def test_partition_expires(fakes: Fakes) -> None:
     assert fakes.changes(2) == ["fake-1 cut", "fake-1 works"]
 
 
-def test_heal_of_one_part_leaves_the_other(fakes: Fakes) -> None:
+@pytest.mark.parametrize("parameter", ["nodes", "ways"])
+def test_heal_of_one_part_leaves_the_other(fakes: Fakes, parameter: str) -> None:
     fakes.client.partition([["fake-1", "fake-2"]])
 
-    fakes.client.heal(nodes=["fake-2"])
+    fakes.client.call("heal", **{parameter: ["fake-2"]})
 
     assert [each["target"] for each in fakes.client.faults()["faults"]] == ["fake-1:apiserver"]
     assert fakes.changes()[2:] == ["fake-2 works"]
