@@ -395,11 +395,11 @@ def check_point(params: Failpoint) -> None:
         BadRequest: it does not.
     """
     if params.point not in POINTS:
-        from difflib import get_close_matches
+        from conclave.spelling import meant
 
-        near = get_close_matches(params.point, POINTS, n=1, cutoff=0)
+        near = meant(params.point, POINTS)
         raise BadRequest(
-            f"there is no failpoint {params.point!r}; did you mean {near[0]}?",
+            f"there is no failpoint {params.point!r}" + (f"; did you mean {near}?" if near else ""),
             hint="conclave failpoint ls",
         )
     if (params.action == "sleep") == (not params.sleep_ms):

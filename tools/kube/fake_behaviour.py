@@ -20,6 +20,7 @@ from dataclasses import dataclass
 from difflib import get_close_matches
 from typing import Any, Final
 
+from conclave.spelling import meant
 from conclave.tools.kube.client import Document
 from conclave.tools.quantity import parse_duration
 
@@ -108,8 +109,9 @@ def without_effect(pod: Document) -> Iterator[str]:
     known, given = [PREFIX + name for name in ANNOTATIONS], annotations_of(pod)
     for key in given:
         if key not in known and _is_meant_for_us(key):
-            close = get_close_matches(key.rpartition("/")[2].lower(), ANNOTATIONS, n=1)
-            advice = f"did you mean {PREFIX}{close[0]}?" if close else f"use {', '.join(known)}"
+            name = key.rpartition("/")[2]
+            close = name if name in ANNOTATIONS else meant(name, ANNOTATIONS)
+            advice = f"did you mean {PREFIX}{close}?" if close else f"use {', '.join(known)}"
             yield f"{key} is no annotation of fake nodes: {advice}"
     for key in pod["metadata"].get("labels") or ():
         if key in known:
