@@ -132,7 +132,7 @@ def _health(health: HealthDocument) -> Iterable[Metric]:
         reasons.add_metric(labels, 1)
     yield from (cluster, members, reasons)
     yield GaugeMetricFamily(
-        "conclave_health_may_fail", "Healthy voters beyond a quorum.", health["may_fail"]
+        "conclave_health_may_fail", "Members that may fail.", health["may_fail"]
     )
 
 
