@@ -27,7 +27,7 @@ def metrics_document(text: str) -> dict[str, object]:
         {
             "name": sample.name,
             "labels": sample.labels,
-            "value": sample.value if isfinite(sample.value) else None,
+            "value": float(sample.value) if isfinite(sample.value) else None,
             "type": family.type,
         }
         for family in text_string_to_metric_families(text)
