@@ -19,6 +19,7 @@ from shlex import quote
 from typing import TYPE_CHECKING, Any, cast
 
 from conclave import syscalls
+from conclave.cluster.client.patience import LATE_S, SILENCE_S
 from conclave.cluster.client.unix_http import request_json
 from conclave.cluster.directories.foreign import refuse_etcd
 from conclave.cluster.directories.known_clusters import (
@@ -210,7 +211,7 @@ def _already_up(config: ClusterConfig, paths: ClusterPaths, deadline: float) -> 
 
     began = time.monotonic()
     try:
-        status = _status(paths)
+        status = _status(paths, deadline)
     except NotRunning:
         return None
     if status["cluster"] != config.name:
@@ -240,7 +241,7 @@ def _already_up(config: ClusterConfig, paths: ClusterPaths, deadline: float) -> 
         try:
             _call(paths, "start", {"nodes": ["down"]}, left_s)
             _call(paths, "wait", wait, left_s)
-            status = _status(paths)
+            status = _status(paths, deadline)
         except (NotRunning, Stopping):
             _await_end(paths, status["supervisor"]["pid"], deadline)
             return None
@@ -279,7 +280,7 @@ def _await_supervisor(paths: ClusterPaths, deadline: float) -> None:
     """Wait until the other supervisor answers or has ended."""
     while holder(paths.pid) is not None or holder(paths.lock) is not None:
         with suppress(NotRunning):
-            _status(paths)
+            _status(paths, deadline)
             return
         if time.monotonic() >= deadline:
             raise WaitTimeout(
@@ -366,12 +367,12 @@ def make_data_folder(config: ClusterConfig, paths: ClusterPaths) -> None:
             )
 
 
-def _status(paths: ClusterPaths) -> dict[str, Any]:
+def _status(paths: ClusterPaths, deadline: float) -> dict[str, Any]:
     return request_json(
         own_socket(paths.runtime, paths.data),
         "GET",
         "/v1/status",
-        timeout_s=UNDO_TIMEOUT_S,
+        timeout_s=min(SILENCE_S, max(0.0, deadline - time.monotonic()) + LATE_S),
         otherwise=lambda: paths.inner_socket,
     )
 

@@ -37,7 +37,6 @@ from conclave.cluster.host import exit_message
 from conclave.cluster.host.event import EventLog, read_events
 from conclave.cluster.host.log_file import last_lines
 from conclave.cluster.host.refusal import limit_behind, unusable, with_limit
-from conclave.cluster.management import parts
 from conclave.cluster.management.caches import restart_caches
 from conclave.cluster.management.cluster_commands import ClusterCommands
 from conclave.cluster.management.commands import Commands
@@ -425,7 +424,7 @@ class Daemon:
         Raises:
             ClusterError: as the command says.
         """
-        answer = await parts.call(self._services, self._commands.call, method, params)
+        answer = await self._commands.call(method, params)
         if method == "restore":
             restarted = await restart_caches(self._services, self._commands.call)
             return {**answer, "restarted": restarted}

@@ -15,11 +15,11 @@ nothing to do, and 404 if there is no such part. A service that starts again has
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
-from typing import Any, Final, Literal
+from typing import Final, Literal
 from urllib.parse import quote
 
 from conclave.cluster.faults.active import ActiveFault, ActiveFaults
@@ -180,13 +180,3 @@ class Parts:
 
     def _cuts(self) -> list[ActiveFault]:
         return [entry for entry in self._faults if isinstance(entry.fault, PartFault)]
-
-
-async def call(
-    _: Services,
-    run: Callable[[str, Mapping[str, Any]], Awaitable[Mapping[str, Any]]],
-    method: str,
-    params: Mapping[str, Any],
-) -> Mapping[str, Any]:
-    """Run a command."""
-    return await run(method, params)
