@@ -3,6 +3,7 @@ each node. Pure."""
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import Mapping
 from typing import Final, TypeAlias
@@ -22,6 +23,7 @@ RECEIVED: Final = re.compile(
 )
 STARTED: Final = re.compile(rb"^process_start_time_seconds (\S+)$", re.M)
 QUOTA: Final = re.compile(rb"^etcd_server_quota_backend_bytes (\S+)$", re.M)
+LEARNER: Final = re.compile(rb"^etcd_server_is_learner (\S+)$", re.M)
 
 Buckets: TypeAlias = Mapping[float, int]
 """Counts by upper bound in seconds, not cumulative."""
@@ -76,6 +78,26 @@ def middle_ns(bound: float, counted: Buckets) -> int:
 def alarms_of(answer: rpc.StatusResponse) -> list[str]:
     """The names of the alarms in an answer of Maintenance.Status, such as NOSPACE."""
     return sorted({name for text in answer.errors for name in re.findall(r"alarm:(\w+)", text)})
+
+
+def status_from_variables(text: bytes, *, learner: bool) -> rpc.StatusResponse | None:
+    """The status in the page /debug/vars, which has no alarms; None = the page has no status.
+
+    Source: etcd server/etcdserver/raft.go (the variable "raft.status").
+    """
+    try:
+        raft = json.loads(text)["raft.status"]
+        status = rpc.StatusResponse(
+            header=rpc.ResponseHeader(member_id=int(raft["id"], 16)),
+            leader=int(raft["lead"], 16),
+            raftTerm=raft["term"],
+            raftIndex=raft["commit"],
+            raftAppliedIndex=raft["applied"],
+            isLearner=learner,
+        )
+    except (ValueError, LookupError, TypeError):
+        return None
+    return status if status.header.member_id else None
 
 
 def page_of(

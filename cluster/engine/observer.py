@@ -5,6 +5,7 @@ conclave's nodes write a *status page* (figures in shared memory) and *reports* 
 
     request              when                                 gives
     Maintenance.Status   20 times a second                    the page, and most reports
+    /debug/vars          instead, while that needs a user     the same, without alarms
     Cluster.MemberList   at the leader, after new entries     the report "members"
     linearizable read    at a follower, 10 times a second     its contact with the leader
     /metrics             at the leader, 4 times a second,     its contact with external members,
@@ -28,6 +29,7 @@ from typing import Final, Protocol
 import msgspec
 
 from conclave.cluster.engine import figures
+from conclave.cluster.model.errors import USER_NAME_EMPTY
 from conclave.node.client.async_connection import AsyncConnection, Endpoint
 from conclave.node.client.connection import Address, tls_context
 from conclave.node.client.http import http_context
@@ -220,9 +222,21 @@ class Observer:
             self._take_refusal(str(refusal))
             if outsider is not None:
                 await outsider.refused(token)
+            elif str(refusal).endswith(USER_NAME_EMPTY) and not self._observed.leaving():
+                await self._ask_for_variables()
         finally:
             self._connected = False
             connection.drop()
+
+    async def _ask_for_variables(self) -> None:
+        """Take the status from /debug/vars. With users, etcd 3.7 refuses Maintenance.Status to the
+        supervisor, which has no password."""
+        learner = self._last is None or bool(self._last.is_learner)
+        if learner:  # a voter never becomes a learner
+            learner = bool(figures.gauge((await self._get("/metrics")).body, figures.LEARNER))
+        text = (await self._get("/debug/vars")).body
+        if (status := figures.status_from_variables(text, learner=learner)) is not None:
+            self._handle_status(status)
 
     def _take_refusal(self, refusal: str) -> None:
         if refusal != self._refusal:

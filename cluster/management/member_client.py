@@ -13,6 +13,7 @@ from collections.abc import Sequence
 
 from conclave.cluster.model.errors import USER_NAME_EMPTY, ClusterError, Degraded, NotReady
 from conclave.node.client.etcd_client import CallFailed, ClientError, EtcdClient, Unreachable
+from conclave.node.proto import rpc
 from conclave.transport.grpc import Status
 from conclave.transport.tls import ClientFiles
 
@@ -43,14 +44,24 @@ class Members:
     def commit_write(self, endpoint: str) -> None:
         """Commit a write through a member.
 
+        With users, etcd 3.7 refuses it before it reaches the log. A linearizable read then takes
+        its place: the leader confirms one only after it has committed an entry of its term, and
+        etcd checks the user after that.
+
         Raises:
             ClusterError: the write was not committed, or its result is unknown.
         """
         try:
             with self._client([endpoint], PROBE_TIMEOUT_S) as client:
-                client.lease_revoke(NO_LEASE)
+                try:
+                    client.lease_revoke(NO_LEASE)
+                except CallFailed as error:
+                    if not _needs_user(error):
+                        raise
+                    client.range(rpc.RangeRequest(key=b"health", count_only=True))
         except ClientError as error:
-            if not (isinstance(error, CallFailed) and error.status == Status.NOT_FOUND):
+            committed = isinstance(error, CallFailed) and error.status == Status.NOT_FOUND
+            if not (committed or _needs_user(error)):
                 raise ClusterError(f"probe write through {endpoint}: {error}") from error
 
     def move_leader(self, endpoint: str, member_id: int, timeout_s: float) -> None:
@@ -150,6 +161,10 @@ class Members:
         return EtcdClient(
             endpoints, timeout_s=timeout_s, tls=self._tls, token=self._token, login=self._login
         )
+
+
+def _needs_user(error: ClientError) -> bool:
+    return isinstance(error, CallFailed) and error.text.endswith(USER_NAME_EMPTY)
 
 
 def _refusal(what: str, error: ClientError, *, repeatable: bool = False) -> ClusterError:

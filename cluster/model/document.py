@@ -67,8 +67,7 @@ class MemberHealth(TypedDict):
     name: str
     """The name of its node, or the ID of an external member."""
     state: HealthState
-    """degraded: it serves late, or refuses to report. unavailable: it is not seen to serve, or no
-    leader does."""
+    """degraded: it serves late. unavailable: it is not seen to serve, or no leader does."""
     voter: bool
     contact_age_ms: float | None
     """Time since it was seen in touch with the leader; null = never, or it leads."""

@@ -82,7 +82,7 @@ class MemberFacts:
     """None for an external member. It reports nothing, so only the leader sees it."""
     report_age_ms: float | None = None
     refusal: str = ""
-    """The error that the member sends instead of a report; "" = none."""
+    """The error that the member sends instead of a full report; "" = none."""
     follows: str | None = None
     """The member that this member regards as the leader."""
     contact_age_ms: float | None = None
@@ -124,7 +124,7 @@ def judge(cluster: ClusterFacts, limits: Limits) -> HealthDocument:
         reason = own[member.name]
         if reason is None and leader is not None:
             reason = _contact_reason(member, leader, limits)
-        reason = reason or _unseen_reason(member, limits) or _slow_disk_reason(member, limits)
+        reason = reason or _slow_disk_reason(member, limits)
         if reason is None and leader is not None:
             reason = _delay_reason(member, cluster.stalled_ms, limits)
         found = [reason] if reason else []
@@ -207,7 +207,10 @@ def _own_reason(member: MemberFacts, limits: Limits) -> HealthReason | None:
             return _member_reason(member, "paused", "is paused")
         case State.STARTING:
             return _member_reason(member, "starting", "is starting")
-        case State.RUNNING if not member.refusal and _report_is_old(member, limits):
+        case State.RUNNING if age_ms is None or age_ms > limits.report_ms:
+            if member.refusal:
+                text = f"refuses to report to the supervisor: {member.refusal}"
+                return _member_reason(member, "silent", text)
             return _member_reason(member, "silent", f"has not reported {_age_text(age_ms)}")
         case State.RUNNING if member.corrupt:
             return _member_reason(member, "corrupt", "has corrupt data and refuses clients")
@@ -217,19 +220,6 @@ def _own_reason(member: MemberFacts, limits: Limits) -> HealthReason | None:
             return None
         case state:
             return _member_reason(member, "down", f"is down ({state.value})")
-
-
-def _report_is_old(member: MemberFacts, limits: Limits) -> bool:
-    return member.report_age_ms is None or member.report_age_ms > limits.report_ms
-
-
-def _unseen_reason(member: MemberFacts, limits: Limits) -> HealthReason | None:
-    """A member that refuses to report still responds, so it counts as serving."""
-    if not (member.refusal and _report_is_old(member, limits)):
-        return None
-    return _member_reason(
-        member, "unseen", f"refuses to report to the supervisor: {member.refusal}"
-    )
 
 
 def _slow_disk_reason(member: MemberFacts, limits: Limits) -> HealthReason | None:
@@ -288,7 +278,9 @@ def _cluster_reasons(
         yield _cluster_reason(
             "unseen", f"the leader {leader} is an external member and reports nothing"
         )
-    running = (member for member in cluster.members if member.process is State.RUNNING)
+    running = [member for member in cluster.members if member.process is State.RUNNING]
+    for refusal in sorted({member.refusal for member in running} - {""}):
+        yield _cluster_reason("unseen", f"alarms are not seen, because etcd refuses: {refusal}")
     for alarm in sorted({alarm for member in running for alarm in member.alarms}):
         yield _cluster_reason("alarm", f"the alarm {alarm} is raised")
 

@@ -71,3 +71,22 @@ def test_alarms_become_flags_and_only_the_named_member_is_corrupt() -> None:
 
     assert (named.alarms, named.corrupt) == (AlarmFlag.CORRUPT | AlarmFlag.NOSPACE, 1)
     assert (other.alarms, other.corrupt) == (AlarmFlag.CORRUPT, 0)
+
+
+def test_status_is_read_from_the_variables() -> None:
+    text = b"""{"memstats": {}, "raft.status": {"id":"1f","term":2,"vote":"d5","commit":12,
+        "lead":"d5","raftState":"StateFollower","applied":11,"progress":{}}}"""
+
+    assert figures.status_from_variables(text, learner=True) == rpc.StatusResponse(
+        header=rpc.ResponseHeader(member_id=0x1F),
+        leader=0xD5,
+        raftTerm=2,
+        raftIndex=12,
+        raftAppliedIndex=11,
+        isLearner=True,
+    )
+
+
+def test_variables_without_a_status_give_none() -> None:
+    for text in (b"404 page not found", b"{}", b"[]", b'{"raft.status": null}'):
+        assert figures.status_from_variables(text, learner=False) is None

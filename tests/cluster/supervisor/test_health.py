@@ -48,12 +48,6 @@ def test_single_member_needs_no_contact() -> None:
         ({"process": State.STOPPING}, "down", "unavailable", "n3 is down (stopping)"),
         ({"process": State.STARTING}, "starting", "unavailable", "n3 is starting"),
         ({"process": State.PAUSED}, "paused", "unavailable", "n3 is paused"),
-        (
-            {"report_age_ms": 800.0, "refusal": "user name is empty"},
-            "unseen",
-            "degraded",
-            "n3 refuses to report to the supervisor: user name is empty",
-        ),
         ({"report_age_ms": None}, "silent", "unavailable", "n3 has not reported yet"),
         ({"report_age_ms": 800.0}, "silent", "unavailable", "n3 has not reported for 0.8 s"),
         ({"corrupt": True}, "corrupt", "unavailable", "n3 has corrupt data"),
@@ -143,12 +137,17 @@ def test_stalled_disk_is_named_without_a_leader() -> None:
     assert verdict(health)[2] == [(None, "no-leader"), ("n2", "behind")]
 
 
-def test_members_that_refuse_to_report_serve_while_they_are_in_touch() -> None:
-    refusing = {"report_age_ms": 9_000.0, "refusal": "user name is empty"}
-    cut_off = {**refusing, "contact_age_ms": 900.0}
+def test_members_that_report_without_alarms_degrade_the_cluster() -> None:
+    refusing = {"refusal": "user name is empty"}
 
-    assert health_document(n1=refusing, n2=refusing, n3=refusing)["state"] == "degraded"
-    assert health_document(n1=cut_off, n2=refusing, n3=cut_off)["state"] == "unavailable"
+    assert verdict(health_document(n1=refusing, n2=refusing)) == ("degraded", 1, [(None, "unseen")])
+
+
+def test_silent_member_is_shown_with_its_refusal() -> None:
+    health = health_document(n3={"report_age_ms": 800.0, "refusal": "invalid auth token"})
+
+    assert verdict(health)[2][-1] == ("n3", "silent")
+    assert health["reasons"][-1]["text"].endswith("to the supervisor: invalid auth token")
 
 
 def links(size: int, *cut: str) -> dict[tuple[str, str], float]:
