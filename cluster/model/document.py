@@ -130,7 +130,7 @@ def exit_reason(found: Exit) -> str:
 
 class RoundTrip(TypedDict):
     """Heartbeat round trips of the last 30 to 60 s, in milliseconds; null = not measured yet, or a
-    member at one end is unavailable."""
+    member at one end is gone."""
 
     p50_ms: float | None
     p99_ms: float | None

@@ -9,6 +9,7 @@ from __future__ import annotations
 import os
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from math import inf
 
 from conclave.cluster.host.installation import OWN
 from conclave.cluster.model.document import (
@@ -84,7 +85,7 @@ def status_document(
     leadership = supervisor.readiness.leadership
     health = supervisor.health.look()
     states = {member["name"]: member["state"] for member in health["members"]}
-    links = _links(supervisor, readings, states)
+    links = _links(supervisor, readings, health)
     commit = max((reading.status.commit for reading in readings if reading.status), default=0)
     faults = supervisor.faults.documents()
     external_up = nodes.external_members_up()
@@ -267,10 +268,18 @@ def _name(supervisor: Supervisor, member: int) -> str:
 
 
 def _links(
-    supervisor: Supervisor, readings: list[NodeReading], states: Mapping[str, HealthState]
+    supervisor: Supervisor, readings: list[NodeReading], health: HealthDocument
 ) -> list[LinkDocument]:
-    """The links. Those of an unavailable or removed member have no round trips."""
-    present = {name for name, state in states.items() if state != "unavailable"}
+    """The links. Those of an unavailable or removed member have no round trips, unless only its
+    disk has stalled: heartbeats do not need the disk."""
+    stalled = {reason["member"] for reason in health["reasons"] if reason["code"] == "stalled"}
+    contact_ms = supervisor.health.limits.contact_ms
+    present = {
+        member["name"]
+        for member in health["members"]
+        if member["state"] != "unavailable"
+        or (member["name"] in stalled and (member["contact_age_ms"] or inf) <= contact_ms)
+    }
 
     def document(sender: str, link: LinkFigures) -> LinkDocument:
         to = _name(supervisor, link.peer)

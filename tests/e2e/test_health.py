@@ -210,6 +210,7 @@ def test_cluster_whose_followers_store_nothing_is_not_ready(healthy: LiveCluster
     assert (
         request(healthy.runtime / "ctl.sock", "GET", "/readyz", timeout_s=DEADLINE_S).status == 503
     )
+    healthy.await_true(lambda: bool(healthy.node(followers[0])["hb_rtt"]["p50_ms"]), "heartbeats")
     with pytest.raises(WaitTimeout, match=f"{followers[0]} has a stalled disk"):
         healthy.client.wait("ready", timeout_ms=100)
     healthy.client.heal()
