@@ -186,13 +186,16 @@ class HealthMonitor:
         # A real etcd is observed at the follower alone, with reads that pass both directions.
         if leader is not None and self._config.engine != "etcd":
             ends.append(links[leader.member_id].get(node.member_id))
-        # A leader sends heartbeats also during a long turn, in which it writes no status.
-        sent_ms = [link.sent_age_ms for link in own.values() if link.sent_age_ms is not None]
+        # A busy node records heartbeats also while it finds no time to write its status.
+        ages_ms = [(now_ns - page.updated_at_ns) / 1e6]
+        ages_ms += filter(
+            None, (ms for end in own.values() for ms in (end.sent_age_ms, end.age_ms))
+        )
         return MemberFacts(
             name=node.name,
             voter=not node.learner,
             process=process,
-            report_age_ms=min([(now_ns - page.updated_at_ns) / 1e6, *sent_ms]),
+            report_age_ms=min(ages_ms),
             refusal=node.refusal,
             follows=self._nodes.name_of(page.leader) or f"{page.leader:x}" if page.leader else None,
             contact_age_ms=None if node is leader else _contact_age_ms(ends),
