@@ -160,7 +160,8 @@ def check(condition: bool, message: str) -> None:
 
 
 def _classes_by_code(root: type[ClusterError]) -> dict[str, type[ClusterError]]:
-    found = {root.code: root}
+    """Only a class that defines a code stands for it, not the subclasses that inherit it."""
+    found = {root.code: root} if "code" in vars(root) else {}
     for child in root.__subclasses__():
         found.update(_classes_by_code(child))
     return found

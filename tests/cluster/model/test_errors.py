@@ -48,3 +48,10 @@ def test_error_unknown_code_keeps_its_text() -> None:
 
     assert type(error) is ClusterError
     assert str(error) == "so it was"
+
+
+def test_subclass_without_a_code_does_not_take_that_of_its_base() -> None:
+    class Local(ClusterError):
+        pass
+
+    assert type(error_from({"code": Local.code})) is ClusterError
