@@ -221,6 +221,11 @@ class ActiveFaults:
         slow = (entry.fault for entry in self if entry.target == target)
         return min((fault.share for fault in slow if isinstance(fault, CpuFault)), default=None)
 
+    def slowest_clock_rate(self) -> float:
+        """The speed of the slowest clock of a node; at most 1."""
+        rates = (entry.fault.rate for entry in self if isinstance(entry.fault, ClockFault))
+        return min([1.0, *rates])
+
     def on_hit(self, number: int) -> None:
         """Record the first effect of a fault, as its member reports it."""
         if (entry := self._entries.get(number)) is not None:

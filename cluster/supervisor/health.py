@@ -35,24 +35,26 @@ class Limits:
     """Time limits beyond which a member is not healthy. They follow from the election timeout."""
 
     election_ms: float
+    clock_rate: float = 1.0
+    """The speed of the slowest member's clock. Its heartbeats and reports are that much rarer."""
 
     @property
     def contact_ms(self) -> float:
         """The longest silence between a member and the leader. It leaves half an election timeout
         to report the silence within two election timeouts."""
-        return max(1.5 * self.election_ms, 300.0)
+        return max(1.5 * self.election_ms, 300.0) / self.clock_rate
 
     @property
     def link_ms(self) -> float:
         """The longest silence between two followers. They check their link about once a second,
         and repeat a lost check."""
-        return max(self.contact_ms, 2_000.0)
+        return max(self.contact_ms, 2_000.0 / self.clock_rate)
 
     @property
     def report_ms(self) -> float:
         """The greatest age of a report. An idle node reports every 500 ms, whatever its timeouts
         are."""
-        return max(self.contact_ms, 750.0)
+        return max(self.contact_ms, 750.0 / self.clock_rate)
 
     @property
     def round_trip_ms(self) -> float:

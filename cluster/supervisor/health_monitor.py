@@ -10,7 +10,7 @@ import asyncio
 import time
 from bisect import bisect_right
 from collections import deque
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from itertools import combinations
 from math import inf
@@ -63,10 +63,16 @@ class HealthMonitor:
     """The health of one cluster."""
 
     def __init__(
-        self, config: ClusterConfig, nodes: Table, readiness: Readiness, events: EventLog
+        self,
+        config: ClusterConfig,
+        nodes: Table,
+        readiness: Readiness,
+        events: EventLog,
+        slowest_clock_rate: Callable[[], float],
     ) -> None:
         election_ms = config.tick_ms * config.election_ticks
-        self.limits = Limits(ETCD_ELECTION_MS if config.target else election_ms)
+        self._election_ms = ETCD_ELECTION_MS if config.target else election_ms
+        self._slowest_clock_rate = slowest_clock_rate
         self._config = config
         self._nodes = nodes
         self._readiness = readiness
@@ -75,6 +81,11 @@ class HealthMonitor:
         self._committed = LogGrowth(self.limits.behind_ms / 20)
         self._recording = False
         self._recorded: object = None
+
+    @property
+    def limits(self) -> Limits:
+        """The limits in the host's time."""
+        return Limits(self._election_ms, self._slowest_clock_rate())
 
     def record(self, wanted: bool) -> None:
         """Turn the health events on or off. They are off while the cluster starts or stops."""
@@ -105,8 +116,8 @@ class HealthMonitor:
         it is cancelled."""
         news = asyncio.Event()
         self._events.follow(lambda _: news.set())
-        limit_ms = self.limits.contact_ms
         while True:
+            limit_ms = self.limits.contact_ms
             ages_ms = [member["contact_age_ms"] for member in self.look()["members"]]
             news.clear()
             left_ms = min((limit_ms - age for age in ages_ms if age is not None), default=0.0)

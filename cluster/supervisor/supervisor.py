@@ -71,7 +71,9 @@ class Supervisor(Processes[Node]):
         self._post_faults = post_faults
         self.faults = ActiveFaults(events, self._publish_faults, self.nodes.fault_hits)
         self.readiness = Readiness(self.nodes, events, self.faults, probe, self._spawn)
-        self.health = HealthMonitor(config, self.nodes, self.readiness, events)
+        self.health = HealthMonitor(
+            config, self.nodes, self.readiness, events, self.faults.slowest_clock_rate
+        )
         self.loop_lag_ms = 0.0
         self._fork_node = fork
         self.changed_at = 0

@@ -190,6 +190,15 @@ def test_follower_with_a_slow_disk_is_behind(healthy: LiveCluster) -> None:
 
 
 @on_own_engine
+def test_cluster_with_slow_clocks_stays_ready(healthy: LiveCluster) -> None:
+    healthy.client.slow(["all"], clock_rate=0.25)
+
+    met = healthy.client.wait("ready", for_ms=3_000, timeout_ms=int(DEADLINE_S * 1_000))
+
+    assert met["condition"] == "ready"
+
+
+@on_own_engine
 def test_cluster_whose_followers_store_nothing_is_not_ready(healthy: LiveCluster) -> None:
     """Heartbeats go on, and the commit index stays the same everywhere."""
     leader, followers = healthy.leader, healthy.followers
