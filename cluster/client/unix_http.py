@@ -11,7 +11,7 @@ import os
 import socket
 import time
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, closing, suppress
+from contextlib import ExitStack, closing, contextmanager, nullcontext, suppress
 from pathlib import Path
 from shlex import quote
 from typing import Any, BinaryIO
@@ -182,7 +182,7 @@ def request(
     """Send one request.
 
     Args:
-        timeout_s: limit for the begin of the response.
+        timeout_s: limit until the response begins.
         otherwise: as `connect`.
         follow: the body is a stream that may be silent for any time.
         rolling: the request is a rolling command. An exception that interrupts it gets its report.
@@ -202,11 +202,12 @@ def request(
         on_failure.enter_context(connection)
         try:
             connection.settimeout(max(read_s, LOOK_S))
-            # The supervisor may refuse and close before it has read everything. Its answer still
-            # counts.
-            with suppress(BrokenPipeError):
-                connection.sendall(head.encode("ascii") + body)
-            (_await_rolling if rolling else _await_response)(connection, path, countdown)
+            with _reporting(connection, path) if rolling else nullcontext():
+                # The supervisor may refuse and close before it has read everything. Its answer
+                # still counts.
+                with suppress(BrokenPipeError):
+                    connection.sendall(head.encode("ascii") + body)
+                _await_response(connection, path, countdown)
             answer = HttpAnswer(connection, path)
         except TimeoutError:
             raise unresponsive(path, listening_pid(connection), read_s) from None
@@ -269,11 +270,12 @@ class _Pings:
             self._ping.close()
 
 
-def _await_rolling(connection: socket.socket, path: Path, countdown: Countdown) -> None:
-    """As `_await_response`. An interruption stops the command and waits for its report."""
+@contextmanager
+def _reporting(connection: socket.socket, path: Path) -> Iterator[None]:
+    """An interruption of the block stops the rolling command, and waits for its report."""
     try:
         with interruptible(connection):
-            _await_response(connection, path, countdown)
+            yield
     except ClusterError:
         raise
     except BaseException as interruption:

@@ -45,6 +45,8 @@ def _is_closed(response: Responder, events: int) -> bool:
     transport = response.transport
     if transport is None or transport.is_closing():
         return True
+    if (connection := transport.get_extra_info("socket")) is None:  # a transport in memory
+        return False
     poller = select.poll()
-    poller.register(transport.get_extra_info("socket").fileno(), events)
+    poller.register(connection.fileno(), events)
     return bool(poller.poll(0))
