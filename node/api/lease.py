@@ -10,6 +10,8 @@ from __future__ import annotations
 
 import random
 from collections import deque
+from dataclasses import dataclass
+from functools import partial
 
 from conclave.node.api.call import Call, Stream, StreamCall
 from conclave.node.api.identity import authenticate_or_fail
@@ -26,6 +28,8 @@ RENEWALS_MAX = 1_000
 is slowed down."""
 FULL_RETRY_SECONDS = 0.02
 """Pause of a stream when the member has no room for its renewals."""
+ORDER_SECONDS = 0.25
+"""Time for which a response waits for the earlier ones of its stream."""
 
 
 class Lease:
@@ -83,15 +87,32 @@ class Lease:
             call.refuse(refusal)
 
 
+@dataclass(slots=True)
+class _Renewal:
+    lease_id: int
+    response: bytes = b""
+    """Empty until the leader has replied."""
+    holds_up_others: bool = False
+
+
 class KeepAlive(Stream):
     """A stream of renewals. It ends when the client has half-closed it and all requests are
-    answered."""
+    answered.
+
+    Responses keep the order of the requests, as in etcd. But one renewal can wait long for the
+    apply queue, and Go's client renews all its leases on one stream. So later responses overtake it
+    after `ORDER_SECONDS`, unless the client has half-closed the stream, as each JSON client has.
+    """
 
     def __init__(self, member: Member, call: StreamCall) -> None:
         self._member = member
         self._call = call
-        self._waiting: deque[int] = deque()
-        """IDs of the leases whose renewal has not begun."""
+        self._open: deque[_Renewal] = deque()
+        """The renewals whose response is not sent, in the order of the requests."""
+        self._waiting: deque[_Renewal] = deque()
+        """Those of them that have not begun."""
+        self._held = 0
+        """Number of responses that wait for an earlier one."""
         self._in_flight = 0
         self._starting_blocked = False
         """No further renewal may begin: `_start_renewals` is running, or is scheduled."""
@@ -104,7 +125,9 @@ class KeepAlive(Stream):
 
     def received(self, message: bytes) -> None:
         """Renew a lease at the leader. TTL 0 means that the lease does not exist."""
-        self._waiting.append(rpc.LeaseKeepAliveRequest.FromString(message).ID)
+        renewal = _Renewal(rpc.LeaseKeepAliveRequest.FromString(message).ID)
+        self._open.append(renewal)
+        self._waiting.append(renewal)
         self._start_renewals()
 
     def half_closed(self) -> None:
@@ -113,6 +136,7 @@ class KeepAlive(Stream):
         self._start_renewals()
 
     def closed(self) -> None:
+        self._open.clear()
         self._waiting.clear()
 
     def _start_renewals(self) -> None:
@@ -133,7 +157,28 @@ class KeepAlive(Stream):
         self._starting_blocked = self._member_full = False
         self._start_renewals()
 
-    def _renew(self, lease_id: int) -> None:
+    def _respond(self, renewal: _Renewal, response: bytes) -> None:
+        renewal.response = response
+        self._held += 1
+        while self._open and self._open[0].response:
+            self._held -= 1
+            self._call.send(self._open.popleft().response)
+        if self._held and self._open and not self._open[0].holds_up_others:
+            self._open[0].holds_up_others = True
+            self._call.connection.later(ORDER_SECONDS, partial(self._overtake, self._open[0]))
+
+    def _overtake(self, slow: _Renewal) -> None:
+        """Send the responses that still wait for a slow renewal."""
+        slow.holds_up_others = False
+        if not (slow.response or self._half_closed):
+            responses = [renewal.response for renewal in self._open if renewal.response]
+            self._open = deque(renewal for renewal in self._open if not renewal.response)
+            self._held = 0
+            for response in responses:
+                self._call.send(response)
+
+    def _renew(self, renewal: _Renewal) -> None:
+        lease_id = renewal.lease_id
         # Taken before the renewal, as in etcd: watching from an older revision misses nothing.
         revision = self._member.machine.revision
         self._in_flight += 1
@@ -142,9 +187,9 @@ class KeepAlive(Stream):
             self._in_flight -= 1
             if isinstance(ttl, int):
                 response = rpc.LeaseKeepAliveResponse(ID=lease_id, TTL=ttl)
-                self._call.send(self._member.header(revision) + response.SerializeToString())
+                self._respond(renewal, self._member.header(revision) + response.SerializeToString())
             elif isinstance(ttl, TooManyRequests):
-                self._waiting.appendleft(lease_id)
+                self._waiting.appendleft(renewal)
                 self._member_full = True
             else:
                 self._call.refuse(ttl)

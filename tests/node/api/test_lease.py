@@ -154,3 +154,21 @@ def test_malformed_keep_alive_ends_its_stream(client: ApiClient) -> None:
 
     assert failed is not None
     assert failed.code == 13
+
+
+def test_client_that_has_sent_all_renewals_gets_the_responses_in_order(
+    served: ServedMember, streamer: ApiClient, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A script pairs the lines with its requests, however long one of them takes."""
+    grant(streamer, 7)
+    renew = served.member.keep_alive
+
+    def slow_if_unknown(lease_id, done):
+        delay = 0 if lease_id == 7 else 0.5
+        asyncio.get_running_loop().call_later(delay, renew, lease_id, done)
+
+    monkeypatch.setattr(served.member, "keep_alive", slow_if_unknown)
+
+    call = streamer.stream(KEEP_ALIVE, [keep_alive(9), keep_alive(7)])
+
+    assert [answer.ID for answer in messages(call, rpc.LeaseKeepAliveResponse)] == [9, 7]

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from random import Random
+
 import pytest
 
 from conclave.node.config import Limits
@@ -9,6 +11,7 @@ from conclave.node.machine.answer import Answer
 from conclave.node.machine.envelope import RequestKind
 from conclave.node.proto import rpc
 from conclave.store.config import StoreConfig
+from tests.simulator.wire import KEEP_ALIVE, Wire
 from tests.support.member_cluster import MemberCluster, Node
 
 LEASE, TTL = 7, 2
@@ -163,3 +166,39 @@ def test_repeated_pauses_of_the_host_do_not_stop_the_clock():
         cluster.tick()
 
     assert leader.machine.leases() == []
+
+
+def renewal_stream(node: Node, *leases: int) -> tuple[Wire, list[tuple[int, int]]]:
+    """Send renewals on one stream. Returns the wire and its (ID, TTL) responses."""
+    wire, responses = Wire(node, Random(1)), []
+
+    def received(message: bytes | None, error: str) -> None:
+        if message is not None:
+            response = rpc.LeaseKeepAliveResponse.FromString(message)
+            responses.append((response.ID, response.TTL))
+
+    stream = wire.open(KEEP_ALIVE, received)
+    for lease in leases:
+        wire.send(stream, rpc.LeaseKeepAliveRequest(ID=lease).SerializeToString())
+    return wire, responses
+
+
+def test_responses_of_a_stream_keep_the_order_of_its_requests():
+    cluster = MemberCluster()
+    leader = cluster.elect()
+    leader.grant(LEASE, TTL)
+    cluster.converge()
+
+    wire, responses = renewal_stream(leader, LEASE, 8, LEASE)
+    cluster.until(lambda: wire.flush() or len(responses) == 3)
+
+    assert responses == [(LEASE, TTL), (8, 0), (LEASE, TTL)]
+
+
+def test_unknown_lease_does_not_hold_up_the_other_renewals_of_its_stream():
+    cluster, leader = with_backlog()
+
+    wire, responses = renewal_stream(leader, 8, LEASE)
+    cluster.until(lambda: wire.flush() or responses, seconds=1)
+
+    assert responses == [(LEASE, TTL)]
