@@ -29,6 +29,7 @@ from conclave.node.raft.quorum import majority
 from conclave.node.raft.ready import Role
 from tests.simulator import backlog, rest
 from tests.simulator.observer import fail
+from tests.simulator.plan import Plan
 from tests.support.member_cluster import Call, Node, Put
 
 if TYPE_CHECKING:
@@ -54,8 +55,7 @@ class Calm:
         self._world = world
         self._chance = world.rng
         self._timeout = world.plan.ticks.election
-        slow = world.plan.limits.snapshot_chunk_bytes < 100
-        self._equal_timeouts = SLOW_EQUAL_TIMEOUTS if slow else EQUAL_TIMEOUTS
+        self._equal_timeouts = equal_timeouts(world.plan)
         self._puts = 0
         self._core: list[Node] = []
         """The members that must make progress now."""
@@ -378,6 +378,11 @@ class Calm:
                 return
             self._let_pass()
         fail(f"{what} after {timeouts} election timeouts")
+
+
+def equal_timeouts(plan: Plan) -> int:
+    """The number of election timeouts in which a member must catch up."""
+    return SLOW_EQUAL_TIMEOUTS if plan.limits.snapshot_chunk_bytes < 100 else EQUAL_TIMEOUTS
 
 
 def present(among: list[Node], leader: Node) -> list[Node]:

@@ -23,6 +23,7 @@ from conclave.node.proto import rpc
 from conclave.tools.check import Bounds, History, Result, result_of
 from conclave.tools.check.convert import message_of
 from conclave.tools.check.history import LeaseTimeToLive, Put, Range, RangeResponse, Request
+from tests.simulator.calm import equal_timeouts
 from tests.simulator.committed_log import CommittedLog, differences, mark
 from tests.simulator.history import Asked, Recorder, explain, objections
 from tests.simulator.observer import Observer, fail
@@ -254,9 +255,9 @@ class Clients(Observer):
         leader = self._world.cluster.leader
         return node.runs and leader is not None and node.id in leader.parts.conf.voters
 
-    def _until(self, what: str, condition: Callable[[], bool]) -> None:
+    def _until(self, what: str, condition: Callable[[], bool], timeouts: int = 12) -> None:
         plan = self._world.plan
-        patience_ms = plan.limits.request_timeout_ms + 12 * plan.timeout_ms
+        patience_ms = plan.limits.request_timeout_ms + timeouts * plan.timeout_ms
         for _ in range(patience_ms // plan.ticks.tick_ms):
             self._attend()
             if condition():
@@ -286,7 +287,8 @@ class Clients(Observer):
         newest = max(nodes, key=lambda node: node.applied, default=None)
         if newest is not None and (left := newest.machine.leases()):
             fail("a lease outlives its time", member=newest.id, leases=left)
-        self._until("a member keeps a lease", lambda: not any(map(has_leases, nodes)))
+        timeouts = equal_timeouts(world.plan)  # the member may need a snapshot
+        self._until("a member keeps a lease", lambda: not any(map(has_leases, nodes)), timeouts)
 
     def _read_all(self, client: Client, node: Node) -> None:
         leases: list[Request] = [LeaseTimeToLive(lease) for lease in self.workload.leases[-4:]]

@@ -44,4 +44,5 @@ SAVED: tuple[Saved, ...] = (
     Saved(7_200_082, 5_000, "the calm took a member that starts late for the loss of its leader"),
     Saved(637, 5_000, "an early commit was checked against a leader's disk after its damage"),
     Saved(285, 5_000, "a follower that received a snapshot had to end its leases on time"),
+    Saved(611, 5_000, "that follower had too little time for a snapshot in tiny chunks"),
 )
