@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import signal
 import socket
+import subprocess
 import time
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
@@ -23,6 +24,7 @@ from conclave.tools.api.cluster import Cluster
 from conclave.tools.cli.machine_check import check_supervisors
 from tests.support.cluster_daemon import Daemon
 from tests.support.process_end import wait_ended
+from tests.support.terminal import CONCLAVE
 
 SOON_S = 8.0
 """Less than the limit for a supervisor that is only silent."""
@@ -112,6 +114,14 @@ def test_doctor_names_a_paused_supervisor(daemon: Daemon) -> None:
 
     assert finding.level == "fail"
     assert f"kill -CONT {daemon.process.pid}" in finding.fix
+
+
+def test_ls_names_a_paused_supervisor(daemon: Daemon) -> None:
+    with paused(daemon):
+        listed = subprocess.run([*CONCLAVE, "ls"], capture_output=True, text=True, check=True)
+
+    assert "default  running" in listed.stdout
+    assert f"kill -CONT {daemon.process.pid}" in listed.stderr
 
 
 def test_long_command_of_a_responsive_supervisor_is_no_silence(

@@ -7,6 +7,7 @@ from typing import Any
 import click
 
 from conclave.cluster.client.client import ClusterClient, KnownCluster, known_clusters
+from conclave.cluster.client.patience import Unresponsive
 from conclave.cluster.model.document import StatusDocument, state_text
 from conclave.cluster.model.errors import ClusterError
 from conclave.cluster.settings.config import load
@@ -26,18 +27,21 @@ ANSWER_MS = 1_000
 @pass_session
 def ls_command(session: Session) -> None:
     """List clusters. A cluster is running, stopped, or stale: its supervisor ended unexpectedly."""
-    rows = [known_document(known) for known in known_clusters()]
+    rows = [known_document(session, known) for known in known_clusters()]
     session.result({"schema": "conclave/ls.v1", "clusters": rows}, known_lines(session, rows))
 
 
-def known_document(known: KnownCluster) -> dict[str, Any]:
+def known_document(session: Session, known: KnownCluster) -> dict[str, Any]:
     """One cluster, from its files and, while it runs, from its supervisor."""
     status: StatusDocument | None = None
     if known.state == "running":
         try:
             status = ClusterClient(known.name, timeout_ms=ANSWER_MS).status()
+        except Unresponsive as error:
+            label = session.err("warning:", "yellow", "bold")
+            session.note(f"{label} {error.message}; {error.hint}")
         except ClusterError:
-            status = None  # the supervisor does not answer: the row has no figures
+            status = None  # it has just exited, or cannot be reached from here
     return {
         "name": known.name,
         "state": known.state,
