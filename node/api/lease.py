@@ -18,7 +18,7 @@ from conclave.node.api.identity import authenticate_or_fail
 from conclave.node.api.member import Member
 from conclave.node.api.reading import answer_in_steps, when_scans_may_run
 from conclave.node.machine.envelope import Credential, RequestKind
-from conclave.node.machine.errors import Refusal, TooManyRequests
+from conclave.node.machine.errors import Refusal, Timeout, TooManyRequests
 from conclave.node.proto import rpc
 
 LEASE_ID_BITS = 63
@@ -111,6 +111,8 @@ class KeepAlive(Stream):
         """The renewals whose response is not sent, in the order of the requests."""
         self._waiting: deque[_Renewal] = deque()
         """Those of them that have not begun."""
+        self._replies = 0
+        """Number of the leader's replies so far."""
         self._held = 0
         """Number of responses that wait for an earlier one."""
         self._in_flight = 0
@@ -159,6 +161,7 @@ class KeepAlive(Stream):
 
     def _respond(self, renewal: _Renewal, response: bytes) -> None:
         renewal.response = response
+        self._replies += 1
         self._held += 1
         while self._open and self._open[0].response:
             self._held -= 1
@@ -178,7 +181,7 @@ class KeepAlive(Stream):
                 self._call.send(response)
 
     def _renew(self, renewal: _Renewal) -> None:
-        lease_id = renewal.lease_id
+        lease_id, replies_before = renewal.lease_id, self._replies
         # Taken before the renewal, as in etcd: watching from an older revision misses nothing.
         revision = self._member.machine.revision
         self._in_flight += 1
@@ -191,6 +194,10 @@ class KeepAlive(Stream):
             elif isinstance(ttl, TooManyRequests):
                 self._waiting.appendleft(renewal)
                 self._member_full = True
+            elif (
+                isinstance(ttl, Timeout) and self._replies > replies_before and not self._call.over
+            ):
+                self._waiting.append(renewal)  # the stream works, and other leases depend on it
             else:
                 self._call.refuse(ttl)
             self._start_renewals()

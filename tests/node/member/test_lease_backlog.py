@@ -202,3 +202,17 @@ def test_unknown_lease_does_not_hold_up_the_other_renewals_of_its_stream():
     cluster.until(lambda: wire.flush() or responses, seconds=1)
 
     assert responses == [(LEASE, TTL)]
+
+
+def test_timeout_of_one_renewal_does_not_end_a_stream_on_which_others_succeed():
+    """With users, a new stream of Go's client waits for the apply queue."""
+    cluster, leader = with_backlog(ttl=60, limits=Limits(request_timeout_ms=1_000))
+    wire, responses = renewal_stream(leader, 8, LEASE)
+
+    for _ in range(20):
+        cluster.tick(10)
+        wire.flush()
+    catch_up(cluster, leader)
+    cluster.until(lambda: wire.flush() or len(responses) == 2, seconds=1)
+
+    assert responses == [(LEASE, 60), (8, 0)]
