@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import ssl
+import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from http.client import HTTPResponse, HTTPSConnection
@@ -69,8 +70,13 @@ class KubeClient:
         kind: str = "application/json",
     ) -> Document:
         body = None if content is None else json.dumps(content)
-        with self._response(method, path, body, {"Content-Type": kind}) as response:
-            answer: Document = json.load(response)
+        # As client-go does. The API server responds with 429 while it rebuilds a watch cache.
+        for _ in range(10):
+            with self._response(method, path, body, {"Content-Type": kind}) as response:
+                answer: Document = json.load(response)
+            if response.status != 429:
+                break
+            time.sleep(float(response.getheader("Retry-After", "1")))
         if response.status >= 300:
             raise Refused(response.status, answer["message"])
         return answer
