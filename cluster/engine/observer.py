@@ -286,6 +286,8 @@ class Observer:
         if before is not None and before.leader and not page.leader:
             self._campaigned = True
             self._tell("raft.campaign", term=page.term, observed=True)
+        elif page.leader and not led_term:
+            self._campaigned = False  # another member has won
         if led_term and led_term != led_term_before:
             if before is not None and not self._campaigned:  # it was shorter than LOOK_S
                 self._tell("raft.campaign", term=led_term, observed=True)

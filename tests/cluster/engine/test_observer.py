@@ -23,6 +23,19 @@ OWN, OTHER, NONE = 1, 2, 0
     ],
 )
 def test_election_is_reported_once_with_its_term(tmp_path: Path, statuses) -> None:
+    told = observe(tmp_path, statuses)
+
+    assert [facts["term"] for event, facts in told if event == "leader.elected"] == [5]
+
+
+def test_campaign_is_reported_after_an_earlier_one_was_lost(tmp_path: Path) -> None:
+    told = observe(tmp_path, [(OTHER, 4), (NONE, 4), (OTHER, 5), (OWN, 6)])
+
+    assert [facts["term"] for event, facts in told if event == "raft.campaign"] == [4, 6]
+
+
+def observe(tmp_path: Path, statuses: list[tuple[int, int]]) -> list[tuple[str, dict]]:
+    """Return the events that follow from a member's leaders and terms."""
     path, told = str(tmp_path / "page"), []
     create_page(path)
     observed = Observed(
@@ -38,5 +51,4 @@ def test_election_is_reported_once_with_its_term(tmp_path: Path, statuses) -> No
     for leader, term in statuses:
         header = rpc.ResponseHeader(member_id=OWN)
         observer._handle_status(rpc.StatusResponse(header=header, leader=leader, raftTerm=term))
-
-    assert [facts["term"] for event, facts in told if event == "leader.elected"] == [5]
+    return told
