@@ -8,29 +8,43 @@
     recover   the end of the fault        every endpoint shows all writes acknowledged by that end
 
 The first four need the supervisor's events. The last follows from the clients' answers, so it is
-known for any etcd.
+known for any etcd. A fault with several elections shows the parts of its first. If the new
+leader is lost before its first commit, that of a later term counts.
 """
 
 from __future__ import annotations
 
 from bisect import bisect_left
-from collections import defaultdict
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from itertools import accumulate, islice
 from math import inf
-from typing import Any, Final, TypeAlias
+from typing import Final, NamedTuple
 
-from conclave.tools.drill.judge.leader_loss import LeaderLoss, cause_of
+from conclave.tools.drill.judge.leader_loss import Event, LeaderLoss
 from conclave.tools.drill.judge.measure import Sample
-from conclave.tools.drill.report.document import FAILOVER, Failover, Injection, Window, gaps_of
-
-Event: TypeAlias = Mapping[str, Any]
-"""An event of the supervisor, with `at_ms`."""
-
+from conclave.tools.drill.report.document import FAILOVER, Failover, Injection, Window
 
 LATE_MS: Final = 250.0
 """How late an election of a real etcd may be noticed. It does not report elections, so the
 supervisor observes them, perhaps later than the clients."""
+
+# The values of `Failover.note`.
+REGAINED: Final = "the leader was back before an election"
+NOT_ELECTED: Final = "no leader was elected until the end of the run"
+NOT_COMMITTED: Final = "no write was committed until the end of the run"
+NOT_SERVED: Final = "no write of the client was acknowledged until the end of the run"
+UNRELATED: Final = "the fault did not hit the leader, and its outage ended before the election"
+SEEN_LATE: Final = "the election was seen late, so its moments are upper bounds"
+
+
+class Moments(NamedTuple):
+    """When the parts of a failover ended, in order; None = not known, and `note` says why."""
+
+    campaign_ms: float | None = None
+    elected_ms: float | None = None
+    commit_ms: float | None = None
+    client_ms: float | None = None
+    note: str = ""
 
 
 class AcknowledgedOperations:
@@ -46,11 +60,14 @@ class AcknowledgedOperations:
         """Yield the operations answered at `at_ms` or later."""
         return islice(self._ordered, self._place(at_ms), None)
 
-    def first_write(self, since_ms: float, client: str | None = None) -> float | None:
+    def first_write(
+        self, since_ms: float, client: str | None = None, sent_ms: float = -inf
+    ) -> float | None:
         """Return when the first write after `since_ms` was acknowledged, to any client or to the
-        given one."""
+        given one. Writes that were sent before `sent_ms` do not count."""
         for sample in self.since(since_ms):
-            if sample.kind == "write" and client in (None, sample.client):
+            own = sample.kind == "write" and client in (None, sample.client)
+            if own and sample.sent_ms >= sent_ms:
                 return sample.end_ms
         return None
 
@@ -81,70 +98,88 @@ def failovers_of(
     ended_ms: float,
     losses: Sequence[LeaderLoss] = (),
 ) -> list[Failover]:
-    """Follow each fault until the next one, or until the end of the run."""
+    """Return the consequences of each fault, until the end of the run."""
     answers = AcknowledgedOperations(samples)
-    faults = [each for each in injections if each.harmful]
-    gaps = tuple(windows)
-    own: dict[int | None, list[Event]] = defaultdict(list)
-    for event in events:
-        at_ms = event["at_ms"]
-        if at_ms < ended_ms:
-            own[cause_of(faults, losses, at_ms, at_ms)].append(event)
-    return [
-        _failover(fault, gaps_of(gaps, fault.number), own[fault.number], answers)
-        for fault in faults
-    ]
+    gaps = [each for each in windows if (each.client, each.kind) == (FAILOVER, "write")]
+    late_ms = LATE_MS if any(event.get("observed") for event in events) else 0.0
+    found = []
+    for fault in (each for each in injections if each.harmful):
+        own = [
+            each for each in losses if each.injection == fault.number and each.lost_ms < ended_ms
+        ]
+        caused = [gap for gap in gaps if gap.injection == fault.number or _prolongs(own, gap)]
+        found.append(_failover(fault, caused, own, answers, late_ms))
+    return found
+
+
+def _prolongs(losses: Iterable[LeaderLoss], gap: Window) -> bool:
+    """Return whether an outage lasted through an election, whichever fault began it."""
+    return any(loss.direct and gap.began_ms <= loss.led_ms <= gap.ended_ms for loss in losses)
 
 
 def _failover(
     fault: Injection,
     gaps: Sequence[Window],
-    events: Sequence[Event],
+    losses: Sequence[LeaderLoss],
     answers: AcknowledgedOperations,
+    late_ms: float,
 ) -> Failover:
-    campaign_ms = _first(events, "raft.campaign", fault.at_ms)
-    elected_ms = _first(events, "leader.elected", campaign_ms)
-    commit_ms = client_ms = None
-    if elected_ms is None:
-        campaign_ms = None  # an isolated member campaigns, and the leader stays
+    elections = [loss for loss in losses if loss.elected]
+    if elections:
+        moments = _moments(elections[0], gaps, answers, late_ms)
+    elif losses:
+        moments = Moments(note=NOT_ELECTED if losses[-1].led_ms == inf else REGAINED)
     else:
-        # The supervisor commits a write to confirm a new leader. A client's write may come first.
-        proofs = _first(events, "cluster.ready", elected_ms), answers.first_write(elected_ms)
-        commit_ms = min((proof for proof in proofs if proof is not None), default=None)
-    if commit_ms is not None:
-        client_ms = answers.first_write(commit_ms, FAILOVER)
-    if gaps and campaign_ms is not None:
-        last_ms = commit_ms or elected_ms or inf
-        observed = any(event.get("observed") for event in events)
-        since_ms = campaign_ms - (LATE_MS if observed else 0.0)
-        ended = [gap for gap in gaps if gap.began_ms <= last_ms and gap.ended_ms >= since_ms]
-        if not ended and gaps[0].ended_ms < campaign_ms:
-            # The client was served before this election began, so the election did not end its
-            # outage.
-            campaign_ms = elected_ms = commit_ms = client_ms = None
-        elif ended and commit_ms is not None:
-            client_ms = ended[0].ended_ms
-            # The supervisor may learn of the leader after the client was served.
-            campaign_ms = min(campaign_ms, client_ms)
-            elected_ms, commit_ms = min(elected_ms or inf, client_ms), min(commit_ms, client_ms)
+        moments = Moments()
     recovered_ms = None if fault.ended_ms is None else answers.caught_up(fault.ended_ms)
     return Failover(
         injection=fault.number,
-        elections=sum(event["type"] == "leader.elected" for event in events),
-        detect_ms=_difference(campaign_ms, fault.at_ms),
-        elect_ms=_difference(elected_ms, campaign_ms),
-        commit_ms=_difference(commit_ms, elected_ms),
-        client_ms=_difference(client_ms, commit_ms),
+        elections=len(elections),
+        detect_ms=_difference(moments.campaign_ms, fault.at_ms),
+        elect_ms=_difference(moments.elected_ms, moments.campaign_ms),
+        commit_ms=_difference(moments.commit_ms, moments.elected_ms),
+        client_ms=_difference(moments.client_ms, moments.commit_ms),
         unavailable_ms=max((gap.length_ms for gap in gaps), default=0.0),
         recover_ms=_difference(recovered_ms, fault.ended_ms),
+        note=moments.note,
     )
 
 
-def _first(events: Sequence[Event], kind: str, since_ms: float | None) -> float | None:
-    if since_ms is None:
-        return None
-    moments = (e["at_ms"] for e in events if e["type"] == kind and e["at_ms"] >= since_ms)
-    return next(moments, None)
+def _moments(
+    loss: LeaderLoss, gaps: Sequence[Window], answers: AcknowledgedOperations, late_ms: float
+) -> Moments:
+    """Return the moments of one election.
+
+    Args:
+        gaps: the outages that the fault caused for the client that fails over.
+        late_ms: how late the supervisor may have noticed the campaign.
+    """
+    elected_ms = loss.led_ms
+    campaign_ms = elected_ms if loss.campaign_ms is None else loss.campaign_ms
+    # The supervisor commits a write to confirm a new leader. A client's write may come first, but
+    # the answer to an older write may be from the lost leader.
+    written_ms = answers.first_write(elected_ms, sent_ms=loss.lost_ms)
+    commit_ms = min(loss.ended_ms, inf if written_ms is None else written_ms)
+    if commit_ms == inf:
+        return Moments(campaign_ms, elected_ms, note=NOT_COMMITTED)
+    earliest_ms = loss.lost_ms if loss.signalled else max(loss.began_ms, campaign_ms - late_ms)
+    ended = [gap for gap in gaps if gap.began_ms <= commit_ms and gap.ended_ms >= earliest_ms]
+    if not loss.direct and not ended and gaps and gaps[0].ended_ms < campaign_ms:
+        return Moments(note=UNRELATED)
+    client_ms = answers.first_write(commit_ms, FAILOVER, loss.lost_ms)
+    if client_ms is None:
+        return Moments(campaign_ms, elected_ms, commit_ms, note=NOT_SERVED)
+    if ended:
+        client_ms = next((gap for gap in ended if gap.ended_ms >= commit_ms), ended[-1]).ended_ms
+    # The supervisor may learn of the leader after the client was served.
+    late = loss.campaign_ms is None or client_ms < elected_ms
+    return Moments(
+        min(campaign_ms, client_ms),
+        min(elected_ms, client_ms),
+        min(commit_ms, client_ms),
+        client_ms,
+        SEEN_LATE if late else "",
+    )
 
 
 def _difference(later_ms: float | None, earlier_ms: float | None) -> float | None:

@@ -1,65 +1,169 @@
 """Finds the times without a leader, and the faults that caused them. Pure.
 
-Such a *leader loss* begins with the fault that hit the leader, for example `kill n1`. It lasts
-through the events `leader.lost` and `leader.elected`, and ends with `cluster.ready`.
+    kill n1 ── leader.lost ── raft.campaign ── leader.elected ── cluster.ready
+    began_ms   lost_ms        campaign_ms      led_ms            ended_ms
 
-Outages and elections in this time belong to that fault, whatever else fails meanwhile.
+Outages and the election of such a *leader loss* belong to its fault, whatever else fails meanwhile.
+After a partition or a transfer, the campaign may come before `leader.lost`.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+import re
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from enum import IntEnum
 from math import inf
-from typing import Any, NamedTuple
+from typing import Any, Final, NamedTuple, TypeAlias
 
 from conclave.tools.drill.report.document import Injection
 
+Event: TypeAlias = Mapping[str, Any]
+"""An event of the supervisor, with `at_ms`."""
+
+VOTING_MS: Final = 250.0
+"""Campaigns in this time before an election count as its beginning."""
+REMOVING: Final = frozenset({"kill", "stop", "restart", "pause", "transfer", "remove", "replace"})
+
 
 class LeaderLoss(NamedTuple):
-    """A time without a leader. Times as in the report."""
+    """A time without a leader. Times as in the report; infinite = never."""
 
     injection: int
-    """The last fault that hit the leader."""
+    """The fault that caused it."""
     began_ms: float
     """When this fault was executed."""
+    lost_ms: float
+    """When the leader was known to be lost. It has not committed a write that was sent later."""
+    led_ms: float
+    """When a member led again."""
     ended_ms: float
-    """When the next leader had committed an entry; infinite = never."""
+    """When the supervisor had committed a write again."""
+    campaign_ms: float | None = None
+    """The first campaign since the fault; None = none was seen."""
+    elected: bool = True
+    """False = the same leader came back, or no member led again."""
+    direct: bool = True
+    """The fault was active on the leader. Otherwise, it is only the most likely cause."""
+    signalled: bool = False
+    """The leader was killed or paused, so the election cannot have begun before `lost_ms`."""
 
     def overlaps(self, began_ms: float, until_ms: float) -> bool:
         """Return whether there was no leader at some moment of an interval."""
         return self.began_ms <= until_ms and began_ms <= self.ended_ms
 
 
-def leader_losses(
-    injections: Sequence[Injection], events: Iterable[Mapping[str, Any]]
-) -> list[LeaderLoss]:
-    """Return the leader losses that faults caused, in order.
+class Force(IntEnum):
+    """How surely a fault removes a leader that it hits."""
 
-    Args:
-        events: the supervisor's events, with `at_ms`.
-    """
-    losses: list[LeaderLoss] = []
-    for event in events:
-        at_ms = event["at_ms"]
-        if event["type"] == "leader.lost":
-            causes = [each for each in injections if _hits(each, event.get("node"), at_ms)]
-            losses += [LeaderLoss(each.number, each.at_ms, inf) for each in causes[-1:]]
-        elif event["type"] == "cluster.ready":
-            losses = [loss._replace(ended_ms=min(loss.ended_ms, at_ms)) for loss in losses]
+    NONE = 0
+    """It acts only between clients and members."""
+    IMPAIRS = 1
+    CUTS = 2
+    REMOVES = 3
+
+
+class Vacancy(NamedTuple):
+    """The events from the loss of one leader until the next leader."""
+
+    lost: Event
+    campaigns_ms: Sequence[float]
+    """All campaigns since the previous election."""
+    led_ms: float = inf
+    elected: bool = False
+
+
+def leader_losses(injections: Sequence[Injection], events: Sequence[Event]) -> list[LeaderLoss]:
+    """Return the leader losses that faults caused, in order."""
+    faults = [each for each in injections if each.harmful and _force(each) > Force.NONE]
+    ready = [event["at_ms"] for event in events if event["type"] == "cluster.ready"]
+    losses = []
+    for vacancy in _vacancies(events):
+        lost_ms = vacancy.lost["at_ms"]
+        if (fault := _cause(faults, vacancy)) is not None:
+            campaigns = (at_ms for at_ms in vacancy.campaigns_ms if at_ms >= fault.at_ms)
+            losses.append(
+                LeaderLoss(
+                    injection=fault.number,
+                    began_ms=fault.at_ms,
+                    lost_ms=lost_ms,
+                    led_ms=vacancy.led_ms,
+                    ended_ms=next((at_ms for at_ms in ready if at_ms >= lost_ms), inf),
+                    campaign_ms=next(campaigns, None),
+                    elected=vacancy.elected,
+                    direct=_hits(fault, vacancy),
+                    signalled=_is_signalled(vacancy),
+                )
+            )
     return losses
 
 
-def _hits(injection: Injection, node: str | None, at_ms: float) -> bool:
-    """Return whether a fault was active on a node."""
-    ended_ms = inf if injection.ended_ms is None else injection.ended_ms
-    return injection.harmful and node in injection.nodes and injection.at_ms <= at_ms <= ended_ms
+def _vacancies(events: Iterable[Event]) -> Iterator[Vacancy]:
+    lost: Event | None = None
+    campaigns: list[float] = []
+    for event in events:
+        kind, at_ms = event["type"], event["at_ms"]
+        if kind == "raft.campaign":
+            campaigns.append(at_ms)
+        elif kind == "leader.lost":
+            if lost is not None:
+                yield Vacancy(lost, tuple(campaigns))
+            lost = event
+        elif kind == "leader.regained" and lost is not None:
+            yield Vacancy(lost, tuple(campaigns), at_ms)
+            lost = None
+        elif kind == "leader.elected":
+            yield Vacancy(lost or {"at_ms": at_ms}, campaigns, at_ms, elected=True)
+            lost, campaigns = None, []
+    if lost is not None:
+        yield Vacancy(lost, campaigns)
+
+
+def _cause(faults: Iterable[Injection], vacancy: Vacancy) -> Injection | None:
+    """Return the strongest fault on the leader, else the strongest active fault, else the last one.
+    None = no fault of the drill can have caused the loss."""
+
+    def likelihood(fault: Injection) -> tuple[bool, Force, int]:
+        force = _force(fault) if _is_active(fault, vacancy) else Force.NONE
+        return _hits(fault, vacancy), force, fault.number
+
+    earlier = [each for each in faults if each.at_ms <= vacancy.lost["at_ms"]]
+    if _is_signalled(vacancy):
+        on_leader = (each for each in earlier if _hits(each, vacancy))
+        earlier = [each for each in on_leader if each.verb not in ("link", "partition")]
+    return max(earlier, key=likelihood, default=None)
+
+
+def _force(fault: Injection) -> Force:
+    if fault.verb in REMOVING:
+        return Force.REMOVES
+    words = set(re.findall(r"\w+", fault.text)) if fault.verb == "link" else set()
+    if "client" in words:
+        return Force.NONE
+    return Force.CUTS if fault.verb == "partition" or "blocked" in words else Force.IMPAIRS
+
+
+def _hits(fault: Injection, vacancy: Vacancy) -> bool:
+    """Return whether a fault was active on the lost leader."""
+    nodes = fault.nodes[:1] if fault.verb == "transfer" else fault.nodes
+    return vacancy.lost.get("node") in nodes and _is_active(fault, vacancy)
+
+
+def _is_active(fault: Injection, vacancy: Vacancy) -> bool:
+    """Return whether a fault lasted until the leader was lost, or until the election began."""
+    voting = (at_ms for at_ms in vacancy.campaigns_ms if at_ms >= vacancy.led_ms - VOTING_MS)
+    return fault.ended_ms is None or fault.ended_ms >= min([vacancy.lost["at_ms"], *voting])
+
+
+def _is_signalled(vacancy: Vacancy) -> bool:
+    node = vacancy.lost.get("node")
+    return vacancy.lost.get("cause") in (f"{node} killed", f"{node} paused")
 
 
 def cause_of(
     injections: Iterable[Injection], losses: Iterable[LeaderLoss], began_ms: float, until_ms: float
 ) -> int | None:
-    """Return the number of the fault that caused an event or the beginning of an outage: the fault
-    that removed the leader, else the last one; None = there was no fault yet."""
+    """Return the number of the fault that caused the beginning of an outage: the fault that removed
+    the leader, else the last one; None = there was no fault yet."""
     taken = [loss.injection for loss in losses if loss.overlaps(began_ms, until_ms)]
     last = [each.number for each in injections if each.harmful and each.at_ms <= until_ms]
     return next(reversed(taken or last), None)

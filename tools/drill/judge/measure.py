@@ -9,6 +9,9 @@ A window begins when the first failed or late operation was due. It ends with th
 first timely success that three more follow. If all operations of a window succeeded, only its
 longest time without an answer counts.
 
+The loss of a leader begins a new window if the previous leader has answered in between. If the
+client was slow already, this window ends when the client gets answers again, however late.
+
 All times are milliseconds since the load began. Figures that need the supervisor's events are None
 for a foreign etcd.
 """
@@ -18,9 +21,9 @@ from __future__ import annotations
 from bisect import bisect_left
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from itertools import pairwise
+from itertools import islice, pairwise, takewhile
 from math import ceil, inf
-from typing import Final, Literal, TypeAlias
+from typing import Final, Literal, NamedTuple, TypeAlias
 
 import msgspec
 
@@ -66,6 +69,11 @@ class Sample(msgspec.Struct, frozen=True, gc=False):
     revision: int
     """The revision in the answer; 0 = none."""
     endpoint: str
+
+    @property
+    def sent_ms(self) -> float:
+        """When the request was sent; without an answer, when it was due."""
+        return self.due_ms if self.end_ms is None else self.end_ms - self.took_ms
 
     @property
     def latency_ms(self) -> float:
@@ -120,6 +128,16 @@ def _kind(operation: Operation) -> Kind | None:
 # Outages.
 
 
+class Outage(NamedTuple):
+    """A time in which one client was not served, and the operations that show it."""
+
+    began_ms: float
+    ended_ms: float
+    samples: Sequence[Sample]
+    slow_ms: float
+    """The latency just before it, if the client was slow already; else 0."""
+
+
 def stall_of(samples: Iterable[Sample], until_ms: float, share: float = 0.99) -> float:
     """Return the latency above which an answer counts as an outage.
 
@@ -146,10 +164,27 @@ def windows_of(
         losses: the times without a leader.
         leaderless_ms: the same limit for operations that were under way in these times.
     """
+    losses = [loss for loss in losses if loss.direct]
 
     def served(sample: Sample) -> bool:
-        leaderless = any(loss.overlaps(sample.due_ms, sample.end_ms or inf) for loss in losses)
-        return sample.acked and sample.took_ms <= (leaderless_ms if leaderless else stall_ms)
+        met = [loss for loss in losses if loss.overlaps(sample.due_ms, sample.end_ms or inf)]
+        timely = sample.acked and sample.took_ms <= (leaderless_ms if met else stall_ms)
+        return timely and all(_leaderless_ms(sample, loss) <= STALL_MS for loss in met)
+
+    def cause(outage: Outage) -> int | None:
+        # The operation may have been sent before the fault. A fault that comes when clients are
+        # already waiting is not the cause, nor is one whose leader has still answered all of them.
+        spared = {
+            loss.injection
+            for loss in losses
+            if all(_precedes(each, loss) and each.due_ms < loss.began_ms for each in outage.samples)
+        }
+        return cause_of(
+            (each for each in injections if each.number not in spared),
+            (loss for loss in losses if loss.injection not in spared),
+            outage.began_ms,
+            min(outage.began_ms + outage.slow_ms + stall_ms, outage.ended_ms),
+        )
 
     clients: dict[tuple[str, Kind], list[Sample]] = defaultdict(list)
     for sample in samples:
@@ -159,16 +194,25 @@ def windows_of(
         Window(
             client=client,
             kind=kind,
-            began_ms=began_ms,
-            ended_ms=end_ms,
-            # The operation may have been sent before the fault. A fault that comes when clients are
-            # already waiting is not the cause.
-            injection=cause_of(injections, losses, began_ms, min(began_ms + stall_ms, end_ms)),
+            began_ms=outage.began_ms,
+            ended_ms=outage.ended_ms,
+            injection=cause(outage),
         )
         for (client, kind), own in clients.items()
-        for began_ms, end_ms in _silences(own, _gaps(own, ended_ms, served))
+        for began_ms, end_ms in _gaps(own, ended_ms, served)
+        for outage in _outages(_between(own, began_ms, end_ms), began_ms, end_ms, losses)
     ]
     return sorted(windows, key=lambda window: window.began_ms)
+
+
+def _leaderless_ms(sample: Sample, loss: LeaderLoss) -> float:
+    """Return how long an operation waited while no member led. No usual latency excuses that."""
+    return min(sample.end_ms or inf, loss.led_ms) - max(sample.sent_ms, loss.lost_ms)
+
+
+def _precedes(sample: Sample, loss: LeaderLoss) -> bool:
+    """Return whether an operation succeeded under the leader that was then lost."""
+    return sample.acked and sample.due_ms < loss.lost_ms and (sample.end_ms or inf) < loss.led_ms
 
 
 def _gaps(
@@ -191,19 +235,47 @@ def _gaps(
         yield began_ms, served_ms
 
 
-def _silences(
-    samples: Sequence[Sample], gaps: Iterable[tuple[float, float]]
-) -> Iterator[tuple[float, float]]:
-    """Shorten each outage without a failure to its longest time without an answer. A slow cluster
-    still serves."""
-    for began_ms, ended_ms in gaps:
-        within = _between(samples, began_ms, ended_ms)
-        answers = sorted(each.end_ms or inf for each in within if each.acked)
-        if len(answers) < len(within):
-            yield began_ms, ended_ms
+def _outages(
+    samples: Sequence[Sample], began_ms: float, ended_ms: float, losses: Iterable[LeaderLoss]
+) -> Iterator[Outage]:
+    """Split the operations of a gap at the leader losses. Each part without a failure is shortened
+    to its longest time without an answer, because a slow cluster still serves."""
+    cuts = sorted({cut for loss in losses for cut in _cuts(samples, loss) if cut < len(samples)})
+    answers = sorted(each.end_ms or inf for each in samples if each.acked)
+    counted_ms = began_ms
+    for first, last in pairwise([0, *cuts, len(samples)]):
+        part = samples[first:last]
+        lo_ms = max(counted_ms, part[0].due_ms) if first else began_ms
+        ends = [each.end_ms or inf for each in takewhile(lambda each: each.acked, reversed(part))]
+        failed = len(ends) < len(part)
+        if failed:
+            hi_ms = min(ends) if ends and last in cuts else ended_ms
         else:
-            moments = [began_ms, *(at_ms for at_ms in answers if at_ms < ended_ms), ended_ms]
-            yield max(pairwise(moments), key=lambda pair: pair[1] - pair[0])
+            hi_ms = max(ends) if last in cuts else ended_ms
+            moments = [lo_ms, *(at_ms for at_ms in answers if lo_ms < at_ms < hi_ms), hi_ms]
+            lo_ms, hi_ms = max(pairwise(moments), key=lambda pair: pair[1] - pair[0])
+        if not cuts or hi_ms - lo_ms > (0.0 if failed else STALL_MS):
+            counted_ms = hi_ms
+            yield Outage(lo_ms, hi_ms, part, samples[first - 1].took_ms if first else 0.0)
+
+
+def _cuts(samples: Sequence[Sample], loss: LeaderLoss) -> Iterator[int]:
+    """Yield the index of the first operation that a leader loss has hit, if others precede it. If
+    the client was slow already, also yield the index from which it is answered steadily again."""
+
+    def steady(until: int) -> bool:
+        latest = samples[max(0, until - CALM_WRITES - 1) : until]
+        return len(latest) > CALM_WRITES and all(each.acked for each in latest)
+
+    if not samples or not loss.overlaps(samples[0].due_ms, samples[-1].due_ms):
+        return
+    hit = max((place for place, each in enumerate(samples, 1) if _precedes(each, loss)), default=0)
+    if hit:
+        yield hit
+    if steady(hit):
+        places = range(hit + CALM_WRITES + 1, len(samples))
+        after = (place for place in places if samples[place].due_ms > loss.ended_ms)
+        yield from islice(filter(steady, after), 1)
 
 
 # Load.

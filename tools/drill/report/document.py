@@ -120,9 +120,11 @@ class Failover(msgspec.Struct, frozen=True, kw_only=True):
     client_ms: float | None = None
     """Until the client that fails over is served again."""
     unavailable_ms: float = 0.0
-    """The longest outage of writes that the fault caused for this client."""
+    """The longest outage of writes that the fault caused or prolonged for this client."""
     recover_ms: float | None = None
     """From the end of the fault until all members are ready and have applied all writes."""
+    note: str = ""
+    """Why a part of its failover is missing, or is only an upper bound."""
 
 
 class LoadFigures(msgspec.Struct, frozen=True, kw_only=True):

@@ -73,7 +73,7 @@ def test_operation_under_way_when_the_fault_came_belongs_to_its_gap() -> None:
 def test_slow_cluster_without_a_leader_has_an_outage() -> None:
     """Also if another fault came before the usual latency was over."""
     samples = samples_of(row("....L.........L....."), 0, 200 * MS)
-    loss = LeaderLoss(injection=1, began_ms=45, ended_ms=80)
+    loss = LeaderLoss(injection=1, began_ms=45, lost_ms=46, led_ms=75, ended_ms=80)
 
     windows = windows_of(samples, [fault(45.0), fault(90.0, number=2)], 200, 300, [loss])
 
