@@ -13,6 +13,8 @@ from conclave.cluster.host.reports import REPORT, REPORT_BYTES_MAX
 from conclave.cluster.model.errors import BadRequest, NotRunning
 
 SHOWN_MAX: Final = 50
+WARNINGS_MAX: Final = 3
+TEXT_MAX: Final = 200
 FILES: Final = {
     "report.html": "text/html; charset=utf-8",
     "report.json": "application/json",
@@ -62,11 +64,17 @@ class Reports:
 
 def summarise(report: dict[str, Any]) -> dict[str, Any]:
     """The row of a report. `unavailable_max_ms` is the longest outage that a fault caused for
-    clients (None = there was no fault), `services` has the longest outage of each service."""
-    outages = [failover["unavailable_ms"] for failover in report.get("failovers", ())]
-    services = {each["name"]: each["unavailable_max_ms"] for each in report.get("services", ())}
+    clients (None = there was no fault, or no write). `services` has the longest outage of each
+    service with a probe. `reason` is the main reason why the drill did not pass."""
+    writes = any(
+        each["kind"] == "write" for key in ("load", "windows") for each in report.get(key, ())
+    )
+    outages = [failover["unavailable_ms"] for failover in report.get("failovers", ()) if writes]
+    probed = [each for each in report.get("services", ()) if each.get("probes")]
     return {
         **{key: report.get(key) for key in COPIED},
+        "reason": str(next(iter(report.get("reasons", ())), ""))[:TEXT_MAX],
+        "warnings": [str(text)[:TEXT_MAX] for text in report.get("warnings", ())[:WARNINGS_MAX]],
         "unavailable_max_ms": max(outages, default=None),
-        "services": services,
+        "services": {each["name"]: each["unavailable_max_ms"] for each in probed},
     }

@@ -284,11 +284,12 @@ def test_past_drill_shows_its_outage_its_report_and_its_replay(
 ) -> None:
     name = "<b>50% & more"
     run = cluster.data / "drills" / f"99990131-092107-{name}"  # the newest
-    write_report(replace(leader_kill(), name=name), run)
+    write_report(replace(leader_kill(), name=name, warnings=("no message",)), run)
 
     page.get_by_role("link", name="Drills").click()
     row = page.get_by_role("row", name=name)
     expect(row).to_contain_text(re.compile(r"clients \d+ ms"))
+    expect(row).to_contain_text("warning: no message")
     with page.context.expect_page() as opened:
         row.get_by_role("button", name="Open").click()
     expect(opened.value).to_have_title(re.compile(re.escape(name)))

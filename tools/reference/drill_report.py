@@ -26,14 +26,33 @@ terminal shows the fewest, `report.html` all. `-` stands for a figure that is no
 The first line has the outcome and, if the drill did not pass, its cause.
 [Drills](drills.md#verdicts) lists the outcomes. Then come the conditions of the run: its seed,
 the number of faults and nodes, its length, and how members replace a dead leader. Warnings
-name each fault that impaired nothing, and the ways that a partition left open.
+name each fault that impaired nothing, and the ways that a partition left open. A drill can pass
+with warnings.
+
+`report.html` and `report.md` then say whose writes were checked, and what was not tested. The
+writes of conclave's own load show nothing about the writes of a service. Those are tested only if
+the service has the key `writes`.
+
+## Marks
+
+| mark | meaning | JUnit case |
+|---|---|---|
+| ✓ | the run has tested it, and it held | passes |
+| ✗ | it failed, or exceeded its limit | fails |
+| ? not checked | the run had no fault, write or lease to test it with | is skipped |
+| ? undecided | the check could not decide, or the metric was not measured | is skipped |
+
+A service gets a ✓ if it kept running, lost and duplicated no write, and exceeded no limit. It gets
+none if the run is inconclusive or its steps ended early. In `report.json`, the result `ok` of a
+check says only that this check found nothing. Programs read `outcome` for the verdict.
 
 ## Services
 
 If the drill judges a [service](services.md), the report begins with it, and all later figures are
 labelled as those of etcd. It shows the service's figures, among them those of its
 [promises](promises.md), a drawing, and one sentence for each fault. Then comes one row for each
-outage, with the unusual lines of the log since its fault.
+outage, with the unusual lines of the log since its fault. The line `failed` has the percentage of
+failed requests since the first fault, and in the worst second.
 
 | column | meaning |
 |---|---|
@@ -58,6 +77,8 @@ limits of the budget.
 | elections | elections that the fault caused |
 
 ## Promises
+
+The counts are those of conclave's own load.
 
 | name | meaning |
 |---|---|

@@ -8,8 +8,8 @@ const ASK_MS = 500;
 const OUTCOMES = {
   0: "it passed",
   10: "it cost more than its budget",
-  11: "a promise was broken",
-  12: "void, it shows nothing about the cluster",
+  11: "a check failed",
+  12: "void, the run is inconclusive",
   13: "it could not be carried out",
 };
 

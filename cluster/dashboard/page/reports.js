@@ -15,7 +15,8 @@ export function makeReports({ session, notify }) {
 
   function makeRow(report) {
     const view = make("button", { type: "button", onclick: () => openReport(report.run) }, "Open");
-    const outcome = make("td", { "data-kind": KINDS[report.outcome] ?? "bad" }, report.outcome);
+    const remarks = [report.reason, ...report.warnings.map((text) => `warning: ${text}`)].filter(Boolean).map((text) => make("p.note", {}, text));
+    const outcome = make("td", { "data-kind": KINDS[report.outcome] ?? "bad" }, report.outcome, remarks);
     const cells = [outageText(report), duration(report.duration_ms), report.nodes, report.seed].map((value) => make("td", {}, `${value}`));
     return make("tr", {}, make("td", {}, dateAndClock(report.began)), make("th", { scope: "row" }, report.name), outcome, cells, make("td", {}, view, " ", make("a", { href: replayOf(report) }, "Replay")));
   }

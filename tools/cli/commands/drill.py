@@ -496,13 +496,18 @@ def reports_lines(runs: Sequence[Summary], paint: Paint) -> list[str]:
         [
             printable(run.run),
             run.cluster or NONE,
-            paint(run.outcome, "" if run.outcome == "passed" else "yellow"),
+            paint(outcome_text(run), "" if outcome_text(run) == "passed" else "yellow"),
             NONE if run.duration_ms is None else format_duration(run.duration_ms),
             format_bytes(run.size_bytes),
         ]
         for run in runs
     ]
     return columns([[paint(title, "bold") for title in titles], *rows])
+
+
+def outcome_text(run: Summary) -> str:
+    """The outcome of a run, and whether its report has warnings."""
+    return f"{run.outcome}, with warnings" if run.warnings else run.outcome
 
 
 @drill_command.command("compare", short_help="Compare reports.")

@@ -47,6 +47,8 @@ class Summary(msgspec.Struct, frozen=True, kw_only=True):
     duration_ms: float | None
     size_bytes: int
     folder: str
+    warnings: tuple[str, ...] = ()
+    """As in the report."""
 
 
 class _Head(msgspec.Struct, frozen=True):
@@ -57,6 +59,7 @@ class _Head(msgspec.Struct, frozen=True):
     exit_code: int
     began: str
     duration_ms: float
+    warnings: tuple[str, ...] = ()
 
 
 _decode_head: Final = msgspec.json.Decoder(_Head).decode
@@ -148,6 +151,7 @@ def _summary(folder: Path, cluster: str | None) -> Summary | None:
         duration_ms=head.duration_ms if head else None,
         size_bytes=sum(file.st_size for file in files),
         folder=str(folder),
+        warnings=head.warnings if head else (),
     )
 
 

@@ -298,8 +298,8 @@ class ServiceResult(msgspec.Struct, frozen=True, kw_only=True):
     unavailable_total_ms: float
     """All outages together."""
     failed_share: float | None = None
-    """Share of failed requests in the whole run, from 0 to 1. None = not measured, as for the
-    other figures of requests."""
+    """Fraction of failed requests from the first fault on, from 0 to 1. None = not measured, as
+    for the other metrics of requests."""
     failed_worst_second: float | None = None
     """The highest share within a second."""
     p50_ms: float | None = None

@@ -8,6 +8,7 @@ A new figure is a row or a block in `content`. The forms follow by themselves. `
 
     word         durations and shortened texts
     story        outcomes, faults with their times, leaders, the course of the run
+    claim        which checks and limits get a tick, and what was not tested
     figure       the figures with their budget
     service      outages of services          event: the supervisor's events
 

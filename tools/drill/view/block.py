@@ -177,6 +177,7 @@ class Verdict(NamedTuple):
     title: str
     tone: Tone
     meaning: str
+    """Sentences on the outcome, on whose writes were checked, and on what was not tested."""
     reasons: Sequence[str]
     """Why the drill did not pass, the most important reason first."""
     facts: Sequence[str]

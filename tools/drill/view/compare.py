@@ -21,8 +21,9 @@ from typing import Final
 import msgspec
 
 from conclave.tools.drill.report.document import Failover, Outcome, Report, ServiceResult
+from conclave.tools.drill.view.claim import measures_outages
 from conclave.tools.drill.view.figure import count_text
-from conclave.tools.drill.view.word import NONE
+from conclave.tools.drill.view.word import NONE, plural
 from conclave.tools.quantity import format_measured
 from conclave.tools.view.colour import PLAIN, Paint
 from conclave.tools.view.table import columns, printable
@@ -53,6 +54,9 @@ class Side(msgspec.Struct, frozen=True, kw_only=True):
     lost: int
     duplicated: int
     stale: int
+    """This count and the two before it are those of conclave's own load."""
+    warnings: int = 0
+    """Number of warnings in all reports."""
 
 
 class Change(msgspec.Struct, frozen=True, kw_only=True):
@@ -97,14 +101,15 @@ OF_FAULTS: Final[Sequence[tuple[str, Callable[[Failover], float | None]]]] = (
 
 
 OF_SERVICES: Final[Sequence[tuple[str, str, Callable[[ServiceResult], float | None]]]] = (
-    ("outage", "ms", lambda found: found.unavailable_max_ms),
-    ("all outages", "ms", lambda found: found.unavailable_total_ms),
+    ("outage", "ms", lambda found: found.unavailable_max_ms if found.probes else None),
+    ("all outages", "ms", lambda found: found.unavailable_total_ms if found.probes else None),
     ("failed", "%", lambda found: percent(found.failed_share)),
     ("failed in the worst second", "%", lambda found: percent(found.failed_worst_second)),
     ("p50", "ms", lambda found: found.p50_ms),
     ("p99", "ms", lambda found: found.p99_ms),
 )
-"""What the drill cost the users of a service. p50 and p99 count while faults are active."""
+"""What the drill cost the users of a service. `failed` counts from the first fault on. p50 and p99
+count while faults are active."""
 
 
 def percent(share: float | None) -> float | None:
@@ -135,8 +140,10 @@ def compare_reports(a: Sequence[Report], b: Sequence[Report]) -> Comparison:
 def samples(reports: Sequence[Report]) -> list[tuple[str, str, Values]]:
     """Return each figure with its unit and values, in a fixed order."""
     failovers = [failover for report in reports for failover in report.failovers]
+    with_writes = [one for report in filter(measures_outages, reports) for one in report.failovers]
     rows: list[tuple[str, str, Values]] = [
-        (name, "ms", known(map(of, failovers))) for name, of in OF_FAULTS
+        (name, "ms", known(map(of, with_writes if name == "unavailable" else failovers)))
+        for name, of in OF_FAULTS
     ]
     elections = [one.elections for report in reports if report.events for one in report.failovers]
     rows.append(("elections", "", known(elections)))
@@ -230,6 +237,7 @@ def side(reports: Sequence[Report]) -> Side:
         lost=sum(one.lost for one in operations),
         duplicated=sum(one.duplicated for one in operations),
         stale=sum(one.stale for one in operations),
+        warnings=sum(len(report.warnings) for report in reports),
     )
 
 
@@ -278,11 +286,11 @@ def comparison_lines(comparison: Comparison, paint: Paint = PLAIN) -> list[str]:
 
 
 def side_line(letter: str, side: Side) -> str:
-    """Return a line such as `A  leader-kill  5 reports  passed 5  lost 0  duplicated 0  stale
-    0`."""
+    """Return a line such as `A  leader-kill (etcd)  5 reports: passed 5  own load: lost 0 …`."""
     outcomes = ", ".join(f"{name} {count}" for name, count in side.outcomes.items())
+    outcomes += f", {plural(side.warnings, 'warning')}" if side.warnings else ""
     noun = "report" if side.reports == 1 else "reports"
-    counts = f"lost {side.lost}  duplicated {side.duplicated}  stale {side.stale}"
+    counts = f"own load: lost {side.lost}  duplicated {side.duplicated}  stale {side.stale}"
     return printable(
         f"{letter}  {side.name} ({side.engine})  {side.reports} {noun}: {outcomes}  {counts}"
     )

@@ -9,7 +9,7 @@ from __future__ import annotations
 import json
 from typing import Final
 
-from conclave.tools.drill.report.document import FAILOVER, CheckResult, Report
+from conclave.tools.drill.report.document import FAILOVER, BudgetLine, CheckResult, Report
 from conclave.tools.drill.view.block import (
     Block,
     Cell,
@@ -27,6 +27,16 @@ from conclave.tools.drill.view.block import (
     Table,
     Tone,
     Verdict,
+)
+from conclave.tools.drill.view.claim import (
+    NO_WRITERS,
+    OK,
+    VIOLATED,
+    budget_claim,
+    check_claim,
+    count_claim,
+    meaning,
+    measures_outages,
 )
 from conclave.tools.drill.view.event import event_table
 from conclave.tools.drill.view.figure import (
@@ -48,22 +58,20 @@ from conclave.tools.drill.view.service_summary import (
     service_figures,
     service_highlights,
 )
-from conclave.tools.drill.view.story import (
-    MEANINGS,
-    Fault,
-    budget_tone,
-    check_tone,
-    faults,
-    tone,
-)
+from conclave.tools.drill.view.story import Fault, faults, tone
 from conclave.tools.drill.view.target import target_blocks
-from conclave.tools.drill.view.word import NONE, leader_loss_note, plural
+from conclave.tools.drill.view.word import NONE, leader_loss_note, listed, plural
 from conclave.tools.quantity import format_measured, format_offset
 from conclave.tools.view.status_view import number
 
 BROKEN: Final = Tone("", "✗", "red")
 """The state of a count that should be 0."""
 REFUSED: Final = "failed and unknown operations break no promise: they were never acked"
+COUNTS: Final = {
+    "lost": "acked, but not in the store",
+    "duplicated": "took effect twice",
+    "stale": "reads older than a write that was acked before them",
+}
 PLAN: Final = "The executed drill"
 
 
@@ -80,7 +88,7 @@ def verdict(report: Report) -> Verdict:
         report.name,
         report.title,
         tone(report),
-        MEANINGS.get(report.outcome, ""),
+        meaning(report),
         report.reasons,
         facts,
         highlights(report),
@@ -115,22 +123,36 @@ def etcd_highlights(report: Report) -> list[Highlight]:
     """Return what conclave's own clients saw."""
     by_name = {figure.name: figure for figure in figures(report)}
     recover, done = by_name["recover"], report.operations
-    broken = done.lost + done.duplicated + done.stale
+    outage = (
+        (longest_outage(report), perspective(by_name["unavailable"]))
+        if measures_outages(report)
+        else (NONE, NO_WRITERS)
+    )
     return [
-        Highlight("longest outage", longest_outage(report), perspective(by_name["unavailable"])),
-        Highlight("longest recovery", recover.texts()[2], perspective(recover)),
+        Highlight("longest outage", *outage),
         Highlight(
-            "lost, duplicated or stale",
-            number(broken),
-            f"of {number(done.acked)} acked",
-            "red" if broken else "",
+            "longest recovery",
+            recover.texts()[2],
+            perspective(recover) if recover.over_faults else "not measured",
         ),
+        count_highlight(report),
         Highlight(
             "not acked",
             number(done.failed + done.unknown),
             f"{number(done.unknown)} unknown, of which {number(done.unknown_applied)} took effect",
         ),
     ]
+
+
+def count_highlight(report: Report) -> Highlight:
+    """Return the sum of the counts that should be 0. A sum of 0 names only the tested counts."""
+    done = report.operations
+    below = f"of {number(done.acked)} acked in conclave's own load"
+    if broken := done.lost + done.duplicated + done.stale:
+        return Highlight(listed([*COUNTS], "or"), number(broken), below, "red")
+    if tested := [name for name in COUNTS if count_claim(report, name).tone == OK]:
+        return Highlight(listed(tested, "or"), "0", below)
+    return Highlight(listed([*COUNTS], "or"), NONE, count_claim(report, "lost").why)
 
 
 def longest_outage(report: Report) -> str:
@@ -163,7 +185,7 @@ def cost(report: Report) -> list[Block]:
             (
                 one.name,
                 *one.texts(),
-                tuple(Judged(bound_words(x), budget_tone(x)) for x in one.budget),
+                tuple(Judged(bound_words(x), budget_claim(report, x).tone) for x in one.budget),
             ),
             meaning=one.explained,
             part=one.part,
@@ -172,11 +194,7 @@ def cost(report: Report) -> list[Block]:
         if one.budget or (one.over_faults and not (one.part and outage and not outage.middle))
     ]
     titles = ("over all faults", "min", "p50", "max", "budget")
-    others = [
-        Item(f"{line.name} {line.found} {relation(line)} {line.limit}", budget_tone(line))
-        for line in other_budget(report)
-        if "." not in line.name
-    ]
+    others = [limit_item(report, line) for line in other_budget(report) if "." not in line.name]
     return [
         Note(
             "the figures below are those of etcd, under conclave's own load"
@@ -190,6 +208,12 @@ def cost(report: Report) -> list[Block]:
     ]
 
 
+def limit_item(report: Report, line: BudgetLine) -> Item:
+    """Return a limit with the measured value."""
+    text = f"{line.name} {line.found} {relation(line)} {line.limit}"
+    return Item(text, budget_claim(report, line).tone)
+
+
 def promises(report: Report) -> list[Block]:
     """Return the counts of operations, and the results of the checks."""
     done = report.operations
@@ -199,25 +223,26 @@ def promises(report: Report) -> list[Block]:
         Item(f"{number(done.failed)} failed", meaning="refused, without effect"),
         Item(f"{number(done.unknown)} unknown {applied}", meaning="without an answer"),
     ]
-    broken = [
-        Item(f"{number(count)} {name}", BROKEN if count else None, meaning)
-        for name, count, meaning in (
-            ("lost", done.lost, "acked, but not in the store"),
-            ("duplicated", done.duplicated, "took effect twice"),
-            ("stale", done.stale, "reads older than a write that was acked before them"),
-        )
-    ]
     return [
         Items("operations", counts),
         Note(REFUSED if done.failed or done.unknown else ""),
-        Items("promises", broken),
-        Items("checks", [check_item(check) for check in report.checks]),
+        Items("promises", [count_item(report, name) for name in COUNTS]),
+        Items("checks", [check_item(report, check) for check in report.checks]),
     ]
 
 
-def check_item(check: CheckResult) -> Item:
+def count_item(report: Report, name: str) -> Item:
+    """Return a count that should be 0, or why it is not known."""
+    state, why = count_claim(report, name)
+    if state not in (OK, VIOLATED):
+        return Item(name, state, why)
+    count = getattr(report.operations, name)
+    return Item(f"{number(count)} {name}", BROKEN if count else None, COUNTS[name])
+
+
+def check_item(report: Report, check: CheckResult) -> Item:
     """Return the result of a check with its findings."""
-    return Item(check.name, check_tone(check), check.note, check.findings)
+    return Item(check.name, *check_claim(report, check), check.findings)
 
 
 def fault_blocks(report: Report) -> list[Block]:
@@ -233,7 +258,8 @@ def fault_blocks(report: Report) -> list[Block]:
         Column("recover", number=True),
         Column("new leader", wide=True),
     ]
-    rows = [fault_row(f"{place:>{places}}", fault) for place, fault in numbered]
+    outages = measures_outages(report)
+    rows = [fault_row(f"{place:>{places}}", fault, outages=outages) for place, fault in numbered]
     legend = "Times with a + count from the fault, recover counts from its end."
     return [
         Table("faults", columns, rows),
@@ -241,7 +267,8 @@ def fault_blocks(report: Report) -> list[Block]:
     ]
 
 
-def fault_row(place: str, fault: Fault) -> Row:
+def fault_row(place: str, fault: Fault, *, outages: bool = True) -> Row:
+    """Return the row of a fault. `outages`: the run has measured them."""
     done, failover = fault.injection, fault.failover
     lasted = None if done.ended_ms is None else done.ended_ms - done.at_ms
     # Without an outage, there is no time at which the client was served again.
@@ -252,7 +279,7 @@ def fault_row(place: str, fault: Fault) -> Row:
         format_measured(done.at_ms),
         "to the end" if lasted is None else format_measured(lasted),
         *(NONE if at is None else format_offset(at) for at in moments),
-        format_measured(failover.unavailable_ms if failover else None),
+        format_measured(failover.unavailable_ms if failover and outages else None),
         format_measured(failover.recover_ms if failover else None),
         fault.leader or NONE,
     )
@@ -275,13 +302,7 @@ def service_blocks(report: Report) -> list[Block]:
         )
     ]
     measures = ("requests", "failed", "p50", "p99")
-    limits = [
-        Item(
-            f"{line.name} {line.found} {'≤' if line.kept else '>'} {line.limit}", budget_tone(line)
-        )
-        for line in report.budget
-        if "." in line.name
-    ]
+    limits = [limit_item(report, line) for line in report.budget if "." in line.name]
     return [
         *map(service_figures, report.services),
         Items("budget", limits),

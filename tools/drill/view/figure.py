@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final, NamedTuple
 
-from conclave.tools.drill.report.document import BudgetLine, Failover, Report
-from conclave.tools.drill.view.story import BROKEN, Spread, budget_tone, spread
+from conclave.tools.drill.report.document import UNKNOWN, BudgetLine, Failover, Report
+from conclave.tools.drill.view.claim import measures_outages
+from conclave.tools.drill.view.story import Spread, spread
 from conclave.tools.drill.view.word import NONE
 from conclave.tools.quantity import format_measured
 
@@ -61,18 +62,17 @@ ROWS: tuple[tuple[str, str, Callable[[Failover], float | None], bool], ...] = (
 def figures(report: Report) -> list[Figure]:
     """Return the figures in the order in which they affect clients.
 
-    Elections are counted in the supervisor's events. Without events they are not known.
+    Elections are counted in the supervisor's events, and outages on writes. Without them, these
+    figures are not known.
     """
+    known = {"elections": bool(report.events), "unavailable": measures_outages(report)}
+    limits = [line for line in report.budget if "." not in line.name]
     return [
         Figure(
             name,
             explained,
-            spread(
-                of(failover)
-                for failover in report.failovers
-                if report.events or name != "elections"
-            ),
-            tuple(line for line in report.budget if line.name.startswith(f"{name}_")),
+            spread(map(of, report.failovers)) if known.get(name, True) else None,
+            tuple(line for line in limits if line.name.startswith(f"{name}_")),
             count_text if name == "elections" else format_measured,
             part,
         )
@@ -93,13 +93,13 @@ def slow_note(report: Report) -> str:
 
 def relation(line: BudgetLine) -> str:
     """Return the sign between a figure and its limit."""
-    return ">" if budget_tone(line) == BROKEN else "≤"
+    return "≤" if line.kept or line.found == UNKNOWN else ">"
 
 
 def bound_words(line: BudgetLine) -> str:
     """Return a limit as text: `max ≤ 1.5s`, or `max 2.2s > 1.5s` if it was exceeded."""
     which = line.name.removesuffix("_ms").rpartition("_")[2]
-    broken = budget_tone(line) == BROKEN
+    broken = relation(line) == ">"
     return f"{which} {line.found} > {line.limit}" if broken else f"{which} ≤ {line.limit}"
 
 

@@ -1,8 +1,9 @@
 """Drills as test cases in JUnit's XML format, which every CI server reads. Pure.
 
 Each drill is a suite with one case for the outcome, for each limit of the budget and for each
-check. An undecided check is skipped. A void outcome is an error, because it must not look like a
-pass.
+check. A case passes only if the other views give it a tick. One that is undecided or was not tested
+is skipped, and so is the case of each warning. A void outcome is an error, because it must not look
+like a pass.
 """
 
 from __future__ import annotations
@@ -11,8 +12,8 @@ from collections.abc import Sequence
 from typing import Final, Literal, NamedTuple
 from xml.etree import ElementTree
 
-from conclave.tools.drill.report.document import UNKNOWN, BudgetLine, CheckResult, Outcome, Report
-from conclave.tools.drill.view.story import MEANINGS
+from conclave.tools.drill.report.document import Outcome, Report
+from conclave.tools.drill.view.claim import Claim, budget_claim, check_claim, meaning
 from conclave.tools.drill.view.text import report_lines
 from conclave.tools.drill.view.word import fit
 
@@ -74,32 +75,31 @@ def suite(report: Report) -> ElementTree.Element:
 def cases_of(report: Report) -> list[Case]:
     """Return the cases of a drill, beginning with its outcome."""
     result = OUTCOMES.get(report.exit_code, "error") if report.exit_code else None
-    message = f"{report.outcome}: {MEANINGS.get(report.outcome, '')}"
-    outcome = Case("outcome", result, message, "\n".join(report.reasons))
-    return [outcome, *map(budget_case, report.budget), *map(check_case, report.checks)]
+    message = f"{report.outcome}: {report.reasons[0] if report.reasons else meaning(report)}"
+    return [
+        Case("outcome", result, message, "\n".join(report.reasons)),
+        *(case_of(f"budget {line.name}", budget_claim(report, line)) for line in report.budget),
+        *(
+            case_of(f"check {check.name}", check_claim(report, check), check.findings)
+            for check in report.checks
+        ),
+        *(
+            Case(f"warning {place}", "skipped", text)
+            for place, text in enumerate(report.warnings, 1)
+        ),
+    ]
 
 
-def budget_case(line: BudgetLine) -> Case:
-    """Return the case of one limit."""
-    name = f"budget {line.name}"
-    if line.found == UNKNOWN:
-        return Case(name, "skipped", "undecided")
-    message = f"{line.found} is more than {line.limit}"
-    return Case(name, None if line.kept else "failure", message, message)
-
-
-def check_case(check: CheckResult) -> Case:
-    name = f"check {check.name}"
-    match check.result:
-        case "ok":
+def case_of(name: str, claim: Claim, findings: Sequence[str] = ()) -> Case:
+    """Return the case of a limit or a check."""
+    match claim.tone.glyph:
+        case "✓":
             return Case(name)
-        case "violated":
-            findings = check.findings or (check.note,)
+        case "✗":
+            findings = findings or (claim.why,)
             return Case(name, "failure", findings[0], "\n".join(findings))
-        case "unknown":
-            return Case(name, "skipped", check.note or "undecided")
-        case "unchecked":
-            return Case(name, "skipped", f"not checked: {check.note}")
+        case _:
+            return Case(name, "skipped", ": ".join(filter(None, (claim.tone.word, claim.why))))
 
 
 def case_element(report: Report, case: Case, duration_ms: float) -> ElementTree.Element:

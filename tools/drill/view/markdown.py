@@ -35,6 +35,7 @@ CELLS: Final = 72
 ROWS_MAX: Final = 50
 FINDINGS_MAX: Final = 10
 TITLE_MAX: Final = 200
+MEANING_MAX: Final = 2_000
 VERDICT: Final = frozenset({"services", "cost", "promises"})
 """Sections that a GitHub summary of a passed drill has."""
 MARKS: Final = re.compile(r"([\\`*\[\]<>|#~&@]|\b_|_\b)")
@@ -60,13 +61,14 @@ def opening(report: Report) -> list[str]:
     found = verdict(report)
     facts = (plain(found.title), *found.facts, f"exit code {report.exit_code}")
     reasons, more = first(found.reasons, FINDINGS_MAX, "report.json")
+    warnings, more_warnings = first(found.warnings, FINDINGS_MAX, "report.json")
     highlights = [f"{plain(one.label)} **{one.value}** ({one.below})" for one in found.highlights]
     blocks = [
         f"## {found.tone.glyph} {plain(found.name)}: {found.tone.word.lower()}",
         " · ".join(filter(None, facts)),
-        f"{found.meaning}{':' if reasons else '.'}".capitalize(),
         bullets([*map(plain, reasons), more]),
-        bullets([f"Warning: {plain(text)}" for text in found.warnings[:FINDINGS_MAX]]),
+        plain(found.meaning, MEANING_MAX),
+        bullets([*(f"Warning: {plain(text)}" for text in warnings), more_warnings]),
         " · ".join(highlights),
     ]
     return [block for block in blocks if block]
@@ -174,6 +176,6 @@ def fenced(text: str, language: str = "") -> str:
     return f"{fence}{language}\n{fit(text).rstrip()}\n{fence}"
 
 
-def plain(text: str) -> str:
+def plain(text: str, length_max: int = 500) -> str:
     """Return text on one line, with Markdown escaped."""
-    return MARKS.sub(r"\\\1", clipped(" ".join(fit(text).split()), 500))
+    return MARKS.sub(r"\\\1", clipped(" ".join(fit(text).split()), length_max))

@@ -103,15 +103,17 @@ def header(report: Report, found: Verdict) -> Html:
     facts = (*found.facts, began, f"exit code {report.exit_code}")
     chosen, more = first(found.reasons, FINDINGS_MAX, "report.json")
     reasons = [element("li", clipped(reason)) for reason in chosen]
-    warnings = [element("li", clipped(text)) for text in found.warnings[:FINDINGS_MAX]]
+    warned, more_warnings = first(found.warnings, FINDINGS_MAX, "report.json")
+    warnings = [element("li", f"Warning: {clipped(text)}") for text in warned]
     return element(
         "header",
         element("h1", clipped(found.name, 120), " ", badge(found.tone)),
         element("p", clipped(found.title)) if found.title else "",
-        element("p", found.meaning, class_="meaning"),
         element("ul", *reasons, class_=f"reasons {found.tone.colour}") if reasons else "",
         note(more),
+        element("p", clipped(found.meaning), class_="meaning") if found.meaning else "",
         element("ul", *warnings, class_="reasons yellow") if warnings else "",
+        note(more_warnings),
         element("p", " · ".join(facts), class_="facts"),
     )
 

@@ -54,12 +54,17 @@ def request_rows(report: Report) -> list[tuple[str, ...]]:
 
 
 def failure_texts(report: Report) -> list[str]:
-    """Return the share of failed requests of each service: in all, and in the worst second."""
+    """Return the percentage of failed requests of each service: since the first fault, and in the
+    worst second."""
+    since = " since the first fault" if any(each.harmful for each in report.injections) else ""
     return [
-        f"{service.name} {share(service.failed_share)},"
-        f" worst second {share(service.failed_worst_second or 0.0)}"
+        text
         for service in report.services
         if service.failed_share is not None
+        for text in (
+            f"{service.name} {share(service.failed_share)}{since}",
+            f"{service.name} {share(service.failed_worst_second or 0.0)} in the worst second",
+        )
     ]
 
 

@@ -14,7 +14,8 @@ from conclave.tools.drill.report.document import (
     ServiceSpan,
 )
 from conclave.tools.drill.view.block import Highlight, Item, Items, Note
-from conclave.tools.drill.view.word import plural, short
+from conclave.tools.drill.view.claim import has_acked_writes
+from conclave.tools.drill.view.word import listed, plural, short
 from conclave.tools.quantity import format_measured
 from conclave.tools.view.status_view import number
 
@@ -32,9 +33,11 @@ TEXT_MAX: Final = 80
 def highlights_of(service: ServiceResult) -> Iterator[Highlight]:
     """Yield the figures of a service that were measured."""
     if service.probes:
-        failed = f"{number(service.failed)} of {plural(service.probes, 'request')} failed"
+        failed = (
+            f"{number(service.failed)} of {plural(service.probes, 'request')} failed in the run"
+        )
         yield Highlight("longest outage", format_measured(service.unavailable_max_ms), failed)
-    if (writes := service.writes) is not None:
+    if (writes := service.writes) is not None and (writes.acked or writes.doubled):
         counts = f"{number(len(writes.lost))} lost, {number(len(writes.doubled))} doubled"
         colour = "red" if writes.lost or writes.doubled else ""
         yield Highlight("writes", counts, f"of {number(writes.acked)} acked", colour)
@@ -63,7 +66,7 @@ def service_figures(service: ServiceResult) -> Items:
         items.append(Item(f"ended, and was back after {plural(service.restarts, 'restart')}"))
     figures = {
         "leads": service.no_leader_max_ms,
-        "writes": service.writes,
+        "writes": service.writes if has_acked_writes(service) else None,
         "fresh": service.stale_max_ms,
     }
     missing = ["probe"] * (not service.probes) + [key for key in figures if figures[key] is None]
@@ -77,33 +80,54 @@ def service_figures(service: ServiceResult) -> Items:
 
 def fault_sentences(report: Report) -> list[Note]:
     """Return what each fault has done to the services. Of many, those with an effect come first."""
-    if not any(any(highlights_of(service)) for service in report.services):
-        return []
     faults = [each for each in report.injections if each.harmful]
     told = [(place, fault, _effects(report, fault)) for place, fault in enumerate(faults, 1)]
     chosen = sorted(told, key=lambda row: not row[2])[:SENTENCES_MAX]
     return [
-        Note(f"Fault {place}, {short(fault.text, TEXT_MAX)}: {effects or _no_effect(fault)}.")
+        Note(f"Fault {place}, {short(fault.text, TEXT_MAX)}: {said}.")
         for place, fault, effects in sorted(chosen, key=lambda row: row[0])
+        if (said := effects or _no_effect(report, fault))
     ]
 
 
-def _no_effect(fault: Injection) -> str:
-    return "it impaired nothing" if fault.idle else "no outage was seen"
+def _no_effect(report: Report, fault: Injection) -> str:
+    """Return what the services were checked for and did not have; "" = they were not checked."""
+    sentences = []
+    for service in report.services:
+        checked = {
+            "outage": service.probes > 0,
+            "second leader": service.two_leaders_max_ms is not None,
+            "time without a leader": service.no_leader_max_ms is not None,
+            # Short times of stale data have no span, so their fault is not known.
+            "stale data": service.stale_max_ms == 0,
+        }
+        if absent := [name for name, done in checked.items() if done]:
+            sentences.append(f"{short(service.name, TEXT_MAX)} had no {listed(absent, 'or')}")
+    if sentences and fault.idle:
+        return "it impaired nothing"
+    return "; ".join(sentences[:SERVICES_MAX])
 
 
 def _effects(report: Report, fault: Injection) -> str:
+    """Return the effects that a fault has caused, and earlier ones that lasted into it."""
     sentences = []
-    for service in report.services[:SERVICES_MAX]:
+    for service in report.services:
         longest: dict[str, float] = {}
+        earlier: list[str] = []
         effects: list[tuple[str, ServiceOutage | ServiceSpan]] = [
             *((f"no answer{f' to {e.probe}' if e.probe else ''}", e) for e in service.outages),
             *((SPANS[e.kind], e) for e in service.spans if e.kind in SPANS),
         ]
         for name, effect in effects:
+            length_ms = effect.length_ms(report.duration_ms)
             if effect.injection == fault.number:
-                longest[name] = max(longest.get(name, 0.0), effect.length_ms(report.duration_ms))
+                longest[name] = max(longest.get(name, 0.0), length_ms)
+            elif effect.began_ms <= fault.at_ms < effect.began_ms + length_ms:
+                earlier.append(name)
+        subject = short(service.name, TEXT_MAX)
         if longest:
             said = (f"{name} for {format_measured(ms)}" for name, ms in longest.items())
-            sentences.append(f"{short(service.name, TEXT_MAX)} had {', '.join(said)}")
-    return "; ".join(sentences)
+            sentences.append(f"{subject} had {', '.join(said)}")
+        if lasting := [name for name in dict.fromkeys(earlier) if name not in longest]:
+            sentences.append(f"{subject} still had {', '.join(lasting)}")
+    return "; ".join(sentences[: 2 * SERVICES_MAX])

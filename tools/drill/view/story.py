@@ -13,9 +13,6 @@ from statistics import median
 from typing import Any, Final, NamedTuple
 
 from conclave.tools.drill.report.document import (
-    UNKNOWN,
-    BudgetLine,
-    CheckResult,
     Failover,
     Injection,
     Report,
@@ -31,13 +28,6 @@ OUTCOMES: Final[Mapping[str, Tone]] = {
     "violated": Tone("VIOLATED", "✗", "red"),
     "void": Tone("VOID", "?", "yellow"),
     "aborted": Tone("ABORTED", "✗", "yellow"),
-}
-MEANINGS: Final[Mapping[str, str]] = {
-    "passed": "all promises were kept, within the budget",
-    "budget": "no data was lost, but the budget was exceeded",
-    "violated": "a promise was broken",
-    "void": "the run shows nothing about the cluster",
-    "aborted": "a step failed, the drill was interrupted, or a target needs repair",
 }
 RESULTS: Final[Mapping[str, Tone]] = {
     "ok": Tone("ok", "✓", "green"),
@@ -103,18 +93,6 @@ def spread(values: Iterable[float | None]) -> Spread | None:
 def tone(report: Report) -> Tone:
     """Return the state of the outcome. An outcome of a later version is shown by its name."""
     return OUTCOMES.get(report.outcome, Tone(report.outcome.upper(), "?", "yellow"))
-
-
-def check_tone(check: CheckResult) -> Tone:
-    """Return the state of a check."""
-    return RESULTS[check.result]
-
-
-def budget_tone(line: BudgetLine) -> Tone:
-    """Return whether a limit was kept."""
-    if line.found == UNKNOWN:
-        return RESULTS["unknown"]
-    return KEPT if line.kept else BROKEN
 
 
 def faults(report: Report) -> list[Fault]:

@@ -53,7 +53,10 @@ def report_lines(report: Report, paint: Paint = PLAIN) -> list[str]:
     """Return the summary."""
     lines = headlines(report, paint)
     for warning in report.warnings[:REASONS_MAX]:
-        lines += [paint(line, "yellow") for line in wrapped(short(warning, REASON_MAX), "  ")]
+        text = f"warning: {short(warning, REASON_MAX)}"
+        lines += [paint(line, "yellow") for line in wrapped(text, "  ")]
+    if (more := len(report.warnings) - REASONS_MAX) > 0:
+        lines.append(f"  {plural(more, 'warning')} more in the report")
     for section in sections(report):
         summary = [block for block in section.blocks if block.depth is Depth.SUMMARY]
         blocks, hidden = few_logs(summary, LOGS_MAX)

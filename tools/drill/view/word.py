@@ -55,6 +55,11 @@ def plural(count: int, noun: str) -> str:
     return f"{number(count)} {noun}" + ("" if count == 1 else "s")
 
 
+def listed(words: Sequence[str], conjunction: str) -> str:
+    """Return one or more words as in a sentence: `a, b and c`."""
+    return f" {conjunction} ".join(filter(None, (", ".join(words[:-1]), words[-1])))
+
+
 def leader_loss_note(leader_loss: str) -> str:
     """Return what the death of a leader costs in this run, and on a real etcd."""
     if leader_loss == "etcd":

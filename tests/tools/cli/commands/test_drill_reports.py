@@ -55,6 +55,14 @@ def test_reports_are_listed_oldest_first(run: RunConclave, runs: list[Path]) -> 
     assert [line.split()[0] for line in lines] == ["RUN", *(folder.name for folder in runs)]
 
 
+def test_list_marks_a_pass_with_warnings(run: RunConclave, runs: list[Path]) -> None:
+    write_report(replace(leader_kill(), warnings=("fault 1 met no message",)), runs[0])
+
+    lines = run("drill", "reports").stdout.splitlines()
+
+    assert ["passed, with warnings" in line for line in lines[1:]] == [True, False, False]
+
+
 def test_no_reports_are_no_failure(run: RunConclave) -> None:
     result = run("drill", "reports")
 
