@@ -47,7 +47,29 @@ SERVICES = ("create", "get", "list", "watch", "reconcile")
     "--field",
     default="spec.replicas",
     show_default=True,
-    help="Field of the object that becomes 1 and 2 in turns.",
+    help="Field of the object that `reconcile` changes.",
+)
+@click.option(
+    "--value",
+    "values",
+    multiple=True,
+    help="A value that the field gets in turns. Give two or more.  [default: 1 and 2]",
+)
+@click.option(
+    "--until",
+    metavar="FIELD",
+    help="Wait until this field contains the value. A field whose name ends with `generation` has "
+    "to reach the object's generation.  [default: status.observedGeneration]",
+)
+@click.option(
+    "--until-object",
+    metavar="PATH",
+    help="The object that has the field of --until.  [default: the changed object]",
+)
+@click.option(
+    "--until-command",
+    metavar="COMMAND",
+    help="Wait until this shell command succeeds. The variable VALUE has the value.",
 )
 @click.argument("action", type=click.Choice([*SERVICES, "operator", "rollout", "check"]))
 @pass_session
@@ -58,6 +80,10 @@ def probe_command(
     timeout: float,
     path: str | None,
     field: str,
+    values: tuple[str, ...],
+    until: str | None,
+    until_object: str | None,
+    until_command: str | None,
     action: str,
 ) -> None:
     """Use the API server as kubectl does. Drill files have these commands.
@@ -66,14 +92,18 @@ def probe_command(
     http://127.0.0.1:PORT/ when the API server has answered them.
 
     `reconcile` is a probe of an operator: it changes an object, and waits until the operator has
-    seen that (status.observedGeneration). `operator` is a small example of one.
+    reacted. It exits if the API server does not store the change, or if the condition holds
+    before the change. `operator` is a small example of an operator.
 
-    `rollout` begins to replace the
-    pods of a deployment. `check` waits until they are replaced, and fails if a write was lost or
-    the watch has missed or repeated an event.
+    `rollout` begins to replace the pods of a deployment. `check` waits until they are replaced,
+    and fails if a write was lost or the watch has missed or repeated an event.
     """
     import asyncio
 
+    if until_command and (until or until_object):
+        raise click.UsageError("--until-command cannot be combined with --until or --until-object")
+    if until_object and not until:
+        raise click.UsageError("--until-object needs --until, the field to wait for")
     client = kube_client(session)
     if action == "check":
         asyncio.run(check(session, client, timeout / 1e3))
@@ -88,9 +118,18 @@ def probe_command(
     elif port is None:
         raise click.UsageError(f"{action} needs --port")
     else:
-        from conclave.tools.kube.probe.service import Asked, User, serve
+        from conclave.tools.kube.probe.reconcile import Asked
+        from conclave.tools.kube.probe.service import User, serve
 
-        asked = Asked(path, field) if path else Asked()
+        default = Asked()
+        asked = Asked(
+            path=path or default.path,
+            field=field,
+            values=values or default.values,
+            until=until or default.until,
+            until_path=until_object or "",
+            until_command=until_command or "",
+        )
         asyncio.run(serve(User(client, action, asked), port))
 
 

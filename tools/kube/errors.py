@@ -44,3 +44,10 @@ class Refused(KubeError):
         super().__init__(f"{message} (HTTP status {status})", data={"status": status})
         self.status = status
         """The HTTP status."""
+
+
+class BadProbe(KubeError):
+    """A probe cannot show anything: its change is not stored, or its condition holds anyway."""
+
+    code = "bad-probe"
+    exit_code = 2

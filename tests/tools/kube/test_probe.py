@@ -5,8 +5,9 @@ from contextlib import AsyncExitStack, suppress
 
 from conclave.tools.kube.probe.objects import DEPLOYMENT, DEPLOYMENTS
 from conclave.tools.kube.probe.operator import operate
+from conclave.tools.kube.probe.reconcile import Asked
 from conclave.tools.kube.probe.rollout import begin_rollout, check_all, summary
-from conclave.tools.kube.probe.service import Asked, User, serve
+from conclave.tools.kube.probe.service import User, serve
 from tests.support.ports import free_block
 from tests.support.small_api_server import SmallApiServer
 
@@ -65,10 +66,14 @@ def test_lost_write_and_unfinished_rollout_are_found():
 class Generations(SmallApiServer):
     """Counts changes of a `spec`, as the real one does."""
 
+    def _post(self, path, content):
+        content["metadata"]["generation"] = 1
+        return super()._post(path, content)
+
     def _patch(self, path, content):
         status, answer = super()._patch(path, content)
         if "spec" in content:
-            answer["metadata"]["generation"] = answer["metadata"].get("generation", 0) + 1
+            answer["metadata"]["generation"] += 1
             self.put(path, answer)
         return status, answer
 
@@ -76,7 +81,7 @@ class Generations(SmallApiServer):
 async def reconcile():
     """The probe of an operator, while the operator is stopped and starts again."""
     server = Generations()
-    async with server.running() as client:
+    async with server.running() as client, asyncio.timeout(60):
         user = User(client, "reconcile")
         probing = asyncio.create_task(user.run())
         await server.until(lambda: server.objects.get(f"{DEPLOYMENTS}/{DEPLOYMENT}") is not None)

@@ -5,6 +5,7 @@ services:
     ready: {http: "https://127.0.0.1:{port}/readyz", timeout: 5m}
   operator:
     run: conclave kube probe operator
+  # Variables set the probe's options: CONCLAVE_KUBE_PROBE_OBJECT, _FIELD, _VALUE, _UNTIL, _UNTIL_OBJECT, _UNTIL_COMMAND.
   reconcile:
     run: conclave kube probe reconcile
     ready: {http: "http://127.0.0.1:{port}/", timeout: 1m}

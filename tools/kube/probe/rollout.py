@@ -18,6 +18,7 @@ from conclave.tools.kube.client import KubeClient
 from conclave.tools.kube.errors import KubeError, Refused, Unavailable
 from conclave.tools.kube.informer import Backoff
 from conclave.tools.kube.kubeconfig import Server
+from conclave.tools.kube.probe.field import Field
 from conclave.tools.kube.probe.objects import (
     CONFIG_MAPS,
     DEPLOYMENT,
@@ -28,23 +29,28 @@ from conclave.tools.kube.probe.objects import (
 )
 from conclave.tools.kube.probe.record import Record, findings
 from conclave.tools.kube.probe.service import HOST
+from conclave.tools.kube.probe.stored import prove_own
 
 KINDS: Final = ("create", "get", "list", "watch")
+CHANGED: Final = ("spec.replicas", "spec.template.metadata.annotations.version")
+"""The fields that start a rollout."""
 
 
 async def begin_rollout(client: KubeClient, replicas: int) -> None:
     """Create the deployment, or replace all its pods. Returns while the rollout runs.
 
     Raises:
-        KubeError: the API server refused it, or did not answer.
+        KubeError: the API server refused it, did not store it, or did not answer.
     """
     wanted = deployment(replicas, version=str(time.time_ns()))
     try:
-        await client.create(DEPLOYMENTS, wanted)
+        response = await client.create(DEPLOYMENTS, wanted)
     except Refused as error:
         if error.status != HTTPStatus.CONFLICT:
             raise
-        await client.patch(f"{DEPLOYMENTS}/{DEPLOYMENT}", wanted)
+        response = await client.patch(f"{DEPLOYMENTS}/{DEPLOYMENT}", wanted)
+    for field in CHANGED:
+        prove_own(f"{DEPLOYMENTS}/{DEPLOYMENT}", Field.parse(field), wanted, response)
 
 
 async def await_rollout(client: KubeClient, timeout_s: float) -> str:

@@ -12,19 +12,18 @@ from __future__ import annotations
 
 import asyncio
 import time
-from dataclasses import dataclass
 from http import HTTPStatus
 from itertools import count
 from typing import Final
 
 import msgspec
 
-from conclave.tools.kube.client import MERGE, Document, KubeClient
-from conclave.tools.kube.errors import KubeError, Refused
+from conclave.tools.kube.client import Document, KubeClient
+from conclave.tools.kube.errors import BadProbe, KubeError, Refused
 from conclave.tools.kube.informer import Backoff, Failed, follow
+from conclave.tools.kube.probe.field import Field
 from conclave.tools.kube.probe.objects import (
     CONFIG_MAPS,
-    DEPLOYMENT,
     DEPLOYMENTS,
     NAMESPACE,
     NAMESPACES,
@@ -34,23 +33,16 @@ from conclave.tools.kube.probe.objects import (
     config_map,
     deployment,
 )
+from conclave.tools.kube.probe.reconcile import Asked, Reconcile
 from conclave.tools.kube.probe.record import Record
+from conclave.tools.kube.probe.stored import prove_own
 from conclave.transport.http1 import Http1Protocol, Request, Responder
 
 HOST: Final = "127.0.0.1"
 PAUSE_S: Final = 0.1
 """Between an answer and the next request."""
-POLL_S: Final = 0.05
-"""Time between two reads of an object whose operator has not seen a change yet."""
-
-
-@dataclass(frozen=True, slots=True)
-class Asked:
-    """The object that `reconcile` changes. Its operator writes `status.observedGeneration`."""
-
-    path: str = f"{DEPLOYMENTS}/{DEPLOYMENT}"
-    field: str = "spec.replicas"
-    """It becomes 1 and 2 in turns."""
+LABEL: Final = Field.parse("metadata.labels.written-by")
+"""The watch and the final check find the config maps by this label."""
 
 
 class User:
@@ -58,7 +50,7 @@ class User:
 
     Args:
         kind: `create`, `get`, `list`, `watch` or `reconcile`.
-        asked: for `reconcile`, the object that it changes.
+        asked: for `reconcile`, its change and its condition.
     """
 
     def __init__(self, client: KubeClient, kind: str, asked: Asked | None = None) -> None:
@@ -70,11 +62,17 @@ class User:
         self._numbers = count(1)
         self._kind = kind
         self._asked = asked or Asked()
+        self._reconcile = Reconcile(client, self._asked)
 
     async def run(self) -> None:
-        """Send requests, forever."""
+        """Send requests, forever.
+
+        Raises:
+            BadProbe: before the first answer. Later it is a failed request: a write that timed out
+                during a fault can still change the object.
+        """
         await self._make(NAMESPACES, {"metadata": {"name": NAMESPACE}})
-        if self._kind == "reconcile" and self._asked == Asked():
+        if self._kind == "reconcile" and self._asked.path == Asked().path:
             await self._make(DEPLOYMENTS, deployment(1, version="1"))
         if self._kind == "watch":
             await self._watch()
@@ -84,6 +82,8 @@ class User:
                 self.record.succeed(time.monotonic())
                 self._notify()
             except KubeError as error:
+                if isinstance(error, BadProbe) and not self.record.answered:
+                    raise
                 self.record.failed += 1
                 print(error, flush=True)
             await asyncio.sleep(PAUSE_S)
@@ -94,10 +94,12 @@ class User:
         elif self._kind == "list":
             await self._client.get(PODS)
         elif self._kind == "reconcile":
-            await self._change_and_wait()
+            await self._reconcile.change_and_wait()
         else:
             name = f"{self._prefix}-{next(self._numbers)}"
-            await self._client.create(CONFIG_MAPS, config_map(name))
+            sent = config_map(name)
+            response = await self._client.create(CONFIG_MAPS, sent)
+            prove_own(f"{CONFIG_MAPS}/{name}", LABEL, sent, response)
             self.record.names.add(name)
 
     async def _watch(self) -> None:
@@ -112,26 +114,6 @@ class User:
     def _notify(self) -> None:
         self.answered.set()
         self.answered = asyncio.Event()
-
-    async def _change_and_wait(self) -> None:
-        """Change an object, and wait until its operator has seen that."""
-        value: Document | int = next(self._numbers) % 2 + 1
-        for name in reversed(self._asked.field.split(".")):
-            value = {name: value}
-        assert isinstance(value, dict)
-        try:
-            changed = await self._client.patch(self._asked.path, value, MERGE)
-        except Refused as error:
-            if error.status != HTTPStatus.NOT_FOUND:
-                raise
-            advice = "create it below `setup`: the steps of a drill begin when this probe is ready"
-            raise KubeError(f"{self._asked.path} does not exist; {advice}") from error
-        while True:
-            found = await self._client.get(self._asked.path)
-            seen = found.get("status", {}).get("observedGeneration", 0)
-            if seen >= changed["metadata"]["generation"]:
-                return
-            await asyncio.sleep(POLL_S)
 
     async def _make(self, path: str, content: Document) -> None:
         """Create an object, unless it exists."""
@@ -152,6 +134,7 @@ async def serve(user: User, port: int) -> None:
 
     Raises:
         OSError: the port is taken.
+        BadProbe: the requests cannot show anything.
     """
     loop, waiting = asyncio.get_running_loop(), set[asyncio.Task[None]]()
 
