@@ -86,6 +86,15 @@ def test_change_that_the_operator_cannot_see_is_refused(admit, field, words):
     assert re.search(words, refusal(server, field=field))
 
 
+def test_list_of_objects_is_refused():
+    assert "is a list" in refusal(Shelves(kind="ShelfList", items=[]))
+
+
+def test_name_in_the_form_of_kubectl_is_refused():
+    with pytest.raises(BadProbe, match="'shelves/a' is not a valid path of an object"):
+        User(None, "reconcile", Asked("shelves/a"))
+
+
 def test_object_without_a_generation_is_refused():
     assert "has no generation" in refusal(Shelves(metadata={"uid": "a"}))
 

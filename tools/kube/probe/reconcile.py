@@ -32,6 +32,7 @@ POLL_S: Final = 0.05
 QUIET_S: Final = 1.0
 """A longer wait is logged, and again at most this often when the probe sees something else."""
 INVALID: Final = (HTTPStatus.BAD_REQUEST, HTTPStatus.UNPROCESSABLE_ENTITY)
+PATH_HINT: Final = "write it like /apis/GROUP/VERSION/namespaces/NAMESPACE/PLURAL/NAME"
 STRINGS: Final = ("metadata", "data")
 """Labels, annotations and the entries of config maps are always strings."""
 
@@ -64,6 +65,9 @@ class Reconcile:
                 "the probe needs two or more different values that are not empty",
                 hint="--value 3 --value 5",
             )
+        for path in filter(None, (asked.path, asked.until_path)):
+            if not path.startswith("/"):
+                raise BadProbe(f"{path!r} is not a valid path of an object", hint=PATH_HINT)
         self._client = client
         self._asked = asked
         self._field = Field.parse(asked.field)
@@ -170,4 +174,6 @@ class Reconcile:
                 raise
             advice = "create it below `setup`: the steps of a drill begin when this probe is ready"
             raise KubeError(f"{path} does not exist; {advice}") from error
+        if "items" in thing and thing.get("kind", "").endswith("List"):
+            raise BadProbe(f"{path} is a list, and the probe changes one object", hint=PATH_HINT)
         return {"metadata": {}} | thing
