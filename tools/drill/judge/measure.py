@@ -173,12 +173,8 @@ def windows_of(
 
     def cause(outage: Outage) -> int | None:
         # The operation may have been sent before the fault. A fault that comes when clients are
-        # already waiting is not the cause, nor is one whose leader has still answered all of them.
-        spared = {
-            loss.injection
-            for loss in losses
-            if all(_precedes(each, loss) and each.due_ms < loss.began_ms for each in outage.samples)
-        }
+        # already waiting is not the cause.
+        spared = {loss.injection for loss in losses if _is_older(outage, loss)}
         return cause_of(
             (each for each in injections if each.number not in spared),
             (loss for loss in losses if loss.injection not in spared),
@@ -213,6 +209,15 @@ def _leaderless_ms(sample: Sample, loss: LeaderLoss) -> float:
 def _precedes(sample: Sample, loss: LeaderLoss) -> bool:
     """Return whether an operation succeeded under the leader that was then lost."""
     return sample.acked and sample.due_ms < loss.lost_ms and (sample.end_ms or inf) < loss.led_ms
+
+
+def _is_older(outage: Outage, loss: LeaderLoss) -> bool:
+    """Return whether the lost leader has answered all operations of an outage, or whether most of
+    the outage lay before the fault and the rest before the campaign."""
+    if all(_precedes(each, loss) and each.due_ms < loss.began_ms for each in outage.samples):
+        return True
+    mostly_before = loss.began_ms - outage.began_ms > outage.ended_ms - loss.began_ms
+    return mostly_before and outage.ended_ms < (loss.campaign_ms or loss.lost_ms)
 
 
 def _gaps(

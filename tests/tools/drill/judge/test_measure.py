@@ -144,3 +144,13 @@ def test_slices_hold_every_operation_once() -> None:
     assert [each.at_ms for each in slices] == [0, 100, 200, 300]
     assert sum(each.acked for each in slices) == 25
     assert sum(each.failed for each in slices) == 15
+
+
+def test_outage_that_was_almost_over_does_not_belong_to_the_next_leader_loss() -> None:
+    """On a slow cluster, the next fault comes within the usual latency."""
+    samples = samples_of(row("..xxxxxx............"), 0, 200 * MS)
+    losses = [LeaderLoss(1, 15, 16, 70, 75), LeaderLoss(2, 78, 130, 135, 140, campaign_ms=125)]
+
+    windows = windows_of(samples, [fault(15.0), fault(78.0, number=2)], 200, 300, losses)
+
+    assert [(each.ended_ms, each.injection) for each in windows] == [(82, 1)]
