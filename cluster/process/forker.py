@@ -27,6 +27,7 @@ ANSWER_TIMEOUT_S = 10.0
 LOADING_TIMEOUT_S = 60.0
 """Timeout of a zygote's first fork, which waits for its imports. On a busy machine with two cores
 they take more than ten seconds."""
+EXIT_TIMEOUT_S = 2.0
 ATTEMPTS = 2
 REPLACE_PAUSE_S = 0.1
 REPLACE_PAUSE_MAX_S = 30.0
@@ -64,6 +65,7 @@ class Forker:
         """
         reason = "the zygote does not answer"
         for _ in range(ATTEMPTS):
+            pid = self._zygote.pid
             request = asyncio.get_running_loop().run_in_executor(
                 self._thread, self._zygote.fork, name, enter or self._enter, payload
             )
@@ -77,6 +79,10 @@ class Forker:
             except (OSError, EOFError) as error:
                 if answered:
                     reason = f"the zygote ended: {str(error) or type(error).__name__}"
+                if pid is not None and isinstance(error, ConnectionError | EOFError):
+                    # A dying process closes its files before it can be reaped and replaced.
+                    with suppress(TimeoutError):
+                        await asyncio.wait_for(wait_exit(pid), EXIT_TIMEOUT_S)
             else:
                 self.warm_at = self.warm_at or time.monotonic()
                 self._warm_pid = self._zygote.pid
