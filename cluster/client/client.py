@@ -437,9 +437,12 @@ class ClusterClient:
         found = self.call("service.answers", name=name, since_ms=since_ms)
         return cast("AnswersDocument", found)["answers"]
 
-    def record_service(self, name: str, for_ms: int) -> dict[str, Any]:
+    def record_service(self, name: str, for_ms: int, hold_fresh_ms: int = 0) -> dict[str, Any]:
         """Run and record the checks `writes` and `fresh` of a service for a time; 0 = stop now."""
-        return self.call("service.record", deadline_ms=PROMISES_MS, name=name, for_ms=for_ms)
+        held = {"hold_fresh_ms": hold_fresh_ms} if hold_fresh_ms else {}
+        return self.call(
+            "service.record", deadline_ms=PROMISES_MS, name=name, for_ms=for_ms, **held
+        )
 
     def service_promises(
         self, name: str, since_ms: float = 0.0, *, final: bool = False

@@ -1,7 +1,7 @@
 """Parses the conditions of `conclave wait`: predicates of the status, or a future event. No I/O.
 
 Examples: `healthy`, `ready`, `leader`, `no-leader`, `converged`, `down`, `node n2=paused`,
-`service lockd=running`, `term>7`, `event leader.elected`.
+`node n2=no-leader`, `service lockd=running`, `term>7`, `event leader.elected`.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ NODE = re.compile(r"(?:node|service)\s+([\w-]+(?:\.leader)?)\s*=\s*([\w-]+)")
 EVENT = re.compile(r"event\s+([\w.*-]+)")
 LIVE_WORDS = frozenset(state.value for state in LIVE)
 DOWN_WORDS = frozenset(state.value for state in DOWN)
-STATE_WORDS = frozenset({state.value for state in State} | {"down"})
+STATE_WORDS = frozenset({state.value for state in State} | {"down", "no-leader"})
 HINT = (
     "healthy, ready, leader, no-leader, converged, down, node n2=paused, service lockd=running, "
     "term>7, event TYPE"
@@ -93,6 +93,8 @@ def _node(name: str, wanted: str) -> StatusCondition:
     words = DOWN_WORDS if wanted == "down" else {wanted}
 
     def holds(status: StatusDocument) -> bool:
+        if wanted == "no-leader":
+            return any(row["name"] == name and row["leader"] is None for row in status["nodes"])
         rows = {row["name"]: row["state"] for row in status["nodes"]}
         for row in service_rows(status).values():
             rows[row["name"]] = row["state"]

@@ -186,8 +186,8 @@ class Wait(Params, frozen=True):
     """Wait until a condition holds."""
 
     condition: str
-    """`healthy`, `ready`, `leader`, `no-leader`, `converged`, `down`, `node n2=paused`, `service
-    lockd=running`, `term>7` or `event TYPE`, a future event."""
+    """`healthy`, `ready`, `leader`, `no-leader`, `converged`, `down`, `node n2=paused`, `node
+    n2=no-leader`, `service lockd=running`, `term>7` or `event TYPE`, a future event."""
     timeout_ms: Milliseconds = 30_000
     """Give up after this time."""
     for_ms: Milliseconds = 0
@@ -318,6 +318,9 @@ class RecordService(Params, frozen=True):
     """The service."""
     for_ms: Milliseconds
     """Then the key of `fresh` is put back; 0 = end the recording now."""
+    hold_fresh_ms: Milliseconds = 0
+    """`fresh` waits with its next value until all replicas have shown the last one, for this long
+    at most."""
 
 
 class ServicePromises(ServiceAnswers, frozen=True):

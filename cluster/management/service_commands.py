@@ -53,7 +53,10 @@ class ServiceCommands:
 
     async def _record(self, params: RecordService) -> Result:
         group = self._group(params.name)
-        await (group.record(params.for_ms) if params.for_ms else group.stop_recording())
+        if params.for_ms:
+            await group.record(params.for_ms, params.hold_fresh_ms)
+        else:
+            await group.stop_recording()
         return {"name": params.name}
 
     async def _promises(self, params: ServicePromises) -> PromisesDocument:

@@ -185,8 +185,11 @@ class Group:
 
     # Recordings.
 
-    async def record(self, for_ms: int) -> None:
+    async def record(self, for_ms: int, hold_fresh_ms: int = 0) -> None:
         """Run the checks `writes` and `fresh` for this time at most. Forgets the earlier recording.
+
+        Args:
+            hold_fresh_ms: as `hold_ms` of `FreshProbe`.
 
         Raises:
             ClusterError: the key of `fresh` cannot be read.
@@ -199,8 +202,8 @@ class Group:
                 # Imported here: it loads the etcd client, which most services do not need.
                 from conclave.cluster.probes.fresh import FreshProbe
 
-                around = self._around
-                self._fresh = FreshProbe(fresh, self, around.connect, around.events.now_ms)
+                connect, now_ms = self._around.connect, self._around.events.now_ms
+                self._fresh = FreshProbe(fresh, self, connect, now_ms, hold_fresh_ms)
                 await self._fresh.begin()
                 self._recorders.append(self._prober({"fresh": fresh.check}, self._fresh.read))
             if writes is not None:

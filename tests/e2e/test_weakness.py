@@ -9,12 +9,28 @@ import shutil
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
+from random import Random
 
 import pytest
 
 from conclave.tools.cli.framework.exit import Exit
+from conclave.tools.drill.errors import StepFailed
+from conclave.tools.drill.judge.symptom import CAMPAIGN, RESUME
+from conclave.tools.drill.plan.step import Compact, Heal, Partition, Wait
+from conclave.tools.drill.run.perform import Performer
 from tests.support.live_cluster import LiveCluster, running_cluster
-from tests.support.weakness import CASES, FOLDER, PROBE, URL, WORKER, Case, build_go, drill
+from tests.support.weakness import (
+    CASES,
+    FOLDER,
+    FRESH,
+    LEADS,
+    PROBE,
+    URL,
+    WORKER,
+    Case,
+    build_go,
+    drill,
+)
 
 pytestmark = pytest.mark.e2e
 
@@ -56,6 +72,21 @@ def test_go_client_without_a_time_limit_is_found(cluster: LiveCluster, tmp_path:
     assert done.row["failed_share"] > 0
 
 
+def test_watch_that_starts_again_from_now_is_found(cluster: LiveCluster) -> None:
+    done = drill(cluster, Case("compaction", True, f"{WORKER} skips", FRESH), allowed_s=1)
+
+    assert (done.row["found"], done.row["remedy"]) == (True, RESUME), done.row
+    assert done.report.exit_code == done.exit_code == Exit.BUDGET
+    assert done.report.reasons[0].startswith("web has a weakness: it served stale data")
+
+
+def test_replica_that_does_not_campaign_again_is_found(cluster: LiveCluster) -> None:
+    done = drill(cluster, Case("lease", True, f"{WORKER} gives-up", LEADS), allowed_s=1)
+
+    assert (done.row["found"], done.row["remedy"]) == (True, CAMPAIGN), done.row
+    assert done.recorded.run.trial.lease_ran_out
+
+
 def test_what_no_key_can_show_is_not_tested(cluster: LiveCluster) -> None:
     cluster.home.done(
         "service", "add", "gate", "--run", f"{WORKER} watches", "--ready", URL, *PROBE
@@ -73,3 +104,20 @@ def test_probe_that_does_not_use_etcd_clears_no_client(cluster: LiveCluster) -> 
     done = drill(cluster, Case("quorum", None, f"{WORKER} watches"), allowed_s=2.5)
 
     assert (done.exit_code, done.row["found"], done.row["needs"]) == (Exit.DONE, None, "fresh")
+
+
+def test_waits_see_a_member_without_a_leader_and_without_the_compaction(
+    cluster: LiveCluster,
+) -> None:
+    client = cluster.client
+    performer = Performer(client, lambda: 0.0, lambda _: None, 60_000.0)
+    client.wait("converged")
+    client.call("transfer", to="n1")
+    cluster.assert_serves("n1")
+    cut = (Partition(groups=(("n3",),)), Wait(until="node n3=no-leader"))
+    performer.perform((*cut, Compact()), Random(1))
+
+    with pytest.raises(StepFailed, match="has not compacted"):
+        performer.perform([Wait(until="compacted", timeout_ms=300.0)], Random(1))
+
+    performer.perform([Heal(), Wait(until="compacted")], Random(1))

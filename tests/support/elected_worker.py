@@ -4,9 +4,11 @@ python elected_worker.py PORT [FLAW…]
 
 GET /leader    200 while it leads          deaf      it goes on leading without its lease
                                            exits     it ends when its lease has ended
+                                           gives-up  it never campaigns again then
 GET /put/ID    stores an id                doubles   each try writes another key
 GET /ids       lists them                  forgets   they are only in its memory
 GET /value     the key `canary`            watches   it follows one watch, and never opens another
+                                           skips     it opens the next watch "from now"
 GET /peer/P    200 if port P answers
 """
 
@@ -55,6 +57,8 @@ def campaign(lease):
     if not call("lease/keepalive", {"ID": lease})["result"].get("TTL"):
         if "exits" in FLAWS:
             os._exit(1)
+        if "gives-up" in FLAWS:
+            sys.exit()  # ends this thread only
         return None
     free = {"key": text("boss"), "target": "CREATE", "create_revision": 0}
     put = {"request_put": {"key": text("boss"), "lease": lease}}
@@ -77,12 +81,14 @@ def elect():
 
 
 def follow():
-    if "watches" in FLAWS:
+    while {"watches", "skips"} & {*FLAWS}:
         with suppress(*FAILURES):
             for line in post("watch", {"create_request": {"key": text("canary")}}, None):
                 for event in json.loads(line)["result"].get("events", []):
                     state["value"] = b64decode(event["kv"].get("value", "")).decode()
-        return
+        if "watches" in FLAWS:
+            return
+        time.sleep(0.2)
     while True:
         with suppress(*FAILURES):
             (found,) = call("kv/range", {"key": text("canary")})["kvs"]

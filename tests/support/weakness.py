@@ -23,11 +23,13 @@ import pytest
 from msgspec.structs import replace
 
 from conclave.tools.drill.judge.judge import Run
+from conclave.tools.drill.judge.symptom import Trial
 from conclave.tools.drill.library.weakness import Subject
 from conclave.tools.drill.report.archive import load_report
 from conclave.tools.drill.report.document import Outcome, Report
+from conclave.tools.drill.run.leases import lock_is_free
 from conclave.tools.drill.run.rejudge import RUN
-from conclave.tools.drill.run.weakness import lock_is_free, subject_of
+from conclave.tools.drill.run.weakness import subject_of
 from tests.support.live_cluster import LiveCluster, running_cluster
 from tests.support.outside_loop import LIMIT_S, OutsideLoop
 
@@ -90,6 +92,10 @@ class Recorded(msgspec.Struct, frozen=True):
     """What the loop saw, by the names of the report's figures."""
     late_ms: float
 
+    def trial(self, fault: str) -> Trial:
+        """Recordings without a trial are those of drills in which a lease was made to expire."""
+        return self.run.trial or Trial(fault, self.subject, self.lock_is_free, lease_ran_out=True)
+
 
 class Drilled(NamedTuple):
     """The result of `conclave drill service`."""
@@ -144,20 +150,35 @@ def record(name: str) -> None:
         done = drill(c, case)
     sys.stdout.write(f"{name} {done.row} {done.recorded.outside}\n")
     assert done.report.exit_code not in (Outcome.VOID, Outcome.ABORTED), done.report.reasons
-    run = done.recorded.run
-    small = replace(
+    text = whole_numbers(replace(done.recorded, run=essence(done.recorded.run)))
+    RECORDED.mkdir(exist_ok=True)
+    (RECORDED / f"{name}.json").write_text(text)
+
+
+def essence(run: Run) -> Run:
+    """Return only what the verdict on a service needs."""
+    kept = ("service.", "leader.", "raft.campaign")
+    return replace(
         run,
         plan="",
         environment={},
         logs={},
         recording=replace(run.recording, history=""),
-        events=tuple(each for each in run.events if each["type"].startswith("service.")),
+        events=tuple(
+            {key: value for key, value in each.items() if key not in ("ts", "log", "pid")}
+            for each in run.events
+            if each["type"].startswith(kept)
+        ),
         services=tuple(replace(each, logs={}, lines=()) for each in run.services),
+        trial=run.trial and replace(run.trial, subject=run.trial.subject._replace(snapshot="")),
     )
-    text = msgspec.json.encode(replace(done.recorded, run=small))
+
+
+def whole_numbers(recording: object) -> str:
+    """Return compact JSON in which times are whole milliseconds."""
+    text = msgspec.json.encode(recording)
     rounded = json.loads(text, parse_float=lambda number: round(float(number)))
-    RECORDED.mkdir(exist_ok=True)
-    (RECORDED / f"{name}.json").write_text(json.dumps(rounded, separators=(",", ":")) + "\n")
+    return json.dumps(rounded, separators=(",", ":")) + "\n"
 
 
 def build_go(directory: Path) -> Path:

@@ -29,6 +29,8 @@ from conclave.tools.view.table import columns
 
 SCHEMA = "conclave/drill-service.v1"
 REASON_MAX = 90
+LINE_MAX = 200
+LOG_LINES = 6
 
 
 def drill_service(
@@ -78,11 +80,12 @@ def print_findings(session: Session, service: str, found: Mapping[str, Finding])
     """
     rows = [
         {"fault": fault, "weakness": WEAKNESSES[fault].title, **msgspec.to_builtins(each)}
-        | {"remedy": WEAKNESSES[fault].remedy}
+        | {"remedy": each.remedy or WEAKNESSES[fault].remedy}
         for fault, each in found.items()
     ]
     document = {"schema": SCHEMA, "service": service, "weaknesses": rows}
-    session.result(document, [*finding_lines(found, session.out), count_text(service, found)])
+    lines = [*finding_lines(found, session.out), *evidence_lines(found), count_text(service, found)]
+    session.result(document, lines)
     weak = [fault for fault, each in found.items() if each.found]
     untested = sum(each.found is None for each in found.values())
     if weak:
@@ -101,20 +104,30 @@ def print_findings(session: Session, service: str, found: Mapping[str, Finding])
 
 
 def finding_lines(found: Mapping[str, Finding], paint: Paint) -> list[str]:
-    """The table: each weakness, whether it was found, its cost, and what usually mends it."""
+    """The table: each weakness, whether it was found, its cost, and the usual fix."""
     words = {True: ("FOUND", "red"), False: ("no", "green"), None: ("not tested", "yellow")}
-    titles = ("FAULT", "A CLIENT THAT …", "FOUND", "COST", "WHAT USUALLY MENDS IT")
+    titles = ("FAULT", "A CLIENT THAT …", "FOUND", "COST", "USUAL FIX")
     rows = [
         [
             fault,
             WEAKNESSES[fault].title,
             paint(*words[each.found]),
             cost_text(each, lasting=WEAKNESSES[fault].lasting),
-            WEAKNESSES[fault].remedy,
+            each.remedy,
         ]
         for fault, each in found.items()
     ]
     return columns([[paint(title, "bold") for title in titles], *rows])
+
+
+def evidence_lines(found: Mapping[str, Finding]) -> list[str]:
+    """What each drill has found, and the last log lines of a service that has exited."""
+    lines = []
+    for fault, each in found.items():
+        if each.found or each.log:
+            lines.append(f"  {fault}: {short(each.reason, LINE_MAX)}")
+            lines += [f"    | {short(line, LINE_MAX)}" for line in each.log[-LOG_LINES:]]
+    return lines
 
 
 def count_text(service: str, found: Mapping[str, Finding]) -> str:

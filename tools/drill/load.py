@@ -26,7 +26,13 @@ from msgspec.structs import replace
 
 from conclave.cluster.model.document import service_rows
 from conclave.tools.api.cluster import Cluster
-from conclave.tools.drill.plan.drill import OPERATIONS_PER_SECOND_MIN, Drill, Steady, Workload
+from conclave.tools.drill.plan.drill import (
+    OPERATIONS_PER_SECOND_MIN,
+    RECOVERY_MS,
+    Drill,
+    Steady,
+    Workload,
+)
 from conclave.tools.drill.plan.service import ServicePlan
 from conclave.tools.drill.probe import Live
 from conclave.tools.drill.report.document import Report
@@ -99,7 +105,7 @@ class Load:
                 result.done_steps, result.compactions = done.done_steps, done.compactions
                 if services := self._drill.services:
                     now_ms = self._recorded.clock.supervisor_ms
-                    result.down = silent_services(services, self._client, now_ms)
+                    result.down = silent_services(services, self._client, now_ms, RECOVERY_MS)
                 self.report = judge_recorded(self._recorded.finish(result), self._folder)
 
 

@@ -52,7 +52,7 @@ If the drill judges a [service](services.md), the report begins with it, and all
 labelled as those of etcd. It shows the service's figures, among them those of its
 [promises](promises.md), a drawing, and one sentence for each fault. Then comes one row for each
 outage, with the unusual lines of the log since its fault. The line `failed` has the percentage of
-failed requests since the first fault, and in the worst second.
+failed requests in the run and in the worst second. Failures before the first fault do not count.
 
 | column | meaning |
 |---|---|

@@ -78,7 +78,7 @@ class ServiceBudget(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
     unavailable_total_ms: float | None = None
     """All outages together."""
     failed_max: float | None = None
-    """Share of failed requests in the whole drill."""
+    """Fraction of failed requests in the drill. Failures before the first fault do not count."""
     p99_max_ms: float | None = None
     """How long 99 % of the requests may take while faults are active."""
     two_leaders_max_ms: float | None = None

@@ -131,7 +131,7 @@ def test_lost_writes_are_named_and_the_fresh_key_is_put_back(cluster):
 
 @needs_curl
 def test_replica_that_answers_no_more_is_not_hidden_by_the_others(cluster, tmp_path, monkeypatch):
-    monkeypatch.setattr("conclave.tools.drill.run.service_health.SERVED_MS", 2_000.0)
+    monkeypatch.setattr("conclave.tools.drill.load.RECOVERY_MS", 2_000.0)
     fresh = {"key": "canary", "command": f"test ! -e broken-{{replica}} && curl -sSf {URL}value"}
     with (
         cluster.service(

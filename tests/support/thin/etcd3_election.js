@@ -5,7 +5,7 @@ const http = require("node:http");
 const { Etcd3 } = require("etcd3");
 
 const TTL_S = 3;
-const RETRY_MS = 1000;
+const RETRY_MS = 5000;
 const client = new Etcd3({ hosts: process.env.ETCDCTL_ENDPOINTS.split(",") });
 const election = client.election("thin", TTL_S);
 let leading = false;

@@ -356,7 +356,7 @@ def chaos_command(session: Session, /, **options: Any) -> None:
     type=duration,
     default="5s",
     show_default=True,
-    help="Longest outage that is no weakness. The faults last accordingly.",
+    help="Longest acceptable outage. The faults last accordingly.",
 )
 @click.option("--seed", type=click.IntRange(1), help="Seed of all random choices.")
 @click.option("--dry-run", is_flag=True, help="Print the drills, and do not run them.")
@@ -369,12 +369,12 @@ def chaos_command(session: Session, /, **options: Any) -> None:
 def service_command(session: Session, /, name: str, faults: str | None, **options: Any) -> None:
     """Run the ready-made drills for service NAME of the running cluster.
 
-    Members are killed, suspended, cut off and slowed; the quorum is lost; a watch is cut off while
-    the history is compacted; the replica that leads is suspended and cut off; answers are lost. The
-    table at the end shows which weaknesses the service has, what they cost its users, and what
-    usually mends them. A weakness that no key of the service could show is "not tested".
+    Members are killed, paused, cut off and slowed; the quorum is lost; a watch is cut off while the
+    history is compacted; replicas lose their leases; responses are lost. The table at the end shows
+    which weaknesses the service has, what they cost its users, and the usual fix. A weakness that
+    no key of the service could show is "not tested".
 
-    Exit codes: 0 none found, 10 found, 12 undecided.
+    Exit codes: 0 none found, 10 found, 12 inconclusive.
     """
     from conclave.tools.cli.service_drills import drill_service
     from conclave.tools.drill.library.weakness import WEAKNESSES

@@ -13,8 +13,6 @@ from conclave.tools.drill.plan.service import ServiceBudget
 from conclave.tools.drill.report.document import UNKNOWN, BudgetLine, Report
 
 INFINITE: Final = inf
-SERVED_MS: Final = 15_000.0
-"""A service has this long to recover after the last fault, unless its budget allows more."""
 TWO_LEADERS_MS: Final = 1_000.0
 """Default limit of the time with two leaders. A leader that was suspended needs a moment to notice
 that its lease has ended."""
@@ -63,7 +61,7 @@ def service_budget_lines(services: Iterable[ServiceRun], report: Report) -> Iter
             "stale_max_ms": found.stale_max_ms,
         }
         # Default limits: two leaders, and a bad state that lasts to the end of the run.
-        usual = {f"{kind.replace('-', '_')}_max_ms": SERVED_MS for kind in found.lasting}
+        usual = {f"{kind.replace('-', '_')}_max_ms": service.recovery_ms for kind in found.lasting}
         if found.two_leaders_max_ms is not None:
             usual["two_leaders_max_ms"] = TWO_LEADERS_MS
         budget = ServiceBudget(**{**usual, **service.budget.limits})

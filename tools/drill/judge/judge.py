@@ -48,6 +48,8 @@ from conclave.tools.drill.judge.measure import (
 )
 from conclave.tools.drill.judge.resolve_unknown import compaction_gap, with_known_outcomes
 from conclave.tools.drill.judge.service import ServiceRun, service_results, writes_check
+from conclave.tools.drill.judge.symptom import Trial
+from conclave.tools.drill.judge.weakness import with_finding
 from conclave.tools.drill.plan.drill import Budget, Steady
 from conclave.tools.drill.plan.service import ServiceBudget
 from conclave.tools.drill.probe.message import Recording
@@ -109,6 +111,8 @@ class Run(msgspec.Struct, frozen=True, kw_only=True):
     slow: bool = False
     """The run is void because of low speed; all nodes ran without a fault."""
     target: TargetState | None = None
+    trial: Trial | None = None
+    """The weakness that the drill has looked for, if it is one of `conclave drill service`."""
 
 
 class Reason(NamedTuple):
@@ -134,7 +138,11 @@ def judge_run(run: Run, history: History) -> Report:
         ),
         budget=_all_budget_lines(run, report),
     )
-    exceeded = {line.name.partition(".")[0] for line in report.budget if not line.kept}
+    exceeded = {
+        line.name.partition(".")[0]
+        for line in report.budget
+        if not line.kept and line.found != UNKNOWN
+    }
     report = replace(
         report,
         services=tuple(
@@ -161,12 +169,13 @@ def judge_run(run: Run, history: History) -> Report:
     ]
     reasons = [*_cause_reasons(run, report, reasons), *reasons]
     outcome = reasons[0].outcome if reasons else Outcome.PASSED
-    return replace(
+    report = replace(
         report,
         outcome=outcome.name.lower(),
         exit_code=int(outcome),
         reasons=tuple(reason.text for reason in reasons),
     )
+    return report if run.trial is None else with_finding(report, run.trial)
 
 
 def bounds_for(history: History) -> Bounds:
@@ -236,7 +245,9 @@ def _warnings(injections: Sequence[Injection]) -> Iterator[str]:
     for number, fault in enumerate((each for each in injections if each.harmful), 1):
         if fault.warning:
             yield f"fault {number} left ways open: {fault.warning}"
-        if fault.idle:
+        if fault.idle and fault.between_members:
+            yield f"fault {number} was in place, but no message used its links: {fault.text}"
+        elif fault.idle:
             yield f"fault {number} impaired nothing: {fault.text}"
 
 
@@ -372,8 +383,10 @@ def _void_reasons(run: Run, report: Report) -> Iterator[Reason]:
             f"acknowledged, {needed:.0f} are needed"
         )
     faults = [each for each in report.injections if each.harmful]
-    if faults and all(each.idle for each in faults):
-        texts.append(f"no fault impaired anything, such as {faults[0].text}")
+    # Followers send each other nothing. A cut between them is a test all the same.
+    missed = [each for each in faults if not each.between_members]
+    if missed and all(each.idle for each in faults):
+        texts.append(f"no fault impaired anything, such as {missed[0].text}")
     if not run.recording.settled:
         texts.append(f"the final state is not known: {run.recording.note}")
     texts += [f"{each.name}: {each.note}" for each in report.checks if each.result == "unknown"]

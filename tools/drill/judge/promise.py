@@ -30,6 +30,7 @@ from conclave.tools.drill.report.document import ServiceSpan, ServiceWrites, Spa
 SILENCE_MS: Final = 1_000.0
 """A replica that gives no answer for this long, or for three intervals, is silent: it no longer
 leads, and is no longer stale."""
+MOMENT_MS: Final = 1.0
 STALE_MIN_MS: Final = 500.0
 """Shorter times of stale data are not listed in the report, but count for its maximum."""
 
@@ -59,6 +60,29 @@ class Reign(NamedTuple):
     """When the last question was sent. With a single answer, that is before `began_ms`."""
     ended_ms: float
     """When the last answer arrived; infinite if it is the replica's last answer of the run."""
+
+
+class PauseSpan(NamedTuple):
+    """A time in which a replica was paused."""
+
+    replica: str
+    began_ms: float
+    ended_ms: float
+
+
+def without_pauses(run: PromiseRun, pauses: Iterable[PauseSpan]) -> PromiseRun:
+    """Return the run with answers in which no replica leads while it is paused. A check that does
+    not need the process may say "yes" during a pause, and a patient one waits for its end."""
+    leads = list(run.leads)
+    for pause in pauses:
+        for place, (replica, sent_ms, known_ms, yes) in enumerate(leads):
+            met = sent_ms < pause.ended_ms and known_ms > pause.began_ms
+            if yes and met and replica == pause.replica:
+                awake = known_ms >= pause.ended_ms
+                leads[place] = replica, pause.ended_ms if awake else sent_ms, known_ms, awake
+        if any(each[0] == pause.replica for each in leads):
+            leads.append((pause.replica, pause.began_ms, pause.began_ms, False))
+    return msgspec.structs.replace(run, leads=tuple(leads))
 
 
 def reigns_of(answers: Iterable[LeadsAnswer]) -> list[Reign]:
@@ -116,7 +140,9 @@ def _overlaps(reigns: Sequence[Reign]) -> Iterator[ServiceSpan]:
         # Each was asked after the other's first answer, so neither has simply followed the other.
         crossed = one.began_ms <= other.asked_ms and other.began_ms <= one.asked_ms
         if crossed and one.replica != other.replica:
-            began_ms, ended_ms = sorted((other.began_ms, min(one.asked_ms, other.asked_ms)))
+            # A single answer proves one moment, however long it took.
+            began_ms = other.began_ms
+            ended_ms = max(began_ms + MOMENT_MS, min(one.asked_ms, other.asked_ms))
             lasts = one.ended_ms == other.ended_ms == inf
             yield _span(
                 "two-leaders", began_ms, inf if lasts else ended_ms, one.replica, other.replica

@@ -13,6 +13,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from math import inf
 from typing import Any, Final, TypeVar, cast
 
 import msgspec
@@ -21,11 +22,13 @@ from conclave.cluster.model.document import Exit, ending
 from conclave.percentile import percentile
 from conclave.tools.drill.judge.excerpt import LogLine, excerpt
 from conclave.tools.drill.judge.promise import (
+    PauseSpan,
     PromiseRun,
     leader_spans,
     listed_stale,
     silent_leader,
     stale_spans,
+    without_pauses,
     writes_of,
 )
 from conclave.tools.drill.judge.users import (
@@ -38,6 +41,7 @@ from conclave.tools.drill.judge.users import (
     waits,
     worst_second,
 )
+from conclave.tools.drill.plan.drill import RECOVERY_MS
 from conclave.tools.drill.plan.service import ServiceBudget
 from conclave.tools.drill.report.document import (
     CheckResult,
@@ -58,6 +62,8 @@ class ServiceRun(msgspec.Struct, frozen=True, kw_only=True):
 
     name: str
     budget: ServiceBudget = ServiceBudget()
+    recovery_ms: float = RECOVERY_MS
+    """How long it had to recover after the last step."""
     probes: int = 0
     failed: int = 0
     answers: tuple[ProbeResult, ...] = ()
@@ -116,7 +122,7 @@ def service_results(
             replicas=service.replicas,
             restarts=restarts,
         )
-        result = _with_promises(result, service, injections, ended_ms)
+        result = _with_promises(result, service, events, injections, ended_ms)
         yield _with_requests(result, answers, injections, ended_ms) if answers else result
 
 
@@ -144,11 +150,27 @@ def _death_of(
     return next(iter(deaths.values()), None), restarts
 
 
+def _pauses(events: Iterable[Mapping[str, Any]]) -> list[PauseSpan]:
+    """Return the times in which services were paused."""
+    pauses, since_ms = [], dict[str, float]()
+    for event in events:
+        name = event.get("node", "")
+        if event["type"] == "service.paused":
+            since_ms.setdefault(name, event["at_ms"])
+        elif event["type"] in ("service.resumed", "service.exited") and name in since_ms:
+            pauses.append(PauseSpan(name, since_ms.pop(name), event["at_ms"]))
+    return [*pauses, *(PauseSpan(name, at_ms, inf) for name, at_ms in since_ms.items())]
+
+
 def _with_promises(
-    result: ServiceResult, service: ServiceRun, injections: Sequence[Injection], ended_ms: float
+    result: ServiceResult,
+    service: ServiceRun,
+    events: Sequence[Mapping[str, Any]],
+    injections: Sequence[Injection],
+    ended_ms: float,
 ) -> ServiceResult:
     """Return the result with the figures of the promises that were asked."""
-    run = service.promises
+    run = without_pauses(service.promises, _pauses(events))
     leads = leader_spans(run, ended_ms) if run.leads else None
     stale = stale_spans(run, ended_ms) if run.fresh and run.commits else None
 
@@ -197,10 +219,14 @@ def _with_requests(
         for probe, rows in answers.items()
         if (found := under_faults(rows, injections, own[probe], ended_ms))
     ]
+    first_ms = min((each.at_ms for each in injections if each.harmful), default=0.0)
+    counted = [
+        [each for each in rows if each.ok or each.sent_ms >= first_ms] for rows in answers.values()
+    ]
     return msgspec.structs.replace(
         result,
-        failed_share=max(map(failed_share, answers.values())),
-        failed_worst_second=max(map(worst_second, answers.values())),
+        failed_share=max(map(failed_share, counted)),
+        failed_worst_second=max(map(worst_second, counted)),
         p50_ms=max((percentile(each, 0.5) for each in waited), default=None),
         p99_ms=max((percentile(each, 0.99) for each in waited), default=None),
         phases=tuple(

@@ -25,6 +25,8 @@ from conclave.tools.drill.report.document import Injection, Phase, ServiceOutage
 SECOND_MS: Final = 1_000.0
 SILENCE_MS: Final = 1_000.0
 """Without any answer for this long, users give up, even if the probe waits for longer."""
+ROUNDING_MS: Final = 5.0
+"""Outages are dated by events, and requests by themselves. The two differ by less than this."""
 USUAL_FACTOR: Final = 2.0
 """Services that are slow before the first fault may be silent for this many times their p99."""
 
@@ -92,13 +94,15 @@ def phases_of(
     """Yield how users were served before the first fault, during each fault, and after it."""
     faults = sorted((each for each in injections if each.harmful), key=lambda each: each.at_ms)
     first_ms = faults[0].at_ms if faults else ended_ms
-    yield from _phase(probe, "before", None, answers, 0.0, first_ms)
+    yield from _phase(probe, "before", None, answers, outages, 0.0, first_ms)
     for fault, later in pairwise([*faults, None]):
         if fault is not None:
             until_ms = active_until(fault, outages, ended_ms)
-            yield from _phase(probe, "during", fault.number, answers, fault.at_ms, until_ms)
+            yield from _phase(
+                probe, "during", fault.number, answers, outages, fault.at_ms, until_ms
+            )
             next_ms = ended_ms if later is None else later.at_ms
-            yield from _phase(probe, "after", fault.number, answers, until_ms, next_ms)
+            yield from _phase(probe, "after", fault.number, answers, outages, until_ms, next_ms)
 
 
 def active_until(fault: Injection, outages: Iterable[ServiceOutage], ended_ms: float) -> float:
@@ -157,6 +161,7 @@ def _phase(
     phase: Phase,
     injection: int | None,
     answers: Sequence[ProbeResult],
+    outages: Iterable[ServiceOutage],
     lo_ms: float,
     hi_ms: float,
 ) -> Iterator[ServicePhase]:
@@ -164,12 +169,19 @@ def _phase(
     chosen = answers[first : bisect_left(answers, hi_ms, key=lambda each: each.sent_ms)]
     if chosen:
         waited = waits(chosen, hi_ms)
+        failed_ms = [each.sent_ms for each in chosen if not each.ok]
+        began_ms, ended_ms = max(
+            ((max(lo_ms, each.began_ms), min(hi_ms, each.ended_ms or inf)) for each in outages),
+            key=lambda span: span[1] - span[0],
+            default=(0.0, 0.0),
+        )
         yield ServicePhase(
             probe=probe,
             phase=phase,
             injection=injection,
             requests=len(chosen),
-            failed=sum(not each.ok for each in chosen),
+            failed=len(failed_ms),
+            scattered=sum(not began_ms - ROUNDING_MS <= each < ended_ms for each in failed_ms),
             p50_ms=round(percentile(waited, 0.5), 3),
             p99_ms=round(percentile(waited, 0.99), 3),
         )

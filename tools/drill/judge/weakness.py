@@ -3,46 +3,32 @@
 A *weakness* is a typical mistake of an etcd client (`library.weakness`). *Keys* are the entries of
 a service's declaration that add checks, such as `probe`, `leads`, `writes` and `fresh`.
 
-    found        something went wrong, whichever check shows it
+    found        something went wrong, whichever check shows it (`symptom`)
     no           nothing went wrong, and the service has the keys that would show it
-    not tested   it lacks such a key, the fault did not reach it, or the drill could not be judged
+    not tested   it lacks such a key, the fault had no effect, or the drill was inconclusive
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-from math import ceil, inf
+from math import ceil
 from typing import Final
 
 import msgspec
+from msgspec.structs import replace
 
-from conclave.tools.drill.judge.budget import TWO_LEADERS_MS
-from conclave.tools.drill.library.weakness import (
-    ALLOWED_MS,
-    ANY_KEY,
-    LEASE_MARGIN_MS,
-    WEAKNESSES,
-    Subject,
-)
-from conclave.tools.drill.report.document import (
-    Outcome,
-    Report,
-    ServiceOutage,
-    ServiceResult,
-    ServiceSpan,
-)
+from conclave.tools.drill.judge.symptom import Effect, Observation, Symptom, Trial, symptoms
+from conclave.tools.drill.library.weakness import ANY_KEY, LEASE_MARGIN_MS, WEAKNESSES, Subject
+from conclave.tools.drill.plan.validate import TOLERANT_SIZE
+from conclave.tools.drill.report.document import Outcome, Report
 
-FAILED_MAX: Final = 0.1
-"""Allowed share of failed requests. A client that keeps asking a hung member of three fails a
-third of them."""
-WAIT_MAX: Final = 0.6
-"""How long 99 % of the requests may take, as a share of the allowed outage. It is longer than an
-election, and shorter than a round trip under the fault `slow` (0.4 in each direction)."""
-HAND_OVERS: Final = frozenset({"lease", "leader-cut"})
-"""Faults after which a correct replica steps down."""
 LEASE_MS_MAX: Final = 60_000.0
 """A drill waits for a longer lease only on request."""
-ISOLATE_NODES_MIN: Final = 3
+NEEDED_FOR: Final = {
+    "fresh": "if it serves data from etcd",
+    "writes": "if it stores its users' data in etcd",
+    "leads": "if it holds a lock or leads",
+}
+"""Which services can have a key."""
 
 
 class Finding(msgspec.Struct, frozen=True, kw_only=True):
@@ -57,7 +43,7 @@ class Finding(msgspec.Struct, frozen=True, kw_only=True):
     outage_ms: float | None = None
     """The longest outage. If the weakness shows after the fault, it counts from the fault's end."""
     failed_share: float | None = None
-    """Share of failed requests in the whole drill."""
+    """Fraction of failed requests. Failures before the first fault do not count."""
     p99_ms: float | None = None
     """How long 99 % of the requests took at most while faults were active."""
     two_leaders_ms: float | None = None
@@ -66,7 +52,11 @@ class Finding(msgspec.Struct, frozen=True, kw_only=True):
     lost: int | None = None
     doubled: int | None = None
     reason: str = ""
-    """Why it was not tested, or how the service died."""
+    """What was found, or why it was not tested."""
+    remedy: str = ""
+    """The usual fix for what was found."""
+    log: tuple[str, ...] = ()
+    """The last log lines of a service that has exited."""
     report: str = ""
     """What `conclave drill report` takes."""
 
@@ -77,114 +67,83 @@ def not_testable(fault: str, subject: Subject, *, named: bool) -> Finding | None
     Args:
         named: the user has asked for this drill.
     """
-    missing = WEAKNESSES[fault].missing(subject.keys)
-    if missing and fault in ("leader-cut", "restore"):
-        return Finding(needs=missing, reason=f"it needs '{missing}'")
-    if fault in HAND_OVERS and not subject.lease_ms:
+    weakness = WEAKNESSES[fault]
+    missing = weakness.missing(subject.keys)
+    if weakness.hands_over and not subject.lease_ms:
         return Finding(reason="it holds no lease")
-    if fault in HAND_OVERS and subject.lease_ms > LEASE_MS_MAX and not named:
-        return Finding(reason=f"a lease lasts {subject.lease_ms / 1e3:g} s: --faults {fault}")
     if fault == "restore" and not subject.snapshot:
         return Finding(reason="a real etcd cannot be restored while it runs")
-    if fault == "isolate" and len(subject.nodes) < ISOLATE_NODES_MIN:
-        return Finding(reason=f"it needs {ISOLATE_NODES_MIN} members")
+    if missing and fault in ("leader-cut", "restore"):
+        return _lacking(Finding(), missing, subject)
+    if weakness.hands_over and subject.lease_ms > LEASE_MS_MAX and not named:
+        return Finding(reason=f"a lease lasts {subject.lease_ms / 1e3:g} s: --faults {fault}")
+    if fault == "isolate" and not subject.tolerates_one:
+        return Finding(reason=f"it needs {TOLERANT_SIZE} members")
     return None
 
 
-def verdict(
-    fault: str, subject: Subject, report: Report, *, lock_is_free: bool = False, blind: bool = False
-) -> Finding:
-    """Return the result of one drill: what it has found, as far as the service could show it.
-
-    Args:
-        lock_is_free: after the drill, no key had a lease.
-        blind: the service answers its probes and writes without etcd.
-    """
-    weakness, keys = WEAKNESSES[fault], subject.keys
-    elects = "leads" in keys and "replicas" in keys
-    # A replica that has stepped down waits until its own old lease has ended.
-    grace_ms = subject.lease_ms if "leads" in keys and weakness.lasting else 0.0
-    found = finding(
-        report,
-        subject.service,
-        lasting=weakness.lasting,
-        allowed_ms=subject.allowed_ms,
-        grace_ms=grace_ms,
-        keeps_writes=fault != "restore",
-    )
-    (result,) = (each for each in report.services if each.name == subject.service)
+def verdict(trial: Trial, report: Report) -> Finding:
+    """Return the result of one drill: what it has found, as far as the service could show it."""
+    seen, subject = Observation(trial, report), trial.subject
+    weakness, result = seen.weakness, seen.result
+    cost, wrong = _cost(seen), symptoms(seen)
+    if any(each.certain for each in wrong):
+        return _found(cost, wrong[0])
+    if seen.faults and all(each.idle for each in seen.faults) and result.outcome != "died":
+        return Finding(reason="the fault met none of its traffic")
+    if why := _inconclusive(report, has_symptoms=bool(wrong)):
+        return Finding(undecided=True, reason=why, log=result.log)
+    missing = weakness.missing(subject.keys)
     # Without replicas to compare, a service that gave its lock to another program looks down.
-    handed_over = fault in HAND_OVERS and not (elects or lock_is_free or result.outcome == "died")
-    missing = weakness.missing(keys)
-    if missing and not found.undecided and (handed_over or not found.found):
-        return msgspec.structs.replace(
-            found, found=None, needs=missing, reason=f"it needs '{missing}'"
-        )
-    if found.found is not False:
-        return found
-    leaders = {name for each in result.spans if each.kind == "leader" for name in each.replicas}
-    struck = {name for each in report.injections if each.harmful for name in each.nodes}
-    if fault in HAND_OVERS and leaders <= struck:
-        return msgspec.structs.replace(found, found=None, reason="no other replica took over")
-    shown = "fresh" in keys or (not blind and {"probe", "writes"} & {*keys})
-    if weakness.needs == ANY_KEY and not shown and (why := _unseen(fault, subject, report, result)):
-        return msgspec.structs.replace(found, found=None, needs="fresh", reason=why)
-    return found
+    handed_over = weakness.hands_over and not (trial.lock_is_free or result.outcome == "died")
+    if missing and (handed_over or not wrong):
+        return _lacking(cost, missing, subject)
+    if wrong:
+        return _found(cost, wrong[0])
+    if result.silent_leader:
+        return Finding(reason=f"'leads' of {result.silent_leader} timed out while another led")
+    if why := _without_effect(seen):
+        return replace(cost, reason=why)
+    shown = "fresh" in subject.keys or (not trial.blind and {"probe", "writes"} & {*subject.keys})
+    if weakness.needs == ANY_KEY and not shown and (hidden := _hidden(cost, subject)):
+        return hidden
+    return replace(cost, found=False)
 
 
-def _unseen(fault: str, subject: Subject, report: Report, result: ServiceResult) -> str:
-    """Return why a weakness may be hidden in a service whose checks do not ask etcd; "" = `leads`
-    would have shown it. A leader needs no member until its lease ends."""
-    if not ({"leads", "replicas"} <= {*subject.keys} and subject.lease_ms):
-        return "its checks are answered without etcd; it needs 'fresh', or a probe that asks etcd"
-    if subject.lease_ms + LEASE_MARGIN_MS > subject.fault.for_ms:
-        allowed_s = ceil(
-            (subject.lease_ms + LEASE_MARGIN_MS) * subject.allowed_ms / subject.fault.for_ms / 1e3
-        )
-        lease = f"its lease of {subject.lease_ms / 1e3:g} s"
-        return f"{lease} hides so short a fault; it needs 'fresh', or --allowed {allowed_s}s"
-    ends_ms = [each.ended_ms for each in report.injections if each.harmful and each.ended_ms]
-    gaps = (each for each in result.spans if each.kind == "no-leader")
-    waited = any(
-        gap.began_ms < end_ms < (gap.ended_ms or inf) for gap in gaps for end_ms in ends_ms
+def with_finding(report: Report, trial: Trial) -> Report:
+    """Return the report of a drill with a verdict that agrees with its finding. A violation stays
+    the first reason, and so does any failure beside "not tested"."""
+    found, name = verdict(trial, report), trial.subject.service
+    if found.found is False or found.undecided:
+        return report
+    outcome = Outcome.BUDGET if found.found else Outcome.VOID
+    text = f"{name} has a weakness" if found.found else "not tested"
+    services = tuple(
+        replace(each, outcome="budget")
+        if found.found and (each.name, each.outcome) == (name, "passed")
+        else each
+        for each in report.services
     )
-    if waited and not WEAKNESSES[fault].lasting:
-        return "no replica led again before a fault had ended; it needs 'fresh'"
-    return ""
+    report, reason = replace(report, services=services), f"{text}: {found.reason}"
+    if report.exit_code == Outcome.VIOLATED or (report.exit_code and not found.found):
+        return replace(report, reasons=(*report.reasons, reason))
+    reasons = (reason, *report.reasons)
+    return replace(report, outcome=outcome.name.lower(), exit_code=int(outcome), reasons=reasons)
 
 
-def finding(
-    report: Report,
-    service: str,
-    *,
-    lasting: bool,
-    allowed_ms: float = ALLOWED_MS,
-    grace_ms: float = 0.0,
-    keeps_writes: bool = True,
-) -> Finding:
-    """Return what a drill has seen.
+def _found(cost: Finding, symptom: Symptom) -> Finding:
+    return replace(cost, found=True, reason=symptom.text, remedy=symptom.remedy)
 
-    Args:
-        lasting: the weakness shows after the fault.
-        grace_ms: the service may be without a leader for this much longer.
-        keeps_writes: the fault itself takes no write back.
-    """
-    (result,) = (each for each in report.services if each.name == service)
-    faults = [each for each in report.injections if each.harmful]
-    steps = faults or report.injections  # a restore is made by commands
-    since_ms = max((each.ended_ms or 0.0 for each in steps), default=0.0) if lasting else 0.0
+
+def _cost(seen: Observation) -> Finding:
+    """Return the metrics, without a verdict."""
+    result, writes = seen.result, seen.writes
 
     def longest_ms(kind: str, whole_ms: float | None) -> float | None:
-        spans = (each for each in result.spans if each.kind == kind)
-        return (
-            _longest_ms(spans, since_ms, report.duration_ms) if lasting and whole_ms else whole_ms
-        )
+        return seen.longest_ms(seen.spans(kind)) if seen.weakness.lasting and whole_ms else whole_ms
 
-    writes = result.writes if keeps_writes else None
-    seen = Finding(
-        outage_ms=_longest_ms(result.outages, since_ms, report.duration_ms)
-        if result.probes
-        else None,
+    return Finding(
+        outage_ms=seen.longest_ms(result.outages) if result.probes else None,
         failed_share=result.failed_share,
         p99_ms=result.p99_ms,
         two_leaders_ms=result.two_leaders_max_ms,
@@ -192,36 +151,68 @@ def finding(
         stale_ms=longest_ms("stale", result.stale_max_ms),
         lost=len(writes.lost) if writes else None,
         doubled=len(writes.doubled) if writes else None,
-        reason=result.reason,
+        log=result.log,
     )
-    # These are weaknesses even if the machine was busy or the run was void.
-    if seen.lost or seen.doubled or (seen.two_leaders_ms or 0.0) > TWO_LEADERS_MS:
-        return msgspec.structs.replace(seen, found=True)
-    if faults and all(each.idle for each in faults):
-        return Finding(reason="the fault impaired nothing")
+
+
+def _inconclusive(report: Report, *, has_symptoms: bool) -> str:
+    """Return why a run proves nothing; "" = it does. A step that waited in vain for the service
+    confirms its symptoms."""
+    why = (*report.reasons, report.outcome)[0]
+    if has_symptoms and report.exit_code == Outcome.ABORTED and why.startswith("wait service "):
+        return ""
     failed_step = any(check.name == "exec" for check in report.checks)
-    if failed_step or report.exit_code in (Outcome.VOID, Outcome.ABORTED):
-        return Finding(undecided=True, reason=(*report.reasons, report.outcome)[0])
-    unserved_ms = max(seen.outage_ms or 0.0, (seen.no_leader_ms or 0.0) if result.replicas else 0.0)
-    costly = (seen.failed_share or 0.0) > FAILED_MAX or (seen.p99_ms or 0.0) > WAIT_MAX * allowed_ms
-    found = (
-        result.outcome in ("died", "down")
-        or unserved_ms > allowed_ms + grace_ms
-        or (seen.stale_ms or 0.0) > allowed_ms
-        or (costly and not lasting)
-        or bool(result.replicas and "no-leader" in result.lasting)
-    )
-    if result.silent_leader and not found:
-        return Finding(reason=f"'leads' of {result.silent_leader} timed out while another led")
-    return msgspec.structs.replace(seen, found=found)
+    return why if failed_step or report.exit_code in (Outcome.VOID, Outcome.ABORTED) else ""
 
 
-def _longest_ms(
-    spans: Iterable[ServiceOutage | ServiceSpan], since_ms: float, ended_ms: float
-) -> float:
-    """Return the longest of these times after a moment."""
-    lengths = [
-        (ended_ms if each.ended_ms is None else each.ended_ms) - max(each.began_ms, since_ms)
-        for each in spans
-    ]
-    return max([0.0, *lengths])
+def _without_effect(seen: Observation) -> str:
+    """Return which effect the faults should have had, and did not; "" = none. The steps themselves
+    check the effects on the cluster."""
+    result, faults = seen.result, seen.faults
+    if not faults:
+        return ""
+    last = faults[-1]
+    if seen.weakness.hands_over:
+        if any(map(seen.renewed_leases, faults)):
+            return "etcd elected a new leader during the fault, which renews all leases"
+        if not seen.took_over(last):
+            return "no other replica took over"
+        return "" if seen.trial.lease_ran_out else "none of its leases expired"
+    if seen.fault == "compaction":
+        effects: list[Effect] = [*result.outages, *seen.spans("stale")]
+        behind = (e.began_ms < seen.end_ms(last) and seen.end_ms(e) > last.at_ms for e in effects)
+        return "" if any(behind) else "the cut kept no change from it"
+    if seen.fault == "answer":
+        met = (each.probe == "writes" and each.injection == last.number for each in result.phases)
+        return "" if any(met) and not last.idle else "none of its writes lost its response"
+    strikes = [each for each in faults if each.verb != "link"]  # links of clients ignore roles
+    if strikes and seen.weakness.in_turn and seen.subject.voters and seen.subject.tolerates_one:
+        followers = {n for each in strikes if seen.election_ms(each) is None for n in each.nodes}
+        for node in seen.subject.nodes:
+            if node not in followers:
+                return f"{node} was not struck as a follower"
+    return ""
+
+
+def _hidden(cost: Finding, subject: Subject) -> Finding | None:
+    """Return why a weakness may be hidden in a service whose checks do not ask etcd; None = `leads`
+    would have shown it. A leader needs no member until its lease expires."""
+    if not (subject.elects and subject.lease_ms):
+        key = "replicas" if "leads" in subject.keys and subject.lease_ms else "fresh"
+        reason = f"its checks pass without etcd; it needs '{key}', or a probe that asks etcd"
+        return replace(cost, needs=key, reason=reason)
+    if subject.outlasts_lease:
+        return None
+    needed_ms = subject.lease_ms + LEASE_MARGIN_MS
+    allowed_s = ceil(needed_ms * subject.allowed_ms / subject.fault.for_ms / 1e3)
+    lease = f"its lease of {subject.lease_ms / 1e3:g} s"
+    return replace(cost, reason=f"{lease} outlasts the fault; it needs --allowed {allowed_s}s")
+
+
+def _lacking(cost: Finding, key: str, subject: Subject) -> Finding:
+    """Return the result for a service without a key. Its other keys show what kind of service it
+    is: one that only leads has no data to declare."""
+    if key in ("fresh", "writes") and {*subject.keys} <= {"leads", "replicas"}:
+        return replace(cost, reason="it declares only an election, and no data")
+    reason = ", ".join(filter(None, [f"it needs '{key}'", NEEDED_FOR.get(key)]))
+    return replace(cost, needs=key, reason=reason)

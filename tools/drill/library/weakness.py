@@ -16,6 +16,8 @@ from typing import Final, NamedTuple
 from conclave.tools.drill.plan.drill import Drill, Steady, Workload
 from conclave.tools.drill.plan.service import ServicePlan
 from conclave.tools.drill.plan.step import (
+    COMPACTED,
+    NEW_LEADER,
     Compact,
     Exec,
     Heal,
@@ -27,22 +29,34 @@ from conclave.tools.drill.plan.step import (
     Sleep,
     Start,
     Step,
+    Transfer,
     Wait,
 )
+from conclave.tools.drill.plan.validate import TOLERANT_SIZE
 
 ALLOWED_MS: Final = 5_000.0
-"""A real etcd needs up to 2 s for a new leader, and a client has to give up a request first."""
+"""A real etcd needs time for a new leader, and a client has to give up a request first."""
+ELECTION_MS: Final = 2_000.0
+"""An election takes up to this long with etcd's defaults."""
+EFFECT_MS: Final = 5_000.0
+"""If a fault has not had its effect this long after its time is over, the drill is aborted."""
+RESTART_MS: Final = 20_000.0
+"""A replica that exits when it loses its lease has this long to run again."""
+HOLD_MS: Final = 3_600_000.0
+"""`fresh` holds a value that the service has not shown until the drill is over."""
 LEASE_MARGIN_MS: Final = 3_000
 """etcd ends a lease up to half a second late, and another replica needs time to take over."""
 LOST_ANSWERS: Final = 3
 ANY_KEY: Final = (("probe", "fresh", "writes", "leads"),)
 """`Weakness.needs` if any of these keys shows the weakness, provided its check depends on etcd."""
+ELECTION: Final = (("leads",), ("replicas",))
 WORKLOAD: Final = Workload(
-    writers=2, rate=50.0, linearizable=20.0, serializable=10.0, watchers=1, leases=1
+    writers=2, rate=20.0, linearizable=10.0, serializable=5.0, watchers=1, leases=1
 )
 """Light, because the service is judged, not the cluster."""
-STEADY: Final = Steady(for_ms=1_000.0, operations_min=10.0, patience_ms=60_000.0)
+STEADY: Final = Steady(for_ms=2_000.0, operations_min=5.0, patience_ms=60_000.0)
 CONVERGED: Final = Wait(until="converged", timeout_ms=60_000.0)
+ELECTED: Final = Wait(until=NEW_LEADER, timeout_ms=EFFECT_MS)
 
 
 class Subject(NamedTuple):
@@ -51,13 +65,18 @@ class Subject(NamedTuple):
     service: str
     nodes: Sequence[str]
     lease_ms: float
-    """The longest time after which a lease of the service ends."""
+    """The longest time after which a lease of the service expires."""
     keys: Collection[str] = ("probe",)
     """Which of `probe`, `leads`, `writes`, `fresh` and `replicas` the service has."""
     allowed_ms: float = ALLOWED_MS
-    """The longest outage that is no weakness."""
+    """The longest acceptable outage."""
     snapshot: str = ""
     """The file for the snapshot of `restore`; "" = the engine cannot be restored while it runs."""
+    voters: Sequence[str] = ()
+    """The members that a drill may make the leader; () = it may not transfer leadership."""
+    replicas: Sequence[str] = ()
+    can_cut: bool = False
+    """The cluster can cut the service's links."""
 
     @property
     def fault(self) -> Sleep:
@@ -69,6 +88,26 @@ class Subject(NamedTuple):
         """The short pause between two faults."""
         return Sleep(for_ms=0.2 * self.allowed_ms)
 
+    @property
+    def tolerates_one(self) -> bool:
+        """Whether the other members serve while one is struck."""
+        return len(self.voters or self.nodes) >= TOLERANT_SIZE
+
+    @property
+    def elects(self) -> bool:
+        """Whether one replica can be seen to take over from another."""
+        return "leads" in self.keys and "replicas" in self.keys
+
+    @property
+    def outlasts_lease(self) -> bool:
+        """Whether a fault lasts until the lease has expired and another replica has taken over."""
+        return self.lease_ms + LEASE_MARGIN_MS <= self.fault.for_ms
+
+
+Steps = Callable[[Subject], Iterator[Step]]
+Strike = Callable[[Subject, str], Iterator[Step]]
+"""Yields the steps of a fault on one member, without its end."""
+
 
 class Weakness(NamedTuple):
     """A weakness of clients, and the drill that finds it."""
@@ -76,61 +115,165 @@ class Weakness(NamedTuple):
     title: str
     """Completes "finds a client that …"."""
     remedy: str
-    """What usually mends it."""
+    """Its usual fix."""
     fault: str
     """The fault in words, for the end of the drill's title."""
-    steps: Callable[[Subject], Iterator[Step]]
+    steps: Steps
     lasting: bool = False
     """Outages count only after the fault, because no client could avoid them before."""
     needs: tuple[tuple[str, ...], ...] = ANY_KEY
     """The keys that a service needs to be cleared of this weakness: one of each group."""
+    slack: float = 0.0
+    """This fraction of the allowed outage is added, because even a good client needs it."""
+
+    @property
+    def in_turn(self) -> bool:
+        """Whether one member is struck at a time."""
+        return not self.lasting
+
+    @property
+    def hands_over(self) -> bool:
+        """Whether a correct replica steps down, and another takes over."""
+        return self.needs == ELECTION
 
     def missing(self, keys: Collection[str]) -> str:
         """Return the first needed key that `keys` lacks; "" = none."""
         return next((group[0] for group in self.needs if not {*group} & {*keys}), "")
 
 
-def _in_turn(
-    step: Callable[[Subject, str], Step], end: Step
-) -> Callable[[Subject], Iterator[Step]]:
+def _in_turn(strike: Strike, end: Step, *, by_role: bool = True) -> Steps:
     """Return the steps of a fault that each member has for a time, one after the other. So a client
-    with one endpoint is found every time."""
+    with one endpoint is found every time.
+
+    A new leader renews all leases, so the effect depends on the member's role. With `by_role`, each
+    member is struck as a follower, and then the first one as the leader. A client that turns to the
+    next endpoint after each fault is back at the first one by then.
+    """
 
     def steps(subject: Subject) -> Iterator[Step]:
+        roles = subject.voters if by_role and subject.tolerates_one else ()
+        if roles:
+            yield Transfer(to=roles[-1])
         for node in subject.nodes:
-            yield from (step(subject, node), subject.fault, end, CONVERGED, subject.rest)
+            if node in roles[-1:]:
+                yield Transfer(to=roles[0])
+            yield from (subject.rest, *strike(subject, node), end, CONVERGED)
+        for node in roles[:1]:
+            yield from (subject.rest, *strike(subject, node), ELECTED, end, CONVERGED)
+        yield subject.rest
 
     return steps
 
 
-def _cut(subject: Subject, node: str) -> Step:
+def _link(subject: Subject, node: str) -> Step:
     return Link(ways=(f"{subject.service}-{node}",), blocked=True)
 
 
-def _slow(subject: Subject, node: str) -> Step:
-    return Link(ways=(f"{subject.service}-{node}",), delay_ms=0.4 * subject.allowed_ms)
+def _kill_amid_change(subject: Subject, nodes: Sequence[str], cut: str) -> Iterator[Step]:
+    """Kill members while a change is on its way to the service. Otherwise, chance would decide
+    whether a watch that starts again "from now" loses an event."""
+    kill = Kill(nodes=tuple(nodes))
+    if subject.can_cut and "fresh" in subject.keys:
+        yield from (_link(subject, cut), Sleep(for_ms=0.1 * subject.allowed_ms), kill, Heal())
+    else:
+        yield kill
+
+
+def _kill(subject: Subject, node: str) -> Iterator[Step]:
+    yield from (*_kill_amid_change(subject, [node], node), subject.fault)
+
+
+def _pause(subject: Subject, node: str) -> Iterator[Step]:
+    yield from (Pause(nodes=(node,)), subject.fault)
+
+
+def _cut(subject: Subject, node: str) -> Iterator[Step]:
+    yield from (_link(subject, node), subject.fault)
+
+
+def _slow(subject: Subject, node: str) -> Iterator[Step]:
+    yield Link(ways=(f"{subject.service}-{node}",), delay_ms=0.4 * subject.allowed_ms)
+    yield subject.fault
+
+
+def _isolate(subject: Subject, node: str) -> Iterator[Step]:
+    yield from (Partition(groups=((node,),)), subject.fault)
+    if node in subject.voters:  # a learner never campaigns, so it keeps its last leader
+        yield Wait(until=f"node {node}=no-leader", timeout_ms=EFFECT_MS)
 
 
 def _quorum(subject: Subject) -> Iterator[Step]:
-    yield from (Kill(nodes=("majority",)), subject.fault, Start(), CONVERGED, subject.fault)
+    """Lose quorum. Chance decides which replica is back first, so an election has a second round in
+    the worse order: a waiting replica that is late may take the old leader's end for its turn."""
+    voters = subject.voters
+    majority = tuple(voters[: len(voters) // 2 + 1]) or ("majority",)
+    lost = (subject.fault, Wait(until="no-leader", timeout_ms=EFFECT_MS), Start(), CONVERGED)
+    if voters:
+        yield from (Transfer(to=voters[0]), subject.rest)
+    yield from (*_kill_amid_change(subject, majority, "all"), *lost, subject.fault)
+    if subject.elects and subject.can_cut:
+        yield from (_leader_runs(subject), _cut_off(f"{subject.service}.followers"))
+        yield from (Kill(nodes=majority), *lost, subject.fault, Heal())
+        yield Sleep(for_ms=0.8 * subject.allowed_ms)
 
 
 def _compaction(subject: Subject) -> Iterator[Step]:
     """The members restart one by one while the service is cut off, so its streams end. Its watches
-    can only go on from a revision that is compacted."""
-    yield from (_cut(subject, "all"), Kill(nodes=("all",), rolling=True), CONVERGED, subject.rest)
-    yield from (Compact(), Heal(), subject.fault)
+    can only go on from a revision that is compacted.
+
+    A short lease expires first. Otherwise, that would depend on how fast the members restart. If
+    only an election can show the effect, its leader is back first, as in `_quorum`.
+    """
+    is_short = 0 < subject.lease_ms < 2 * subject.allowed_ms
+    in_order = subject.elects and "fresh" not in subject.keys
+    if in_order:
+        yield Pause(nodes=(f"{subject.service}.followers",))
+    yield _cut_off(subject.service)
+    yield Sleep(for_ms=subject.lease_ms + 1_000) if is_short else subject.rest
+    yield from (Kill(nodes=("all",), rolling=True), CONVERGED)
+    yield from (Compact(), Wait(until=COMPACTED))
+    if in_order:
+        yield from (Heal(ways=(f"{subject.service}-all",)), Sleep(for_ms=subject.allowed_ms))
+    yield from (Heal(), subject.fault)
 
 
-def _lease(subject: Subject) -> Iterator[Step]:
-    holder = f"{subject.service}.leader" if "leads" in subject.keys else subject.service
-    yield from (Pause(nodes=(holder,)), Sleep(for_ms=subject.lease_ms + LEASE_MARGIN_MS))
-    yield from (Resume(), subject.fault)
+def _cut_off(replicas: str) -> Step:
+    return Link(ways=(f"{replicas}-all",), blocked=True)
 
 
-def _leader_cut(subject: Subject) -> Iterator[Step]:
-    yield Link(ways=(f"{subject.service}.leader-all",), blocked=True)
-    yield from (Sleep(for_ms=subject.lease_ms + LEASE_MARGIN_MS), Heal(), subject.fault)
+def _leader_runs(subject: Subject) -> Step:
+    timeout_ms = subject.allowed_ms + subject.lease_ms
+    return Wait(until=f"service {subject.service}.leader=running", timeout_ms=timeout_ms)
+
+
+def _hand_overs(strike: Callable[[str], Step], end: Step) -> Steps:
+    """Return the steps in which replicas lose their leases.
+
+    1. The leader loses its lease. This shows that another replica takes over.
+    2. The waiting replicas lose theirs.
+    3. The leader loses its lease again, and one of those replicas has to take over.
+    """
+
+    def steps(subject: Subject) -> Iterator[Step]:
+        name, allowed_ms = subject.service, subject.allowed_ms
+        leader = f"{name}.leader" if "leads" in subject.keys else name
+        expiry = Sleep(for_ms=subject.lease_ms + LEASE_MARGIN_MS)
+        yield from (strike(leader), expiry, end)
+        if subject.elects:
+            settled = (
+                Sleep(for_ms=LEASE_MARGIN_MS),
+                *(
+                    Wait(until=f"service {each}=running", timeout_ms=RESTART_MS)
+                    for each in subject.replicas
+                ),
+                _leader_runs(subject),
+            )
+            yield from (*settled, strike(f"{name}.followers"), expiry, end, *settled)
+            late = Sleep(for_ms=subject.lease_ms + max(LEASE_MARGIN_MS, 1.1 * allowed_ms))
+            yield from (strike(leader), late, end)
+        yield subject.fault
+
+    return steps
 
 
 def _answer(subject: Subject) -> Iterator[Step]:
@@ -156,31 +299,33 @@ WEAKNESSES: Final[Mapping[str, Weakness]] = {
         "knows one endpoint, or is slow to try the next",
         "the endpoints of all members, and a second try",
         "each member in turn is killed",
-        _in_turn(lambda _, node: Kill(nodes=(node,)), Start()),
+        _in_turn(_kill, Start()),
     ),
     "pause": Weakness(
         "waits for a member that hangs",
         "a time limit for each request, then another member",
-        "each member in turn is suspended",
-        _in_turn(lambda _, node: Pause(nodes=(node,)), Resume()),
+        "each member in turn is paused",
+        _in_turn(_pause, Resume()),
     ),
     "cut": Weakness(
         "keeps a connection that is dead",
         "keep-alive, and a time limit for each request",
         "each member in turn is cut off from the service",
-        _in_turn(_cut, Heal()),
+        _in_turn(_cut, Heal(), by_role=False),
     ),
     "slow": Weakness(
         "stays with a member that is slow",
         "a time limit for each request, then another member",
         "each member in turn answers the service late",
-        _in_turn(_slow, Heal()),
+        _in_turn(_slow, Heal(), by_role=False),
     ),
     "isolate": Weakness(
         "stays with a member that has no leader",
         "a time limit for each request; for watches, 'require leader'",
         "each member in turn is cut off from its peers",
-        _in_turn(lambda _, node: Partition(groups=((node,),)), Heal()),
+        _in_turn(_isolate, Heal()),
+        # etcd ends the streams that require a leader up to five election timeouts after the cut.
+        slack=0.2,
     ),
     "quorum": Weakness(
         "does not come back after a lost quorum",
@@ -188,6 +333,8 @@ WEAKNESSES: Final[Mapping[str, Weakness]] = {
         "a majority of the members is killed, and started again",
         _quorum,
         lasting=True,
+        # With exponential back-off, the next try may be as far away as the fault was long.
+        slack=0.4,
     ),
     "compaction": Weakness(
         "loses its watch when the history is compacted",
@@ -200,18 +347,18 @@ WEAKNESSES: Final[Mapping[str, Weakness]] = {
     "lease": Weakness(
         "does not notice that its lease has ended",
         "when the lease is not found: step down, and take a new one",
-        "the lock's holder is suspended until its lease has ended",
-        _lease,
+        "replicas are paused until their leases have expired",
+        _hand_overs(lambda replicas: Pause(nodes=(replicas,)), Resume()),
         lasting=True,
-        needs=(("leads",), ("replicas",)),
+        needs=ELECTION,
     ),
     "leader-cut": Weakness(
         "goes on leading when it is cut off from etcd",
         "step down when the lease was not renewed in time, without waiting for an answer",
-        "the replica that leads is cut off from etcd until its lease has ended",
-        _leader_cut,
+        "replicas are cut off from etcd until their leases have expired",
+        _hand_overs(_cut_off, Heal()),
         lasting=True,
-        needs=(("leads",), ("replicas",)),
+        needs=ELECTION,
     ),
     "answer": Weakness(
         "repeats a write whose answer was lost",
@@ -238,6 +385,9 @@ USUAL: Final = tuple(fault for fault in WEAKNESSES if fault != "restore")
 def service_drill(fault: str, subject: Subject) -> Drill:
     """Return the drill that finds a weakness."""
     weakness = WEAKNESSES[fault]
+    # After a restore, the key has an older value, and a correct service shows it.
+    hold_ms = 0.0 if fault == "restore" else HOLD_MS
+    lease_ms = subject.lease_ms if "leads" in subject.keys else 0.0
     return Drill(
         name=f"service-{fault}",
         title=f"Finds a client that {weakness.title}: {weakness.fault}",
@@ -245,4 +395,6 @@ def service_drill(fault: str, subject: Subject) -> Drill:
         steady=STEADY,
         services={subject.service: ServicePlan()},
         steps=tuple(weakness.steps(subject)),
+        hold_fresh_ms=hold_ms,
+        recovery_ms=max(ALLOWED_MS, subject.allowed_ms, lease_ms + 1_000),
     )

@@ -14,6 +14,7 @@ from conclave.tools.drill.plan.step import Heal, Resume, Start, Step
 
 OPERATIONS_PER_SECOND_MIN = 100.0
 """With less load, a history without a violation proves little."""
+RECOVERY_MS = 15_000.0
 
 
 class Workload(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -134,6 +135,11 @@ class Drill(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     """What to do."""
     always: tuple[Step, ...] = (Resume(), Heal(), Start())
     """Steps that run at the end, even if the drill fails or is killed."""
+    hold_fresh_ms: float = 0.0
+    """The check `fresh` waits with its next value until all replicas have shown the last one, for
+    this long at most. So a lost event stays visible as stale data."""
+    recovery_ms: float = RECOVERY_MS
+    """After the last step, services have this long to recover, unless their budget allows more."""
     budget: Budget = Budget()
     """What the drill may cost."""
     abort: Abort = Abort()

@@ -25,6 +25,8 @@ COMMAND_MS = 10_000.0
 """The longest time of one call on a busy machine. Part of the lifetime that faults get."""
 NEW_LEADER = "new leader"
 """A condition of drills only: the term is higher than before the last fault."""
+COMPACTED = "compacted"
+"""A condition of drills only: every voting member has applied the last step `compact`."""
 NODE_STARTS = frozenset({"node.starting", "service.starting", "member.removed"})
 """Events that end the downtime of a node."""
 
@@ -202,7 +204,8 @@ class Wait(Step, frozen=True, kw_only=True):
     """Wait for a condition. The drill is aborted if it does not hold in time."""
 
     until: str
-    """`new leader`, or a condition of `conclave wait`, such as `ready` or `term>7`."""
+    """`new leader`, `compacted` (every voting member has applied the last `compact`), or a
+    condition of `conclave wait`, such as `ready` or `term>7`."""
     timeout_ms: float = 30_000.0
     """Abort the drill after this time."""
     for_ms: float = 0.0

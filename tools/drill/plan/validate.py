@@ -35,6 +35,7 @@ from conclave.tools.drill.plan.file import describe_step
 from conclave.tools.drill.plan.notation import key_of
 from conclave.tools.drill.plan.service import service_selectors, validate_services
 from conclave.tools.drill.plan.step import (
+    COMPACTED,
     NEW_LEADER,
     Add,
     At,
@@ -239,6 +240,8 @@ def _check_single(step: Step, path: str, expected: ExpectedState) -> None:
             expected.members_change = True
         case Partition():
             _check_majority(step, expected)
+        case Wait() if step.until == COMPACTED:
+            pass
         case Wait() if step.until != NEW_LEADER:
             _check_condition(step.until, expected)
         case Wait() if (

@@ -68,6 +68,8 @@ class Injection(msgspec.Struct, frozen=True, kw_only=True):
     """When the fault ended; None = it lasted until the end of the run."""
     idle: bool = False
     """The fault impaired nothing: it met no message, connection, write or failpoint."""
+    between_members: bool = False
+    """The fault was in place on links between members, and on no other."""
     warning: str = ""
     """Which ways between services a partition has left open."""
 
@@ -243,6 +245,8 @@ class ServicePhase(msgspec.Struct, frozen=True, kw_only=True):
     """Requests that its users sent."""
     failed: int
     """Requests that were refused, answered with an error, or not answered in time."""
+    scattered: int | None = None
+    """Those of the failed requests that were not sent during the phase's longest outage."""
     p50_ms: float
     """How long users waited for an answer or a failure."""
     p99_ms: float
@@ -298,8 +302,8 @@ class ServiceResult(msgspec.Struct, frozen=True, kw_only=True):
     unavailable_total_ms: float
     """All outages together."""
     failed_share: float | None = None
-    """Fraction of failed requests from the first fault on, from 0 to 1. None = not measured, as
-    for the other metrics of requests."""
+    """Fraction of failed requests in the run, from 0 to 1. Failures before the first fault do not
+    count. None = not measured, as for the other metrics of requests."""
     failed_worst_second: float | None = None
     """The highest share within a second."""
     p50_ms: float | None = None

@@ -7,7 +7,7 @@ later step, its own duration, or another user who starts the node.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Any, Final
 
 import msgspec
@@ -68,17 +68,24 @@ def done_step(step: Step, answer: Mapping[str, Any], at_ms: float, returned_ms: 
     )
 
 
-def injections(done_steps: Iterable[DoneStep], events: Sequence[Event]) -> tuple[Injection, ...]:
+def injections(
+    done_steps: Iterable[DoneStep], events: Sequence[Event], members: Collection[str] = ()
+) -> tuple[Injection, ...]:
     """Return the rows of the report, ordered by time.
 
     Args:
         events: with `at_ms`.
+        members: the names of the nodes.
     """
     ordered = sorted(done_steps, key=lambda done: done.at_ms)
-    return tuple(_injection(number, done, events) for number, done in enumerate(ordered, 1))
+    return tuple(
+        _injection(number, done, events, members) for number, done in enumerate(ordered, 1)
+    )
 
 
-def _injection(number: int, done: DoneStep, events: Sequence[Event]) -> Injection:
+def _injection(
+    number: int, done: DoneStep, events: Sequence[Event], members: Collection[str]
+) -> Injection:
     return Injection(
         number=number,
         verb=step_name(done.step),
@@ -88,6 +95,7 @@ def _injection(number: int, done: DoneStep, events: Sequence[Event]) -> Injectio
         at_ms=_began_ms(done, events),
         ended_ms=_ended_ms(done, events),
         idle=_is_idle(done, events),
+        between_members=_is_between_members(done, events, members),
         warning=done.warning,
     )
 
@@ -99,6 +107,16 @@ def _is_idle(done: DoneStep, events: Sequence[Event]) -> bool:
     # These two may find no link that they can impair, and then inject no fault at all.
     on_links = isinstance(done.step, Link | Partition)
     return counted and isinstance(done.step, InjectFault) and bool(own or on_links)
+
+
+def _is_between_members(done: DoneStep, events: Sequence[Event], members: Collection[str]) -> bool:
+    """Return whether a step has injected faults, and all of them on links such as `n1:n2`."""
+    links = [
+        event.get("target", "").split(":")
+        for event in events
+        if event["type"] == "fault.set" and event.get("fault") in done.faults
+    ]
+    return bool(links) and all(len(ends) > 1 and {*ends} <= {*members} for ends in links)
 
 
 def text_of(done: DoneStep) -> str:

@@ -22,7 +22,7 @@ from conclave.cluster.client.etcd_access import open_client
 from conclave.cluster.client.interruption import Interrupter
 from conclave.cluster.model.document import StatusDocument, endpoints_of
 from conclave.cluster.model.errors import ClusterError, WaitTimeout
-from conclave.node.client.etcd_client import ClientError
+from conclave.node.client.etcd_client import ClientError, EtcdClient
 from conclave.node.proto import rpc
 from conclave.tools.check import Operation
 from conclave.tools.check.history import Compact as Compaction
@@ -31,6 +31,7 @@ from conclave.tools.drill.errors import ExecFailed, StepFailed
 from conclave.tools.drill.plan.file import describe_step
 from conclave.tools.drill.plan.step import (
     COMMAND_MS,
+    COMPACTED,
     NEW_LEADER,
     At,
     Command,
@@ -72,6 +73,15 @@ def all_running(status: StatusDocument) -> bool:
     return all(node["state"] == "running" and not node["faults"] for node in status["nodes"])
 
 
+def _is_compacted(client: EtcdClient, revision: int) -> bool:
+    request = rpc.RangeRequest(key=b"\0", revision=revision, count_only=True, serializable=True)
+    try:
+        client.range(request)
+    except ClientError as error:
+        return "has been compacted" in str(error)
+    return revision < 1  # a new store has no history
+
+
 class Stopped(ClusterError):
     """The drill was interrupted."""
 
@@ -103,6 +113,8 @@ class Performer:
         self._clients_served = clients_served
         self._term = 0
         """The term before the last fault."""
+        self._compacted: int | None = None
+        """The revision of the last compaction."""
         self._stopped = Event()
         self._interrupter = Interrupter()
         self.done_steps: list[DoneStep] = []
@@ -263,6 +275,9 @@ class Performer:
 
     def _wait(self, step: Wait) -> None:
         until, timeout_ms = step.until, round(step.timeout_ms)
+        if until == COMPACTED:
+            self._await_compacted(timeout_ms)
+            return
         if until == NEW_LEADER:
             waited = self._cluster.wait(f"term>{self._term}", timeout_ms=timeout_ms)
             until, timeout_ms = "ready", timeout_ms - round(waited["waited_ms"])
@@ -284,13 +299,30 @@ class Performer:
             raise StepFailed(str(error), hint="conclave status") from error
         end_ns = time.monotonic_ns() if answer is not None else None
         outcome: Outcome = "ok" if answer is not None else "unknown"
-        asked = Compaction(revision)
+        asked, self._compacted = Compaction(revision), revision
         number = COMPACTION_IDS + len(self.compactions)
         self.compactions.append(
             Operation(number, "drill", "", start_ns, start_ns, end_ns, outcome, asked, answer)
         )
         self._note(done_step(Compact(), {"resolved": []}, at_ms, self.now_ms()))
         return int(revision)
+
+    def _await_compacted(self, timeout_ms: float) -> None:
+        """Wait until each member refuses to read the revision before the last compaction.
+
+        Raises:
+            StepFailed: a member has not compacted in time.
+        """
+        if self._compacted is None:
+            raise StepFailed("no step has compacted", hint="add the step compact before it")
+        status, deadline_s = self._cluster.status(), time.monotonic() + timeout_ms / 1e3
+        for endpoint in endpoints_of(status):
+            with open_client(status, [endpoint], token=self._cluster.token()) as client:
+                while not _is_compacted(client, self._compacted - 1):
+                    if time.monotonic() > deadline_s:
+                        text = f"the member at {endpoint} has not compacted its history"
+                        raise StepFailed(text, hint="conclave status")
+                    self._sleep(POLL_MS)
 
     def _exec(self, step: Exec) -> None:
         at_ms, status = self.now_ms(), self._cluster.status()

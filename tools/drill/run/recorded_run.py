@@ -169,7 +169,9 @@ class RecordedRun:
             )
             if self._client is not None:
                 self.clock = Clock(self._client, self.probe.began_ns)
-                exits.enter_context(recording_promises(drill.services, self._client))
+                exits.enter_context(
+                    recording_promises(drill.services, self._client, drill.hold_fresh_ms)
+                )
             self._exits = exits.pop_all()
         return self
 
@@ -182,7 +184,8 @@ class RecordedRun:
         recording = self.probe.stop(1.0 if result.void else self._patience_s())
         _record_compactions(recording, result.compactions)
         earlier, events = self._events()
-        done = injections(result.done_steps, events)
+        members = [node["name"] for node in status["nodes"]] if status else []
+        done = injections(result.done_steps, events, members)
         if status is not None and "target" in status:
             # A target is an etcd that others run. Its faults are commands, which do not report
             # whether they impaired anything. So none of them is known to be idle.
@@ -246,6 +249,7 @@ class RecordedRun:
                 replace(
                     run,
                     budget=budget_of(plans[name], row),
+                    recovery_ms=self._drill.recovery_ms,
                     down=hide(result.down.get(name, "")),
                     promises=PromiseRun()
                     if result.void

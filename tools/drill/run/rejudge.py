@@ -19,6 +19,8 @@ import msgspec
 
 from conclave.tools.check import load_history
 from conclave.tools.drill.judge.judge import Run, judge_run
+from conclave.tools.drill.judge.symptom import Trial
+from conclave.tools.drill.judge.weakness import with_finding
 from conclave.tools.drill.probe.handle import HISTORY
 from conclave.tools.drill.report.document import SEVERITY, Report
 from conclave.tools.drill.view.directory import write_report
@@ -43,6 +45,13 @@ def judge_again(folder: Path) -> Report:
     run = msgspec.json.decode((folder / RUN).read_bytes(), type=Run)
     plain = folder / HISTORY
     return judge_run(run, load_history(plain if plain.exists() else folder / COMPRESSED))
+
+
+def save_trial(trial: Trial, report: Report, folder: Path) -> None:
+    """Add what a drill has looked for to its saved run, and the finding to its report."""
+    run = msgspec.json.decode((folder / RUN).read_bytes(), type=Run)
+    (folder / RUN).write_bytes(msgspec.json.encode(msgspec.structs.replace(run, trial=trial)))
+    write_report(with_finding(report, trial), folder)
 
 
 def save_run(report: Report, folder: Path) -> None:

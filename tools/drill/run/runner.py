@@ -207,7 +207,9 @@ def _run_steps(
     result.aborted = result.aborted or "; ".join(last.failures) or _not_recovered(client)
     if result.interruption is None and drill.services:
         with suppress(NotRunning):  # the caller reports that the cluster has ended
-            result.down = silent_services(drill.services, client, clock.supervisor_ms)
+            result.down = silent_services(
+                drill.services, client, clock.supervisor_ms, drill.recovery_ms
+            )
     return result
 
 
@@ -257,7 +259,7 @@ def await_steady(
         if ended := ended_service(services, status):
             raise NotSteady(ended, hint="conclave service ls")
         trouble = unsteady_reason(steady, status, probe.live()) or unsteady_service(
-            services, client, status, began_ms
+            services, client, status, began_ms, steady.patience_ms
         )
         now_s = time.monotonic()
         since_s, last = (None, trouble) if trouble else (since_s or now_s, last)

@@ -8,25 +8,27 @@ A *probe* is the repeated check of a service. Its *promises* are one leader (`le
 from __future__ import annotations
 
 import time
-from collections import Counter
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.model.document import (
+    ProbeAnswer,
     ServiceDocument,
     StatusDocument,
     exit_reason,
     service_rows,
 )
 from conclave.cluster.model.state import State
-from conclave.tools.drill.judge.budget import SERVED_MS
+from conclave.tools.drill.judge.users import SILENCE_MS, USUAL_FACTOR
 from conclave.tools.drill.plan.service import ServicePlan
 from conclave.tools.drill.run.services import budget_of, rows_of
 
 RECENT_MS: Final = 5_000.0
 FAILED_MAX: Final = 1 / 3
 """A service that has failed this share of its recent probes is not steady."""
+RESULTS_MIN: Final = 5
+"""Fewer results of a probe prove little. The drill waits for more, for `RECENT_MS` at most."""
 ENDED: Final = frozenset({State.EXITED.value, State.FAILED.value, State.STOPPED.value})
 """States in which a service stays until a command starts it."""
 RETURNING: Final = frozenset({State.BACKOFF.value, State.STARTING.value})
@@ -61,19 +63,45 @@ def service_trouble(plans: Mapping[str, ServicePlan], status: StatusDocument) ->
 
 
 def unsteady_service(
-    plans: Mapping[str, ServicePlan], client: ClusterClient, status: StatusDocument, since_ms: float
+    plans: Mapping[str, ServicePlan],
+    client: ClusterClient,
+    status: StatusDocument,
+    since_ms: float,
+    patience_ms: float,
 ) -> str:
-    """Return why a service has not been steady since a moment; "" = all have."""
-    recent_ms = max(since_ms, status["uptime_ms"] - RECENT_MS)
+    """Return why a service has not been steady since a moment; "" = all have.
+
+    Args:
+        patience_ms: the drill gives up this long after that moment.
+    """
+    now_ms = status["uptime_ms"]
+    needed = RESULTS_MIN if now_ms - since_ms < min(RECENT_MS, patience_ms / 2) else 0
     for name, row in rows_of(plans, status).items():
-        known = [each for each in client.service_answers(name, recent_ms) if each[2] is not None]
-        failed = Counter(probe for probe, _, _, ok in known if not ok)
         if trouble := unkept(row, client, status, since_ms):
             return f"service {name}: {trouble}"
-        for probe, sent in Counter(probe for probe, *_ in known).items():
-            if failed[probe] >= FAILED_MAX * sent:
-                return f"service {name} has failed {failed[probe]} of its last {sent} probes"
+        answers = client.service_answers(name, max(since_ms, now_ms - RECENT_MS))
+        if trouble := failing_probe(answers, now_ms, needed):
+            return f"service {name} {trouble}"
     return service_trouble(plans, status)
+
+
+def failing_probe(answers: Sequence[ProbeAnswer], now_ms: float, needed: int) -> str:
+    """Return which probe fails too often, or has fewer results than needed; "" = none. Pure.
+
+    A request that waits much longer than the successful ones took counts as failed. Its timeout
+    may end only after the first fault.
+    """
+    for probe in sorted({each[0] for each in answers}):
+        own = [each[1:] for each in answers if each[0] == probe]
+        good_ms = [took_ms or 0.0 for _, took_ms, ok in own if ok]
+        late_ms = max(SILENCE_MS, USUAL_FACTOR * max(good_ms, default=0.0))
+        known = sum(took is not None or now_ms - sent > late_ms for sent, took, _ in own)
+        what = "writes" if probe == "writes" else "probes"
+        if known and known - len(good_ms) >= FAILED_MAX * known:
+            return f"has failed {known - len(good_ms)} of its last {known} {what}"
+        if known < needed:
+            return f"has answered only {known} {what}"
+    return ""
 
 
 def unkept(
@@ -101,7 +129,10 @@ def unkept(
 
 
 def silent_services(
-    plans: Mapping[str, ServicePlan], client: ClusterClient, now_ms: Callable[[], float]
+    plans: Mapping[str, ServicePlan],
+    client: ClusterClient,
+    now_ms: Callable[[], float],
+    recovery_ms: float,
 ) -> dict[str, str]:
     """End the pauses of services, and wait until each has recovered or reached its time limit.
     Return those whose probes were not answered again, each with the reason."""
@@ -121,7 +152,7 @@ def silent_services(
             returns = any(each["state"] in RETURNING for each in replica_rows(rows[name], status))
             budget = budget_of(plans[name], rows[name])
             limits = (budget.unavailable_max_ms, budget.no_leader_max_ms, budget.stale_max_ms)
-            if now_ms() - began_ms > max([SERVED_MS, *filter(None, limits)]) or not (
+            if now_ms() - began_ms > max([recovery_ms, *filter(None, limits)]) or not (
                 silent[name] or returns or unkept(rows[name], client, status, began_ms)
             ):
                 waiting.remove(name)

@@ -127,13 +127,15 @@ def budget_of(plan: ServicePlan, row: ServiceDocument) -> ServiceBudget:
 
 
 @contextmanager
-def recording_promises(plans: Mapping[str, ServicePlan], client: ClusterClient) -> Iterator[None]:
+def recording_promises(
+    plans: Mapping[str, ServicePlan], client: ClusterClient, hold_fresh_ms: float
+) -> Iterator[None]:
     """Let the supervisor ask `writes` and `fresh` of these services while the block lasts."""
     with ExitStack() as exits:
         for name, row in rows_of(plans, client.status()).items():
             if row.get("promises"):
                 exits.callback(_stop_recording, client, name)
-                client.record_service(name, RECORD_MS)
+                client.record_service(name, RECORD_MS, round(hold_fresh_ms))
         yield
 
 

@@ -5,32 +5,33 @@ Each drill looks for one *weakness*, a typical mistake of an etcd client (`libra
 
 from __future__ import annotations
 
+import sys
 import time
-from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager, suppress
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import contextmanager, nullcontext, suppress
 from pathlib import Path
+from threading import Event
 from typing import Final
 
 from msgspec.structs import replace
 
 from conclave.cluster.client.client import ClusterClient
-from conclave.cluster.client.permission import KEYS
-from conclave.cluster.model.document import endpoints_of, service_rows
+from conclave.cluster.model.document import service_rows
 from conclave.cluster.model.errors import BadRequest, ClusterError, NoSuchNode
-from conclave.cluster.settings.tls import files_of
-from conclave.node.client.etcd_client import ClientError, EtcdClient
-from conclave.node.proto import rpc
-from conclave.tools.drill.errors import NotSteady
+from conclave.tools.drill.judge.symptom import Trial
 from conclave.tools.drill.judge.weakness import Finding, verdict
 from conclave.tools.drill.library.weakness import ANY_KEY, WEAKNESSES, Subject
 from conclave.tools.drill.plan.drill import Drill
-from conclave.tools.drill.plan.step import Link
+from conclave.tools.drill.plan.step import Link, Step
 from conclave.tools.drill.report.archive import handle
+from conclave.tools.drill.report.document import ServiceResult
 from conclave.tools.drill.run.batch import run_drills
+from conclave.tools.drill.run.leases import lock_is_free, user_leases, watching_leases
+from conclave.tools.drill.run.rejudge import save_trial
 from conclave.tools.drill.run.runner import OnProgress
+from conclave.tools.drill.run.service_health import ENDED, replica_rows
+from conclave.tools.drill.run.service_log import lines_around
 
-LEASES_MAX: Final = 100
-"""Leases that are examined."""
 CUT_MS: Final = 1_000.0
 """A probe that is answered within this time although the service is cut off does not use etcd."""
 CUT_MAX_MS: Final = 15_000
@@ -56,10 +57,22 @@ def subject_of(client: ClusterClient, service: str, allowed_ms: float) -> Subjec
             hint=f"conclave service rm {service}, then conclave service add … --probe URL",
         )
     keys |= {"replicas"} if len(row.get("replicas", [])) > 1 else set()
-    lease_ms = 1e3 * max((lease.grantedTTL for lease in _leases(client)), default=0)
+    lease_ms = 1e3 * max((lease.grantedTTL for lease in user_leases(client)), default=0)
     names = [node["name"] for node in status["nodes"]]
     snapshot = "" if status["engine"] == "etcd" else f"{status['directory']}/before-restore.db"
-    return Subject(service, names, lease_ms, keys, allowed_ms, snapshot)
+    voters = [node["name"] for node in status["nodes"] if node["role"] != "learner"]
+    cut = Link(ways=(f"{service}-all",), blocked=True)
+    return Subject(
+        service,
+        names,
+        lease_ms,
+        sorted(keys),
+        allowed_ms,
+        snapshot,
+        voters=() if "target" in status else voters,
+        replicas=row.get("replicas", ()),
+        can_cut=not _refusal(client, [cut]),
+    )
 
 
 def find_weaknesses(
@@ -74,45 +87,43 @@ def find_weaknesses(
     blind = matters and _probes_are_blind(client, subject)
     broken = False
     for fault, drill in drills.items():
-        if refusal := _refusal(client, drill):
+        if refusal := _refusal(client, drill.steps):
             yield fault, Finding(reason=refusal)
             continue
-        if broken:  # else the next drill would find the same, or never begin
+        if broken:  # else the next drill would depend on this one
             with suppress(ClusterError):
                 client.restart([subject.service])
-        for folder, report in run_drills([drill], client, root, begin):
-            free = fault == "lease" and lock_is_free(client)
-            found = verdict(fault, subject, report, lock_is_free=free, blind=blind)
-            broken = any(each.outcome == "down" or each.lasting for each in report.services)
-            yield fault, replace(found, report=handle(folder))
+        last_words = _last_words(client, subject)
+        with watching_leases(client) if subject.lease_ms else nullcontext(Event()) as ran_out:
+            for folder, report in run_drills([drill], client, root, begin):
+                free = fault == "lease" and lock_is_free(client)
+                trial = Trial(fault, subject, free, blind, lease_ran_out=ran_out.is_set())
+                found = verdict(trial, report)
+                save_trial(trial, report, folder)
+                broken = bool(found.found) or any(map(_is_disturbed, report.services))
+                yield fault, replace(found, report=handle(folder), log=found.log or last_words)
 
 
-def lock_is_free(client: ClusterClient) -> bool:
-    """Return whether no key of the user has a lease."""
-    return not any(lease.keys for lease in _leases(client))
+def _is_disturbed(result: ServiceResult) -> bool:
+    """Return whether a drill may have left traces in a service. A replica that has lost an election
+    may have an old campaign running, which would act in the next drill."""
+    terms = sum(each.kind == "leader" for each in result.spans)
+    return result.outcome == "down" or bool(result.lasting) or terms > 1
 
 
-def _leases(client: ClusterClient) -> list[rpc.LeaseTimeToLiveResponse]:
-    """Return the leases of the cluster, with their keys, except those of a drill's load.
-
-    Raises:
-        NotSteady: the cluster does not answer.
-    """
+def _last_words(client: ClusterClient, subject: Subject) -> tuple[str, ...]:
+    """Return the last log lines of a replica that has exited; () = all run."""
     status = client.status()
-    try:
-        with EtcdClient(endpoints_of(status), tls=files_of(status), token=client.token()) as etcd:
-            leases = [
-                etcd.lease_time_to_live(each, keys=True) for each in etcd.leases()[:LEASES_MAX]
-            ]
-    except ClientError as error:
-        raise NotSteady(f"the cluster does not answer: {error}", hint="conclave status") from error
-    return [each for each in leases if not any(key.startswith(KEYS) for key in each.keys)]
+    for row in replica_rows(service_rows(status)[subject.service], status):
+        if row["state"] in ENDED:
+            return lines_around(Path(client.logs([row["name"]])[row["name"]]), sys.maxsize)
+    return ()
 
 
-def _refusal(client: ClusterClient, drill: Drill) -> str:
-    """Return why the cluster refuses the first link fault of a drill; "" = it does not. The fault
-    is tried with a duration of 0."""
-    for step in drill.steps:
+def _refusal(client: ClusterClient, steps: Iterable[Step]) -> str:
+    """Return why the cluster refuses the first link fault of these steps; "" = it does not. The
+    fault is tried with a duration of 0."""
+    for step in steps:
         if isinstance(step, Link):
             try:
                 client.call("link", **{**step.params(0), "for_ms": 0})

@@ -108,8 +108,8 @@ OF_SERVICES: Final[Sequence[tuple[str, str, Callable[[ServiceResult], float | No
     ("p50", "ms", lambda found: found.p50_ms),
     ("p99", "ms", lambda found: found.p99_ms),
 )
-"""What the drill cost the users of a service. `failed` counts from the first fault on. p50 and p99
-count while faults are active."""
+"""What the drill cost the users of a service. `failed` leaves out failures before a fault.
+p50 and p99 count while faults are active."""
 
 
 def percent(share: float | None) -> float | None:

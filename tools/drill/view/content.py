@@ -263,6 +263,11 @@ def fault_blocks(report: Report) -> list[Block]:
     legend = "Times with a + count from the fault, recover counts from its end."
     return [
         Table("faults", columns, rows),
+        *(
+            Note(f"Fault {place}: {fault.failover.note}.", Depth.REPORT)
+            for place, fault in numbered
+            if fault.failover and fault.failover.note
+        ),
         Note(legend if rows else "", Depth.REPORT),
     ]
 
@@ -271,8 +276,9 @@ def fault_row(place: str, fault: Fault, *, outages: bool = True) -> Row:
     """Return the row of a fault. `outages`: the run has measured them."""
     done, failover = fault.injection, fault.failover
     lasted = None if done.ended_ms is None else done.ended_ms - done.at_ms
-    # Without an outage, there is no time at which the client was served again.
-    client_ms = fault.client_ms if failover and failover.unavailable_ms else None
+    # Without an outage or an election, there is no time at which the client was served again.
+    waited = failover and (failover.unavailable_ms or fault.commit_ms is not None)
+    client_ms = fault.client_ms if waited else None
     moments = (fault.detect_ms, fault.elect_ms, fault.commit_ms, client_ms)
     cells: tuple[Cell, ...] = (
         f"{place}  {done.text}",

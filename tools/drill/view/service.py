@@ -54,15 +54,14 @@ def request_rows(report: Report) -> list[tuple[str, ...]]:
 
 
 def failure_texts(report: Report) -> list[str]:
-    """Return the percentage of failed requests of each service: since the first fault, and in the
-    worst second."""
-    since = " since the first fault" if any(each.harmful for each in report.injections) else ""
+    """Return the percentage of failed requests of each service: in the run, and in the worst
+    second. Failures before the first fault do not count."""
     return [
         text
         for service in report.services
         if service.failed_share is not None
         for text in (
-            f"{service.name} {share(service.failed_share)}{since}",
+            f"{service.name} {share(service.failed_share)} in the run",
             f"{service.name} {share(service.failed_worst_second or 0.0)} in the worst second",
         )
     ]

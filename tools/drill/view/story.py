@@ -110,10 +110,12 @@ def _fault(report: Report, injection: Injection, failover: Failover | None) -> F
         return Fault(injection, None)
     steps = (failover.detect_ms, failover.elect_ms, failover.commit_ms, failover.client_ms)
     detect, elect, commit, client = accumulate(steps, _plus)
+    # A kill may first have waited for an earlier election.
+    elected_ms = injection.at_ms + (elect or 0.0) - 0.001
     new_leaders = (
         f"{event.get('node')}, term {event.get('term')}"
         for event in report.events
-        if event.get("type") == "leader.elected" and injection.at_ms <= moment(event)
+        if event.get("type") == "leader.elected" and elected_ms <= moment(event)
     )
     new_leader = next(new_leaders, "") if failover.elections else ""
     if client is None:

@@ -136,3 +136,13 @@ def test_stall_before_the_first_fault_is_not_its_doing() -> None:
 
     assert injured.unavailable_max_ms == report.unavailable_max_ms > 0
     assert watched.unavailable_max_ms == 9_000
+
+
+@pytest.mark.parametrize(("between", "outcome"), [(True, Outcome.PASSED), (False, Outcome.VOID)])
+def test_fault_without_traffic_passes_only_between_members(between: bool, outcome: Outcome) -> None:
+    run, stage = play(injections=(replace(fault(100, 150), idle=True, between_members=between),))
+
+    report = judge_run(run, stage.history())
+
+    assert report.exit_code == outcome
+    assert ("was in place" in report.warnings[0]) is between

@@ -4,10 +4,12 @@ import pytest
 
 from conclave.tools.drill.judge.excerpt import excerpt, unusual
 from conclave.tools.drill.judge.promise import (
+    PauseSpan,
     PromiseRun,
     leader_spans,
     silent_leader,
     stale_spans,
+    without_pauses,
     writes_of,
 )
 
@@ -56,6 +58,29 @@ def test_leader_does_not_lead_while_it_is_suspended():
     leads = [*answers("a", "yyy"), *suspended, *woken, *answers("b", "n" * 30 + "y" * 30)]
 
     assert lengths("two-leaders", leads, 6_000.0) == [200]
+
+
+def test_one_slow_answer_proves_one_moment_of_two_leaders():
+    leads = [("a", 100.0, 7_000.0, True), ("a", 7_100.0, 7_105.0, False), *answers("b", "y" * 80)]
+
+    assert lengths("two-leaders", leads, 8_000.0) == [0]
+
+
+@pytest.mark.parametrize(
+    "during",
+    [
+        answers("a", "..." + "y" * 67),  # a check that reads a file
+        [("a", 100.0 * place, 7_001.0, True) for place in range(3, 70)],  # a patient one
+        [],
+    ],
+)
+def test_known_pause_is_no_time_with_two_leaders(during):
+    woken = answers("a", "." * 70 + "yyn")
+    leads = (*answers("a", "yyy"), *during, *woken, *answers("b", "n" * 30 + "y" * 50))
+
+    run = without_pauses(PromiseRun(leads=leads), [PauseSpan("a", 290.0, 7_000.0)])
+
+    assert lengths("two-leaders", run.leads, 8_000.0) == [100]
 
 
 def stale(seen, ended_ms):

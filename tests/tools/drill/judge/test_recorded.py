@@ -10,6 +10,7 @@ import pytest
 
 from conclave.tools.check import History
 from conclave.tools.drill.judge.judge import measure_run
+from conclave.tools.drill.judge.symptom import Trial
 from conclave.tools.drill.judge.weakness import verdict
 from conclave.tools.drill.report.document import Outcome, Report
 from tests.support.weakness import CASES, RECORDED, Recorded
@@ -38,7 +39,7 @@ def ms_without_newer_value(recorded: Recorded) -> float:
 def test_weakness_is_found_unless_it_is_mended(name: str) -> None:
     recorded, report = measured(name)
 
-    found = verdict(CASES[name].fault, recorded.subject, report, lock_is_free=recorded.lock_is_free)
+    found = verdict(recorded.trial(CASES[name].fault), report)
 
     assert found.found is CASES[name].found, found
     assert bool(found.needs) == (found.found is None)
@@ -60,7 +61,7 @@ def test_report_tells_what_a_loop_outside_of_conclave_saw(name: str) -> None:
 def test_holder_that_has_handed_over_to_another_program_is_not_found() -> None:
     recorded, report = measured("lease")
 
-    found = verdict("lease", recorded.subject, report, lock_is_free=False)
+    found = verdict(Trial("lease", recorded.subject, lock_is_free=False), report)
 
     assert (found.found, found.needs) == (None, "leads")
 

@@ -94,3 +94,12 @@ def test_worst_second_may_begin_at_any_request(failed, worst):
 
 def test_service_that_stays_silent_after_all_faults_is_down():
     assert judged(steady(4_000), fault(1_000, 2_000), down="HTTP status 503").outcome == "down"
+
+
+def test_failures_before_the_first_fault_do_not_count():
+    answers = [ProbeResult("", each.sent_ms, 10.0, each.sent_ms >= 500) for each in steady(4_000)]
+
+    shop = judged(answers, fault(1_000, 2_000))
+
+    assert (shop.failed_share, shop.failed_worst_second) == (0, 0)
+    assert shop.phases[0].failed == 5

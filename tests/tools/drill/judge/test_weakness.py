@@ -5,88 +5,53 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from conclave.tools.cli.service_drills import cost_text
-from conclave.tools.drill.judge.weakness import Finding, finding, verdict
+from conclave.tools.cli.service_drills import cost_text, evidence_lines
+from conclave.tools.drill.judge import symptom
+from conclave.tools.drill.judge.symptom import Trial
+from conclave.tools.drill.judge.weakness import Finding, not_testable, verdict, with_finding
 from conclave.tools.drill.library.weakness import WEAKNESSES, Subject, service_drill
-from conclave.tools.drill.plan.file import read_drill, write_drill
-from conclave.tools.drill.plan.step import Link
+from conclave.tools.drill.plan.file import describe_step, read_drill, write_drill
+from conclave.tools.drill.plan.step import Kill, Link, Partition, Pause, Transfer
 from conclave.tools.drill.plan.validate import validate_drill
 from conclave.tools.drill.report.document import (
+    Failover,
     Outcome,
-    Report,
     ServiceOutage,
+    ServicePhase,
     ServiceResult,
     ServiceSpan,
 )
 from tests.support.drill_report import leader_kill
+from tests.tools.drill.row import fault
 
 NODES = ("n1", "n2", "n3")
+STRIKE = fault(1_000, 8_000)
+ELECTS = "leads replicas"
 
 
-def report(
-    began_ms: float, ended_ms: float | None, failed: int = 0, p99_ms: float = 50.0
-) -> Report:
-    """Return the report of a drill with one fault, from 1 s to 9 s, and one outage of a service."""
-    known = leader_kill()
-    fault = replace(known.injections[0], harmful=True, at_ms=1_000.0, ended_ms=9_000.0)
-    outage = ServiceOutage(began_ms=began_ms, ended_ms=ended_ms, error="503")
-    service = ServiceResult(
-        name="web",
-        outcome="passed",
-        unavailable_max_ms=0.0,
-        unavailable_total_ms=0.0,
-        probes=100,
-        failed=failed,
-        failed_share=failed / 100,
-        p99_ms=p99_ms,
-        outages=(outage,),
-    )
-    return replace(
-        known, exit_code=0, duration_ms=20_000.0, injections=(fault,), services=(service,)
-    )
+def report(faults=(STRIKE,), **result):
+    """Return the report of a drill of 40 s that passed. By default, its fault lasts 7 s."""
+    known = {"outcome": "passed", "unavailable_max_ms": 0, "unavailable_total_ms": 0}
+    service = ServiceResult(name="web", probes=100, failed=0, **known | result)
+    passed = replace(leader_kill(), exit_code=0, reasons=(), duration_ms=40_000.0, events=())
+    return replace(passed, injections=tuple(faults), failovers=(), services=(service,))
 
 
-@pytest.mark.parametrize(
-    ("began_ms", "ended_ms", "failed", "lasting", "found"),
-    [
-        (1_000, 3_000, 5, False, False),
-        (1_000, 9_000, 5, False, True),
-        (1_000, 1_100, 30, False, True),
-        (1_000, 10_000, 50, True, False),
-        (1_000, None, 50, True, True),
-    ],
-)
-def test_weakness_is_an_outage_that_others_would_not_have(
-    began_ms: float, ended_ms: float | None, failed: int, lasting: bool, found: bool
-) -> None:
-    assert finding(report(began_ms, ended_ms, failed), "web", lasting=lasting).found is found
+def trial(name, keys="probe", lease_s=3, nodes=NODES, **more):
+    return Trial(name, Subject("web", nodes, 1e3 * lease_s, keys.split()), **more)
 
 
-def test_client_that_stays_with_a_slow_member_is_weak() -> None:
-    assert finding(report(1_000, 1_100, p99_ms=4_000.0), "web", lasting=False).found
+def outage(began_ms, ended_ms):
+    return report(outages=(ServiceOutage(began_ms=began_ms, ended_ms=ended_ms, error="503"),))
 
 
-def test_void_drill_decides_nothing() -> None:
-    void = replace(report(0, 1), exit_code=int(Outcome.VOID), reasons=("too busy",))
-
-    found = finding(void, "web", lasting=False)
-
-    assert (found.found, found.reason) == (None, "too busy")
+def stale(began_ms, ended_ms):
+    span = ServiceSpan(kind="stale", replicas=("web",), began_ms=began_ms, ended_ms=ended_ms)
+    return report(spans=(span,), stale_max_ms=span.length_ms(40_000))
 
 
-@pytest.mark.parametrize("fault", WEAKNESSES)
-def test_ready_made_drill_is_valid_and_can_be_repeated(fault: str) -> None:
-    drill = service_drill(fault, Subject("web", NODES, 5_000.0))
-
-    validate_drill(drill, NODES)
-
-    assert read_drill(write_drill(drill), "x.yaml", {}) == drill
-    assert drill.title.startswith("Finds a client that ")
-
-
-def elected(*leaders: tuple[str, float, float]) -> Report:
+def elected(*leaders, faults=None):
     """Return the report of two replicas that led at these times; "" = none did."""
-    known = report(0, 0)
     spans = tuple(
         ServiceSpan(
             kind="leader" if name else "no-leader",
@@ -96,44 +61,247 @@ def elected(*leaders: tuple[str, float, float]) -> Report:
         )
         for name, began_ms, ended_ms in leaders
     )
-    service = replace(known.services[0], replicas=("a", "b"), spans=spans)
-    fault = replace(known.injections[0], nodes=("a",))
-    return replace(known, injections=(fault,), services=(service,))
+    return report(faults or [replace(STRIKE, nodes=("a",))], replicas=("a", "b"), spans=spans)
 
 
-STAYS = elected(("a", 0, 20_000))
-HANDS_OVER = elected(("a", 0, 4_000), ("", 4_000, 5_000), ("b", 5_000, 20_000))
-WAITS = elected(("a", 0, 6_000), ("", 6_000, 9_500), ("b", 9_500, 20_000))
+def with_election(known, length_ms):
+    failover = Failover(injection=1, elections=1, detect_ms=length_ms, elect_ms=0.0)
+    event = {"type": "leader.elected", "at_ms": 1_000 + length_ms}
+    return replace(known, failovers=(failover,), events=(event,))
+
+
+@pytest.mark.parametrize("effect", [outage, stale])
+@pytest.mark.parametrize(
+    ("name", "began_ms", "ended_ms", "found"),
+    [
+        ("pause", 1_000, 5_500, False),
+        ("pause", 1_000, 6_500, True),
+        ("pause", 3_500, 7_900, True),  # below the limit, but it ends only with the fault
+        ("pause", 7_000, 8_200, False),  # it meets the end by chance
+        ("isolate", 1_000, 6_500, False),  # etcd itself is that late with "no leader"
+        ("isolate", 3_000, 8_000, True),
+        ("quorum", 1_000, 14_000, False),
+        ("quorum", 1_000, 16_000, True),
+        ("quorum", 1_000, None, True),
+    ],
+)
+def test_weakness_is_an_effect_that_others_would_not_have(effect, name, began_ms, ended_ms, found):
+    assert verdict(trial(name, "probe fresh"), effect(began_ms, ended_ms)).found is found
+
+
+def test_cache_that_polls_is_not_stale_because_of_the_fault():
+    spans = tuple(
+        ServiceSpan(kind="stale", replicas=("web",), began_ms=at_ms, ended_ms=at_ms + 3_900)
+        for at_ms in range(0, 20_000, 4_000)
+    )
+
+    assert verdict(trial("cut", "fresh"), report(spans=spans, stale_max_ms=3_900.0)).found is False
+
+
+def test_lost_quorum_is_over_when_etcd_has_a_leader():
+    assert verdict(trial("quorum"), with_election(outage(1_000, 16_000), 9_000)).found is False
+
+
+def test_outage_may_end_with_the_fault_if_no_other_member_serves():
+    assert verdict(trial("pause", nodes=NODES[:2]), outage(3_500, 8_000)).found is False
+
+
+@pytest.mark.parametrize(("election_ms", "found"), [(1_500, True), (4_000, False)])
+def test_slow_election_is_not_blamed_on_the_service(election_ms, found):
+    assert verdict(trial("pause"), with_election(outage(1_000, 7_000), election_ms)).found is found
+
+
+def phases(before, during, after, *, scattered=None, p99_ms=(5.0, 5.0)):
+    """Return a report in which so many of 100 requests failed in each phase."""
+    usual = {"requests": 100, "p50_ms": p99_ms[0], "p99_ms": p99_ms[0]}
+    struck = {"scattered": during if scattered is None else scattered, "p99_ms": p99_ms[1]}
+    return report(
+        phases=(
+            ServicePhase(phase="before", failed=before, **usual),
+            ServicePhase(phase="during", injection=1, failed=during, **usual | struck),
+            ServicePhase(phase="after", injection=1, failed=after, **usual),
+        )
+    )
 
 
 @pytest.mark.parametrize(
-    ("fault", "keys", "lease_s", "known", "reason"),
+    ("known", "found"),
     [
-        ("kill", "leads replicas", 3, STAYS, ""),
-        ("kill", "leads replicas", 3, HANDS_OVER, ""),
-        ("kill", "leads replicas", 3, WAITS, "no replica led again before a fault had ended"),
-        ("quorum", "leads replicas", 3, WAITS, ""),
-        ("kill", "leads replicas writes", 20, STAYS, "or --allowed 17s"),
-        ("quorum", "leads replicas", 20, STAYS, "its lease of 20 s hides so short a fault"),
-        ("kill", "leads replicas fresh", 20, STAYS, ""),
-        ("kill", "leads replicas", 0, STAYS, "answered without etcd"),
-        ("kill", "leads", 3, STAYS, "answered without etcd"),
-        ("kill", "probe writes", 3, STAYS, "answered without etcd"),
-        ("lease", "leads replicas", 3, HANDS_OVER, ""),
-        ("lease", "leads replicas", 3, STAYS, "no other replica took over"),
-        ("leader-cut", "leads replicas", 3, STAYS, "no other replica took over"),
+        (phases(0, 30, 0), True),
+        (phases(30, 5, 0), False),
+        (phases(20, 25, 22), False),  # it always fails that often
+        (phases(20, 55, 22), True),
+        (phases(30, 30, 0), True),  # the failures of its start hide nothing
+        (phases(0, 30, 30), True),  # nor do those that follow the fault
+        (phases(0, 30, 0, scattered=0), False),  # one outage, which is short enough
+        (with_election(phases(0, 30, 0), 1_500), False),
+        (phases(0, 0, 0, p99_ms=(5, 4_000)), True),
+        (phases(0, 0, 0, p99_ms=(3_500, 4_000)), False),
     ],
 )
-def test_no_needs_a_fault_that_the_checks_could_notice(
-    fault: str, keys: str, lease_s: float, known: Report, reason: str
-) -> None:
-    found = verdict(fault, Subject("web", NODES, 1e3 * lease_s, keys.split()), known, blind=True)
+def test_fault_is_compared_with_the_time_before_it(known, found):
+    assert verdict(trial("slow"), known).found is found
 
-    assert found.found is (None if reason else False)
+
+def test_void_drill_decides_nothing():
+    void = replace(outage(1_000, None), exit_code=int(Outcome.VOID), reasons=("too busy",))
+
+    found = verdict(trial("kill"), void)
+
+    assert (found.found, found.undecided, found.reason) == (None, True, "too busy")
+
+
+def subject(*keys):
+    replicas = ("web-1", "web-2")
+    return Subject("web", NODES, 3_000.0, keys, voters=NODES, replicas=replicas, can_cut=True)
+
+
+@pytest.mark.parametrize("name", WEAKNESSES)
+@pytest.mark.parametrize("known", [Subject("web", NODES, 5_000.0), subject("leads", "replicas")])
+def test_ready_made_drill_is_valid_and_can_be_repeated(name, known):
+    drill = service_drill(name, known)
+
+    validate_drill(drill, NODES)
+
+    assert read_drill(write_drill(drill), "x.yaml", {}) == drill
+    assert drill.title.startswith("Finds a client that ")
+    assert bool(drill.hold_fresh_ms) == (name != "restore")
+
+
+@pytest.mark.parametrize("name", ["kill", "pause", "isolate"])
+def test_each_member_is_struck_as_a_follower_and_one_as_the_leader(name):
+    leader, struck = None, []
+    for step in service_drill(name, subject("probe")).steps:
+        if isinstance(step, Transfer):
+            leader = step.to
+        elif isinstance(step, Kill | Pause | Partition):
+            (node,) = step.groups[0] if isinstance(step, Partition) else step.nodes
+            struck.append((node, leader))
+
+    assert struck == [("n1", "n3"), ("n2", "n3"), ("n3", "n1"), ("n1", "n1")]
+
+
+def test_link_heals_only_when_every_member_has_compacted():
+    steps = [describe_step(step) for step in service_drill("compaction", subject("fresh")).steps]
+
+    assert steps[-4:-1] == ["compact", "wait compacted", "heal"]
+
+
+STAYS = elected(("a", 0, None))
+HANDS_OVER = elected(("a", 0, 4_000), ("", 4_000, 5_000), ("b", 5_000, None))
+WAITS = elected(("a", 0, 4_200), ("", 4_200, 8_500), ("b", 8_500, None))
+
+
+@pytest.mark.parametrize(
+    ("name", "keys", "lease_s", "known", "reason", "needs"),
+    [
+        ("kill", ELECTS, 3, STAYS, "", ""),
+        ("quorum", ELECTS, 3, WAITS, "", ""),
+        ("kill", f"{ELECTS} writes", 20, STAYS, "it needs --allowed 17s", ""),
+        ("kill", ELECTS, 6, WAITS, "its lease of 6 s outlasts the fault", ""),
+        ("kill", f"{ELECTS} fresh", 20, STAYS, "", ""),
+        ("kill", ELECTS, 0, STAYS, "pass without etcd", "fresh"),
+        ("kill", "leads", 3, STAYS, "pass without etcd", "replicas"),
+        ("kill", "probe writes", 3, STAYS, "pass without etcd", "fresh"),
+        ("compaction", ELECTS, 3, STAYS, "only an election", ""),
+        ("compaction", "probe", 3, STAYS, "if it serves data from etcd", "fresh"),
+        ("compaction", "fresh", 3, STAYS, "the cut kept no change from it", ""),
+        ("compaction", "fresh", 3, stale(1_100, 8_500), "", ""),
+        ("answer", "writes", 3, STAYS, "none of its writes lost its response", ""),
+        ("lease", ELECTS, 3, HANDS_OVER, "none of its leases expired", ""),
+        ("lease", ELECTS, 3, with_election(HANDS_OVER, 500), "renews all leases", ""),
+        ("lease", ELECTS, 3, STAYS, "no other replica took over", ""),
+        ("leader-cut", ELECTS, 3, STAYS, "no other replica took over", ""),
+    ],
+)
+def test_no_needs_a_fault_that_the_checks_could_notice(name, keys, lease_s, known, reason, needs):
+    found = verdict(trial(name, keys, lease_s, blind=True), known)
+
+    assert (found.found, found.needs) == (None if reason else False, needs)
     assert reason in found.reason
 
 
-def test_cost_says_which_times_count_only_after_the_fault() -> None:
+def test_member_that_was_struck_only_as_the_leader_is_not_tested():
+    known = with_election(report(), 1_000)
+
+    found = verdict(Trial("pause", subject("probe")), known)
+
+    assert (found.found, found.reason) == (None, "n1 was not struck as a follower")
+
+
+def test_service_without_a_lease_is_not_told_to_add_leads():
+    found = not_testable("leader-cut", Subject("web", NODES, 0.0), named=False)
+
+    assert (found.needs, found.reason) == ("", "it holds no lease")
+
+
+@pytest.mark.parametrize(
+    ("known", "ran_out", "found"),
+    [
+        (WAITS, False, True),
+        (HANDS_OVER, True, True),
+        (HANDS_OVER, False, False),  # it releases its lock from time to time
+        (with_election(HANDS_OVER, 1_500), True, False),
+        (STAYS, True, False),
+    ],
+)
+def test_leader_must_not_lose_its_lease_at_one_struck_member(known, ran_out, found):
+    assert verdict(trial("pause", ELECTS, lease_ran_out=ran_out), known).found is found
+
+
+@pytest.mark.parametrize(("led_again_ms", "found"), [(23_000, False), (29_000, True)])
+def test_replica_has_to_take_over_after_it_has_lost_its_lease(led_again_ms, found):
+    times = [(1_000, 7_000, "a"), (10_000, 16_000, "a"), (19_000, 27_500, "b")]
+    faults = [replace(fault(*each[:2], n), nodes=each[2:]) for n, each in enumerate(times, 1)]
+    leaders = [("a", 0, 1_000), ("b", 4_000, 19_000), ("", 19_000, led_again_ms)]
+    known = elected(*leaders, ("a", led_again_ms, None), faults=faults)
+
+    result = verdict(trial("lease", ELECTS, lease_ran_out=True), known)
+
+    assert (result.found, result.remedy) == (found, symptom.CAMPAIGN if found else "")
+
+
+@pytest.mark.parametrize(
+    ("name", "known", "remedy"),
+    [
+        ("quorum", report(two_leaders_max_ms=3_000.0), symptom.STEP_DOWN),
+        ("quorum", outage(1_000, None), WEAKNESSES["quorum"].remedy),
+        ("cut", stale(1_000, 8_100), symptom.SWITCH),
+        ("cut", stale(1_000, None), symptom.RESUME),
+        ("cut", report(outcome="died", reason="it ended"), symptom.SURVIVE),
+    ],
+)
+def test_advice_follows_from_what_was_seen(name, known, remedy):
+    assert verdict(trial(name), known).remedy == remedy
+
+
+def test_row_quotes_the_last_lines_of_a_service_that_has_exited():
+    known = report(outcome="died", reason="it ended by itself", log=("panic: \x1b[2Jno leader",))
+
+    reason, quoted = evidence_lines({"kill": verdict(trial("kill"), known)})
+
+    assert reason == "  kill: it ended by itself"
+    assert quoted.startswith("    | panic: ")
+    assert "\x1b" not in quoted
+
+
+@pytest.mark.parametrize(
+    ("name", "known", "outcome", "service", "reason"),
+    [
+        ("kill", outage(1_000, 2_000), Outcome.PASSED, "passed", ""),
+        ("kill", outage(1_000, 7_000), Outcome.BUDGET, "budget", "web has a weakness: it was un"),
+        ("compaction", report(), Outcome.VOID, "passed", "not tested: it needs 'fresh'"),
+    ],
+)
+def test_report_has_the_verdict_of_its_row(name, known, outcome, service, reason):
+    final = with_finding(known, trial(name))
+
+    assert (final.exit_code, final.outcome) == (outcome, outcome.name.lower())
+    assert final.services[0].outcome == service
+    assert "".join(final.reasons).startswith(reason)
+
+
+def test_cost_says_which_times_count_only_after_the_fault():
     cost = Finding(found=False, outage_ms=200, failed_share=0.48, no_leader_ms=900)
 
     assert cost_text(cost, lasting=False) == "200 ms out, no leader 900 ms, 48% failed"
@@ -142,22 +310,15 @@ def test_cost_says_which_times_count_only_after_the_fault() -> None:
     )
 
 
-def test_lost_answers_meet_more_than_the_next_write() -> None:
+def test_lost_answers_meet_more_than_the_next_write():
     steps = service_drill("answer", Subject("web", NODES, 0.0)).steps
 
     assert [step.count for step in steps if isinstance(step, Link)] == [1, 1, 0]
 
 
-@pytest.mark.parametrize(("ended_ms", "found"), [(9_200, False), (None, True)])
-def test_value_that_a_restore_brings_back_is_no_weakness(
-    ended_ms: float | None, found: bool
-) -> None:
-    known = report(0, 0)
-    stale = ServiceSpan(kind="stale", replicas=("web",), began_ms=500, ended_ms=ended_ms)
-    known = replace(
-        known,
-        injections=(replace(known.injections[0], verb="exec", harmful=False),),
-        services=(replace(known.services[0], stale_max_ms=8_700, spans=(stale,)),),
-    )
+@pytest.mark.parametrize(("ended_ms", "found"), [(8_200, False), (None, True)])
+def test_value_that_a_restore_brings_back_is_no_weakness(ended_ms, found):
+    command = replace(STRIKE, verb="exec", harmful=False)
+    known = replace(stale(500, ended_ms), injections=(command,))
 
-    assert verdict("restore", Subject("web", NODES, 0.0, ["fresh"]), known).found is found
+    assert verdict(trial("restore", "fresh"), known).found is found

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
+import pytest
+
 from conclave.tools.drill.plan.step import Heal, Kill, Link, Partition, Pause, Step, Transfer
 from conclave.tools.drill.run.injections import done_step, injections, text_of
 
@@ -97,3 +99,11 @@ def test_partition_that_cuts_no_link_is_idle() -> None:
     step = done_step(Partition(groups=(("a",), ("b",))), {"faults": [], "resolved": []}, 1, 2)
 
     assert injections([step], [])[0].idle
+
+
+@pytest.mark.parametrize(("target", "between"), [("n2:n3", True), ("app:n3", False), ("n2", False)])
+def test_fault_knows_whether_it_was_between_members(target: str, between: bool) -> None:
+    step = done_step(Link(ways=(target,), blocked=True), {"faults": [{"id": 1}]}, 1, 2)
+    begun = {"type": "fault.set", "fault": 1, "kind": "link", "target": target, "at_ms": 1.5}
+
+    assert injections([step], [begun], ["n1", "n2", "n3"])[0].between_members is between

@@ -147,3 +147,8 @@ def test_fault_ends_with_its_lifetime(daemon: Daemon) -> None:
     performer_of(daemon, lifetime_ms=0).perform((Pause(nodes=("n2",)),), Random(1))
 
     daemon.until("node.resumed")
+
+
+def test_wait_for_compaction_needs_a_compaction(daemon: Daemon) -> None:
+    with pytest.raises(StepFailed, match="no step has compacted"):
+        performer_of(daemon).perform([Wait(until="compacted")], Random(1))

@@ -14,7 +14,7 @@ import pytest
 from msgspec.structs import replace
 
 from conclave.tools.drill.report.document import Slice
-from conclave.tools.drill.view.content import fault_row
+from conclave.tools.drill.view.content import fault_blocks, fault_row
 from conclave.tools.drill.view.event import thinned
 from conclave.tools.drill.view.story import bars, course, faults, leaderships, marks
 from conclave.tools.drill.view.word import short
@@ -70,6 +70,15 @@ def test_faults_count_their_moments_from_the_fault() -> None:
     assert fault.detect_ms == found.detect_ms
     assert fault.elect_ms == found.detect_ms + found.elect_ms
     assert fault.leader == "n2, term 5"
+
+
+def test_row_explains_a_missing_time() -> None:
+    known = leader_kill()
+    late = replace(known.failovers[0], note="the election was seen late")
+
+    blocks = fault_blocks(replace(known, failovers=(late, *known.failovers[1:])))
+
+    assert blocks[1].text == "Fault 1: the election was seen late."
 
 
 def test_faults_without_events_still_tell_when_the_client_was_back() -> None:
