@@ -65,10 +65,10 @@ class Forker:
         """
         reason = "the zygote does not answer"
         for _ in range(ATTEMPTS):
-            pid = self._zygote.pid
             request = asyncio.get_running_loop().run_in_executor(
                 self._thread, self._zygote.fork, name, enter or self._enter, payload
             )
+            pid = self._zygote.pid
             answered, _ = await asyncio.wait([request], timeout=self._timeout_s())
             if not answered:
                 self._kill_zygote()
