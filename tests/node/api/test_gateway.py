@@ -378,11 +378,12 @@ def test_watch_of_a_client_that_does_not_read_is_paused(served: ServedMember) ->
     following = Following(served, key=A)
     following.line()
     large = json.dumps({"key": A, "value": b64("x" * 500_000)})
-    for _ in range(100):
+    # The watch is resumed a few times, until the kernel's buffers are full too.
+    paused = []
+    while paused[-3:] != [True] * 3:
+        assert len(paused) < 100, paused
         ask(served.address, "/v3/kv/put", large)
-        if served.call(lambda: bool(served.member.paused)):
-            break
-    assert served.call(lambda: bool(served.member.paused))
+        paused.append(served.call(lambda: bool(served.member.paused)))
 
     revision = following.line()["events"][0]["kv"]["mod_revision"]
 
