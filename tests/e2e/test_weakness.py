@@ -84,7 +84,7 @@ def test_replica_that_does_not_campaign_again_is_found(cluster: LiveCluster) -> 
     done = drill(cluster, Case("lease", True, f"{WORKER} gives-up", LEADS), allowed_s=1)
 
     assert (done.row["found"], done.row["remedy"]) == (True, CAMPAIGN), done.row
-    assert done.recorded.run.trial.lease_ran_out
+    assert done.recorded.run.trial.expiries_ms
 
 
 def test_what_no_key_can_show_is_not_tested(cluster: LiveCluster) -> None:

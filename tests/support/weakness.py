@@ -94,7 +94,7 @@ class Recorded(msgspec.Struct, frozen=True):
 
     def trial(self, fault: str) -> Trial:
         """Recordings without a trial are those of drills in which a lease was made to expire."""
-        return self.run.trial or Trial(fault, self.subject, self.lock_is_free, lease_ran_out=True)
+        return self.run.trial or Trial(fault, self.subject, self.lock_is_free, expiries_ms=(0.0,))
 
 
 class Drilled(NamedTuple):

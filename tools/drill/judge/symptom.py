@@ -16,11 +16,13 @@ import msgspec
 from conclave.tools.drill.judge.budget import TWO_LEADERS_MS
 from conclave.tools.drill.library.weakness import ELECTION_MS, WEAKNESSES, Subject
 from conclave.tools.drill.report.document import (
+    FAILOVER,
     Injection,
     Report,
     ServiceOutage,
     ServicePhase,
     ServiceSpan,
+    Window,
 )
 from conclave.tools.quantity import format_measured
 
@@ -36,13 +38,13 @@ SAMPLE_MIN: Final = 20
 STEP_DOWN: Final = "lead only while the lease is known to be alive, and step down when it is not"
 CAMPAIGN: Final = "when the lease has expired, grant a new one and campaign again"
 RENEW: Final = "renew the lease through another member before it expires"
-RESUME: Final = "watch again from the last revision; if that is compacted, read all keys again"
-SWITCH: Final = "give the watch all endpoints, keep-alive and 'require leader'"
+RESUME: Final = "after a break, read all keys again, or resume the watch from its last revision"
+SWITCH: Final = "all endpoints, a time limit or keep-alive, and 'require leader'"
 RETRY: Final = "connect again after an error, and retry with a short pause"
 ACKNOWLEDGE: Final = "acknowledge a write only after etcd has"
 COMPARE: Final = "after a timeout, read before writing again, or write with a comparison"
 SURVIVE: Final = "handle the error in its log, or restart it (--restart on-failure)"
-Effect = ServiceOutage | ServiceSpan
+Effect = ServiceOutage | ServiceSpan | Window
 
 
 class Symptom(NamedTuple):
@@ -51,7 +53,7 @@ class Symptom(NamedTuple):
     text: str
     remedy: str
     certain: bool = False
-    """Neither a busy machine nor a failed step can cause it."""
+    """It is a weakness even if the machine was busy or a step failed."""
 
 
 class Trial(msgspec.Struct, frozen=True):
@@ -64,8 +66,8 @@ class Trial(msgspec.Struct, frozen=True):
     """After the drill, no key had a lease."""
     blind: bool = False
     """The service passes its probes and writes without etcd."""
-    lease_ran_out: bool = False
-    """During the drill, a lease with keys was not renewed until its last second."""
+    expiries_ms: tuple[float, ...] = ()
+    """Moments at which a lease with keys was in its last second, and was not being renewed."""
 
 
 class Observation:
@@ -112,6 +114,22 @@ class Observation:
     def renewed_leases(self, fault: Injection) -> bool:
         """Return whether etcd elected a leader during a fault, which renews all leases."""
         return any(fault.at_ms < at_ms < self.end_ms(fault) for at_ms in self._elections_ms)
+
+    def ended_a_lease(self, fault: Injection) -> bool:
+        """Return whether a lease was seen to run out during a fault."""
+        return any(fault.at_ms < each < self.end_ms(fault) for each in self.trial.expiries_ms)
+
+    def stall_ms(self) -> float:
+        """Return the longest time in which etcd did not serve conclave's own client, apart from the
+        elections that the faults caused."""
+        elections_ms = {each.number: self.election_ms(each) for each in self.faults}
+        explained_ms = {} if self.weakness.lasting else elections_ms
+        lengths = (
+            self.longest_ms([each]) - (explained_ms.get(each.injection or 0) or 0.0)
+            for each in self.report.windows
+            if (each.client, each.kind) == (FAILOVER, "write")
+        )
+        return max([0.0, *lengths])
 
     def took_over(self, fault: Injection) -> bool:
         """Return whether a replica that the fault did not strike led during it."""
@@ -160,7 +178,7 @@ def _broken_guarantees(seen: Observation) -> Iterator[Symptom]:
     if writes and writes.doubled:
         yield Symptom(f"it duplicated {len(writes.doubled)} of its writes", COMPARE, certain=True)
     if result.outcome == "died":
-        yield Symptom(result.reason, SURVIVE)
+        yield Symptom(result.reason, SURVIVE, certain=True)
 
 
 def _leaderless(seen: Observation) -> Iterator[Symptom]:
@@ -188,9 +206,9 @@ def _deposed(seen: Observation) -> Iterator[Symptom]:
     """A leader that stays with a struck member loses its lease. Whether the service is then without
     a leader depends on the members that the other replicas happen to use, so the loss itself
     counts. A replica that releases its lock from time to time lets no lease run out."""
-    if not (seen.weakness.in_turn and seen.subject.tolerates_one and seen.trial.lease_ran_out):
+    if not (seen.weakness.in_turn and seen.subject.tolerates_one):
         return
-    for fault in _long_faults(seen):
+    for fault in filter(seen.ended_a_lease, _long_faults(seen)):
         for span in () if seen.renewed_leases(fault) else seen.spans("leader"):
             if span.began_ms < fault.at_ms < seen.end_ms(span) < seen.end_ms(fault):
                 text = f"{span.replicas[0]} lost its lease and its leadership during '{fault.text}'"

@@ -16,13 +16,17 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
+from conclave.tools.drill.judge.cause import busy_machine
 from conclave.tools.drill.judge.symptom import Effect, Observation, Symptom, Trial, symptoms
 from conclave.tools.drill.library.weakness import ANY_KEY, LEASE_MARGIN_MS, WEAKNESSES, Subject
 from conclave.tools.drill.plan.validate import TOLERANT_SIZE
 from conclave.tools.drill.report.document import Outcome, Report
+from conclave.tools.quantity import format_measured
 
 LEASE_MS_MAX: Final = 60_000.0
 """A drill waits for a longer lease only on request."""
+STALL_MS: Final = 2_500.0
+"""conclave's own client needs 1 s to leave a struck member. A much longer outage is etcd's."""
 NEEDED_FOR: Final = {
     "fresh": "if it serves data from etcd",
     "writes": "if it stores its users' data in etcd",
@@ -77,8 +81,10 @@ def not_testable(fault: str, subject: Subject, *, named: bool) -> Finding | None
         return _lacking(Finding(), missing, subject)
     if weakness.hands_over and subject.lease_ms > LEASE_MS_MAX and not named:
         return Finding(reason=f"a lease lasts {subject.lease_ms / 1e3:g} s: --faults {fault}")
-    if fault == "isolate" and not subject.tolerates_one:
+    if fault in ("kill", "pause", "isolate") and not subject.tolerates_one:
         return Finding(reason=f"it needs {TOLERANT_SIZE} members")
+    if weakness.in_turn and len(subject.nodes) == 1:
+        return Finding(reason="it needs another member")
     return None
 
 
@@ -89,21 +95,30 @@ def verdict(trial: Trial, report: Report) -> Finding:
     cost, wrong = _cost(seen), symptoms(seen)
     if any(each.certain for each in wrong):
         return _found(cost, wrong[0])
-    if seen.faults and all(each.idle for each in seen.faults) and result.outcome != "died":
+    if seen.faults and all(each.idle for each in seen.faults):
         return Finding(reason="the fault met none of its traffic")
     if why := _inconclusive(report, has_symptoms=bool(wrong)):
         return Finding(undecided=True, reason=why, log=result.log)
+    if wrong and (stall_ms := seen.stall_ms()) > STALL_MS:
+        why = f"etcd itself did not serve for {format_measured(stall_ms)}; is the machine too busy?"
+        return Finding(undecided=True, reason=why)
     missing = weakness.missing(subject.keys)
     # Without replicas to compare, a service that gave its lock to another program looks down.
-    handed_over = weakness.hands_over and not (trial.lock_is_free or result.outcome == "died")
+    handed_over = weakness.hands_over and not trial.lock_is_free
     if missing and (handed_over or not wrong):
         return _lacking(cost, missing, subject)
     if wrong:
-        return _found(cost, wrong[0])
+        doubt = "; the machine was busy, so repeat this drill" * bool(
+            busy_machine(report.environment)
+        )
+        return _found(cost, wrong[0]._replace(text=wrong[0].text + doubt))
     if result.silent_leader:
         return Finding(reason=f"'leads' of {result.silent_leader} timed out while another led")
     if why := _without_effect(seen):
         return replace(cost, reason=why)
+    if seen.fault == "isolate" and "fresh" not in subject.keys and _serves_without_leader(seen):
+        reason = "its checks pass without a leader of etcd; it needs 'fresh'"
+        return replace(cost, needs="fresh", reason=reason)
     shown = "fresh" in subject.keys or (not trial.blind and {"probe", "writes"} & {*subject.keys})
     if weakness.needs == ANY_KEY and not shown and (hidden := _hidden(cost, subject)):
         return hidden
@@ -114,7 +129,7 @@ def with_finding(report: Report, trial: Trial) -> Report:
     """Return the report of a drill with a verdict that agrees with its finding. A violation stays
     the first reason, and so does any failure beside "not tested"."""
     found, name = verdict(trial, report), trial.subject.service
-    if found.found is False or found.undecided:
+    if found.found is False or (found.undecided and found.reason in report.reasons):
         return report
     outcome = Outcome.BUDGET if found.found else Outcome.VOID
     text = f"{name} has a weakness" if found.found else "not tested"
@@ -177,7 +192,7 @@ def _without_effect(seen: Observation) -> str:
             return "etcd elected a new leader during the fault, which renews all leases"
         if not seen.took_over(last):
             return "no other replica took over"
-        return "" if seen.trial.lease_ran_out else "none of its leases expired"
+        return "" if seen.trial.expiries_ms else "none of its leases expired"
     if seen.fault == "compaction":
         effects: list[Effect] = [*result.outages, *seen.spans("stale")]
         behind = (e.began_ms < seen.end_ms(last) and seen.end_ms(e) > last.at_ms for e in effects)
@@ -192,6 +207,18 @@ def _without_effect(seen: Observation) -> str:
             if node not in followers:
                 return f"{node} was not struck as a follower"
     return ""
+
+
+def _serves_without_leader(seen: Observation) -> bool:
+    """Return whether no request noticed an election, as with serializable reads. Such requests
+    succeed at an isolated member too."""
+    elections_ms = {each.number: seen.election_ms(each) for each in seen.faults}
+    noticed = [
+        each.failed or each.p99_ms > election_ms / 2
+        for each in seen.result.phases
+        if each.phase == "during" and (election_ms := elections_ms.get(each.injection or 0))
+    ]
+    return bool(noticed) and not any(noticed) and not seen.subject.elects
 
 
 def _hidden(cost: Finding, subject: Subject) -> Finding | None:

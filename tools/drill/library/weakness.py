@@ -56,6 +56,8 @@ WORKLOAD: Final = Workload(
 """Light, because the service is judged, not the cluster."""
 STEADY: Final = Steady(for_ms=2_000.0, operations_min=5.0, patience_ms=60_000.0)
 CONVERGED: Final = Wait(until="converged", timeout_ms=60_000.0)
+START: Final = Start(nodes=("all",))
+"""Members only. A service that has exited stays down, as it would without the drill."""
 ELECTED: Final = Wait(until=NEW_LEADER, timeout_ms=EFFECT_MS)
 
 
@@ -207,7 +209,7 @@ def _quorum(subject: Subject) -> Iterator[Step]:
     the worse order: a waiting replica that is late may take the old leader's end for its turn."""
     voters = subject.voters
     majority = tuple(voters[: len(voters) // 2 + 1]) or ("majority",)
-    lost = (subject.fault, Wait(until="no-leader", timeout_ms=EFFECT_MS), Start(), CONVERGED)
+    lost = (subject.fault, Wait(until="no-leader", timeout_ms=EFFECT_MS), START, CONVERGED)
     if voters:
         yield from (Transfer(to=voters[0]), subject.rest)
     yield from (*_kill_amid_change(subject, majority, "all"), *lost, subject.fault)
@@ -299,7 +301,7 @@ WEAKNESSES: Final[Mapping[str, Weakness]] = {
         "knows one endpoint, or is slow to try the next",
         "the endpoints of all members, and a second try",
         "each member in turn is killed",
-        _in_turn(_kill, Start()),
+        _in_turn(_kill, START),
     ),
     "pause": Weakness(
         "waits for a member that hangs",

@@ -45,19 +45,23 @@ def lock_is_free(client: ClusterClient) -> bool:
 
 
 @contextmanager
-def watching_leases(client: ClusterClient) -> Iterator[Event]:
-    """Yield an event that is set when a lease with keys runs out while the block lasts. A lease
-    that its holder revokes in time does not count."""
-    ran_out, done = Event(), Event()
+def watching_leases(client: ClusterClient) -> Iterator[list[float]]:
+    """Yield a list that receives the moments at which a lease with keys is about to expire, on the
+    supervisor's clock. A lease that its holder revokes or renews in time does not count."""
+    moments_ms, done = list[float](), Event()
 
     def watch() -> None:
-        while not (done.wait(POLL_S) or ran_out.is_set()):
+        before = set[int]()
+        while not done.wait(POLL_S):
             with suppress(ClusterError):  # the cluster is under a fault
-                if any(each.keys and each.TTL <= 0 for each in user_leases(client, 2 * POLL_S)):
-                    ran_out.set()
+                leases = user_leases(client, 2 * POLL_S)
+                ending = {each.ID for each in leases if each.keys and each.TTL == 0}
+                if ending & before:
+                    moments_ms.append(client.ping()["uptime_ms"])
+                before = ending
 
     Thread(target=watch, daemon=True).start()
     try:
-        yield ran_out
+        yield moments_ms
     finally:
         done.set()

@@ -266,7 +266,8 @@ def await_steady(
         if since_s is not None and now_s - since_s >= steady.for_ms / 1e3:
             return
         if now_s > deadline_s:
-            raise NotSteady(f"the cluster was not steady: {last}", hint="conclave status")
+            what = "a service" if last.startswith("service ") else "the cluster"
+            raise NotSteady(f"{what} was not steady: {last}", hint="conclave status")
         time.sleep(POLL_S)
 
 

@@ -10,7 +10,6 @@ import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager, nullcontext, suppress
 from pathlib import Path
-from threading import Event
 from typing import Final
 
 from msgspec.structs import replace
@@ -24,7 +23,7 @@ from conclave.tools.drill.library.weakness import ANY_KEY, WEAKNESSES, Subject
 from conclave.tools.drill.plan.drill import Drill
 from conclave.tools.drill.plan.step import Link, Step
 from conclave.tools.drill.report.archive import handle
-from conclave.tools.drill.report.document import ServiceResult
+from conclave.tools.drill.report.document import Report, ServiceResult
 from conclave.tools.drill.run.batch import run_drills
 from conclave.tools.drill.run.leases import lock_is_free, user_leases, watching_leases
 from conclave.tools.drill.run.rejudge import save_trial
@@ -94,14 +93,20 @@ def find_weaknesses(
             with suppress(ClusterError):
                 client.restart([subject.service])
         last_words = _last_words(client, subject)
-        with watching_leases(client) if subject.lease_ms else nullcontext(Event()) as ran_out:
+        with watching_leases(client) if subject.lease_ms else nullcontext([]) as expiries_ms:
             for folder, report in run_drills([drill], client, root, begin):
                 free = fault == "lease" and lock_is_free(client)
-                trial = Trial(fault, subject, free, blind, lease_ran_out=ran_out.is_set())
+                trial = Trial(fault, subject, free, blind, _dated(expiries_ms, report))
                 found = verdict(trial, report)
                 save_trial(trial, report, folder)
                 broken = bool(found.found) or any(map(_is_disturbed, report.services))
                 yield fault, replace(found, report=handle(folder), log=found.log or last_words)
+
+
+def _dated(moments_ms: Iterable[float], report: Report) -> tuple[float, ...]:
+    """Convert moments from the supervisor's clock to the report's."""
+    offset_ms = next((event["at_ms"] - event["t_ms"] for event in report.events), 0.0)
+    return tuple(each + offset_ms for each in moments_ms)
 
 
 def _is_disturbed(result: ServiceResult) -> bool:

@@ -20,6 +20,7 @@ from conclave.tools.drill.report.document import (
     ServicePhase,
     ServiceResult,
     ServiceSpan,
+    Window,
 )
 from tests.support.drill_report import leader_kill
 from tests.tools.drill.row import fault
@@ -34,6 +35,7 @@ def report(faults=(STRIKE,), **result):
     known = {"outcome": "passed", "unavailable_max_ms": 0, "unavailable_total_ms": 0}
     service = ServiceResult(name="web", probes=100, failed=0, **known | result)
     passed = replace(leader_kill(), exit_code=0, reasons=(), duration_ms=40_000.0, events=())
+    passed = replace(passed, windows=(), environment={"load_peak": 1, "probe_late_p99_ms": 1})
     return replace(passed, injections=tuple(faults), failovers=(), services=(service,))
 
 
@@ -143,6 +145,37 @@ def test_fault_is_compared_with_the_time_before_it(known, found):
     assert verdict(trial("slow"), known).found is found
 
 
+@pytest.mark.parametrize(
+    ("name", "stall_ms", "found"),
+    [
+        ("pause", 1_100, True),
+        ("pause", 6_000, None),
+        ("quorum", 7_500, True),
+        ("quorum", 20_000, None),
+    ],
+)
+def test_outage_of_etcd_itself_is_not_blamed_on_the_service(name, stall_ms, found):
+    own = Window(client="failover", kind="write", began_ms=1_000, ended_ms=1_000 + stall_ms)
+    known = replace(outage(1_000, 21_000), windows=(own,))
+
+    result = verdict(trial(name), known)
+
+    assert (result.found, result.undecided) == (found, not found)
+    assert with_finding(known, trial(name)).outcome == ("budget" if found else "void")
+
+
+@pytest.mark.parametrize(("p99_ms", "found"), [(5, None), (1_400, False)])
+def test_probe_that_needs_no_leader_cannot_show_an_isolated_member(p99_ms, found):
+    known = with_election(phases(0, 0, 0, p99_ms=(5, p99_ms)), 1_500)
+
+    assert verdict(trial("isolate"), known).found is found
+
+
+@pytest.mark.parametrize(("name", "size"), [("kill", 2), ("pause", 1), ("cut", 1)])
+def test_member_is_struck_only_if_another_can_serve(name, size):
+    assert "member" in not_testable(name, Subject("web", NODES[:size], 0.0), named=True).reason
+
+
 def test_void_drill_decides_nothing():
     void = replace(outage(1_000, None), exit_code=int(Outcome.VOID), reasons=("too busy",))
 
@@ -236,17 +269,18 @@ def test_service_without_a_lease_is_not_told_to_add_leads():
 
 
 @pytest.mark.parametrize(
-    ("known", "ran_out", "found"),
+    ("known", "expiries_ms", "found"),
     [
-        (WAITS, False, True),
-        (HANDS_OVER, True, True),
-        (HANDS_OVER, False, False),  # it releases its lock from time to time
-        (with_election(HANDS_OVER, 1_500), True, False),
-        (STAYS, True, False),
+        (WAITS, (), True),
+        (HANDS_OVER, (3_900,), True),
+        (HANDS_OVER, (), False),  # it releases its lock from time to time
+        (HANDS_OVER, (30_000,), False),
+        (with_election(HANDS_OVER, 1_500), (3_900,), False),
+        (STAYS, (3_900,), False),
     ],
 )
-def test_leader_must_not_lose_its_lease_at_one_struck_member(known, ran_out, found):
-    assert verdict(trial("pause", ELECTS, lease_ran_out=ran_out), known).found is found
+def test_leader_must_not_lose_its_lease_at_one_struck_member(known, expiries_ms, found):
+    assert verdict(trial("pause", ELECTS, expiries_ms=expiries_ms), known).found is found
 
 
 @pytest.mark.parametrize(("led_again_ms", "found"), [(23_000, False), (29_000, True)])
@@ -256,7 +290,7 @@ def test_replica_has_to_take_over_after_it_has_lost_its_lease(led_again_ms, foun
     leaders = [("a", 0, 1_000), ("b", 4_000, 19_000), ("", 19_000, led_again_ms)]
     known = elected(*leaders, ("a", led_again_ms, None), faults=faults)
 
-    result = verdict(trial("lease", ELECTS, lease_ran_out=True), known)
+    result = verdict(trial("lease", ELECTS, expiries_ms=(4_000,)), known)
 
     assert (result.found, result.remedy) == (found, symptom.CAMPAIGN if found else "")
 
