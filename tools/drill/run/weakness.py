@@ -8,7 +8,7 @@ from __future__ import annotations
 import sys
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from contextlib import contextmanager, nullcontext, suppress
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Final
 
@@ -93,7 +93,7 @@ def find_weaknesses(
             with suppress(ClusterError):
                 client.restart([subject.service])
         last_words = _last_words(client, subject)
-        with watching_leases(client) if subject.lease_ms else nullcontext([]) as expiries_ms:
+        with watching_leases(client) as expiries_ms:
             for folder, report in run_drills([drill], client, root, begin):
                 free = fault == "lease" and lock_is_free(client)
                 trial = Trial(fault, subject, free, blind, _dated(expiries_ms, report))
