@@ -31,7 +31,7 @@ FAILED_MAX: Final = 0.1
 third of them."""
 WAIT_MAX: Final = 0.6
 """How long 99 % of the requests may take, as a fraction of the allowed outage. It is shorter than a
-round trip under the fault `slow` (0.4 in each direction)."""
+round trip under the fault `slow` (0.45 in each direction)."""
 SAMPLE_MIN: Final = 20
 """With fewer requests, the time before the first fault is too short to compare with."""
 

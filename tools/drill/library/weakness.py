@@ -194,7 +194,8 @@ def _cut(subject: Subject, node: str) -> Iterator[Step]:
 
 
 def _slow(subject: Subject, node: str) -> Iterator[Step]:
-    yield Link(ways=(f"{subject.service}-{node}",), delay_ms=0.4 * subject.allowed_ms)
+    # 2.25 s by default. With 2 s, a renewal would arrive just when a lease of 3 s expires.
+    yield Link(ways=(f"{subject.service}-{node}",), delay_ms=0.45 * subject.allowed_ms)
     yield subject.fault
 
 
