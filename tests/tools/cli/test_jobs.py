@@ -86,9 +86,17 @@ def test_command_that_would_leave_its_group_reads_the_terminal() -> None:
     assert terminal.close() == 0
 
 
-def test_command_can_be_suspended_and_resumed_by_a_shell(shell: Terminal) -> None:
-    shell.answer("$RUN sh -c 'echo be''gun; read line; echo got $line'")
+def start_reader(shell: Terminal) -> None:
+    """Start a command, and let it read a first line. If it reads before it has the terminal, it is
+    stopped and continued, and SIGCONT discards a Ctrl-Z of that moment."""
+    shell.answer("$RUN sh -c 'echo be''gun; read line; echo ag''ain; read line; echo got $line'")
     shell.read_until("begun")
+    shell.answer("first")
+    shell.read_until("again")
+
+
+def test_command_can_be_suspended_and_resumed_by_a_shell(shell: Terminal) -> None:
+    start_reader(shell)
 
     shell.suspend()
     shell.read_until("Stopped")
@@ -99,8 +107,7 @@ def test_command_can_be_suspended_and_resumed_by_a_shell(shell: Terminal) -> Non
 
 
 def test_command_in_the_background_stops_when_it_reads_the_terminal(shell: Terminal) -> None:
-    shell.answer("$RUN sh -c 'echo be''gun; read line; echo got $line'")
-    shell.read_until("begun")
+    start_reader(shell)
     shell.suspend()
     shell.read_until("Stopped")
 
