@@ -22,7 +22,7 @@ from typing import Final, NamedTuple
 
 from conclave.tools.drill.judge.leader_loss import Event, LeaderLoss
 from conclave.tools.drill.judge.measure import Sample
-from conclave.tools.drill.report.document import FAILOVER, Failover, Injection, Window
+from conclave.tools.drill.report.document import FAILOVER, Failover, Injection, Window, write_gaps
 
 LATE_MS: Final = 250.0
 """How late an election of a real etcd may be noticed. It does not report elections, so the
@@ -100,7 +100,7 @@ def failovers_of(
 ) -> list[Failover]:
     """Return the consequences of each fault, until the end of the run."""
     answers = AcknowledgedOperations(samples)
-    gaps = [each for each in windows if (each.client, each.kind) == (FAILOVER, "write")]
+    gaps = write_gaps(windows)
     late_ms = LATE_MS if any(event.get("observed") for event in events) else 0.0
     found = []
     for fault in (each for each in injections if each.harmful):

@@ -138,11 +138,7 @@ def judge_run(run: Run, history: History) -> Report:
         ),
         budget=_all_budget_lines(run, report),
     )
-    exceeded = {
-        line.name.partition(".")[0]
-        for line in report.budget
-        if not line.kept and line.found != UNKNOWN
-    }
+    exceeded = {line.name.partition(".")[0] for line in report.budget if line.exceeded}
     report = replace(
         report,
         services=tuple(
@@ -369,7 +365,7 @@ def _within_scaled_budget(run: Run, report: Report) -> bool:
     """
     slower = slowdown(report.environment)
     return killed_nodes(report.events) != "" or all(
-        line.kept or line.found == UNKNOWN for line in _all_budget_lines(run, report, slower)
+        not line.exceeded for line in _all_budget_lines(run, report, slower)
     )
 
 
@@ -401,6 +397,6 @@ def _rate_before(report: Report) -> float:
 
 def _budget_reasons(report: Report) -> Iterator[Reason]:
     for line in report.budget:
-        if not line.kept and line.found != UNKNOWN:
+        if line.exceeded:
             text = f"{line.name} was {line.found}, the limit is {line.limit}"
             yield Reason(Outcome.BUDGET, text)

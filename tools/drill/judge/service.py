@@ -43,6 +43,7 @@ from conclave.tools.drill.judge.users import (
 )
 from conclave.tools.drill.plan.drill import RECOVERY_MS
 from conclave.tools.drill.plan.service import ServiceBudget
+from conclave.tools.drill.plan.step import Pause
 from conclave.tools.drill.report.document import (
     CheckResult,
     Injection,
@@ -157,7 +158,7 @@ def _pauses(events: Iterable[Mapping[str, Any]]) -> list[PauseSpan]:
         name = event.get("node", "")
         if event["type"] == "service.paused":
             since_ms.setdefault(name, event["at_ms"])
-        elif event["type"] in ("service.resumed", "service.exited") and name in since_ms:
+        elif event["type"] in Pause.end_events and name in since_ms:
             pauses.append(PauseSpan(name, since_ms.pop(name), event["at_ms"]))
     return [*pauses, *(PauseSpan(name, at_ms, inf) for name, at_ms in since_ms.items())]
 

@@ -16,13 +16,13 @@ import msgspec
 from conclave.tools.drill.judge.budget import TWO_LEADERS_MS
 from conclave.tools.drill.library.weakness import ELECTION_MS, WEAKNESSES, Subject
 from conclave.tools.drill.report.document import (
-    FAILOVER,
     Injection,
     Report,
     ServiceOutage,
     ServicePhase,
     ServiceSpan,
     Window,
+    write_gaps,
 )
 from conclave.tools.quantity import format_measured
 
@@ -84,6 +84,13 @@ class Observation:
         """Transfers only prepare the faults."""
         self.writes = None if fault == "restore" else self.result.writes
         """A restore itself rolls back writes."""
+        numbers = {each.number for each in self.faults}
+        self.leaderless_ms: dict[int | None, float] = {
+            each.injection: (each.detect_ms or 0.0) + each.elect_ms
+            for each in report.failovers
+            if each.injection in numbers and each.elect_ms is not None
+        }
+        """The time until the election, by the numbers of the faults that took the leader."""
         self._elections_ms = [e["at_ms"] for e in report.events if e["type"] == "leader.elected"]
 
     def end_ms(self, part: Effect | Injection) -> float:
@@ -106,10 +113,7 @@ class Observation:
 
     def election_ms(self, fault: Injection) -> float | None:
         """Return how long the cluster had no leader; None = the fault did not take the leader."""
-        for each in self.report.failovers:
-            if each.injection == fault.number and each.elect_ms is not None:
-                return (each.detect_ms or 0.0) + each.elect_ms
-        return None
+        return self.leaderless_ms.get(fault.number)
 
     def renewed_leases(self, fault: Injection) -> bool:
         """Return whether etcd elected a leader during a fault, which renews all leases."""
@@ -122,12 +126,10 @@ class Observation:
     def stall_ms(self) -> float:
         """Return the longest time in which etcd did not serve conclave's own client, apart from the
         elections that the faults caused."""
-        elections_ms = {each.number: self.election_ms(each) for each in self.faults}
-        explained_ms = {} if self.weakness.lasting else elections_ms
+        explained_ms = {} if self.weakness.lasting else self.leaderless_ms
         lengths = (
-            self.longest_ms([each]) - (explained_ms.get(each.injection or 0) or 0.0)
-            for each in self.report.windows
-            if (each.client, each.kind) == (FAILOVER, "write")
+            self.longest_ms([each]) - explained_ms.get(each.injection, 0.0)
+            for each in write_gaps(self.report.windows)
         )
         return max([0.0, *lengths])
 
@@ -265,7 +267,7 @@ def _too_long(
         whole: an effect that ends only with its fault is too long, whatever its length.
     """
     subject, weakness, longest_ms = seen.subject, seen.weakness, seen.longest_ms(effects)
-    elections_ms = [seen.election_ms(each) or 0.0 for each in seen.faults if weakness.in_turn]
+    elections_ms = seen.leaderless_ms.values() if weakness.in_turn else ()
     late_ms = max([ELECTION_MS, *elections_ms]) - ELECTION_MS  # not the service's fault
     if longest_ms > subject.allowed_ms * (1 + weakness.slack) + grace_ms + late_ms:
         return f"for {format_measured(longest_ms)}{' after the fault' * weakness.lasting}"

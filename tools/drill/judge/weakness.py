@@ -108,9 +108,8 @@ def verdict(trial: Trial, report: Report) -> Finding:
     if missing and (handed_over or not wrong):
         return _lacking(cost, missing, subject)
     if wrong:
-        doubt = "; the machine was busy, so repeat this drill" * bool(
-            busy_machine(report.environment)
-        )
+        busy = busy_machine(report.environment)
+        doubt = "; the machine was busy, so repeat this drill" if busy else ""
         return _found(cost, wrong[0]._replace(text=wrong[0].text + doubt))
     if result.silent_leader:
         return Finding(reason=f"'leads' of {result.silent_leader} timed out while another led")
@@ -212,11 +211,10 @@ def _without_effect(seen: Observation) -> str:
 def _serves_without_leader(seen: Observation) -> bool:
     """Return whether no request noticed an election, as with serializable reads. Such requests
     succeed at an isolated member too."""
-    elections_ms = {each.number: seen.election_ms(each) for each in seen.faults}
     noticed = [
         each.failed or each.p99_ms > election_ms / 2
         for each in seen.result.phases
-        if each.phase == "during" and (election_ms := elections_ms.get(each.injection or 0))
+        if each.phase == "during" and (election_ms := seen.leaderless_ms.get(each.injection))
     ]
     return bool(noticed) and not any(noticed) and not seen.subject.elects
 

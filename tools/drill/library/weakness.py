@@ -167,8 +167,9 @@ def _in_turn(strike: Strike, end: Step, *, by_role: bool = True) -> Steps:
     return steps
 
 
-def _link(subject: Subject, node: str) -> Step:
-    return Link(ways=(f"{subject.service}-{node}",), blocked=True)
+def cut_off(replicas: str, nodes: str = "all") -> Step:
+    """Return the step that cuts replicas off from members."""
+    return Link(ways=(f"{replicas}-{nodes}",), blocked=True)
 
 
 def _kill_amid_change(subject: Subject, nodes: Sequence[str], cut: str) -> Iterator[Step]:
@@ -176,7 +177,12 @@ def _kill_amid_change(subject: Subject, nodes: Sequence[str], cut: str) -> Itera
     whether a watch that starts again "from now" loses an event."""
     kill = Kill(nodes=tuple(nodes))
     if subject.can_cut and "fresh" in subject.keys:
-        yield from (_link(subject, cut), Sleep(for_ms=0.1 * subject.allowed_ms), kill, Heal())
+        yield from (
+            cut_off(subject.service, cut),
+            Sleep(for_ms=0.1 * subject.allowed_ms),
+            kill,
+            Heal(),
+        )
     else:
         yield kill
 
@@ -190,7 +196,7 @@ def _pause(subject: Subject, node: str) -> Iterator[Step]:
 
 
 def _cut(subject: Subject, node: str) -> Iterator[Step]:
-    yield from (_link(subject, node), subject.fault)
+    yield from (cut_off(subject.service, node), subject.fault)
 
 
 def _slow(subject: Subject, node: str) -> Iterator[Step]:
@@ -215,7 +221,7 @@ def _quorum(subject: Subject) -> Iterator[Step]:
         yield from (Transfer(to=voters[0]), subject.rest)
     yield from (*_kill_amid_change(subject, majority, "all"), *lost, subject.fault)
     if subject.elects and subject.can_cut:
-        yield from (_leader_runs(subject), _cut_off(f"{subject.service}.followers"))
+        yield from (_leader_runs(subject), cut_off(f"{subject.service}.followers"))
         yield from (Kill(nodes=majority), *lost, subject.fault, Heal())
         yield Sleep(for_ms=0.8 * subject.allowed_ms)
 
@@ -231,17 +237,13 @@ def _compaction(subject: Subject) -> Iterator[Step]:
     in_order = subject.elects and "fresh" not in subject.keys
     if in_order:
         yield Pause(nodes=(f"{subject.service}.followers",))
-    yield _cut_off(subject.service)
+    yield cut_off(subject.service)
     yield Sleep(for_ms=subject.lease_ms + 1_000) if is_short else subject.rest
     yield from (Kill(nodes=("all",), rolling=True), CONVERGED)
     yield from (Compact(), Wait(until=COMPACTED))
     if in_order:
         yield from (Heal(ways=(f"{subject.service}-all",)), Sleep(for_ms=subject.allowed_ms))
     yield from (Heal(), subject.fault)
-
-
-def _cut_off(replicas: str) -> Step:
-    return Link(ways=(f"{replicas}-all",), blocked=True)
 
 
 def _leader_runs(subject: Subject) -> Step:
@@ -359,7 +361,7 @@ WEAKNESSES: Final[Mapping[str, Weakness]] = {
         "goes on leading when it is cut off from etcd",
         "step down when the lease was not renewed in time, without waiting for an answer",
         "replicas are cut off from etcd until their leases have expired",
-        _hand_overs(_cut_off, Heal()),
+        _hand_overs(cut_off, Heal()),
         lasting=True,
         needs=ELECTION,
     ),

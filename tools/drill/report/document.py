@@ -100,10 +100,14 @@ class Window(msgspec.Struct, frozen=True, kw_only=True):
         return self.ended_ms - self.began_ms
 
 
+def write_gaps(windows: Iterable[Window]) -> list[Window]:
+    """Return the outages of writes of the client that fails over."""
+    return [each for each in windows if (each.client, each.kind) == (FAILOVER, "write")]
+
+
 def gaps_of(windows: Iterable[Window], injection: int) -> list[Window]:
     """Return the outages of writes that a fault caused for the client that fails over."""
-    wanted = (injection, FAILOVER, "write")
-    return [each for each in windows if (each.injection, each.client, each.kind) == wanted]
+    return [each for each in write_gaps(windows) if each.injection == injection]
 
 
 class Failover(msgspec.Struct, frozen=True, kw_only=True):
@@ -209,6 +213,11 @@ class BudgetLine(msgspec.Struct, frozen=True, kw_only=True):
     """Both as text with a unit: "1.5s", "2"."""
     kept: bool
     """Whether the limit was kept."""
+
+    @property
+    def exceeded(self) -> bool:
+        """Whether a measured value was above the limit."""
+        return not self.kept and self.found != UNKNOWN
 
 
 class ServiceOutage(msgspec.Struct, frozen=True, kw_only=True):
@@ -444,10 +453,8 @@ class Report(msgspec.Struct, frozen=True, kw_only=True):
         that faults caused."""
         return [
             window.length_ms
-            for window in self.windows
-            if window.client == FAILOVER
-            and window.kind == "write"
-            and (window.injection is not None or not self.injections)
+            for window in write_gaps(self.windows)
+            if window.injection is not None or not self.injections
         ]
 
     @property

@@ -25,6 +25,7 @@ from conclave.cluster.model.errors import ClusterError, WaitTimeout
 from conclave.node.client.etcd_client import ClientError, EtcdClient
 from conclave.node.proto import rpc
 from conclave.tools.check import Operation
+from conclave.tools.check.history import COMPACTED as COMPACTED_ERROR
 from conclave.tools.check.history import Compact as Compaction
 from conclave.tools.check.history import CompactResponse, Outcome
 from conclave.tools.drill.errors import ExecFailed, StepFailed
@@ -78,7 +79,7 @@ def _is_compacted(client: EtcdClient, revision: int) -> bool:
     try:
         client.range(request)
     except ClientError as error:
-        return "has been compacted" in str(error)
+        return COMPACTED_ERROR in str(error)
     return revision < 1  # a new store has no history
 
 
@@ -113,8 +114,6 @@ class Performer:
         self._clients_served = clients_served
         self._term = 0
         """The term before the last fault."""
-        self._compacted: int | None = None
-        """The revision of the last compaction."""
         self._stopped = Event()
         self._interrupter = Interrupter()
         self.done_steps: list[DoneStep] = []
@@ -299,7 +298,7 @@ class Performer:
             raise StepFailed(str(error), hint="conclave status") from error
         end_ns = time.monotonic_ns() if answer is not None else None
         outcome: Outcome = "ok" if answer is not None else "unknown"
-        asked, self._compacted = Compaction(revision), revision
+        asked = Compaction(revision)
         number = COMPACTION_IDS + len(self.compactions)
         self.compactions.append(
             Operation(number, "drill", "", start_ns, start_ns, end_ns, outcome, asked, answer)
@@ -313,12 +312,13 @@ class Performer:
         Raises:
             StepFailed: a member has not compacted in time.
         """
-        if self._compacted is None:
+        last = self.compactions[-1].request if self.compactions else None
+        if not isinstance(last, Compaction):
             raise StepFailed("no step has compacted", hint="add the step compact before it")
         status, deadline_s = self._cluster.status(), time.monotonic() + timeout_ms / 1e3
         for endpoint in endpoints_of(status):
             with open_client(status, [endpoint], token=self._cluster.token()) as client:
-                while not _is_compacted(client, self._compacted - 1):
+                while not _is_compacted(client, last.revision - 1):
                     if time.monotonic() > deadline_s:
                         text = f"the member at {endpoint} has not compacted its history"
                         raise StepFailed(text, hint="conclave status")

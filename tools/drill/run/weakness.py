@@ -19,7 +19,7 @@ from conclave.cluster.model.document import service_rows
 from conclave.cluster.model.errors import BadRequest, ClusterError, NoSuchNode
 from conclave.tools.drill.judge.symptom import Trial
 from conclave.tools.drill.judge.weakness import Finding, verdict
-from conclave.tools.drill.library.weakness import ANY_KEY, WEAKNESSES, Subject
+from conclave.tools.drill.library.weakness import ANY_KEY, WEAKNESSES, Subject, cut_off
 from conclave.tools.drill.plan.drill import Drill
 from conclave.tools.drill.plan.step import Link, Step
 from conclave.tools.drill.report.archive import handle
@@ -60,7 +60,6 @@ def subject_of(client: ClusterClient, service: str, allowed_ms: float) -> Subjec
     names = [node["name"] for node in status["nodes"]]
     snapshot = "" if status["engine"] == "etcd" else f"{status['directory']}/before-restore.db"
     voters = [node["name"] for node in status["nodes"] if node["role"] != "learner"]
-    cut = Link(ways=(f"{service}-all",), blocked=True)
     return Subject(
         service,
         names,
@@ -70,7 +69,7 @@ def subject_of(client: ClusterClient, service: str, allowed_ms: float) -> Subjec
         snapshot,
         voters=() if "target" in status else voters,
         replicas=row.get("replicas", ()),
-        can_cut=not _refusal(client, [cut]),
+        can_cut=not _refusal(client, [cut_off(service)]),
     )
 
 

@@ -57,7 +57,7 @@ def meaning(report: Report) -> str:
     """Return the outcome as a sentence, then what the run shows about writes and what it has not
     tested."""
     # A weakness of a service has the outcome "budget" without a limit. Its reason explains it.
-    explained = report.outcome != "budget" or any(map(_is_exceeded, report.budget))
+    explained = report.outcome != "budget" or any(line.exceeded for line in report.budget)
     outcome = MEANINGS.get(report.outcome, "") if explained else ""
     untested = "; ".join(_untested(report))
     sentences = (outcome, *_kept_writes(report), untested and f"Not tested: {untested}.")
@@ -142,7 +142,7 @@ def _service_claim(report: Report, service: ServiceResult) -> Claim:
     if service.writes and (service.writes.lost or service.writes.doubled):
         return Claim(VIOLATED, "it lost or duplicated writes")
     limits = [line for line in report.budget if line.name.startswith(f"{service.name}.")]
-    if line := next(filter(_is_exceeded, limits), None):
+    if line := next((each for each in limits if each.exceeded), None):
         return Claim(OVER_BUDGET, f"{line.name} was {line.found}, the limit is {line.limit}")
     if report.outcome != "budget" and not all(line.kept for line in limits):
         return Claim(UNDECIDED, "a metric with a limit was not measured")
@@ -179,10 +179,6 @@ def _if_completed(report: Report, tone: Tone, why: str = "") -> Claim:
     if report.outcome == "aborted" or any(each.name == "exec" for each in report.checks):
         return Claim(UNDECIDED, "the drill was not completed")
     return Claim(tone, why)
-
-
-def _is_exceeded(line: BudgetLine) -> bool:
-    return not line.kept and line.found != UNKNOWN
 
 
 def _has_acked(report: Report, kind: str) -> bool:

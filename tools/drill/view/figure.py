@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final, NamedTuple
 
-from conclave.tools.drill.report.document import UNKNOWN, BudgetLine, Failover, Report
+from conclave.tools.drill.report.document import BudgetLine, Failover, Report
 from conclave.tools.drill.view.claim import measures_outages
 from conclave.tools.drill.view.story import Spread, spread
 from conclave.tools.drill.view.word import NONE
@@ -93,14 +93,13 @@ def slow_note(report: Report) -> str:
 
 def relation(line: BudgetLine) -> str:
     """Return the sign between a figure and its limit."""
-    return "≤" if line.kept or line.found == UNKNOWN else ">"
+    return ">" if line.exceeded else "≤"
 
 
 def bound_words(line: BudgetLine) -> str:
     """Return a limit as text: `max ≤ 1.5s`, or `max 2.2s > 1.5s` if it was exceeded."""
     which = line.name.removesuffix("_ms").rpartition("_")[2]
-    broken = relation(line) == ">"
-    return f"{which} {line.found} > {line.limit}" if broken else f"{which} ≤ {line.limit}"
+    return f"{which} {line.found} > {line.limit}" if line.exceeded else f"{which} ≤ {line.limit}"
 
 
 def other_budget(report: Report) -> list[BudgetLine]:
