@@ -33,6 +33,12 @@ from tests.support.process_end import wait_ended
 WAIT_MS = 20_000
 
 
+def followers(daemon: Daemon) -> list[str]:
+    """Any tiny node may lead. A paused one keeps its lock, so no other can take over."""
+    status = daemon.client.status()
+    return [node["name"] for node in status["nodes"] if node["name"] != status["leader"]]
+
+
 @pytest.fixture(scope="module")
 def running(clusters: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Daemon]:
     with Daemon(tmp_path_factory.mktemp("shared")) as daemon:
@@ -495,9 +501,10 @@ def test_rolling_restart_of_one_or_two_voters_needs_no_force(tmp_path: Path, siz
 @pytest.mark.e2e
 def test_rolling_restart_goes_on_beside_a_paused_node_of_five(tmp_path: Path) -> None:
     with Daemon(tmp_path, nodes=5) as daemon:
-        daemon.client.pause(["n5"])
+        paused, *restarted = followers(daemon)[:3]
+        daemon.client.pause([paused])
 
-        assert daemon.client.restart(["n1", "n2"], rolling=True)["done"] == ["n1", "n2"]
+        assert daemon.client.restart(restarted, rolling=True)["done"] == restarted
         assert not daemon.events("quorum.lost")
 
 
@@ -558,12 +565,13 @@ def test_start_that_fails_for_some_is_partly_done(daemon: Daemon) -> None:
 
 
 def test_transfer_to_a_paused_node_names_resume(daemon: Daemon) -> None:
-    daemon.client.pause(["n2"])
+    paused = followers(daemon)[0]
+    daemon.client.pause([paused])
 
-    with pytest.raises(ClusterError, match="n2 is paused") as failure:
-        daemon.client.transfer("n2")
+    with pytest.raises(ClusterError, match=f"{paused} is paused") as failure:
+        daemon.client.transfer(paused)
 
-    assert failure.value.hint == "conclave resume n2"
+    assert failure.value.hint == f"conclave resume {paused}"
 
 
 def test_pause_shows_the_last_figures_with_their_age(daemon: Daemon) -> None:
