@@ -39,9 +39,14 @@ NODE_MODULES = (
 ETCD_MODULES = (
     *CHILD_MODULES,
     "conclave.cluster.engine.child_main",
-    "conclave.cluster.engine.relay",
+    "conclave.cluster.traffic.relay",
 )
-OUTSIDE_MODULES = (*CHILD_MODULES, "conclave.cluster.process.attendant")
+OUTSIDE_MODULES = (
+    *CHILD_MODULES,
+    "conclave.cluster.process.attendant",
+    "conclave.cluster.traffic.child_main",
+    "conclave.cluster.traffic.proxy",
+)
 """Modules that the zygote loads for a target, an etcd that others run."""
 SUPERVISOR_MODULES = (
     "conclave.cluster.daemon.daemon",

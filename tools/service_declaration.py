@@ -132,6 +132,8 @@ class ServicePlan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     """Shows acknowledged writes that are lost or doubled."""
     fresh: FreshPlan | None = None
     """Shows how long the service answers with old data."""
+    trace: bool | None = None
+    """Record its requests to etcd, for `conclave trace` and the report."""
     budget: ServiceBudget = ServiceBudget()
     """What the drill may cost its users."""
 
@@ -167,6 +169,7 @@ def settings_of(name: str, plan: ServicePlan) -> ServiceSettings:
         leads=None if plan.leads is None else _probe(plan.leads),
         writes=None if writes is None else _writes(writes),
         fresh=None if fresh is None else Fresh(fresh.key, _probe(fresh), fresh.value),
+        trace=bool(plan.trace),
         budget=plan.budget,
     )
 

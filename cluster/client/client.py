@@ -78,6 +78,8 @@ KILLING_TIMEOUTS = frozenset({"stop", "restart", "down"})
 """Commands that do not give up at their timeout, but go on with SIGKILL."""
 GRACE_MS = 5_000
 """Added to a command's own timeout, so that the supervisor's answer arrives."""
+PROXY_MS = 35_000
+"""Time limit for commands that may have to wait for the start of the proxy."""
 PROMISES_MS = 120_000
 """Time limit for the last test writes to a service, and for several attempts to list them."""
 SERVICE_MS = 30_000
@@ -431,6 +433,18 @@ class ClusterClient:
             settings=document,
             environment=caller_variables(),
         )
+
+    def traces(self, services: Sequence[str] = ()) -> dict[str, Any]:
+        """Write the traces of services, by default of all; returns `paths` and `untraced`."""
+        return self.call("traces", deadline_ms=PROXY_MS, services=list(services))
+
+    def open_trace(self, name: str, *, containers: bool = False) -> dict[str, Any]:
+        """Trace a program that conclave does not start; returns its `variables`, and a `path`."""
+        return self.call("trace.open", deadline_ms=PROXY_MS, name=name, containers=containers)
+
+    def close_trace(self, name: str) -> dict[str, Any]:
+        """Close the ports of `open_trace`."""
+        return self.call("trace.close", deadline_ms=PROXY_MS, name=name)
 
     def service_answers(self, name: str, since_ms: float = 0.0) -> list[ProbeAnswer]:
         """The results of a service's probes. `since_ms` is a time like an event's `t_ms`."""

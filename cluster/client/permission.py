@@ -99,19 +99,18 @@ class Permission(msgspec.Struct, frozen=True, kw_only=True):
         """
         for key, range_end in _written(method, request):
             self.check_keys(key, range_end)
+        for lease in filter(None, _leases_in(method, request)):
+            self._check_lease(lease)
         match method:
             case "KV/Compact" if not self.compaction:
                 raise Unsafe("the history of a target is not compacted", hint=COMPACTION_HINT)
-            case "Lease/LeaseGrant":
-                if lease := rpc.LeaseGrantRequest.FromString(request).ID:
-                    self._check_lease(lease)
             case "Lease/LeaseRevoke":
                 self._check_lease(rpc.LeaseRevokeRequest.FromString(request).ID)
             case "Lease/LeaseKeepAlive":
                 self._check_lease(rpc.LeaseKeepAliveRequest.FromString(request).ID)
             case "KV/DeleteRange" | "Lock/Unlock" | "Election/Resign":
                 pass
-            case "KV/Compact" | "Auth/Authenticate":
+            case "KV/Compact" | "Lease/LeaseGrant" | "Auth/Authenticate":
                 pass
             case _ if method not in PUTS:
                 raise Unsafe(f"{method} is not allowed on a target")
@@ -193,6 +192,32 @@ def _written_by(txn: rpc.TxnRequest) -> Iterator[tuple[bytes, bytes]]:
             yield each.request_delete_range.key, each.request_delete_range.range_end
         elif each.HasField("request_txn"):
             yield from _written_by(each.request_txn)
+
+
+def _leases_in(method: str, request: bytes) -> Iterator[int]:
+    """Yield the leases that a request grants, or attaches a key to; 0 = none."""
+    match method:
+        case "Lease/LeaseGrant":
+            yield rpc.LeaseGrantRequest.FromString(request).ID
+        case "KV/Put":
+            yield rpc.PutRequest.FromString(request).lease
+        case "KV/Txn":
+            yield from _leases_of(rpc.TxnRequest.FromString(request))
+        case "Lock/Lock":
+            yield lock.LockRequest.FromString(request).lease
+        case "Election/Campaign":
+            yield election.CampaignRequest.FromString(request).lease
+        case "Election/Proclaim":
+            yield election.ProclaimRequest.FromString(request).leader.lease
+        case "Election/Resign":
+            yield election.ResignRequest.FromString(request).leader.lease
+
+
+def _leases_of(txn: rpc.TxnRequest) -> Iterator[int]:
+    for each in (*txn.success, *txn.failure):
+        yield each.request_put.lease
+        if each.HasField("request_txn"):
+            yield from _leases_of(each.request_txn)
 
 
 def _within(prefix: bytes, key: bytes, range_end: bytes) -> bool:

@@ -32,7 +32,6 @@ from conclave.cluster.daemon.linked_socket import LinkedSocket
 from conclave.cluster.daemon.startup import ProgressPipe, Startup
 from conclave.cluster.dashboard.command import DashboardCommand
 from conclave.cluster.engine.own import Engine
-from conclave.cluster.engine.service_relay import ServiceRelay
 from conclave.cluster.host import exit_message
 from conclave.cluster.host.event import EventLog, read_events
 from conclave.cluster.host.log_file import last_lines
@@ -49,6 +48,7 @@ from conclave.cluster.management.program import NODE, Program
 from conclave.cluster.management.registry import NodeRegistry
 from conclave.cluster.management.saved_states import SavedStates
 from conclave.cluster.management.service_commands import ServiceCommands
+from conclave.cluster.management.trace_commands import TraceCommands
 from conclave.cluster.model.document import (
     HISTORY_SCHEMA,
     HealthDocument,
@@ -64,6 +64,7 @@ from conclave.cluster.process.usage import NOTHING, Meter, Usage
 from conclave.cluster.process.zygote import ForkedChild, Zygote, become_subreaper
 from conclave.cluster.resources.ports import Reservation, choose
 from conclave.cluster.resources.served_nodes import ServedNodes
+from conclave.cluster.services.relay import ServiceRelay
 from conclave.cluster.services.services import Services
 from conclave.cluster.settings import config as configuration
 from conclave.cluster.settings.config import (
@@ -75,13 +76,14 @@ from conclave.cluster.settings.config import (
 )
 from conclave.cluster.settings.reach import Reach
 from conclave.cluster.settings.tls import Credentials, prepare
-from conclave.cluster.settings.variables import etcdctl_variables, kube_variables
+from conclave.cluster.settings.variables import kube_variables
 from conclave.cluster.supervisor.frame_totals import FrameTotals
 from conclave.cluster.supervisor.leadership import reigns
 from conclave.cluster.supervisor.status import status_document
 from conclave.cluster.supervisor.supervisor import Supervisor
 from conclave.cluster.supervisor.table import Node
 from conclave.cluster.supervisor.trend import EVERY_S, Trend
+from conclave.cluster.traffic.taps import Taps
 from conclave.node.errors import ConfigError
 from conclave.node.log_file import recreate_log_file
 from conclave.transport.shared_memory.document import DocumentWriter
@@ -143,6 +145,15 @@ class Daemon:
         self.supervisor.on_spawned = lambda node: engine.on_spawned(
             node, self._registry.page_path(node.name)
         )
+        self._taps = Taps(
+            self.supervisor,
+            engine,
+            paths,
+            self._registry.faults_path,
+            credentials,
+            reach,
+            self._forker.fork,
+        )
         self._services = Services(
             paths.data,
             config.host,
@@ -151,6 +162,7 @@ class Daemon:
             self._forker.fork,
             self._service_variables,
             self._connect,
+            self._taps,
         )
         ServiceRelay(self._services, self.supervisor.faults, config.host)
         self._commands = Commands(self.supervisor, self._services, SystemRandom(), engine)
@@ -158,6 +170,7 @@ class Daemon:
         ProcessCommands(self._commands, self)
         FaultCommands(self._commands)
         ServiceCommands(self._commands)
+        TraceCommands(self._commands)
         self._member_commands = MemberCommands(self._commands, self._registry, self._load_members)
         SavedStates(
             self.supervisor, self._registry, paths, self._commands, self._member_commands.lock
@@ -209,6 +222,7 @@ class Daemon:
             asyncio.create_task(self.supervisor.health.watch()),
             asyncio.create_task(self._forker.watch()),
             asyncio.create_task(self._engine.work(self._forker.fork, self._registry.faults_path)),
+            asyncio.create_task(self._taps.proxy.work()),
             asyncio.create_task(self._start(progress, launched_at)),
             asyncio.create_task(self._sample_forever()),
             asyncio.create_task(dashboard.reopen()),
@@ -237,6 +251,7 @@ class Daemon:
         for name, reason in self._services.held_ports():
             progress.report("node-failed", 0.0, node=f"service {name}", reason=reason)
         try:
+            await self._taps.begin()
             await startup.run(self.status)
             await loading
         except ClusterError as error:
@@ -384,7 +399,7 @@ class Daemon:
             self._registry.reach_document(),
         )
         document["groups"] = self._services.group_documents()
-        return self._engine.for_programs(document)
+        return self._taps.for_programs(self._engine.for_programs(document))
 
     def health(self) -> HealthDocument:
         """The health at this moment."""
@@ -453,10 +468,8 @@ class Daemon:
 
     def _service_variables(self) -> Mapping[str, str]:
         """Environment variables with which a service finds the cluster."""
-        endpoints = ",".join(map(self._engine.service_endpoint, self.supervisor.nodes))
         return {
-            **etcdctl_variables([endpoints], self._engine.service_tls(self._tls)),
-            "CONCLAVE_ENDPOINTS": endpoints,
+            **self._taps.variables(),
             "CONCLAVE_CLUSTER": self._config.name,
             "CONCLAVE_SOCKET": str(self._paths.socket),
             **kube_variables(self._paths.data),

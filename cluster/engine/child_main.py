@@ -56,7 +56,7 @@ def enter(payload: bytes, lifeline: Descriptor, report: Descriptor) -> NoReturn:
                 leave_parents(f"etcd-{order.name}", order.log_path, lifeline, report)
                 _exec_etcd(order)
             case RelayOrder():
-                from conclave.cluster.engine.relay import run
+                from conclave.cluster.traffic.relay import run
 
                 leave_parents("conclave-relay", order.log_path, lifeline, report)
                 os.chdir(order.directory)

@@ -26,7 +26,6 @@ from conclave.cluster.engine.child_main import MemberOrder, RelayOrder
 from conclave.cluster.engine.command import MemberAddress, chosen_flags, command
 from conclave.cluster.engine.observer import Observed, Observer, Tls
 from conclave.cluster.engine.own import Engine, Fork
-from conclave.cluster.engine.relay import Route, encode_routes
 from conclave.cluster.faults.fault import CpuFault, InjectedFault, PauseFault
 from conclave.cluster.model.errors import BadRequest, StartFailed
 from conclave.cluster.model.names import node_number
@@ -40,6 +39,7 @@ from conclave.cluster.settings.config import ClusterConfig, ClusterPaths, Identi
 from conclave.cluster.settings.engine_defaults import chosen_limits
 from conclave.cluster.settings.reach import host_and_port, present_addresses
 from conclave.cluster.supervisor.table import Node
+from conclave.cluster.traffic.relay import Route, encode_routes
 from conclave.node.faults.schema import CLIENTS, ClockFault, DiskFault, LinkFault, PointFault
 from conclave.node.options.founding_id import cluster_id, member_id
 from conclave.transport.impaired_stream import tcp_part
@@ -153,8 +153,12 @@ class EtcdEngine(Engine):
     def check_supported(self, fault: InjectedFault) -> None:
         """Faults that can be injected from outside are supported."""
         match fault:
-            case LinkFault(answer=str()):
-                raise BadRequest("the answers of a real etcd cannot be changed", hint=HINT)
+            case LinkFault(answer=str(), source=source):
+                if not source:
+                    raise BadRequest(
+                        "the answers of a real etcd can be changed only for a traced service",
+                        hint="conclave service add NAME --trace, then conclave link NAME-all",
+                    )
             case LinkFault(impairment=wrong) if self._is_relayed(fault):
                 if tcp_part(wrong) != wrong:
                     raise BadRequest(

@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Protocol, TypeAlias
 import msgspec
 
 from conclave.cluster.faults.fault import InjectedFault
-from conclave.cluster.model.document import StatusDocument, TlsDocument
+from conclave.cluster.model.document import StatusDocument
 from conclave.cluster.process.zygote import ForkedChild
 from conclave.cluster.resources.node_config import NodeResources, node_config
 from conclave.cluster.settings.config import ClusterConfig, ClusterPaths, Identity
@@ -100,12 +100,16 @@ class Engine(Protocol):
         return
 
     def for_programs(self, status: StatusDocument) -> StatusDocument:
-        """The status that the supervisor hands out."""
+        """Add to the status that the supervisor hands out."""
         return status
 
-    def service_tls(self, members: TlsDocument | None) -> TlsDocument | None:
-        """The certificate files for `service_endpoint`, given those for the members."""
-        return members
+    def danger(self) -> str:
+        """Why no keys may be added to a cluster that others run; "" = they may."""
+        return ""
+
+    def on_refusal(self, reason: str) -> None:
+        """Called when `permission` has refused a request of a program."""
+        return
 
     def publish(self, faults: Iterable[InjectedFault]) -> None:
         """Called with all active faults after each change, for members that do not read them."""
@@ -141,7 +145,7 @@ class Engine(Protocol):
         """
 
     def service_endpoint(self, node: Node) -> str:
-        """Where services connect to a node."""
+        """Where services connect to a node, or the proxy does for them."""
 
     def on_forked(self, child: ForkedChild, node: Node, page_path: str) -> ForkedChild:
         """Called after a node's fork, to add what the node does not do itself."""

@@ -1,9 +1,11 @@
 """The engine for a *target*: an etcd that others run, and that a drill may break.
 
-Each member gets three helpers:
+Each member gets two helpers:
 - An *attendant* runs the user's shell commands that kill, start and pause it.
 - An *observer* polls etcd's API, and writes the status page and reports that the supervisor reads.
-- A *proxy* port is the endpoint that the user's programs get. It refuses writes without permission.
+
+The user's programs get the endpoints of the proxy (`cluster.traffic`), which refuses writes without
+permission.
 
 The rest of the supervisor treats the members like its own nodes: states, selectors, events, drills.
 It adds and removes no members, and leaves all of them running. It holds the lock that allows one
@@ -16,25 +18,23 @@ from __future__ import annotations
 import asyncio
 import os
 import time
-from collections.abc import Callable, Collection, Coroutine, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from contextlib import suppress
-from functools import partial
 from types import MappingProxyType
-from typing import Any, Final
+from typing import Final
 
 import msgspec
 
-from conclave.cluster.client.permission import Permission, with_endpoints
+from conclave.cluster.client.permission import Permission
 from conclave.cluster.engine.effect import Effect
 from conclave.cluster.engine.figures import alarms_of
 from conclave.cluster.engine.guard import check_hit
 from conclave.cluster.engine.member_network import MemberNetworks, isolated
 from conclave.cluster.engine.observer import Observed, Observer, Tls
 from conclave.cluster.engine.own import Engine, Fork
-from conclave.cluster.engine.proxy.server import Proxy, Route
 from conclave.cluster.engine.target_access import DrillLock, TargetAccess
 from conclave.cluster.faults.fault import InjectedFault, PauseFault
-from conclave.cluster.model.document import StatusDocument, TlsDocument
+from conclave.cluster.model.document import StatusDocument
 from conclave.cluster.model.errors import BadRequest, Conflict, StartFailed, Unsafe
 from conclave.cluster.model.state import State
 from conclave.cluster.process.attendant import Outside, OutsideOrder
@@ -185,8 +185,8 @@ class TargetEngine(Engine):
         self._uncut = False
         """Whether a fault cuts a link that no command of the target cuts."""
         self.permission = self._cluster.permission
-        routes = {name: Route(each.id, each.endpoint) for name, each in self._members.items()}
-        self._proxy = Proxy(routes, tls, paths.data, self.permission, self._danger)
+        self._refusal = ""
+        """The first request of a program that the permission did not allow."""
         voters = [member.endpoint for member in self._cluster.members if not member.learner]
         self._access = TargetAccess(voters, self._cluster.tls, self.login())
         self.token()
@@ -257,30 +257,33 @@ class TargetEngine(Engine):
             self._effects[node.name].paused()
 
     def for_programs(self, status: StatusDocument) -> StatusDocument:
-        """Add the limits of the drill, and replace the endpoints by those of the proxy."""
+        """Add the limits of the drill."""
         status["target"] = {
             "permission": msgspec.structs.asdict(self._cluster.permission),
             "objection": self._objection(),
             "members": {name: member.endpoint for name, member in self._members.items()},
             "tls": status["tls"],
         }
-        endpoints = {name: self._proxy.endpoint(name) for name in self._members}
-        return with_endpoints(status, endpoints, self._proxy.tls)
+        return status
+
+    def on_refusal(self, reason: str) -> None:
+        """The drill has to end."""
+        self._refusal = self._refusal or reason
 
     def _objection(self) -> str:
         """Return why the drill has to end now; "" = it may go on.
 
         After a fault without effect or a refused request, the drill would not test what it planned.
         """
-        refusal = self._proxy.rules.refusal
+        refusal = self._refusal
         texts = (
-            self._danger(),
+            self.danger(),
             *(effect.missing for effect in self._effects.values()),
             refusal and f"a request of your program was refused: {refusal}",
         )
         return next(filter(None, texts), "")
 
-    def _danger(self) -> str:
+    def danger(self) -> str:
         """Another drill, an alarm, or a database that grows towards its quota."""
         if self._lock.rival:
             return f"another drill has taken the target over ({self._lock.rival})"
@@ -320,12 +323,8 @@ class TargetEngine(Engine):
         raise Conflict(FIXED)
 
     def service_endpoint(self, node: Node) -> str:
-        """The proxy."""
-        return self._proxy.endpoint(node.name)
-
-    def service_tls(self, members: TlsDocument | None) -> TlsDocument | None:
-        """Those of the proxy."""
-        return self._proxy.tls
+        """The member itself. Only the proxy connects there."""
+        return self._members[node.name].endpoint
 
     def on_forked(self, child: ForkedChild, node: Node, page_path: str) -> ForkedChild:
         """The child is the attendant. Note what is known about the member."""
@@ -354,11 +353,7 @@ class TargetEngine(Engine):
             outsider=outsider,
         )
         observer = Observer(observed, attendant.tell, self._tls)
-        task = asyncio.create_task(
-            _accompany(
-                attendant, outsider.ended, partial(self._proxy.serve, node.name), observer.run
-            )
-        )
+        task = asyncio.create_task(_accompany(attendant, outsider.ended, observer))
         self._observing.add(task)
         task.add_done_callback(self._observing.discard)
 
@@ -373,8 +368,7 @@ class TargetEngine(Engine):
             await self._networks.leave()
 
     def close(self) -> None:
-        """Release the proxy's ports and the drill lock. All faults are undone by now."""
-        self._proxy.close()
+        """Release the drill lock. All faults are undone by now."""
         self._lock.release()
 
 
@@ -384,21 +378,17 @@ def environment() -> dict[str, str]:
 
 
 async def _accompany(
-    attendant: OutsideChild,
-    on_end: Callable[[], None],
-    *works: Callable[[], Coroutine[Any, Any, None]],
+    attendant: OutsideChild, on_end: Callable[[], None], observer: Observer
 ) -> None:
-    """Run tasks until the process of a member has ended, or is left alone."""
-    tasks = [asyncio.create_task(work()) for work in works]
+    """Observe a member until its process has ended, or is left alone."""
+    observing = asyncio.create_task(observer.run())
     try:
         await attendant.ended()
         on_end()
     finally:
-        for task in tasks:
-            task.cancel()
-        for task in tasks:
-            with suppress(asyncio.CancelledError):
-                await task
+        observing.cancel()
+        with suppress(asyncio.CancelledError):
+            await observing
 
 
 def credentials_of(target: str) -> Credentials | None:

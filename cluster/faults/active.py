@@ -104,7 +104,7 @@ class ActiveFaults:
         self._last_id = 0
         self._past_hits = 0
         self._own_hits = Counter[int]()
-        """Hits of the faults that the supervisor applies itself: those between services."""
+        """Hits that no member counts: those between services, and those in the proxy."""
         self.check_supported: Callable[[InjectedFault], object] = lambda _: None
         """Raises BadRequest for a fault that the engine does not support."""
         self.process_of: Callable[[str], int] = lambda _: DOWN
@@ -232,7 +232,7 @@ class ActiveFaults:
             self._append_event("fault.hit", entry)
 
     def hit(self, number: int) -> None:
-        """Count a hit of a fault between services."""
+        """Count a hit that no member counts."""
         self._own_hits[number] += 1
         if self._own_hits[number] == 1:
             self.on_hit(number)
@@ -255,8 +255,8 @@ class ActiveFaults:
         return made
 
     def _documents(self, entries: Collection[ActiveFault]) -> list[FaultDocument]:
-        counted = {**self._counted(), **self._own_hits} if entries else {}
-        return [entry.document(counted.get(entry.fault.id, 0)) for entry in entries]
+        counted = Counter(self._counted()) + self._own_hits if entries else Counter()
+        return [entry.document(counted[entry.fault.id]) for entry in entries]
 
     def _report_end(self, entry: ActiveFault) -> None:
         due = entry.ends_ms is not None and entry.ends_ms <= self._events.now_ms() + EARLY_MS

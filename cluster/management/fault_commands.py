@@ -201,9 +201,10 @@ class FaultCommands:
         ends = link.sender, link.to
         sender, to = (nodes[end].member_id if end in nodes else CLIENTS for end in ends)
         service = next((end for end in ends if end not in nodes and end != CLIENT), "")
-        if service:
+        source = self._services.source_of(service) if service else ""
+        if service and not source:
             check_links(self._services[service])
-        if service and not kernel_answers():
+        if service and not source and not kernel_answers():
             raise BadRequest(
                 f"this kernel does not show which connections belong to {link.client} (sock_diag)",
                 hint="use client for all clients, such as client-n2",
@@ -214,6 +215,7 @@ class FaultCommands:
             to=to,
             impairment=impairment,
             service=DOWN if service else 0,
+            source=source,
         )
 
     def _ends(self, faults: Sequence[FaultDocument]) -> list[str]:

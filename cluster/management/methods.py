@@ -76,6 +76,9 @@ SECTIONS: Mapping[str, Mapping[str, Method]] = {
         "service.answers": Method(params.ServiceAnswers, document.AnswersDocument),
         "service.record": Method(params.RecordService, "name"),
         "service.promises": Method(params.ServicePromises, document.PromisesDocument),
+        "traces": Method(params.Traces, "paths untraced"),
+        "trace.open": Method(params.OpenTrace, "name variables path"),
+        "trace.close": Method(params.CloseTrace, "name"),
     },
 }
 METHODS: Mapping[str, Method] = {

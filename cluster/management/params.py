@@ -301,6 +301,31 @@ class RemoveService(Params, frozen=True):
     """The service."""
 
 
+class Traces(Params, frozen=True):
+    """Write the traces of services, and return their paths. `untraced` has the names that are not
+    traced now."""
+
+    services: tuple[str, ...] = ()
+    """Selectors of services, or names from `trace.open`. Default: all."""
+
+
+class OpenTrace(Params, frozen=True):
+    """Trace a program that conclave does not start. Returns the environment variables that give it
+    the endpoints of the proxy."""
+
+    name: str
+    """The program's name in the trace."""
+    containers: bool = False
+    """The program runs in a container. Its endpoints then survive a restart of the cluster."""
+
+
+class CloseTrace(Params, frozen=True):
+    """Close the ports of `trace.open`. The trace is kept."""
+
+    name: str
+    """As in `trace.open`."""
+
+
 class ServiceAnswers(Params, frozen=True):
     """Return the results of a service's probes."""
 

@@ -56,7 +56,7 @@ def cut_services(
     that still reach each other; "" = no warning.
 
     The supervisor can cut only the connections that it relays: those to the announced ports of a
-    service (`cluster.engine.service_relay`).
+    service (`cluster.services.relay`).
     """
     cut, ways = list[LinkDirection](), list[str]()
     for link in links:

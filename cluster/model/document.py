@@ -287,6 +287,8 @@ class ServiceDocument(TypedDict):
     """Of a group: its services."""
     leaders: NotRequired[list[str]]
     """The replicas that think they lead. A replica that does has its own name here."""
+    trace: NotRequired[bool]
+    """Its requests are recorded; of a group, those of at least one replica."""
     promises: NotRequired[list[str]]
     """Which of `leads`, `writes` and `fresh` it has."""
     budget: NotRequired[dict[str, float]]

@@ -276,7 +276,7 @@ class Group:
             found["budget"] = settings.budget.limits
         return found
 
-    def document(self, now_ms: float) -> ServiceDocument:
+    def document(self, now_ms: float, more: Mapping[str, Any]) -> ServiceDocument:
         """A group of replicas in the status document. It runs while any of them does."""
         replicas = self.replicas
         states = [each.state for each in replicas] or [State.STOPPED]
@@ -288,4 +288,4 @@ class Group:
             "restarts": sum(each.restarts for each in replicas),
             "replicas": self.names,
         }
-        return cast(ServiceDocument, own | self.figures(now_ms))
+        return cast(ServiceDocument, own | self.figures(now_ms) | dict(more))

@@ -13,7 +13,7 @@ from __future__ import annotations
 import asyncio
 import os
 import time
-from collections.abc import Awaitable, Callable, Iterator, Mapping, Set
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Set
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
@@ -61,7 +61,8 @@ from conclave.cluster.services.group import Group, Surroundings
 from conclave.cluster.services.replicas import make_replicas, ports_of, release_ports
 from conclave.cluster.services.service import Service
 from conclave.cluster.services.stored import STORED, StoredService, read_services, write_services
-from conclave.cluster.settings.variables import port_variables
+from conclave.cluster.settings.variables import TLS_VARIABLES, port_variables
+from conclave.cluster.traffic.taps import Taps
 from conclave.node.faults.schema import CLIENTS
 from conclave.node.faults.schema import DOWN as NO_PROCESS
 from conclave.node.kernel import given_open_files
@@ -74,6 +75,8 @@ SETTLE_S = 0.3
 """A service without a `ready` check counts as ready after this time."""
 REMOVE_MS = 2_000
 """Time to stop for a service that is removed."""
+FLUSH_S = 2.0
+"""Time to write the traces when the cluster stops."""
 LOG_LINES = 8
 CRASHED = 1
 """Replaces every exit code except 0, so that a service's codes are not read as those of nodes."""
@@ -98,6 +101,7 @@ class Services(Processes[Service]):
         fork: forks a process through the zygote.
         variables: returns the environment variables with which programs find the cluster.
         connect: returns an etcd client, for the key of `fresh`.
+        taps: the ports of the proxy, for traced services.
     """
 
     kind = "service"
@@ -112,6 +116,7 @@ class Services(Processes[Service]):
         fork: Fork,
         variables: Variables,
         connect: Connect,
+        taps: Taps,
     ) -> None:
         super().__init__(events)
         self._folder = folder
@@ -119,6 +124,7 @@ class Services(Processes[Service]):
         self._faults = faults
         self._fork_runner = fork
         self._variables = variables
+        self.taps = taps
         self._rows: dict[str, Service] = {}
         self.groups: dict[str, Group] = {}
         """All services as they were declared, in the order of their addition."""
@@ -170,13 +176,32 @@ class Services(Processes[Service]):
             own = self.groups.get(service.name)
             figures = NOT_PROBED if own is None else own.figures(now_ms)
             leads = {"leaders": [service.name]} if service.name in leaders else {}
-            rows.append(service.document(now_ms, usage(service), {**leads, **figures}))
+            rows.append(
+                service.document(
+                    now_ms, usage(service), {**leads, **self._tracing([service.name]), **figures}
+                )
+            )
         return rows
 
     def group_documents(self) -> list[ServiceDocument]:
         """The groups of replicas in the status document."""
         now_ms = self.events.now_ms()
-        return [group.document(now_ms) for group in self.groups.values() if group.plural]
+        groups = (group for group in self.groups.values() if group.plural)
+        return [group.document(now_ms, self._tracing(group.names)) for group in groups]
+
+    def is_traced(self, name: str) -> bool:
+        """Whether a service has a tap. That of a container may be older than the service."""
+        service = self._rows.get(name)
+        if service is None:
+            return False
+        return service.settings.trace or (service.outside and name in self.taps)
+
+    def source_of(self, name: str) -> str:
+        """The value of `LinkFault.source` for a service."""
+        return self.taps.source_of(name) if self.is_traced(name) else ""
+
+    def _tracing(self, names: Iterable[str]) -> dict[str, bool]:
+        return {"trace": True} if any(map(self.is_traced, names)) else {}
 
     def _process_of(self, name: str) -> int:
         """The pid by which nodes attribute connections to a service: that of an ancestor of all its
@@ -308,6 +333,9 @@ class Services(Processes[Service]):
         for name in dict.fromkeys([*(service.name for service in replicas), group.name]):
             self.events.append("service.removed", name)
         await group.end()
+        for service in replicas:
+            if service.settings.trace and service.name not in self:
+                await self.taps.close(service.name, also_for_containers=False)
 
     def _admit(self, stored: StoredService, *, known: bool) -> Group:
         """Register a service. `known`: it is from an earlier run, and keeps its ports."""
@@ -330,6 +358,8 @@ class Services(Processes[Service]):
         except OSError as error:
             reason = f"cannot use {log.parent}: {error.strerror}"
             raise StartFailed(f"cannot start {process.name}: {reason}") from error
+        if process.settings.trace:
+            await self._open_tap(process)
         process.log_offset = size_of(log)
         if process.outside:
             return await self._fork_attendant(process, log)
@@ -339,11 +369,24 @@ class Services(Processes[Service]):
             name=process.name,
             command=filled(process.settings.run, process.port, process.places),
             directory=process.settings.directory,
-            environment=self.environment(process),
+            environment=self.environment(process, traced=process.settings.trace),
             log_path=str(log),
             open_files=given_open_files(),
         )
         return await self._fork_runner(process.name, msgspec.msgpack.encode(order), enter)
+
+    async def _open_tap(self, service: Service) -> None:
+        settings = service.settings
+        own = {
+            name: os.path.join(settings.directory, path)
+            for name, path in settings.environment.items()
+            if name in TLS_VARIABLES
+        }
+        try:
+            await self.taps.open(service.name, for_containers=service.outside, tls=own)
+        except ClusterError as error:
+            text = f"cannot start {service.name}: {error.message}"
+            raise StartFailed(text, hint=error.hint) from error
 
     async def _fork_attendant(self, service: Service, log: Path) -> ForkedChild:
         environment = self.environment(service)
@@ -479,16 +522,19 @@ class Services(Processes[Service]):
             await self._dismiss(service, max(0.0, (deadline - time.monotonic()) * 1e3))
 
         await in_waves(waves, end, timeout_ms / 1e3 / max(1, len(waves)))
+        with suppress(TimeoutError):
+            await asyncio.wait_for(self.taps.flush(), FLUSH_S)
 
     # Environment and logs.
 
     def environment(
-        self, service: Service, more: Mapping[str, str] | None = None
+        self, service: Service, more: Mapping[str, str] | None = None, *, traced: bool = False
     ) -> dict[str, str]:
         """The environment variables of a service and of its checks.
 
         Args:
             more: those of a group that checks the service. The cluster's variables override them.
+            traced: with the endpoints of its tap. Checks are not traced.
         """
         groups = (
             group for group in self.groups.values() if group.plural and service.name in group.names
@@ -505,7 +551,8 @@ class Services(Processes[Service]):
         usual = {"PYTHONUNBUFFERED": "1", **os.environ, **service.caller}
         if more:
             return {**usual, **service.settings.environment, **more, **self._variables(), **own}
-        return {**usual, **self._variables(), **own, **service.settings.environment}
+        tap = self.taps.variables(service.name) if traced else {}
+        return {**usual, **self._variables(), **tap, **own, **service.settings.environment}
 
     def log(self, name: str) -> Path:
         """The path of a service's log."""

@@ -18,7 +18,7 @@ from conclave.node.api.errors import ETCD_ERRORS, GrpcError
 from conclave.node.api.service import ELECTION, KV, LOCK, Services
 from conclave.node.faults.client_links import ClientLinks
 from conclave.node.faults.schema import FaultSet, LinkFault
-from conclave.node.faults.tickets import Tickets
+from conclave.node.faults.tickets import TicketBook
 from conclave.node.machine.validate import is_read_only
 from conclave.node.proto import rpc
 
@@ -46,16 +46,11 @@ class WrongAnswers:
         self._hit = hit
         self._table = services.unary
         self._original_handlers = {path: services.unary[path] for path in WRITES}
-        self._tickets: dict[str, Tickets] = {}
+        self._tickets = TicketBook()
 
     def update(self, active: FaultSet) -> None:
         """Replace the handlers of writes while there are faults."""
-        faults = [each for each in active if isinstance(each, LinkFault) and each.answer]
-        counts = {fault.tickets: fault.impairment.count for fault in faults}
-        for name in self._tickets.keys() - counts.keys():
-            self._tickets.pop(name).close()
-        for name in counts.keys() - self._tickets.keys():
-            self._tickets[name] = Tickets(name, counts[name])
+        self._tickets.update(each for each in active if isinstance(each, LinkFault) and each.answer)
         impaired = self._links.update(active)
         for path, (method, handler) in self._original_handlers.items():
             self._table[path] = method, partial(self._handle, handler) if impaired else handler
@@ -75,7 +70,7 @@ class WrongAnswers:
         faults = [] if transport is None else self._links.concerning(transport)
         if faults and call.method.path == TXN and is_read_only(rpc.TxnRequest.FromString(message)):
             return None
-        return next((fault for fault in faults if self._tickets[fault.tickets].take()), None)
+        return next((fault for fault in faults if self._tickets.take(fault)), None)
 
 
 class _AnswerDroppingConnection:

@@ -84,7 +84,8 @@ class ClientLinks:
         return (
             not fault.service
             or self._end_of(connection) in self._sockets[fault.service]
-            or address_of(connection) in self._addresses[fault.service]
+            or (address := address_of(connection)) in self._addresses[fault.service]
+            or (str(address) == fault.source and not self._answers)
         )
 
     def _find_sockets(self) -> None:

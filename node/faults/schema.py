@@ -44,6 +44,9 @@ class LinkFault(Fault, frozen=True, tag="link"):
     service: int = 0
     """Impair only one service (a program of the user) among the `CLIENTS`: the process with this
     PID and its descendants, or the network of a container that it is in. 0 = all clients."""
+    source: str = ""
+    """The address from which the proxy connects for that service; "" = the service is not traced.
+    The proxy injects an `answer` itself."""
     answer: WrongAnswer | None = None
     """Instead of an impairment, what the member answers to writes. `impairment.count` limits their
     number."""

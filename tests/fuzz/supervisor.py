@@ -15,6 +15,7 @@ from functools import cache
 from random import Random
 from typing import Any
 
+from conclave.cluster.engine.own import OwnEngine
 from conclave.cluster.host.event import EventLog, read_events
 from conclave.cluster.management import condition
 from conclave.cluster.management.cluster_commands import ClusterCommands
@@ -32,10 +33,12 @@ from conclave.cluster.process.zygote import ForkedChild
 from conclave.cluster.resources import ports
 from conclave.cluster.resources.served_nodes import ServedNodes
 from conclave.cluster.services.services import Services
-from conclave.cluster.settings.config import ClusterConfig, Identity, load, save
+from conclave.cluster.settings.config import ClusterConfig, Identity, load, paths_of, save
+from conclave.cluster.settings.reach import LOCAL
 from conclave.cluster.supervisor.leadership import reigns
 from conclave.cluster.supervisor.supervisor import Supervisor
 from conclave.cluster.supervisor.table import Node
+from conclave.cluster.traffic.taps import Taps
 from conclave.node.client.etcd_client import EtcdClient
 from conclave.node.metrics.status_page import StatusPageReader, create_page
 from conclave.tools.cli.commands.logs import line_filter
@@ -269,14 +272,16 @@ class DaemonPort:
             return 0.0
 
         supervisor = Supervisor(ClusterConfig(), nodes, self.events, fork, probe, lambda _: None)
+        paths = paths_of(ClusterConfig(directory=str(scratch("services"))))
         services = Services(
-            scratch("services"),
+            paths.data,
             "127.0.0.1",
             self.events,
             supervisor.faults,
             fork_service,
             dict,
             lambda _: EtcdClient([]),
+            Taps(supervisor, OwnEngine(), paths, "", None, LOCAL, fork_service),
         )
         self._verbs = Commands(supervisor, services, Random(1))
         ClusterCommands(self._verbs, self)

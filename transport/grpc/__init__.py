@@ -21,6 +21,7 @@ from conclave.transport.grpc.event import (
 )
 from conclave.transport.grpc.server import GrpcServer
 from conclave.transport.grpc.status import Status
+from conclave.transport.http2.event import PingAcknowledged, PingReceived
 
 __all__ = [
     "CallCancelled",
@@ -35,6 +36,8 @@ __all__ = [
     "HalfClosed",
     "MessageReceived",
     "Metadata",
+    "PingAcknowledged",
+    "PingReceived",
     "ResponseStarted",
     "ServerEvent",
     "Status",

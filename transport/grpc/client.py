@@ -43,6 +43,7 @@ from conclave.transport.http2.event import (
     GoAwayReceived,
     Headers,
     HeadersReceived,
+    PingAcknowledged,
     PingReceived,
     RequestReceived,
     ResponseReceived,
@@ -95,6 +96,8 @@ class GrpcClient:
         self._heads: dict[str, Headers] = {}
         self._answers: dict[int, AnswerState] = {}
         self._events: list[ClientEvent] = []
+        self._pings = 0
+        """Pings that wait for their acknowledgement."""
 
     def unary(
         self, path: str, message: bytes, metadata: Headers = (), timeout: float | None = None
@@ -129,6 +132,15 @@ class GrpcClient:
         if self._answers.pop(call_id, None) is not None:
             self._connection.reset(call_id, ErrorCode.CANCEL)
 
+    def hold(self, call_id: int, *, held: bool) -> None:
+        """Stop giving the server room for more responses of a call, or go on."""
+        self._connection.hold(call_id, held=held)
+
+    def ping(self, payload: bytes) -> None:
+        """Send a PING with eight bytes. PingAcknowledged follows."""
+        self._pings += 1
+        self._connection.ping(payload)
+
     def receive(self, data: bytes, now: float) -> list[ClientEvent]:
         """Process bytes from the socket. `now` is in monotonic seconds."""
         events = self._events = []
@@ -147,6 +159,11 @@ class GrpcClient:
     def open_calls(self) -> int:
         """Number of calls that have not ended."""
         return len(self._answers)
+
+    @property
+    def streams_max(self) -> int | None:
+        """Number of concurrent calls that the server allows; None = it has set no limit."""
+        return self._connection.peer_streams_max
 
     @property
     def closed(self) -> bool:
@@ -193,15 +210,18 @@ class GrpcClient:
                 self._on_data(stream_id, data, end_stream)
             case StreamReset(stream_id, code, reason):
                 status = _STATUS_OF_RESET.get(code, Status.INTERNAL)
-                self._end(stream_id, status, reason)
+                self._end(stream_id, status, reason, unprocessed=code == ErrorCode.REFUSED_STREAM)
             case StreamDrained(stream_id):
                 self._events.append(Drained(stream_id))
-            case GoAwayReceived(_, _, reason):
-                self._events.append(Draining(reason))
+            case GoAwayReceived(_, code, reason):
+                self._events.append(Draining(reason, code))
+            case PingAcknowledged() if self._pings:
+                self._pings -= 1
+                self._events.append(event)
             case ConnectionTerminated(_, reason):
                 self._answers.clear()
                 self._events.append(ConnectionClosed(reason))
-            case PingReceived() | RequestReceived() | ResponseReceived():
+            case PingReceived() | PingAcknowledged() | RequestReceived() | ResponseReceived():
                 pass
 
     def _on_headers(self, call_id: int, headers: Headers, end_stream: bool) -> None:
@@ -243,6 +263,14 @@ class GrpcClient:
         if end_stream:
             self._end(call_id, Status.INTERNAL, "the answer ended without trailers")
 
-    def _end(self, call_id: int, status: int, text: str, metadata: Metadata | None = None) -> None:
+    def _end(
+        self,
+        call_id: int,
+        status: int,
+        text: str,
+        metadata: Metadata | None = None,
+        *,
+        unprocessed: bool = False,
+    ) -> None:
         if self._answers.pop(call_id, None) is not None:
-            self._events.append(CallEnded(call_id, status, text, metadata or {}))
+            self._events.append(CallEnded(call_id, status, text, metadata or {}, unprocessed))

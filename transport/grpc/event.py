@@ -9,6 +9,8 @@ from collections.abc import Mapping
 
 import msgspec
 
+from conclave.transport.http2.event import PingAcknowledged, PingReceived
+
 Metadata = Mapping[bytes, bytes]
 """Custom metadata by lower-case name. Values of a repeated name are joined by a comma."""
 
@@ -81,6 +83,8 @@ class CallEnded(msgspec.Struct, frozen=True, gc=False):
     status: int
     text: str
     metadata: Metadata
+    unprocessed: bool = False
+    """The server has refused the stream without a look at it, so the call can be sent again."""
 
 
 class UnaryReply(msgspec.Struct, frozen=True, gc=False):
@@ -95,6 +99,8 @@ class Draining(msgspec.Struct, frozen=True, gc=False):
     connection."""
 
     reason: str
+    error_code: int = 0
+    """The code of HTTP/2's GOAWAY."""
 
 
 ServerEvent = (
@@ -104,6 +110,7 @@ ServerEvent = (
     | HalfClosed
     | CallCancelled
     | Drained
+    | PingReceived
     | ConnectionClosed
 )
 ClientEvent = (
@@ -113,5 +120,6 @@ ClientEvent = (
     | CallEnded
     | Drained
     | Draining
+    | PingAcknowledged
     | ConnectionClosed
 )

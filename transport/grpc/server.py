@@ -53,6 +53,7 @@ from conclave.transport.http2.event import (
     GoAwayReceived,
     Headers,
     HeadersReceived,
+    PingAcknowledged,
     PingReceived,
     RequestReceived,
     ResponseReceived,
@@ -86,6 +87,8 @@ class GrpcServer:
             all other paths, known or not, are reported as CallStarted and its messages.
         message_bytes_max: larger requests are refused with RESOURCE_EXHAUSTED.
         ping_seconds_min: minimum time between pings of a client with open calls.
+        acknowledges_pings: False = each ping is an event, for a caller that passes it on. The
+            caller then calls `acknowledge`, and `ping_seconds_min` does not apply.
     """
 
     def __init__(
@@ -95,11 +98,15 @@ class GrpcServer:
         message_bytes_max: int,
         limits: Limits | None = None,
         ping_seconds_min: float = SECONDS_MIN,
+        acknowledges_pings: bool = True,
     ) -> None:
         self._limits = limits or Limits()
         self._unary = unary
         self._message_bytes_max = message_bytes_max
-        self._connection = Http2Connection(client=False, limits=self._limits)
+        self._connection = Http2Connection(
+            client=False, limits=self._limits, acknowledges_pings=acknowledges_pings
+        )
+        self._acknowledges_pings = acknowledges_pings
         self._calls: dict[int, Call] = {}
         self._heads: dict[Headers, Head] = {}
         self._last_headers: Headers = ()
@@ -204,13 +211,30 @@ class GrpcServer:
         else:
             self._connection.send_headers(call_id, RESPONSE_HEADERS + trailers, end_stream=True)
 
+    def refuse(self, call_id: int) -> None:
+        """End a call that was not processed. Clients send it again, on any connection."""
+        self._forget(call_id)
+        self._connection.reset(call_id, ErrorCode.REFUSED_STREAM)
+
+    def hold(self, call_id: int, *, held: bool) -> None:
+        """Stop giving the client room for more requests of a call, or go on."""
+        self._connection.hold(call_id, held=held)
+
+    def announce_streams_max(self, streams_max: int) -> None:
+        """Ask the client for at most this many concurrent calls."""
+        self._connection.announce_streams_max(streams_max)
+
+    def acknowledge(self, payload: bytes) -> None:
+        """Acknowledge a ping."""
+        self._connection.ping(payload, acknowledges=True)
+
     def ping(self) -> None:
         """Send a PING to a silent client. Anything that it sends next shows that it is alive."""
         self._connection.ping(bytes(8))
 
-    def goaway(self, reason: str = "") -> None:
+    def goaway(self, reason: str = "", code: int = ErrorCode.NO_ERROR) -> None:
         """Accept no more calls. Open ones may end. Close the socket once `open_calls` is 0."""
-        self._connection.goaway(ErrorCode.NO_ERROR, reason)
+        self._connection.goaway(code, reason)
 
     def _on_request(self, event: RequestReceived) -> None:
         """Handle a complete request, with a fast path for one uncompressed message of a unary
@@ -248,13 +272,15 @@ class GrpcServer:
                 self._events.append(CallCancelled(stream_id))
             case StreamDrained(stream_id):
                 self._events.append(Drained(stream_id))
+            case PingReceived() if not self._acknowledges_pings:
+                self._events.append(event)
             case PingReceived(_, provoked):
                 self._check_ping(now, provoked)
             case ConnectionTerminated(_, reason):
                 self._calls.clear()
                 self._events.append(ConnectionClosed(reason))
-            case RequestReceived() | ResponseReceived() | GoAwayReceived():
-                pass  # the first is handled in `receive`; a client's GOAWAY needs no action
+            case RequestReceived() | ResponseReceived() | GoAwayReceived() | PingAcknowledged():
+                pass  # the first is handled in `receive`, and the others need no action
 
     def _head_of(self, headers: Headers) -> Head:
         """Parse headers. The same tuple as last time is the common case."""

@@ -37,14 +37,18 @@ class Http2Connection:
     Args:
         client: this side opens the streams.
         limits: the limits for the peer.
+        acknowledges_pings: False = the caller does, by `ping`.
     """
 
-    def __init__(self, *, client: bool, limits: Limits | None = None) -> None:
+    def __init__(
+        self, *, client: bool, limits: Limits | None = None, acknowledges_pings: bool = True
+    ) -> None:
         self._client = client
         self._limits = limits or Limits()
         self._sender = Sender()
         self._streams = StreamTable(client, self._limits, self._sender)
         self._receiver = Receiver(client, self._limits, self._sender, self._streams)
+        self._receiver.acknowledges_pings = acknowledges_pings
         self._closed = False
         self._send_initial_settings()
 
@@ -78,6 +82,11 @@ class Http2Connection:
     def waiting_bytes(self) -> int:
         """Bytes of all streams that wait for the peer's flow control."""
         return self._sender.waiting_bytes
+
+    @property
+    def peer_streams_max(self) -> int | None:
+        """Number of concurrent streams that the peer allows; None = it has set no limit."""
+        return self._sender.streams_max
 
     def pending_bytes(self, stream_id: int) -> int:
         """Bytes of one stream that wait for the peer's flow control."""
@@ -184,11 +193,22 @@ class Http2Connection:
         if stream_id in self._streams.open:
             self._streams.reset(stream_id, code)
 
-    def ping(self, payload: bytes) -> None:
-        """Send a PING with eight bytes."""
-        self._sender.control(frame.encode(frame.PING, 0, 0, payload))
+    def hold(self, stream_id: int, *, held: bool) -> None:
+        """Stop refilling the receive window of a stream, or go on."""
+        stream = self._streams.open.get(stream_id)
+        if stream is not None:
+            stream.held = held
+            self._streams.use_window(stream, 0, refill=not stream.remote_closed)
 
-    def goaway(self, code: ErrorCode = ErrorCode.NO_ERROR, reason: str = "") -> None:
+    def announce_streams_max(self, streams_max: int) -> None:
+        """Ask the peer for fewer concurrent streams than `Limits` allows. This is not enforced."""
+        self._sender.control(frame.encode_settings({Setting.MAX_CONCURRENT_STREAMS: streams_max}))
+
+    def ping(self, payload: bytes, *, acknowledges: bool = False) -> None:
+        """Send a PING with eight bytes, or the acknowledgement of one."""
+        self._sender.control(frame.encode(frame.PING, frame.ACK if acknowledges else 0, 0, payload))
+
+    def goaway(self, code: int = ErrorCode.NO_ERROR, reason: str = "") -> None:
         """Accept no further streams. Open ones continue. The caller closes the connection when none
         is left."""
         last = 0 if self._client else self._streams.last_stream_id

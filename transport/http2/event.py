@@ -62,12 +62,18 @@ class StreamDrained(msgspec.Struct, frozen=True, gc=False):
 
 
 class PingReceived(msgspec.Struct, frozen=True, gc=False):
-    """The peer sent a PING. It is already acknowledged."""
+    """The peer sent a PING. It is already acknowledged, unless the caller has chosen to do that."""
 
     payload: bytes
     provoked: bool
     """This side sent headers or data since the last PING. gRPC peers send PINGs then, to measure
     bandwidth."""
+
+
+class PingAcknowledged(msgspec.Struct, frozen=True, gc=False):
+    """The peer has acknowledged a PING."""
+
+    payload: bytes
 
 
 class GoAwayReceived(msgspec.Struct, frozen=True, gc=False):
@@ -93,6 +99,7 @@ Event = (
     | StreamReset
     | StreamDrained
     | PingReceived
+    | PingAcknowledged
     | GoAwayReceived
     | ConnectionTerminated
 )

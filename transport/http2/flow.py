@@ -4,7 +4,8 @@
   increases it. Bytes that do not fit wait in the stream's outbox, in order, with the trailers after
   them.
 - **Receiving:** a window is refilled as soon as half of it is used, even if the caller has not
-  processed the bytes. To slow down the peer, the caller stops reading from the socket.
+  processed the bytes. To slow down the peer, the caller stops reading from the socket, or holds
+  one stream.
 
 Source: RFC 9113 §5.2, §6.9.
 """
@@ -79,6 +80,7 @@ class Stream:
     __slots__ = (
         "answered",
         "head_seen",
+        "held",
         "id",
         "local_closed",
         "opened_at",
@@ -99,6 +101,8 @@ class Stream:
         """The first header block of this side was sent."""
         self.head_seen = False
         """The first header block of the peer arrived. The next one contains trailers."""
+        self.held = False
+        """The receive window is not refilled."""
         self.remote_closed = False
         self.local_closed = False
         """The end of this side was sent or is in the outbox. Nothing may be added."""

@@ -20,6 +20,7 @@ from conclave.transport.http2.event import (
     GoAwayReceived,
     Headers,
     HeadersReceived,
+    PingAcknowledged,
     PingReceived,
     RequestReceived,
     ResponseReceived,
@@ -70,6 +71,7 @@ class Receiver:
 
     def __init__(self, client: bool, limits: Limits, sender: Sender, streams: StreamTable) -> None:
         self.peer_goes_away = False
+        self.acknowledges_pings = True
         self._client = client
         self._limits = limits
         self._sender = sender
@@ -342,12 +344,15 @@ class Receiver:
     def _on_ping(self, flags: int, stream_id: int, payload: bytes) -> None:
         self._require_connection(stream_id)
         frame.require_size(len(payload) == 8, "PING")
-        if not flags & ACK:
-            provoked, self._sender.sent_since_ping = self._sender.sent_since_ping, False
-            if not provoked:
-                self._limit_rate(self._pings, "too many PING")
+        if flags & ACK:
+            self._events.append(PingAcknowledged(payload))
+            return
+        provoked, self._sender.sent_since_ping = self._sender.sent_since_ping, False
+        if not provoked:
+            self._limit_rate(self._pings, "too many PING")
+        if self.acknowledges_pings:
             self._sender.control(frame.encode(PING, ACK, 0, payload))
-            self._events.append(PingReceived(payload, provoked))
+        self._events.append(PingReceived(payload, provoked))
 
     def _on_goaway(self, flags: int, stream_id: int, payload: bytes) -> None:
         self._require_connection(stream_id)

@@ -97,7 +97,7 @@ class StreamTable:
         if left < 0:
             code = ErrorCode.FLOW_CONTROL_ERROR
             raise StreamViolation(stream.id, code, "stream window exceeded")
-        if left <= full // 2 and refill:
+        if left <= full // 2 and refill and not stream.held:
             self._sender.control(frame.encode_word(WINDOW_UPDATE, stream.id, full - left))
             left = full
         stream.receive_window = left

@@ -133,6 +133,8 @@ class ServiceSettings(msgspec.Struct, frozen=True, forbid_unknown_fields=True, k
     """Succeeds on a replica that thinks it leads."""
     writes: Writes | None = None
     fresh: Fresh | None = None
+    trace: bool = False
+    """It gets the endpoints of the proxy, which records its requests."""
     budget: ServiceBudget = ServiceBudget()
     """The limits for drills that set none of their own."""
 

@@ -122,6 +122,7 @@ def service_command() -> None:
 @click.option(
     "--depends-on", metavar="SERVICE", multiple=True, help="Start it after this one; repeatable."
 )
+@click.option("--trace", is_flag=True, help="Record its requests to etcd.")
 @pass_session
 def add(
     session: Session,

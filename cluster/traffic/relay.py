@@ -29,7 +29,7 @@ from typing import Final, NoReturn
 import msgspec
 import uvloop
 
-from conclave.cluster.engine.relay_connection import End, RelayedConnection
+from conclave.cluster.traffic.relay_connection import End, RelayedConnection
 from conclave.node.faults.active import ActiveFaults
 from conclave.node.faults.client_links import ClientLinks, combined
 from conclave.node.faults.schema import CLIENTS, FaultSet, LinkFault

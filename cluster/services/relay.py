@@ -16,11 +16,11 @@ from contextlib import suppress
 from functools import partial
 from socket import SOMAXCONN
 
-from conclave.cluster.engine.relay_connection import End, RelayedConnection
 from conclave.cluster.faults.active import ActiveFaults
 from conclave.cluster.model.document import Event
 from conclave.cluster.probes.tasks import Tasks
 from conclave.cluster.services.services import Services
+from conclave.cluster.traffic.relay_connection import End, RelayedConnection
 from conclave.node.faults.client_links import combined
 from conclave.node.faults.schema import LinkFault
 from conclave.node.faults.service_sockets import other_end, sockets_of

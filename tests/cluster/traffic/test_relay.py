@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from conclave.cluster.engine.relay import Relay, Route, encode_routes
+from conclave.cluster.traffic.relay import Relay, Route, encode_routes
 from conclave.node.faults.schema import CLIENTS, LinkFault, encode_faults
 from conclave.tools.bench.etcd import free_ports
 from conclave.transport.mesh.fault import Impairment

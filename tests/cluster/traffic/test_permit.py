@@ -2,22 +2,18 @@
 
 from __future__ import annotations
 
-import asyncio
 import json
 import socket
-import time
 from base64 import b64encode
 from collections.abc import Iterator
-from contextlib import closing, contextmanager, suppress
+from contextlib import closing
 from http.client import HTTPConnection
 from pathlib import Path
-from threading import Thread
 from typing import Any
 
 import pytest
 
 from conclave.cluster.client.permission import OWN_KEYS, Permission
-from conclave.cluster.engine.proxy.server import Proxy, Route
 from conclave.cluster.settings.tls import ClusterTls, prepare
 from conclave.node.client.connection import Address
 from conclave.node.client.etcd_client import CallFailed, ClientError, EtcdClient
@@ -28,40 +24,15 @@ from tests.node.api.test_watch import Watching
 from tests.support.api_client import ApiClient, Failed
 from tests.support.api_member import ApiMember, ServedMember
 from tests.support.gateway_client import GatewayClient
+from tests.support.proxy import DEADLINE_S, HOST, ServedProxy
 
 OWN = OWN_KEYS + b"k"
 PERMISSION = Permission(prefixes=("/shop/",))
 EVERYTHING = rpc.RangeRequest(key=b"\0", range_end=b"\0")
-HOST, MEMBER_ID = "127.0.0.1", 0xA1
-DEADLINE_S = 60.0
 
 
-@contextmanager
-def proxy_of(
-    endpoint: str, directory: Path, files: ClientFiles | None = None, objection: str = ""
-) -> Iterator[Proxy]:
-    """Serve the proxy of one member `a` on a thread."""
-    routes = {"a": Route(MEMBER_ID, endpoint)}
-    with closing(Proxy(routes, files, directory, PERMISSION, lambda: objection)) as proxy:
-        loop = asyncio.new_event_loop()
-        serving = loop.create_task(proxy.serve("a"))
-        thread = Thread(target=loop.run_until_complete, args=[asyncio.wait([serving])])
-        thread.start()
-        try:
-            while thread.is_alive() and not listens(Address.parse(proxy.endpoint("a")).port):
-                time.sleep(0.01)
-            yield proxy
-        finally:
-            loop.call_soon_threadsafe(serving.cancel)
-            thread.join()
-            loop.run_until_complete(asyncio.sleep(0.05))  # the connections end
-            loop.close()
-
-
-def listens(port: int) -> bool:
-    with suppress(ConnectionRefusedError), socket.create_connection((HOST, port)):
-        return True
-    return False
+def proxy_of(endpoint: str, directory: Path, **more: Any) -> ServedProxy:
+    return ServedProxy(endpoint, directory, permission=PERMISSION, **more)
 
 
 @pytest.fixture
@@ -75,26 +46,26 @@ def direct() -> Iterator[tuple[str, EtcdClient]]:
 
 
 @pytest.fixture
-def proxy(direct: tuple[str, EtcdClient], tmp_path: Path) -> Iterator[Proxy]:
+def proxy(direct: tuple[str, EtcdClient], tmp_path: Path) -> Iterator[ServedProxy]:
     with proxy_of(direct[0], tmp_path) as made:
         yield made
 
 
 @pytest.fixture
-def client(proxy: Proxy) -> Iterator[EtcdClient]:
-    with EtcdClient([proxy.endpoint("a")], timeout_s=DEADLINE_S) as made:
+def client(proxy: ServedProxy) -> Iterator[EtcdClient]:
+    with EtcdClient([proxy.endpoint], timeout_s=DEADLINE_S) as made:
         yield made
 
 
-def ask(proxy: Proxy, path: str, document: Any = None) -> tuple[int, Any]:
-    with closing(HTTPConnection(proxy.endpoint("a"), timeout=DEADLINE_S)) as http:
+def ask(proxy: ServedProxy, path: str, document: Any = None) -> tuple[int, Any]:
+    with closing(HTTPConnection(proxy.endpoint, timeout=DEADLINE_S)) as http:
         body = None if document is None else json.dumps(document)
         http.request("GET" if body is None else "POST", path, body)
         answer = http.getresponse()
         return answer.status, json.load(answer)
 
 
-def test_reads_and_permitted_writes_pass(proxy: Proxy, client: EtcdClient) -> None:
+def test_reads_and_permitted_writes_pass(proxy: ServedProxy, client: EtcdClient) -> None:
     lease = client.lease_grant(60)
     client.put(rpc.PutRequest(key=OWN, lease=lease))
     client.put(rpc.PutRequest(key=b"/shop/cart"))
@@ -103,11 +74,11 @@ def test_reads_and_permitted_writes_pass(proxy: Proxy, client: EtcdClient) -> No
 
     assert keys == [b"/shop/cart", OWN, b"theirs"]
     assert (PERMISSION.owns(lease), client.lease_keep_alive(lease)) == (True, 60)
-    assert (client.alarms(), proxy.rules.refusal) == ([], "")
+    assert (client.alarms(), proxy.reports) == ([], [])
 
 
 def test_other_requests_do_not_reach_the_member(
-    direct: tuple[str, EtcdClient], proxy: Proxy, client: EtcdClient
+    direct: tuple[str, EtcdClient], proxy: ServedProxy, client: EtcdClient
 ) -> None:
     lease = direct[1].lease_grant(60)
     before = direct[1].range(EVERYTHING)
@@ -128,7 +99,8 @@ def test_other_requests_do_not_reach_the_member(
 
     assert client.range(EVERYTHING).kvs == before.kvs
     assert (client.leases(), len(client.members())) == ([lease], 1)
-    assert proxy.rules.refusal.startswith("the key 'theirs' is not the drill's own")
+    (refusal,) = proxy.reports
+    assert refusal["why"].startswith("the key 'theirs' is not the drill's own")
 
 
 def test_answer_larger_than_all_buffers_arrives(
@@ -155,7 +127,7 @@ def test_stream_keeps_its_messages_and_its_end(connect: type[ApiClient], tmp_pat
     with (
         ServedMember(ApiMember()) as served,
         proxy_of(served.address, tmp_path) as proxy,
-        connect(proxy.endpoint("a")) as client,
+        connect(proxy.endpoint) as client,
         Watching(client, require_leader=True) as watching,
     ):
         watching.create(rpc.WatchCreateRequest(key=OWN))
@@ -167,10 +139,10 @@ def test_stream_keeps_its_messages_and_its_end(connect: type[ApiClient], tmp_pat
         assert watching.failed() == Failed(14, "etcdserver: no leader")
 
 
-def test_response_keeps_its_headers(direct: tuple[str, EtcdClient], proxy: Proxy) -> None:
+def test_response_keeps_its_headers(direct: tuple[str, EtcdClient], proxy: ServedProxy) -> None:
     names = ("Content-Type", "Content-Length", "Grpc-Metadata-Content-Type", "Transfer-Encoding")
     heads = []
-    for address in (direct[0], proxy.endpoint("a")):
+    for address in (direct[0], proxy.endpoint):
         with closing(HTTPConnection(address, timeout=DEADLINE_S)) as http:
             http.request("POST", "/v3/lease/leases", "{}")
             response = http.getresponse()
@@ -179,14 +151,14 @@ def test_response_keeps_its_headers(direct: tuple[str, EtcdClient], proxy: Proxy
     assert heads[0] == heads[1]
 
 
-def test_list_of_members_names_the_proxy(proxy: Proxy, client: EtcdClient) -> None:
+def test_list_of_members_names_the_proxy(proxy: ServedProxy, client: EtcdClient) -> None:
     (member,) = client.members()
     (in_json,) = ask(proxy, "/v3/cluster/member/list", {})[1]["members"]
 
-    assert member.clientURLs == in_json["clientURLs"] == [f"http://{proxy.endpoint('a')}"]
+    assert member.clientURLs == in_json["clientURLs"] == [f"http://{proxy.endpoint}"]
 
 
-def test_json_gateway_has_the_same_rules(proxy: Proxy, client: EtcdClient) -> None:
+def test_json_gateway_has_the_same_rules(proxy: ServedProxy, client: EtcdClient) -> None:
     own, theirs = ({"key": b64encode(key).decode()} for key in (OWN, b"theirs"))
     create = {
         "compare": [own | {"target": "CREATE", "create_revision": 0}],
@@ -208,9 +180,10 @@ def test_objection_stops_puts_and_no_deletion(
     direct: tuple[str, EtcdClient], tmp_path: Path
 ) -> None:
     with (
-        proxy_of(direct[0], tmp_path, objection="no room") as proxy,
-        EtcdClient([proxy.endpoint("a")], timeout_s=DEADLINE_S) as client,
+        proxy_of(direct[0], tmp_path) as proxy,
+        EtcdClient([proxy.endpoint], timeout_s=DEADLINE_S) as client,
     ):
+        proxy.change(objection="no room")
         client.delete_range(rpc.DeleteRangeRequest(key=OWN))
         with pytest.raises(CallFailed, match="no room"):
             client.put(rpc.PutRequest(key=OWN))
@@ -220,7 +193,7 @@ def test_frozen_member_is_as_silent_behind_the_proxy(tmp_path: Path) -> None:
     with (
         socket.create_server((HOST, 0)) as frozen,
         proxy_of(f"{HOST}:{frozen.getsockname()[1]}", tmp_path) as proxy,
-        Address.parse(proxy.endpoint("a")).connect(DEADLINE_S) as program,
+        Address.parse(proxy.endpoint).connect(DEADLINE_S) as program,
     ):
         program.sendall(GrpcClient("a").data_to_send())
         frozen.settimeout(DEADLINE_S)
@@ -234,15 +207,18 @@ def test_proxy_lends_its_certificate_only_to_clients_with_its_own(tmp_path: Path
     target = prepare(ClusterTls(own=True, client_cert_auth=True), tmp_path, "target", HOST)
     assert target
     (tmp_path / "proxy").mkdir()
+    front = prepare(ClusterTls(own=True, client_cert_auth=True), tmp_path / "proxy", "proxy", HOST)
+    assert front
     with (
         ServedMember(ApiMember(), tls=target.server) as served,
-        proxy_of(f"https://{served.address}", tmp_path / "proxy", target.client) as proxy,
+        proxy_of(
+            f"https://{served.address}", tmp_path, tls=front.server, files=target.client
+        ) as proxy,
     ):
-        assert proxy.tls
-        own = ClientFiles(**{name: proxy.tls[name] for name in ("cacert", "cert", "key")})
+        own = front.client
 
         def count(files: ClientFiles, timeout_s: float) -> int:
-            with EtcdClient([proxy.endpoint("a")], tls=files, timeout_s=timeout_s) as client:
+            with EtcdClient([proxy.endpoint], tls=files, timeout_s=timeout_s) as client:
                 return client.range(EVERYTHING).count
 
         assert count(own, DEADLINE_S) == 0

@@ -1,0 +1,74 @@
+"""One record of a *trace*: a request of a service with its outcome, or what a stream delivered.
+
+    {"time_ms": 1769851267117.3, "service": "app-1", "member": "n2", "verb": "put",
+     "key": "/a", "outcome": "ok", "request": "\\"1\\"", "response": "rev 41", "took_ms": 1.2, …}
+
+The proxy (`cluster.traffic`) writes records, and `cluster.host.trace_file` reads them. A record has
+no password and no token, and only the beginning of a value.
+"""
+
+from __future__ import annotations
+
+from typing import Final, Literal, TypeAlias
+
+import msgspec
+
+Outcome: TypeAlias = Literal["ok", "error", "pending", "cancelled", "broken"]
+"""How a request has ended.
+
+    ok          the member has responded. A transaction whose comparison failed is ok too
+    error       the response was an error, or said that a lease or a watch is gone
+    pending     there is no response yet
+    cancelled   the service stopped waiting
+    broken      the member's side ended the connection first
+"""
+
+KEEP_ALIVE: Final = "keep-alive"
+EVENT: Final = "event"
+"""A change that a watch has delivered."""
+PROGRESS: Final = "progress"
+"""A watch has reported its revision, without a change."""
+END: Final = "end"
+"""A stream has ended."""
+CONNECT: Final = "connect"
+DISCONNECT: Final = "disconnect"
+DROPPED: Final = "dropped"
+"""The trace lacks records here."""
+CUT: Final = "…"
+"""Follows a value or a key that is cut short."""
+
+
+class Record(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False):
+    """A request of a service and its outcome."""
+
+    time_ms: float
+    """When the request was sent, or the event arrived, in milliseconds since 1970."""
+    service: str
+    member: str
+    verb: str
+    """`range`, `put`, `delete`, `txn`, `grant`, `keep-alive`, `watch`, `lock` and so on. No request
+    are `event`, `progress`, `end` (of a stream), `connect`, `disconnect` and `dropped`."""
+    key: str
+    """The key, or the name of a lock or an election; "" = there is none. Bytes that are not UTF-8
+    are written as `\\xff`."""
+    outcome: Outcome
+    """`ok`, `error`, `pending` (no response yet), `cancelled` (by the service), or `broken` (the
+    connection to the member ended)."""
+    request: str = ""
+    """The rest of the request, in words."""
+    response: str = ""
+    """The response or the error, in words."""
+    took_ms: float | None = None
+    """The time until the outcome."""
+    revision: int = 0
+    """The revision in the response, or that of an event."""
+    lease: str = ""
+    """The lease that the request or its response names, in hex."""
+    injected: str = ""
+    """The error was injected by `link --answer` with this value."""
+    protocol: str = ""
+    """`grpc` or `http`."""
+    connection: int = 0
+    """Records of the same connection have the same number."""
+    id: int = 0
+    """Identifies a request that was `pending`, and the later record with its outcome."""

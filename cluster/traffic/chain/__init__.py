@@ -1,0 +1,7 @@
+"""The stages that a call passes in the proxy.
+
+    service ──► record ──► permit ──► inject ──► redirect ──► member
+
+`record` comes first, so a trace shows what the service has sent and got. A call gets only the
+stages that concern it: see `chain.stages`.
+"""

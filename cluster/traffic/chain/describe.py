@@ -1,0 +1,334 @@
+"""Puts the requests and responses of etcd's API into the words of a trace. Pure.
+
+    txn  /lock/a  if create = 0: put "me" with lease 694d  →  succeeded, rev 41
+
+Only the fields that are named here appear, so passwords and tokens cannot.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Mapping, Sequence
+from functools import lru_cache
+from typing import Any, Final, NamedTuple
+
+from conclave.cluster.model.trace import CUT, KEEP_ALIVE
+from conclave.node.machine.interval import prefix_end
+from conclave.node.proto import kv, rpc
+
+VALUE_BYTES_MAX: Final = 48
+KEY_BYTES_MAX: Final = 512
+ITEMS_MAX: Final = 4
+"""Comparisons, operations or keys of one message that are shown."""
+VERBS: Final = {
+    "KV/DeleteRange": "delete",
+    "Lease/LeaseGrant": "grant",
+    "Lease/LeaseRevoke": "revoke",
+    "Lease/LeaseKeepAlive": KEEP_ALIVE,
+    "Lease/LeaseTimeToLive": "ttl",
+    "Lease/LeaseLeases": "leases",
+    "Health/Check": "health",
+    "Health/Watch": "health",
+}
+"""Other methods have their own name: `range`, `member-list`."""
+TARGETS: Final = {
+    rpc.Compare.VERSION: ("version", "version"),
+    rpc.Compare.CREATE: ("create", "create_revision"),
+    rpc.Compare.MOD: ("mod", "mod_revision"),
+    rpc.Compare.VALUE: ("value", "value"),
+    rpc.Compare.LEASE: ("lease", "lease"),
+}
+"""What a comparison looks at: its word, and its field."""
+SIGNS: Final = {
+    rpc.Compare.EQUAL: "=",
+    rpc.Compare.GREATER: ">",
+    rpc.Compare.LESS: "<",
+    rpc.Compare.NOT_EQUAL: "!=",
+}
+ORDERS: Final = {number: name.lower() for name, number in rpc.RangeRequest.SortTarget.items()}
+EXPIRED: Final = "expired or revoked"
+
+
+class Words(NamedTuple):
+    """A request or a response."""
+
+    text: str = ""
+    key: bytes = b""
+    lease: int = 0
+    failed: bool = False
+    """The response has no error status, but says that the request has failed."""
+
+
+@lru_cache(maxsize=256)
+def verb_of(method: str) -> str:
+    """Return the verb of a method, or `http` for a page."""
+    if method.startswith("/"):
+        return "http"
+    name = method.rpartition("/")[2][:VALUE_BYTES_MAX]
+    return VERBS.get(method) or re.sub("(?<=[a-z])(?=[A-Z])", "-", name).lower()
+
+
+def key_text(key: bytes) -> str:
+    """Return a key as text. Bytes that are not UTF-8 are escaped."""
+    cut = CUT if len(key) > KEY_BYTES_MAX else ""
+    return key[:KEY_BYTES_MAX].decode(errors="backslashreplace") + cut
+
+
+def value_text(value: bytes) -> str:
+    """Return the beginning of a value in quotes, or the size of one that is not text."""
+    text = value[:VALUE_BYTES_MAX].decode(errors="replace")
+    if len(value) > VALUE_BYTES_MAX:
+        text = text.removesuffix("\N{REPLACEMENT CHARACTER}") + CUT
+    if "\N{REPLACEMENT CHARACTER}" in text or not "".join(text.split()).isprintable():
+        return f"({len(value)} bytes)"
+    return f'"{text}"'
+
+
+def describe_request(method: str, request: Any) -> Words:
+    """Return the words of a request."""
+    describe = REQUESTS.get(method)
+    return Words() if describe is None else describe(request)
+
+
+def describe_response(method: str, response: Any, key: bytes) -> Words:
+    """Return the words of a response. `key` is that of the request, and is not repeated."""
+    describe = RESPONSES.get(method)
+    return Words() if describe is None else describe(response, key)
+
+
+def describe_watch(create: Any) -> Words:
+    """Return the words of a request that creates a watch."""
+    start = f"from rev {create.start_revision}" if create.start_revision else "from now"
+    filters = (f"no {'delete' if each else 'put'}s" for each in create.filters[:ITEMS_MAX])
+    return Words(_listed(_extent(create), start, *filters), create.key)
+
+
+def describe_event(event: Any) -> Words:
+    """Return the words of a change that a watch has delivered."""
+    pair = event.kv
+    if event.type == kv.Event.DELETE:
+        return Words(f"delete, rev {pair.mod_revision}", pair.key, event.prev_kv.lease)
+    text = f"put {value_text(pair.value)}{_with_lease(pair.lease)}, rev {pair.mod_revision}"
+    return Words(text, pair.key, pair.lease)
+
+
+# Requests.
+
+
+def _range(request: Any) -> Words:
+    order = ""
+    if request.sort_order or request.sort_target:
+        name = ORDERS.get(request.sort_target, "key")
+        order = f"by {name}" + " descending" * (request.sort_order == rpc.RangeRequest.DESCEND)
+    text = _listed(
+        _extent(request),
+        f"at rev {request.revision}" * (request.revision > 0),
+        f"create <= {request.max_create_revision}" * bool(request.max_create_revision),
+        f"create >= {request.min_create_revision}" * bool(request.min_create_revision),
+        f"mod <= {request.max_mod_revision}" * bool(request.max_mod_revision),
+        f"mod >= {request.min_mod_revision}" * bool(request.min_mod_revision),
+        order,
+        f"limit {request.limit}" * bool(request.limit),
+        "count only" * request.count_only,
+        "keys only" * request.keys_only,
+        "serializable" * request.serializable,
+    )
+    return Words(text, request.key)
+
+
+def _put(request: Any) -> Words:
+    value = "the same value" if request.ignore_value else value_text(request.value)
+    return Words(value + _with_lease(request.lease), request.key, request.lease)
+
+
+def _delete(request: Any) -> Words:
+    return Words(_extent(request), request.key)
+
+
+def _txn(request: Any) -> Words:
+    """The key is that of the first write, else that of the first read or comparison."""
+    both = [*request.success[:ITEMS_MAX], *request.failure[:ITEMS_MAX]]
+    operations = [_operation(each) for each in both]
+    ranked = [words for verb, words in sorted(operations, key=lambda each: each[0] == "range")]
+    keys = [*(words.key for words in ranked), *(each.key for each in request.compare[:1])]
+    key = next(filter(None, keys), b"")
+    shown = [_spaced(verb, _other(words.key, key), words.text) for verb, words in operations]
+    middle = min(len(request.success), ITEMS_MAX)
+    then, otherwise = shown[:middle], shown[middle:]
+    text = _some(then, len(request.success), "; ") or "nothing"
+    if request.compare:
+        compared = [_comparison(each, key) for each in request.compare[:ITEMS_MAX]]
+        text = f"if {_some(compared, len(request.compare), ' and ')}: {text}"
+    if otherwise:
+        text += f"; else {_some(otherwise, len(request.failure), '; ')}"
+    return Words(text, key, next((words.lease for words in ranked if words.lease), 0))
+
+
+def _operation(operation: Any) -> tuple[str, Words]:
+    match operation.WhichOneof("request"):
+        case "request_range":
+            return "range", _range(operation.request_range)
+        case "request_put":
+            return "put", _put(operation.request_put)
+        case "request_delete_range":
+            return "delete", _delete(operation.request_delete_range)
+        case _:
+            return "txn", Words(CUT)
+
+
+def _comparison(compare: Any, key: bytes) -> str:
+    word, field = TARGETS.get(compare.target, TARGETS[rpc.Compare.VERSION])
+    value = getattr(compare, field)
+    shown = value_text(value) if word == "value" else f"{value:x}" if word == "lease" else value
+    subject = _listed(_other(compare.key, key), _extent(compare))
+    return f"{word}{f'({subject})' * bool(subject)} {SIGNS.get(compare.result, '?')} {shown}"
+
+
+def _of_lease(request: Any) -> Words:
+    return Words(f"lease {request.ID:x}", lease=request.ID)
+
+
+def _of_leader(leader: Any, text: str = "") -> Words:
+    return Words(_spaced(text, "as", key_text(leader.key)), leader.name, leader.lease)
+
+
+def _of_name(request: Any) -> Words:
+    return Words(request.name[:KEY_BYTES_MAX])
+
+
+REQUESTS: Final[Mapping[str, Callable[[Any], Words]]] = {
+    "KV/Range": _range,
+    "KV/RangeStream": _range,
+    "KV/Put": _put,
+    "KV/DeleteRange": _delete,
+    "KV/Txn": _txn,
+    "KV/Compact": lambda it: Words(f"up to rev {it.revision}"),
+    "Lease/LeaseGrant": lambda it: Words(f"ttl {it.TTL}s", lease=it.ID),
+    "Lease/LeaseRevoke": _of_lease,
+    "Lease/LeaseKeepAlive": _of_lease,
+    "Lease/LeaseTimeToLive": _of_lease,
+    "Lock/Lock": lambda it: Words(_with_lease(it.lease).strip(), it.name, it.lease),
+    "Lock/Unlock": lambda it: Words("", it.key),
+    "Election/Campaign": lambda it: Words(
+        value_text(it.value) + _with_lease(it.lease), it.name, it.lease
+    ),
+    "Election/Proclaim": lambda it: _of_leader(it.leader, value_text(it.value)),
+    "Election/Resign": lambda it: _of_leader(it.leader),
+    "Election/Leader": lambda it: Words("", it.name),
+    "Election/Observe": lambda it: Words("", it.name),
+    "Auth/Authenticate": _of_name,
+    "Auth/UserAdd": _of_name,
+    "Auth/UserDelete": _of_name,
+    "Auth/UserChangePassword": _of_name,
+    "Auth/RoleAdd": _of_name,
+}
+
+
+# Responses.
+
+
+def _revision(response: Any, _: bytes = b"") -> Words:
+    return Words(f"rev {response.header.revision}")
+
+
+def _found(response: Any, key: bytes) -> str:
+    pairs = response.kvs
+    shown = _some([_pair(each, key) for each in pairs[:ITEMS_MAX]], len(pairs), ", ")
+    if response.count != len(pairs):
+        return _spaced(f"count {response.count}{':' * bool(shown)}", shown)
+    return shown or "no key"
+
+
+def _pair(pair: Any, key: bytes) -> str:
+    created = f"create {pair.create_revision}" * (pair.create_revision != pair.mod_revision)
+    facts = _listed(created, f"mod {pair.mod_revision}", f"lease {pair.lease:x}" * bool(pair.lease))
+    return _spaced(_other(pair.key, key), value_text(pair.value), f"({facts})")
+
+
+def _ranged(response: Any, key: bytes) -> Words:
+    return Words(_listed(_found(response, key), _revision(response).text))
+
+
+def _deleted(response: Any, _: bytes) -> Words:
+    return Words(f"deleted {response.deleted}, rev {response.header.revision}")
+
+
+def _transacted(response: Any, key: bytes) -> Words:
+    results = [
+        f"found {_found(each.response_range, key)}"
+        if each.HasField("response_range")
+        else f"deleted {each.response_delete_range.deleted}"
+        for each in response.responses[:ITEMS_MAX]
+        if each.HasField("response_range") or each.HasField("response_delete_range")
+    ]
+    verdict = "succeeded" if response.succeeded else "comparison failed"
+    return Words(_listed(verdict, *results, _revision(response).text))
+
+
+def _renewed(response: Any, _: bytes) -> Words:
+    return Words(f"ttl {response.TTL}s") if response.TTL > 0 else Words(EXPIRED, failed=True)
+
+
+def _time_left(response: Any, _: bytes) -> Words:
+    left = f"{response.TTL}s of {response.grantedTTL}s left"
+    return Words(left) if response.TTL >= 0 else Words(EXPIRED, failed=True)
+
+
+def _leader(response: Any, _: bytes) -> Words:
+    return Words(f"leader {_pair(response.kv, b'')}", lease=response.kv.lease)
+
+
+RESPONSES: Final[Mapping[str, Callable[[Any, bytes], Words]]] = {
+    "KV/Range": _ranged,
+    "KV/Put": _revision,
+    "KV/DeleteRange": _deleted,
+    "KV/Txn": _transacted,
+    "Lease/LeaseGrant": lambda it, _: Words(f"lease {it.ID:x}, ttl {it.TTL}s", lease=it.ID),
+    "Lease/LeaseRevoke": _revision,
+    "Lease/LeaseKeepAlive": _renewed,
+    "Lease/LeaseTimeToLive": _time_left,
+    "Lease/LeaseLeases": lambda it, _: Words(f"count {len(it.leases)}"),
+    "Lock/Lock": lambda it, _: Words(f"holds {key_text(it.key)}, rev {it.header.revision}"),
+    "Lock/Unlock": _revision,
+    "Election/Campaign": lambda it, _: Words(f"leads as {key_text(it.leader.key)}"),
+    "Election/Proclaim": _revision,
+    "Election/Resign": _revision,
+    "Election/Leader": _leader,
+    "Election/Observe": _leader,
+    "Cluster/MemberList": lambda it, _: Words(f"count {len(it.members)}"),
+    "Maintenance/Status": lambda it, _: Words(f"leader {it.leader:x}, term {it.raftTerm}"),
+}
+
+
+# Parts.
+
+
+def _extent(request: Any) -> str:
+    """The keys that a request names besides its first one."""
+    end = request.range_end
+    if not end:
+        return ""
+    if end == b"\0":
+        return "and all later keys"
+    return "prefix" if end == prefix_end(request.key) else f"up to {key_text(end)}"
+
+
+def _other(key: bytes, known: bytes) -> str:
+    return "" if key == known else key_text(key)
+
+
+def _with_lease(lease: int) -> str:
+    return f" with lease {lease:x}" if lease else ""
+
+
+def _some(shown: Sequence[str], count: int, separator: str) -> str:
+    rest = [f"{count - len(shown)} more"] if count > len(shown) else []
+    return separator.join([*shown, *rest])
+
+
+def _listed(*parts: str) -> str:
+    return ", ".join(filter(None, parts))
+
+
+def _spaced(*parts: str) -> str:
+    return " ".join(filter(None, parts))

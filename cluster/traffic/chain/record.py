@@ -1,0 +1,303 @@
+"""The stage that writes the trace. It pairs each request with its response.
+
+    most calls    one record for the call
+    keep-alives   one for each renewal
+    watches       one for each watch that is created or cancelled, and one for each event
+
+Each method first passes its message on. The words are found in the next turn of the event loop.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import deque
+from collections.abc import Iterator
+from functools import partial
+from typing import Any, Final
+
+from conclave.cluster.model.trace import DROPPED, END, EVENT, PROGRESS, Outcome
+from conclave.cluster.traffic.call import BROKEN, Call, Message, Stage
+from conclave.cluster.traffic.chain.describe import (
+    KEY_BYTES_MAX,
+    Words,
+    describe_event,
+    describe_request,
+    describe_response,
+    describe_watch,
+    key_text,
+    verb_of,
+)
+from conclave.cluster.traffic.chain.traces import Exchange, Traces, now_ms
+from conclave.transport.grpc import Status
+
+EVENTS_MAX: Final = 200
+"""Events of one response that are recorded."""
+OPEN_MAX: Final = 10_000
+"""Requests of one stream that wait for a response. Older ones stay `pending`."""
+OWN_ERRORS: Final = ("etcdserver: ", "auth: ", "conclave: ")
+"""Errors that begin otherwise may quote the request."""
+UNWATCH: Final = "unwatch"
+
+
+def recording(call: Call, traces: Traces) -> Stage:
+    """Return the stage that records a call."""
+    return RECORDINGS.get(call.method.name, Recording)(call, traces)
+
+
+class Recording(Stage):
+    """Records a call with its first request and its last response."""
+
+    def __init__(self, call: Call, traces: Traces) -> None:
+        self._call = call
+        self._method = call.method.name
+        self._traces = traces
+        self._later = asyncio.get_running_loop().call_soon
+        self._open: deque[tuple[Exchange, Message]] = deque(maxlen=OPEN_MAX)
+        """Requests without a response, oldest first."""
+        self._last: Message | None = None
+
+    def request(self, message: Message) -> None:
+        """Note the request."""
+        exchange = self._traces.begin(self._call.origin, partial(self._fields_of, message))
+        self._open.append((exchange, message))
+        self.inner.request(message)
+        self._later(self._on_request, message)
+
+    def cancel(self) -> None:
+        """Record that the service stopped waiting."""
+        self.inner.cancel()
+        self._later(self._on_end, now_ms(), "cancelled", "")
+
+    def response(self, message: Message) -> None:
+        """Record the response."""
+        self.outer.response(message)
+        self._later(self._on_response, now_ms(), message)
+
+    def end(self, status: int, text: str) -> None:
+        """Record the end. An error about a user is shown only if it cannot quote a password."""
+        self.outer.end(status, text)
+        if status == Status.OK:
+            self._later(self._on_end, now_ms(), "ok", "")
+            return
+        secret = self._method.startswith("Auth/") and not text.startswith(OWN_ERRORS)
+        if not text or (secret and status != BROKEN):
+            text = f"gRPC status {status}"
+        outcome: Outcome = "broken" if status == BROKEN else "error"
+        self._later(self._on_end, now_ms(), outcome, text[:KEY_BYTES_MAX])
+
+    def _fields_of(self, message: Message) -> dict[str, Any]:
+        words = self._words_of(message)
+        return {"verb": verb_of(self._method), "request": words.text, **_subject(words)}
+
+    def _words_of(self, message: Message) -> Words:
+        if self._method.startswith("/"):
+            return Words(key=self._method.encode(errors="replace"))
+        if message.content is None:
+            return Words(_size_of(message))
+        return describe_request(self._method, message.content)
+
+    def _on_request(self, message: Message) -> None:
+        """A deletion counts from its request, because its event may arrive before its response."""
+        if (request := message.content) is None:
+            return
+        if self._method == "Lease/LeaseRevoke":
+            self._traces.leases.revoked(request.ID)
+        for key in _deleted_keys(self._method, request):
+            self._traces.leases.written(key_text(key), 0)
+
+    def _on_response(self, at_ms: float, message: Message) -> None:
+        self._last = message
+
+    def _on_end(self, at_ms: float, outcome: Outcome, error: str) -> None:
+        while self._open:
+            exchange, request = self._open.popleft()
+            if outcome == "ok" and self._last is not None:
+                self._responded(exchange, request, at_ms, self._last)
+                continue
+            if injected := self._call.injected:
+                error = f"{error} (injected; {self._effect(exchange, request)})"
+            self._traces.end(exchange, at_ms, outcome, response=error, injected=injected)
+
+    def _effect(self, exchange: Exchange, request: Message) -> str:
+        """What the member has done with a request whose error was injected."""
+        if self._call.lost is None:
+            return "the member did not get the request"
+        return f"the lost response was: {self._read(exchange, request, self._call.lost).text}"
+
+    def _responded(
+        self, exchange: Exchange, request: Message, at_ms: float, response: Message
+    ) -> None:
+        words = self._read(exchange, request, response)
+        lease = {"lease": f"{words.lease:x}"} if words.lease else {}
+        outcome: Outcome = "error" if words.failed else "ok"
+        revision = _revision_of(response)
+        self._traces.end(exchange, at_ms, outcome, response=words.text, revision=revision, **lease)
+
+    def _read(self, exchange: Exchange, request: Message, response: Message) -> Words:
+        """Return the words of a response, and note what it says about leases."""
+        asked, content = self._words_of(request), response.content
+        if content is None:
+            return Words(_size_of(response) if self._call.method.unary else "")
+        leases, words = self._traces.leases, describe_response(self._method, content, asked.key)
+        match self._method:
+            case "Lease/LeaseGrant" | "Lease/LeaseKeepAlive" if content.TTL > 0:
+                leases.renewed(content.ID, exchange.sent_ms, content.TTL)
+            case "KV/Put":
+                leases.written(key_text(asked.key), asked.lease)
+            case "KV/Txn" if request.content is not None:
+                taken = request.content.success if content.succeeded else request.content.failure
+                for put in (each.request_put for each in taken if each.HasField("request_put")):
+                    leases.written(key_text(put.key), put.lease)
+        return words
+
+    def _add(self, at_ms: float, outcome: Outcome, verb: str, words: Words, **more: Any) -> None:
+        fields = {"verb": verb, "response": words.text, **_subject(words), **more}
+        self._traces.add(self._call.origin, at_ms, outcome, **fields)
+
+
+class KeepAliveRecording(Recording):
+    """Responses name their lease, and may overtake each other."""
+
+    def _on_response(self, at_ms: float, message: Message) -> None:
+        lease = getattr(message.content, "ID", None)
+        for row in self._open:
+            if getattr(row[1].content, "ID", None) == lease:
+                self._open.remove(row)
+                self._responded(*row, at_ms, message)
+                return
+
+    def _on_end(self, at_ms: float, outcome: Outcome, error: str) -> None:
+        """Many clients open a stream for each renewal, so an end without an error is left out."""
+        if error and not self._open:
+            self._add(at_ms, outcome, END, Words(error), request="stream of keep-alives")
+        super()._on_end(at_ms, outcome, error)
+
+
+class ObserveRecording(Recording):
+    """Each response after the first is an event."""
+
+    _key = b""
+
+    def _on_response(self, at_ms: float, message: Message) -> None:
+        if self._open:
+            exchange, request = self._open.popleft()
+            self._key = self._words_of(request).key
+            self._responded(exchange, request, at_ms, message)
+        elif message.content is not None:
+            words = describe_response(self._method, message.content, b"")._replace(key=self._key)
+            self._add(at_ms, "ok", EVENT, words, revision=_revision_of(message))
+
+    def _on_end(self, at_ms: float, outcome: Outcome, error: str) -> None:
+        if not self._open:
+            self._add(at_ms, outcome, END, Words(error, self._key), request="stream of observe")
+        super()._on_end(at_ms, outcome, error)
+
+
+class WatchRecording(Recording):
+    """A member responds to the requests of a watch stream in their order."""
+
+    def __init__(self, call: Call, traces: Traces) -> None:
+        super().__init__(call, traces)
+        self._keys: dict[int, bytes] = {}
+        """The key of each watch, by its ID."""
+
+    def request(self, message: Message) -> None:
+        """Only the creation of a watch has a response for sure."""
+        request = message.content
+        if request is None or request.HasField("create_request"):
+            super().request(message)
+            return
+        self.inner.request(message)
+        self._later(self._on_other_request, now_ms(), request)
+
+    def _on_other_request(self, at_ms: float, request: Any) -> None:
+        if request.HasField("cancel_request"):
+            key = self._keys.pop(request.cancel_request.watch_id, b"")
+            self._add(at_ms, "ok", UNWATCH, Words(key=key))
+        else:
+            self._add(at_ms, "ok", PROGRESS, Words(), request="requested")
+
+    def _words_of(self, message: Message) -> Words:
+        request = message.content
+        return (
+            Words(_size_of(message)) if request is None else describe_watch(request.create_request)
+        )
+
+    def _on_response(self, at_ms: float, message: Message) -> None:
+        if (response := message.content) is None:
+            self._add(at_ms, "ok", EVENT, Words(_size_of(message)))
+            return
+        revision, key = response.header.revision, self._keys.get(response.watch_id, b"")
+        if response.created and self._open:
+            self._on_created(at_ms, response)
+        elif response.canceled:
+            if self._keys.pop(response.watch_id, None) is not None:  # not by the service
+                words = Words(_why_cancelled(response), key)
+                self._add(at_ms, "error", END, words, request="watch", revision=revision)
+        elif not response.events:
+            self._add(at_ms, "ok", PROGRESS, Words(f"rev {revision}", key), revision=revision)
+        for event in response.events[:EVENTS_MAX]:
+            self._on_event(at_ms, event)
+        if (left := len(response.events) - EVENTS_MAX) > 0:
+            self._add(at_ms, "error", DROPPED, Words(f"{left} more events of one response", key))
+
+    def _on_created(self, at_ms: float, response: Any) -> None:
+        exchange, request = self._open.popleft()
+        revision = response.header.revision
+        if response.canceled:
+            self._traces.end(exchange, at_ms, "error", response=_why_cancelled(response))
+            return
+        self._keys[response.watch_id] = self._words_of(request).key[: KEY_BYTES_MAX + 1]
+        text = f"created at rev {revision}"
+        self._traces.end(exchange, at_ms, "ok", response=text, revision=revision)
+
+    def _on_event(self, at_ms: float, event: Any) -> None:
+        words, key, leases = describe_event(event), key_text(event.kv.key), self._traces.leases
+        if event.type != event.DELETE:
+            leases.written(key, words.lease)
+        elif cause := leases.cause(key, at_ms):
+            words = words._replace(text=f"{words.text} ({cause})")
+        self._add(at_ms, "ok", EVENT, words, revision=event.kv.mod_revision)
+
+    def _on_end(self, at_ms: float, outcome: Outcome, error: str) -> None:
+        if self._keys or (error and not self._open):
+            key, watches = next(iter(self._keys.values()), b""), len(self._keys)
+            what = "watch" if watches == 1 else f"stream of {watches} watches"
+            self._add(at_ms, outcome, END, Words(error, key), request=what)
+        super()._on_end(at_ms, outcome, error)
+
+
+RECORDINGS: Final = {
+    "Watch/Watch": WatchRecording,
+    "Lease/LeaseKeepAlive": KeepAliveRecording,
+    "Election/Observe": ObserveRecording,
+}
+
+
+def _subject(words: Words) -> dict[str, str]:
+    return {"key": key_text(words.key), "lease": f"{words.lease:x}" if words.lease else ""}
+
+
+def _size_of(message: Message) -> str:
+    return "(not decoded)" if message.wire is None else f"({len(message.wire)} bytes, not decoded)"
+
+
+def _revision_of(message: Message) -> int:
+    return int(getattr(getattr(message.content, "header", None), "revision", 0))
+
+
+def _why_cancelled(response: Any) -> str:
+    if response.compact_revision:
+        return f"cancelled: the history is compacted up to rev {response.compact_revision}"
+    return f"cancelled: {response.cancel_reason[:KEY_BYTES_MAX] or 'no reason given'}"
+
+
+def _deleted_keys(method: str, request: Any) -> Iterator[bytes]:
+    match method:
+        case "KV/DeleteRange" | "Lock/Unlock":
+            yield request.key
+        case "Election/Resign":
+            yield request.leader.key
+        case "KV/Txn":
+            deletions = (each.request_delete_range for each in (*request.success, *request.failure))
+            yield from (each.key for each in deletions if each.key)

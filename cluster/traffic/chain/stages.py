@@ -1,0 +1,55 @@
+"""Chooses the stages of each call."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from conclave.cluster.traffic.call import Call, Stage, join
+from conclave.cluster.traffic.chain.inject import Injector
+from conclave.cluster.traffic.chain.permit import Guard, KeepUser, Permit, borrows_user
+from conclave.cluster.traffic.chain.record import recording
+from conclave.cluster.traffic.chain.redirect import MEMBER_LIST, Redirect
+from conclave.cluster.traffic.chain.traces import Traces
+from conclave.cluster.traffic.plan import Plan
+
+
+class Chain:
+    """What the stages of all calls share.
+
+    Args:
+        guard: None = the cluster is conclave's own. Nothing is injected into a target.
+    """
+
+    def __init__(
+        self, traces: Traces, guard: Guard | None, injector: Injector, scheme: str
+    ) -> None:
+        self.traces = traces
+        self.guard = guard
+        self.plan = Plan()
+        self._injector = injector
+        self._scheme = scheme
+
+    def begin(self, call: Call, service: Stage, member: Stage) -> None:
+        """Put the stages between the two ends of a call."""
+        join([service, *self._stages(call), member])
+
+    def _stages(self, call: Call) -> Iterator[Stage]:
+        if call.origin.tap.trace_path:
+            yield recording(call, self.traces)
+        if self.guard is not None:
+            yield Permit(call, self.guard)
+        elif borrows_user(call):
+            yield KeepUser(call)
+        elif injection := self._injector.stage_for(call):
+            yield injection
+        if call.method.name == MEMBER_LIST:
+            yield Redirect(self._urls(call), hide_others=self.guard is not None)
+
+    def _urls(self, call: Call) -> dict[int, str]:
+        """The URLs of the service's tap, by member ID."""
+        return {
+            member.id: f"{self._scheme}://{tap.host}:{tap.ports[member.name]}"
+            for tap in self.plan.taps
+            for member in self.plan.members
+            if tap.name == call.origin.tap.name and member.name in tap.ports
+        }

@@ -1,0 +1,295 @@
+"""The proxy's gRPC side: turns one HTTP/2 connection into calls, and sends them to the member.
+
+The service has to notice a paused or cut-off member as it would without the proxy. So the proxy
+sends nothing before the member has greeted it, and the member acknowledges the service's pings.
+
+Flow control is per stream: while one side does not read a stream, the other gets no new window for
+it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from typing import Final, cast
+
+from conclave.cluster.traffic.call import (
+    BROKEN,
+    METHODS,
+    Call,
+    Message,
+    Method,
+    Origin,
+    Stage,
+    name_of,
+)
+from conclave.cluster.traffic.chain.stages import Chain
+from conclave.node.api.connection import HEADER_FRAMES_MAX, HEADERS_BYTES_MAX
+from conclave.transport.errors import TransportError
+from conclave.transport.grpc import (
+    CallCancelled,
+    CallEnded,
+    CallStarted,
+    ClientEvent,
+    Drained,
+    Draining,
+    GrpcClient,
+    GrpcServer,
+    HalfClosed,
+    MessageReceived,
+    PingAcknowledged,
+    PingReceived,
+    ServerEvent,
+    Status,
+    UnaryCall,
+    UnaryReply,
+)
+from conclave.transport.http2.limits import ANY_STREAMS, Limits
+
+REQUEST_BYTES_MAX: Final = 64 << 20
+"""Far above etcd's usual limit, so that the member is the one to refuse a large request."""
+UNARY: Final = frozenset(path for path, method in METHODS.items() if method.unary)
+TOKENS: Final = (b"token", b"authorization")
+FROM_SERVICE: Final = Limits(
+    streams_max=ANY_STREAMS,
+    header_list_bytes_max=HEADERS_BYTES_MAX,
+    header_block_bytes_max=4 * HEADERS_BYTES_MAX,
+    header_frames_max=HEADER_FRAMES_MAX,
+)
+FROM_MEMBER: Final = Limits(stream_window_bytes=256 << 10)
+"""The window is what a stream that the service does not read can cost, besides one message."""
+
+
+class GrpcConnection(asyncio.Protocol):
+    """The connection of a service, with its own connection to the member."""
+
+    def __init__(
+        self, origin: Origin, chain: Chain, member: asyncio.Transport, client: GrpcClient
+    ) -> None:
+        self._origin = origin
+        self._chain = chain
+        self._member = member
+        self.client = client
+        self.server = GrpcServer(
+            unary=UNARY,
+            message_bytes_max=REQUEST_BYTES_MAX,
+            limits=FROM_SERVICE,
+            acknowledges_pings=False,
+        )
+        self.of_service: dict[int, ServiceEnd] = {}
+        """The open calls, by their ID on the service's connection."""
+        self.of_member: dict[int, MemberEnd] = {}
+        self._greeted = False
+        self._member_has_sent = False
+        """The member has sent a message or a status since the last ping."""
+        self._closing = False
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        """Keep the service's transport."""
+        self._service = cast(asyncio.Transport, transport)
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        """Cancel all calls."""
+        for call in list(self.of_service.values()):
+            call.cancel()
+
+    def data_received(self, data: bytes) -> None:
+        """Pass requests on."""
+        for event in self.server.receive(data, time.monotonic()):
+            self._on_request(event)
+        self._flush()
+
+    def member_sent(self, data: bytes) -> None:
+        """Pass responses on."""
+        for event in self.client.receive(data, time.monotonic()):
+            self._on_response(event)
+        if not self._greeted and self.client.streams_max is not None:
+            self.server.announce_streams_max(self.client.streams_max)
+        self._greeted = True
+        self._flush()
+
+    def member_lost(self, reason: str) -> None:
+        """Close the connection. If no call is open, the service may read its responses first."""
+        self._closing = True
+        broken = list(self.of_member.values())
+        for call in broken:
+            call.end(BROKEN, reason)
+        self._flush()
+        if broken:
+            self._service.close()
+
+    def _on_request(self, event: ServerEvent) -> None:
+        if type(event) is UnaryCall:
+            new = self._begin(event)
+            new.take(event.message)
+            new.half_close()
+            return
+        call = self.of_service.get(getattr(event, "call_id", 0))
+        match event:
+            case CallStarted():
+                self._begin(event)
+            case MessageReceived() if call:
+                call.take(event.message)
+            case HalfClosed() if call:
+                call.half_close()
+            case CallCancelled() if call:
+                call.cancel()
+            case Drained() if call:
+                self.client.hold(call.other.id, held=False)
+            case PingReceived():
+                self._on_ping(event)
+
+    def _on_ping(self, ping: PingReceived) -> None:
+        """Clients ping after data, to measure the bandwidth. If the data came from the proxy's own
+        buffer, the member would count the ping as one too many."""
+        if ping.provoked and not self._member_has_sent:
+            self.server.acknowledge(ping.payload)
+        else:
+            self._member_has_sent = False
+            self.client.ping(ping.payload)
+
+    def _begin(self, head: UnaryCall | CallStarted) -> ServiceEnd:
+        method = METHODS.get(head.path) or Method(name_of(head.path).lstrip("/"))
+        call = Call(self._origin, method, any(name in head.metadata for name in TOKENS))
+        member = MemberEnd(self, method, head)
+        service = self.of_service[head.call_id] = ServiceEnd(self, method, head.call_id, member)
+        self._chain.begin(call, service, member)
+        if not method.unary:  # safe before the stages have seen a request: etcd acts on messages
+            member.start()
+        return service
+
+    def _on_response(self, event: ClientEvent) -> None:
+        call = self.of_member.get(getattr(event, "call_id", 0))
+        match event:
+            case UnaryReply() if call:
+                self._member_has_sent = True
+                call.take(event.message)
+                call.end(Status.OK, "")
+            case MessageReceived() if call:
+                self._member_has_sent = True
+                call.take(event.message)
+            case CallEnded() if call:
+                self._member_has_sent = True
+                if event.unprocessed:
+                    self.server.refuse(call.service_id)
+                call.end(event.status, event.text)
+            case Drained() if call:
+                self.server.hold(call.service_id, held=False)
+            case PingAcknowledged():
+                self.server.acknowledge(event.payload)
+            case Draining():
+                self.server.goaway(event.reason, event.error_code)
+
+    def _flush(self) -> None:
+        if (data := self.client.data_to_send()) and not self._member.is_closing():
+            self._member.write(data)
+        ended = self.server.closed or self.client.closed
+        if (self._greeted or ended) and not self._service.is_closing():
+            self._service.write(self.server.data_to_send())
+        if ended or (self._closing and not self.server.buffered_total):
+            self._service.close()
+
+
+class ServiceEnd(Stage):
+    """The first stage of a call: the stream on the service's connection."""
+
+    def __init__(
+        self, connection: GrpcConnection, method: Method, call_id: int, other: MemberEnd
+    ) -> None:
+        self._connection = connection
+        self._method = method
+        self._id = call_id
+        self.other = other
+        self._reply: bytes | None = None
+
+    def take(self, wire: bytes) -> None:
+        """Pass on a message of the service."""
+        kind = self._method.request_type
+        self.inner.request(Message(wire, kind and kind.FromString))
+
+    def half_close(self) -> None:
+        """A stage may have ended the call at its request."""
+        if self._id in self._connection.of_service:
+            self.inner.half_close()
+
+    def cancel(self) -> None:
+        """Forget the call."""
+        del self._connection.of_service[self._id]
+        self.inner.cancel()
+
+    def response(self, message: Message) -> None:
+        """The response of a unary call leaves together with its status."""
+        if self._method.unary:
+            self._reply = message.encoded()
+            return
+        server = self._connection.server
+        server.send(self._id, message.encoded())
+        if server.buffered(self._id):
+            self._connection.client.hold(self.other.id, held=True)
+
+    def end(self, status: int, text: str) -> None:
+        """A broken call gets no status, because its connection ends."""
+        self._connection.of_service.pop(self._id, None)
+        if status == Status.OK and self._reply is not None:
+            self._connection.server.reply(self._id, self._reply)
+        elif status != BROKEN:
+            self._connection.server.finish(self._id, status, text)
+
+
+class MemberEnd(Stage):
+    """The last stage of a call: the stream on the member's connection."""
+
+    def __init__(
+        self, connection: GrpcConnection, method: Method, head: UnaryCall | CallStarted
+    ) -> None:
+        self._connection = connection
+        self._method = method
+        self._head = head
+        self.service_id = head.call_id
+        self.id = 0
+        """0 = the stream is not open."""
+
+    def start(self, request: bytes | None = None) -> None:
+        """Open the stream. If the member accepts none now, the service's client tries again."""
+        client, head = self._connection.client, self._head
+        metadata = tuple(head.metadata.items())
+        try:
+            if request is None:
+                self.id = client.start(head.path, metadata, head.timeout)
+            else:
+                self.id = client.unary(head.path, request, metadata, head.timeout)
+        except TransportError:
+            self._connection.server.refuse(self.service_id)
+            self.outer.end(Status.UNAVAILABLE, "the member accepts no more calls")
+        else:
+            self._connection.of_member[self.id] = self
+
+    def request(self, message: Message) -> None:
+        """Send a message."""
+        if self._method.unary:
+            self.start(message.encoded())
+            return
+        client = self._connection.client
+        client.send(self.id, message.encoded())
+        if client.buffered(self.id):
+            self._connection.server.hold(self.service_id, held=True)
+
+    def half_close(self) -> None:
+        """A unary request is complete already."""
+        if not self._method.unary:
+            self._connection.client.half_close(self.id)
+
+    def cancel(self) -> None:
+        """Cancel the call at the member."""
+        self._connection.of_member.pop(self.id, None)
+        self._connection.client.cancel(self.id)
+
+    def take(self, wire: bytes) -> None:
+        """Pass on a message of the member."""
+        kind = self._method.response_type
+        self.outer.response(Message(wire, kind and kind.FromString))
+
+    def end(self, status: int, text: str) -> None:
+        """A stage may have ended the call at its response."""
+        if self._connection.of_member.pop(self.id, None) is not None:
+            self.outer.end(status, text)

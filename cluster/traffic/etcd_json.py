@@ -1,0 +1,316 @@
+"""The proxy's HTTP/1.1 side: turns requests of the JSON gateway, and of pages, into calls.
+
+One request is open at a time. The member gets the bytes that the service has sent, and the service
+those of the member, unless a stage has replaced a message. A target gets only what the stages have
+seen: its requests are encoded again, and other paths than the API and `PAGES` are refused.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+from contextlib import suppress
+from functools import partial
+from typing import Any, Final
+
+import h11
+import msgspec
+
+from conclave.cluster.traffic.call import BROKEN, METHODS, Call, Message, Method, Origin, Stage
+from conclave.cluster.traffic.chain.stages import Chain
+from conclave.node.api.errors import GrpcError
+from conclave.node.api.gateway import NOT_FOUND, OLD_PREFIX, PREFIX
+from conclave.node.api.http import HEAD_BYTES_MAX
+from conclave.node.api.json_message import BadRequest, documents, encode, fill
+from conclave.node.api.json_response import refuse
+from conclave.node.api.route import ROUTES
+from conclave.transport.grpc import Status
+from conclave.transport.http1 import Http1Protocol, Limits, Request, Responder
+
+PAGES: Final = frozenset({"health", "livez", "readyz", "metrics", "version"})
+"""The first segments of the read-only paths."""
+FOR_TARGET: Final = ("accept", "authorization", "content-type", "grpc-")
+"""Prefixes of the names of the headers that a target gets."""
+OF_CONNECTION: Final = frozenset(
+    {"connection", "expect", "keep-alive", "transfer-encoding", "trailer"}
+)
+"""Headers that the proxy does not pass on."""
+LIMITS: Final = Limits(body_bytes_max=64 << 20, head_bytes_max=HEAD_BYTES_MAX)
+DECODED_BYTES_MAX: Final = 256 << 10
+"""A larger response is passed on without a look, which would take more than 20 ms."""
+LINE_BYTES_MAX: Final = 256 << 20
+"""Up to this size, a message of a stream stays one chunk: etcd3gw parses each chunk as JSON."""
+
+
+class JsonConnection(Http1Protocol):
+    """The connection of a service, with its own connection to the member.
+
+    Args:
+        host: the member's address.
+        api_only: refuse other paths than the API and `PAGES`.
+    """
+
+    def __init__(
+        self, origin: Origin, chain: Chain, member: asyncio.Transport, host: str, *, api_only: bool
+    ) -> None:
+        super().__init__(self._on_request, LIMITS)
+        self._origin = origin
+        self._chain = chain
+        self._member = member
+        self._host = host
+        self._api_only = api_only
+        self._client = h11.Connection(h11.CLIENT, max_incomplete_event_size=HEAD_BYTES_MAX)
+        self._call: MemberEnd | None = None
+        self._tunnel = False
+        """The connection has become a WebSocket, whose bytes pass unread."""
+
+    def data_received(self, data: bytes) -> None:
+        """Read requests."""
+        if self._tunnel:
+            self._member.write(data)
+        else:
+            super().data_received(data)
+
+    def member_sent(self, data: bytes) -> None:
+        """Read the response. b"" = the member has closed the connection."""
+        if self._tunnel:
+            self._transport.write(data)
+            return
+        self._client.receive_data(data)
+        try:
+            while self._call is not None:
+                event = self._client.next_event()
+                if event is h11.NEED_DATA or isinstance(event, h11.ConnectionClosed):
+                    return
+                self._on_event(self._call, event)
+        except h11.RemoteProtocolError:
+            self._member.close()
+
+    def member_lost(self, reason: str) -> None:
+        """Close the connection. That also ends a response that has no length."""
+        self.member_sent(b"")
+        if self._call is not None and not self._tunnel:
+            self._call.outer.end(BROKEN, reason)
+        self._transport.close()
+
+    def send(self, call: MemberEnd, request: Request, body: bytes) -> None:
+        """Send a request to the member."""
+        headers = {
+            name: text for name, text in request.headers.items() if name not in OF_CONNECTION
+        }
+        if self._chain.guard is not None:
+            headers = {name: text for name, text in headers.items() if name.startswith(FOR_TARGET)}
+        headers.setdefault("host", self._host)
+        if body or "content-length" in request.headers:
+            headers["content-length"] = str(len(body))
+        if headers.get("upgrade", "").lower() == "websocket" and not self._api_only:
+            self._tunnel, headers["connection"] = True, "Upgrade"
+        else:
+            headers.pop("upgrade", None)
+        pairs = [(name.encode(), text.encode("latin-1")) for name, text in headers.items()]
+        head = h11.Request(method=request.method, target=request.target, headers=pairs)
+        events = (head, h11.Data(data=body), h11.EndOfMessage())
+        self._call = call
+        if not self._member.is_closing():
+            self._member.write(b"".join(self._client.send(event) or b"" for event in events))
+
+    def abandon(self, call: MemberEnd) -> None:
+        """End a call before its response is complete. HTTP/1.1 can only close the connection."""
+        if self._call is call:
+            self._call = None
+            self._member.close()
+
+    def _on_request(self, request: Request, responder: Responder) -> None:
+        route = ROUTES.get(request.path.removeprefix(PREFIX).removeprefix(OLD_PREFIX))
+        is_page = request.method == "GET" and request.path[1:].partition("/")[0] in PAGES
+        if route is not None and request.method == "POST":
+            method = METHODS["/{}/{}".format(*route)]
+        elif is_page or not self._api_only:
+            method = Method("/" + request.path.removeprefix("/"))
+        else:
+            refuse(responder, NOT_FOUND)
+            return
+        guarded = self._chain.guard is not None
+        try:
+            messages = _requests_in(request.body, method)
+        except BadRequest as error:
+            if guarded:
+                refuse(responder, error.grpc_error)
+                return
+            messages = [Message(request.body)]
+        member = MemberEnd(self, method, request, () if guarded else messages)
+        service = ServiceEnd(responder, method, member)
+        self._chain.begin(Call(self._origin, method), service, member)
+        responder.on_disconnect = service.cancel
+        # As a member does: a client that only closes its sending side still gets a short response.
+        responder.may_wait = not method.unary or method.name.startswith(("Lock/", "Election/"))
+        for message in messages:
+            if responder.connected:
+                service.request(message)
+        if responder.connected:
+            service.half_close()
+
+    def _on_event(self, call: MemberEnd, event: object) -> None:
+        match event:
+            case h11.Response():
+                call.take_head(event)
+            case h11.Data():
+                call.take_data(bytes(event.data))
+            case h11.EndOfMessage():
+                self._call = None
+                if self._client.states == {h11.CLIENT: h11.DONE, h11.SERVER: h11.DONE}:
+                    self._client.start_next_cycle()
+                else:
+                    self.finish()
+                call.take_end()
+
+
+class ServiceEnd(Stage):
+    """The first stage of a call: writes the response to the service."""
+
+    def __init__(self, responder: Responder, method: Method, member: MemberEnd) -> None:
+        self._responder = responder
+        self._method = method
+        self._member = member
+        self._started = False
+        self._body: bytes | None = None
+        """The response of a unary call, which leaves with its status."""
+
+    def response(self, message: Message) -> None:
+        """Write a message."""
+        if self._method.unary and not self._member.in_pieces:
+            self._body = message.encoded(encode)
+        else:
+            self._write(message.encoded(lambda it: b'{"result":%b}\n' % encode(it)))
+
+    def end(self, status: int, text: str) -> None:
+        """An error of the member keeps its bytes."""
+        member, responder = self._member, self._responder
+        if status == BROKEN:
+            responder.on_disconnect = None
+        elif (status, text) != member.ending and not self._started:
+            refuse(responder, GrpcError(Status(status), text))
+        elif self._body is not None:
+            headers = [row for row in member.headers if row[0].lower() != "content-length"]
+            responder.respond(member.status, headers, self._body)
+        else:
+            self._write(bytes(member.rest))
+            responder.end()
+
+    def _write(self, data: bytes) -> None:
+        if not self._started:
+            self._started = True
+            self._responder.start(self._member.status, self._member.headers)
+        if data:
+            self._responder.write(data)
+
+
+class MemberEnd(Stage):
+    """The last stage of a call: sends the request, and splits the response into messages.
+
+    Args:
+        sent: the messages in the body of the request. If they arrive here, that body is sent.
+    """
+
+    def __init__(
+        self, connection: JsonConnection, method: Method, request: Request, sent: Sequence[Message]
+    ) -> None:
+        self._connection = connection
+        self._method = method
+        self._request = request
+        self._sent = list(sent)
+        self._messages: list[Message] = []
+        self.status = 0
+        self.headers: list[tuple[str, str]] = []
+        self.rest = bytearray()
+        """Bytes of the response that are no message yet. In the end, they are its error."""
+        self.in_pieces = method.response_type is None
+        """The response is passed on as it arrives."""
+        self.ending: tuple[int, str] | None = None
+        """The status and the error with which the member has ended the call."""
+
+    def request(self, message: Message) -> None:
+        """All messages leave in one body."""
+        self._messages.append(message)
+
+    def half_close(self) -> None:
+        """Send the request."""
+        body = self._request.body
+        if self._messages != self._sent:
+            body = b"\n".join(message.encoded(encode) for message in self._messages)
+        self._connection.send(self, self._request, body)
+
+    def cancel(self) -> None:
+        """Cancel the call at the member."""
+        self._connection.abandon(self)
+
+    def take_head(self, head: h11.Response) -> None:
+        """Keep the status and the headers. The proxy writes its own date."""
+        self.status = head.status_code
+        pairs = ((name.decode(), text.decode("latin-1")) for name, text in head.headers.raw_items())
+        self.headers = [row for row in pairs if row[0].lower() not in {*OF_CONNECTION, "date"}]
+
+    def take_data(self, data: bytes) -> None:
+        """Pass on the messages that are complete."""
+        self.rest += data
+        if self._method.unary or self.status != 200 or self.in_pieces:
+            self.in_pieces |= len(self.rest) > DECODED_BYTES_MAX
+            if self.in_pieces:
+                self._pass_on(len(self.rest))
+            return
+        while b"\n" in data and (end := self.rest.find(b"\n") + 1):
+            if self.rest.startswith(b'{"error"'):
+                return
+            self._pass_on(end)
+        if len(self.rest) > LINE_BYTES_MAX:
+            self._pass_on(len(self.rest))
+
+    def take_end(self) -> None:
+        """End the call."""
+        if self.status == 200 and self._method.unary and not self.in_pieces:
+            self._pass_on(len(self.rest))
+        failed = self.status >= 400 or self.rest.startswith(b'{"error"')
+        self.ending = _error_in(bytes(self.rest), self.status) if failed else (Status.OK, "")
+        self.outer.end(*self.ending)
+
+    def _pass_on(self, size: int) -> None:
+        wire = bytes(self.rest[:size])
+        del self.rest[:size]
+        readable = size <= DECODED_BYTES_MAX and not self.in_pieces
+        self.outer.response(
+            Message(wire, partial(_response_in, self._method) if readable else None)
+        )
+
+
+def _requests_in(body: bytes, method: Method) -> list[Message]:
+    """Return the messages of a request. As in etcd, a unary call ignores all but the first.
+
+    Raises:
+        BadRequest: the body is malformed.
+    """
+    if method.request_type is None:
+        return [Message(b"")]
+    found = documents(body)
+    listed = [next(found, {})] if method.unary else list(found) or [{}]
+    return [Message.of(_filled(method.request_type, document)) for document in listed]
+
+
+def _response_in(method: Method, wire: bytes) -> Any:
+    document: Any = next(documents(wire), {})
+    wrapped = not method.unary and isinstance(document, dict)
+    return _filled(method.response_type, document.get("result", {}) if wrapped else document)
+
+
+def _filled(kind: Any, document: Any) -> Any:
+    message = kind()
+    fill(message, document)
+    return message
+
+
+def _error_in(body: bytes, http_status: int) -> tuple[int, str]:
+    """Return the gRPC status and the text of an error. That of a stream is nested."""
+    with suppress(ValueError, LookupError, TypeError, AttributeError, RecursionError):
+        error = msgspec.json.decode(body)
+        error = error["error"] if isinstance(error.get("error"), dict) else error
+        return max(int(error.get("code") or error["grpc_code"]), 1), str(error["message"])
+    return Status.UNKNOWN, f"HTTP status {http_status}"

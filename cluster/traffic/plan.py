@@ -1,0 +1,77 @@
+"""What the supervisor tells the proxy: its `Order` at the start, and then each new `Plan`.
+
+A plan is a document in shared memory, and replaces the one before. The proxy writes *reports*, JSON
+lines, to a pipe:
+
+    applied   the plan with this number is in force, and all traces are written
+    hit       a fault has acted
+    refused   the permission of a target has refused its first request
+"""
+
+from __future__ import annotations
+
+from typing import Final, Literal
+
+import msgspec
+
+from conclave.cluster.client.permission import Permission
+from conclave.transport.tls import ClientFiles, ServerFiles
+
+
+class Member(msgspec.Struct, frozen=True, kw_only=True):
+    """A member to which the proxy forwards."""
+
+    name: str
+    id: int
+    endpoint: str
+    state: Literal["down", "unsure", "up"] = "up"
+    """The proxy refuses connections as long as the member does. With `unsure`, it finds that out by
+    itself."""
+
+
+class Tap(msgspec.Struct, frozen=True, kw_only=True):
+    """The ports of the proxy for one service, one for each member."""
+
+    name: str
+    """The service; "" = all programs of a target that have no tap of their own."""
+    ports: dict[str, int]
+    """By the member's name."""
+    addresses: tuple[str, ...]
+    """Where the ports listen."""
+    host: str
+    """The address at which the service reaches them."""
+    trace_path: str = ""
+    """"" = nothing is recorded."""
+    source: str = ""
+    """The address from which the proxy connects to members. They recognise the service by it, and
+    apply its link faults. "" = any."""
+    tls: ClientFiles | None = None
+    """The files with which the proxy connects to members."""
+    user: str = ""
+    """The etcd user that the certificate in `tls` names; "" = certificates name no users."""
+
+
+class Plan(msgspec.Struct, frozen=True, kw_only=True):
+    """All that changes while the proxy runs."""
+
+    number: int = 0
+    members: tuple[Member, ...] = ()
+    taps: tuple[Tap, ...] = ()
+    objection: str = ""
+    """Why no keys may be added to a target now; "" = they may."""
+
+
+class Order(msgspec.Struct, frozen=True, kw_only=True):
+    """All that stays the same."""
+
+    plan_path: str
+    faults_path: str
+    """Shared document with the faults (`node.faults.schema.FaultSet`)."""
+    log_path: str
+    tls: ServerFiles | None = None
+    """The files with which the proxy accepts connections."""
+    permission: Permission | None = None
+    """None = the cluster is conclave's own, and all requests pass."""
+
+
+decode_plan: Final = msgspec.msgpack.Decoder(Plan).decode

@@ -1,0 +1,198 @@
+"""The proxy's process: opens the ports of its `Plan`, and carries their connections.
+
+A port listens only while its member does, so a service gets "connection refused" from a dead member
+as it would without the proxy. The supervisor keeps the ports reserved in the meantime.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import gc
+import json
+import os
+from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
+from itertools import count
+from socket import SOMAXCONN
+from typing import Final, NoReturn
+
+import uvloop
+
+from conclave.cluster.traffic.call import Origin
+from conclave.cluster.traffic.chain.inject import Injector
+from conclave.cluster.traffic.chain.permit import Guard
+from conclave.cluster.traffic.chain.stages import Chain
+from conclave.cluster.traffic.chain.traces import Traces
+from conclave.cluster.traffic.connection import Connection, Contexts
+from conclave.cluster.traffic.plan import Member, Order, decode_plan
+from conclave.node.client.connection import Address
+from conclave.node.faults.active import ActiveFaults
+from conclave.transport.shared_memory.document import DocumentReader
+from conclave.transport.tcp_socket import bind_shared
+from conclave.transport.tls.context import server_context
+
+FLUSH_S: Final = 0.1
+"""Time between two writes of the traces."""
+RETRY_S: Final = 0.02
+"""Time between two attempts to reach a member that has refused."""
+KNOCK_S: Final = 0.2
+"""A member that neither accepts nor refuses in this time counts as listening."""
+Place = tuple[str, str, str, int]
+"""A listening socket: tap, member, address, port."""
+
+
+class Proxy:
+    """All ports and connections. `report` sends a report to the supervisor."""
+
+    def __init__(self, order: Order, report: Callable[..., None]) -> None:
+        self._plans = DocumentReader(order.plan_path)
+        self._report = report
+        self._faults = ActiveFaults(DocumentReader(order.faults_path), {}, _ignore, _ignore)
+        self._contexts = Contexts(server_context(order.tls) if order.tls else None)
+        guard = None
+        if order.permission is not None:
+            guard = Guard(order.permission, lambda why: report("refused", why=why))
+        injector = Injector(self._faults, lambda fault: report("hit", fault=fault))
+        self._chain = Chain(Traces(), guard, injector, "https" if order.tls else "http")
+        self._servers: dict[Place, asyncio.Server] = {}
+        self._listening: dict[str, Member] = {}
+        """The members that accept connections, as far as is known."""
+        self._refused = set[str]()
+        """Members that have refused a connection since then."""
+        self._numbers = count(1)
+        self.news = asyncio.Event()
+        """Set when there may be a new plan."""
+
+    async def work(self) -> None:
+        """Follow the plans and write the traces, until cancelled."""
+        try:
+            await asyncio.gather(self._follow_plans(), self._write_traces())
+        finally:
+            for server in self._servers.values():
+                server.close()
+            await self._chain.traces.flush(everything=True)
+
+    async def _write_traces(self) -> None:
+        while True:
+            await asyncio.sleep(FLUSH_S)
+            self._faults.check()  # frees the tickets of a fault that has ended
+            await self._chain.traces.flush()
+
+    async def _follow_plans(self) -> None:
+        chain = self._chain
+        while True:
+            self.news.clear()
+            known = chain.plan.number
+            if self._plans.changed() and (document := self._plans.read()) is not None:
+                chain.plan = decode_plan(document)
+                if chain.guard is not None:
+                    chain.guard.objection = chain.plan.objection
+            waits = await self._find_listening_members()
+            await self._open_ports()
+            if chain.plan.number != known:
+                self._confirming = asyncio.create_task(self._confirm(chain.plan.number))
+            with suppress(TimeoutError):
+                await asyncio.wait_for(self.news.wait(), RETRY_S if waits else None)
+
+    async def _confirm(self, number: int) -> None:
+        await self._chain.traces.flush(everything=True)
+        self._report("applied", number=number)
+
+    async def _find_listening_members(self) -> bool:
+        """Returns whether a member has to be tried again."""
+        live = [member for member in self._chain.plan.members if member.state != "down"]
+        self._refused &= {member.name for member in live}
+        doubted = [
+            member
+            for member in live
+            if member.name in self._refused
+            or (member.state == "unsure" and self._listening.get(member.name) != member)
+        ]
+        for member, listens in zip(
+            doubted, await asyncio.gather(*map(_knock, doubted)), strict=True
+        ):
+            (self._refused.discard if listens else self._refused.add)(member.name)
+        self._listening = {each.name: each for each in live if each.name not in self._refused}
+        return bool(self._refused)
+
+    async def _open_ports(self) -> None:
+        wanted = {
+            (tap.name, member, address, port)
+            for tap in self._chain.plan.taps
+            for member, port in tap.ports.items()
+            for address in tap.addresses
+            if member in self._listening
+        }
+        for place in self._servers.keys() - wanted:
+            self._servers.pop(place).close()
+        for place in wanted - self._servers.keys():
+            name, member, address, port = place
+            self._servers[place] = await asyncio.get_running_loop().create_server(
+                partial(self._accept, name, member),
+                sock=bind_shared(address, port),
+                backlog=SOMAXCONN,
+            )
+
+    def _accept(self, tap_name: str, member_name: str) -> asyncio.Protocol:
+        plan = self._chain.plan
+        tap = next((each for each in plan.taps if each.name == tap_name), None)
+        member = next((each for each in plan.members if each.name == member_name), None)
+        if tap is None or member is None:
+            return _Refusal()
+        origin = Origin(tap=tap, member=member, number=next(self._numbers))
+        return Connection(origin, self._chain, self._contexts, partial(self._doubt, member_name))
+
+    def _doubt(self, member: str) -> None:
+        self._refused.add(member)
+        self.news.set()
+
+
+class _Refusal(asyncio.Protocol):
+    """A connection to a port that is about to close."""
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        transport.close()
+
+
+async def _knock(member: Member) -> bool:
+    """Return False if a member refuses connections."""
+    address, loop = Address.parse(member.endpoint), asyncio.get_running_loop()
+    try:
+        async with asyncio.timeout(KNOCK_S):
+            await loop.create_connection(_Refusal, address.host, address.port)
+    except OSError as error:
+        return not isinstance(error, ConnectionRefusedError)
+    return True
+
+
+def _ignore(*_: object, **__: object) -> None:
+    """The supervisor counts the hits."""
+
+
+def run(order: Order, lifeline: int, reports: int) -> NoReturn:
+    """Carry connections until the supervisor ends. It writes to the lifeline after each plan."""
+    os.set_blocking(reports, False)
+
+    def report(event: str, **facts: object) -> None:
+        with suppress(BlockingIOError, BrokenPipeError):
+            os.write(reports, json.dumps({"event": event, **facts}).encode() + b"\n")
+
+    async def main() -> None:
+        proxy, loop = Proxy(order, report), asyncio.get_running_loop()
+        working = asyncio.create_task(proxy.work())
+
+        def on_lifeline() -> None:
+            proxy.news.set()
+            if not os.read(lifeline, 4_096):
+                loop.remove_reader(lifeline)
+                working.cancel()
+
+        loop.add_reader(lifeline, on_lifeline)
+        with suppress(asyncio.CancelledError):
+            await working
+        os._exit(0)
+
+    gc.freeze()
+    uvloop.run(main())
+    os._exit(0)

@@ -1,0 +1,137 @@
+"""Runs the proxy for the supervisor: starts it when it is needed, and again if it exits."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Mapping
+from contextlib import suppress
+from typing import Any, Final
+
+import msgspec
+
+from conclave.cluster.host.event import EventLog
+from conclave.cluster.model.errors import ClusterError, StartFailed
+from conclave.cluster.process.child import ChildProcess
+from conclave.cluster.process.zygote import EntryPoint, ForkedChild
+from conclave.cluster.resources.shared_memory import SharedMemory
+from conclave.cluster.traffic.child_main import enter
+from conclave.cluster.traffic.plan import Order, Plan
+from conclave.transport.shared_memory.document import DocumentWriter, create_document
+
+PROXY: Final = "proxy"
+APPLY_S: Final = 30.0
+"""Time limit for a new plan. The first one waits for the proxy's start."""
+LOOK_S: Final = 0.1
+"""Time between two looks for changes that have no event."""
+RESTART_S: Final = 0.2
+Fork = Callable[[str, bytes, EntryPoint], Awaitable[ForkedChild]]
+
+
+class ProxyProcess:
+    """The proxy of one cluster.
+
+    Args:
+        order: has no `plan_path` yet.
+        plan: returns the present plan, without its number.
+        on_report: gets the reports `hit` and `refused`.
+    """
+
+    def __init__(
+        self,
+        order: Order,
+        plan: Callable[[], Plan],
+        fork: Fork,
+        events: EventLog,
+        on_report: Callable[[Mapping[str, Any]], None],
+    ) -> None:
+        self._order = order
+        self._plan = plan
+        self._fork = fork
+        self._events = events
+        self._on_report = on_report
+        self._memory = SharedMemory()
+        self._writer: DocumentWriter | None = None
+        """None = the proxy was not needed yet."""
+        self._needed = asyncio.Event()
+        self._child: ChildProcess | None = None
+        self._posted = Plan()
+        self._number = self._applied = 0
+        self._progress = asyncio.Event()
+        events.follow(lambda _: self._post())
+
+    @property
+    def started(self) -> bool:
+        """Whether the proxy was needed."""
+        return self._writer is not None
+
+    async def apply(self) -> None:
+        """Wait until the present plan is in force, and the traces are written.
+
+        Raises:
+            StartFailed: the proxy does not respond.
+        """
+        if self._writer is None:
+            path = self._memory.create(PROXY, "plan", create_document)
+            self._order = msgspec.structs.replace(self._order, plan_path=path)
+            self._writer = DocumentWriter(path)
+            self._needed.set()
+        self._post(always=True)
+        number = self._number
+        try:
+            async with asyncio.timeout(APPLY_S):
+                while self._applied < number:
+                    self._progress.clear()
+                    await self._progress.wait()
+        except TimeoutError:
+            text = f"the proxy did not respond within {APPLY_S:g} s"
+            raise StartFailed(text, hint=f"see {self._order.log_path}") from None
+
+    async def work(self) -> None:
+        """Keep the proxy running from its first use, until cancelled."""
+        try:
+            await self._needed.wait()
+            while True:
+                with suppress(ClusterError):
+                    await self._run_once()
+                await asyncio.sleep(RESTART_S)
+        finally:
+            if self._writer is not None:
+                self._writer.close()
+                self._writer = None
+            self._memory.close()
+
+    async def _run_once(self) -> None:
+        forked = await self._fork(PROXY, msgspec.msgpack.encode(self._order), enter)
+        child = self._child = ChildProcess(forked)
+        try:
+            self._events.append("proxy.started", pid=child.pid)
+            while (reports := child.read_reports()) is not None:
+                for report in reports:
+                    self._take(report)
+                with suppress(TimeoutError):
+                    async with asyncio.timeout(LOOK_S):
+                        await child.report_ready()
+                self._post()
+        finally:
+            self._child = None
+            child.close()
+        self._events.append("proxy.exited", pid=child.pid)
+
+    def _take(self, report: Mapping[str, Any]) -> None:
+        if report["event"] == "applied":
+            self._applied = max(self._applied, report["number"])
+            self._progress.set()
+        else:
+            self._on_report(report)
+
+    def _post(self, *, always: bool = False) -> None:
+        """Publish the plan if it has changed. Only `apply` asks for a confirmation."""
+        if self._writer is None:
+            return
+        self._number += always
+        plan = msgspec.structs.replace(self._plan(), number=self._number)
+        if plan != self._posted:
+            self._posted = plan
+            self._writer.post(msgspec.msgpack.encode(plan))
+            if self._child is not None:
+                self._child.notify()

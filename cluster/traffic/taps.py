@@ -1,0 +1,323 @@
+"""The supervisor's side of the proxy: gives out *taps*, and tells programs their endpoints.
+
+A tap is the proxy's ports for one service, one for each member. A traced service has one, and so
+does a name that a user has opened (`trace.open`). All other programs of a target share one that
+records nothing. A cluster without taps has no proxy.
+
+A container keeps its endpoints when the cluster stops. So the ports of its tap are stored.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field
+from ipaddress import IPv4Address
+from itertools import count
+from pathlib import Path
+from typing import Any, Final, Literal, Protocol
+
+import msgspec
+
+from conclave.cluster.client.permission import Permission, with_endpoints
+from conclave.cluster.host.ownership import inner_folder, read_own
+from conclave.cluster.host.places import write_json
+from conclave.cluster.host.trace_file import trace_path
+from conclave.cluster.model.document import StatusDocument
+from conclave.cluster.model.errors import BadRequest, ClusterError, Conflict, PortHeld
+from conclave.cluster.model.names import NAME
+from conclave.cluster.model.state import State
+from conclave.cluster.resources.ports import Reservation, reserve
+from conclave.cluster.settings.config import ClusterPaths
+from conclave.cluster.settings.reach import Reach, host_and_port
+from conclave.cluster.settings.tls import ClusterTls, Credentials, prepare
+from conclave.cluster.settings.variables import etcdctl_variables
+from conclave.cluster.supervisor.supervisor import Supervisor
+from conclave.cluster.supervisor.table import Node
+from conclave.cluster.traffic.plan import Member, Order, Plan, Tap
+from conclave.cluster.traffic.proxy_process import Fork, ProxyProcess
+from conclave.transport.shared_memory.document import DOCUMENT_BYTES_MAX
+from conclave.transport.tls import ClientFiles
+
+HOST: Final = "127.0.0.1"
+SHARED: Final = ""
+"""The name of the tap that the programs of a target share."""
+STORED: Final = "taps.json"
+FIRST_SOURCE: Final = IPv4Address("127.1.0.0")
+SOURCES: Final = 1 << 16
+PLAN_BYTES_MAX: Final = DOCUMENT_BYTES_MAX // 2
+"""No tap is added beyond this size of the plan, which leaves room for more members."""
+STATES: Final[Mapping[State, Literal["up", "unsure"]]] = {
+    State.RUNNING: "up",
+    State.PAUSED: "up",
+    State.STARTING: "unsure",
+    State.STOPPING: "unsure",
+}
+
+
+class Members(Protocol):
+    """What the proxy needs from the engine (`cluster.engine.own.Engine`)."""
+
+    permission: Permission | None
+
+    def service_endpoint(self, node: Node) -> str:
+        """Where services connect to a node."""
+
+    def danger(self) -> str:
+        """Why no keys may be added to a target now; "" = they may."""
+
+    def on_refusal(self, reason: str) -> None:
+        """Called when the permission has refused a request."""
+
+
+@dataclass(slots=True, kw_only=True)
+class OpenTap:
+    """A tap, with the ports that the supervisor holds for it."""
+
+    for_containers: bool = False
+    tls: ClientFiles | None = None
+    user: str = ""
+    ports: dict[str, Reservation] = field(default_factory=dict)
+    """By the member's name."""
+
+
+class Taps:
+    """The taps of one cluster. Only the supervisor's event loop uses it."""
+
+    def __init__(
+        self,
+        supervisor: Supervisor,
+        engine: Members,
+        paths: ClusterPaths,
+        faults_path: str,
+        credentials: Credentials | None,
+        reach: Reach,
+        fork: Fork,
+    ) -> None:
+        """The proxy has the cluster's certificate. For a target it has its own, and demands one
+        from each client, so that other users of this machine cannot borrow the operator's."""
+        self._supervisor = supervisor
+        self._engine = engine
+        self._data = paths.for_members().data
+        self._reach = reach
+        self._member_files = credentials.client if credentials else None
+        if credentials and engine.permission:
+            own = ClusterTls(own=True, client_cert_auth=True)
+            credentials = prepare(own, self._data, "proxy", HOST)
+        self._credentials = credentials
+        self._taps: dict[str, OpenTap] = {}
+        self._sources: dict[str, str] = {}
+        self._numbers = count(1)
+        order = Order(
+            plan_path="",
+            faults_path=faults_path,
+            log_path=str(paths.for_members().supervisor_log),
+            tls=credentials.server if credentials else None,
+            permission=engine.permission,
+        )
+        self.proxy = ProxyProcess(order, self._plan, fork, supervisor.events, self._on_report)
+        if engine.permission:
+            self._taps[SHARED] = OpenTap(tls=self._member_files)
+        self._recall()
+
+    def __contains__(self, name: str) -> bool:
+        return name in self._taps
+
+    @property
+    def names(self) -> list[str]:
+        """The names of the taps that record."""
+        return [name for name in self._taps if name != SHARED]
+
+    async def begin(self) -> None:
+        """Start the proxy for a target, and for the containers of an earlier run.
+
+        Raises:
+            StartFailed: it does not respond.
+        """
+        if self._taps:
+            await self.proxy.apply()
+
+    async def open(
+        self, name: str, *, for_containers: bool = False, tls: Mapping[str, str] | None = None
+    ) -> None:
+        """Open a tap, unless it is open. Returns when its ports listen.
+
+        Args:
+            tls: the variables of its service, which may name its own client certificate.
+
+        Raises:
+            ClusterError: it cannot be opened.
+        """
+        tap = self._taps.get(name)
+        if tap is None or (for_containers and not tap.for_containers):
+            self._check_new(name, for_containers=for_containers)
+            tap = OpenTap(for_containers=for_containers)
+        tap.tls, tap.user = self._identity(tls or {})
+        try:
+            for directory in reversed(self.path(name).parents[:2]):
+                inner_folder(directory)
+            self._reserve(tap)
+            self._taps[name] = tap
+            if for_containers:
+                self._store()
+        except OSError as error:
+            raise ClusterError(f"cannot trace {name}: {error}", hint="conclave doctor") from error
+        await self.proxy.apply()
+
+    async def close(self, name: str, *, also_for_containers: bool) -> None:
+        """Close a tap, after its trace is written. Its open connections go on."""
+        tap = self._taps.get(name)
+        if tap is None or (tap.for_containers and not also_for_containers):
+            return
+        del self._taps[name]
+        self._sources.pop(name, None)
+        await self.flush()
+        for port in tap.ports.values():
+            port.close()
+        if tap.for_containers:
+            with suppress(OSError):
+                self._store()
+
+    async def flush(self) -> None:
+        """Wait until the traces have all requests so far."""
+        if self.proxy.started:
+            with suppress(ClusterError):
+                await self.proxy.apply()
+
+    def path(self, name: str) -> Path:
+        """The path of a trace."""
+        return trace_path(self._data, name)
+
+    def source_of(self, name: str) -> str:
+        """The address by which members recognise the requests of a traced service. All of
+        127.0.0.0/8 is loopback, and needs no set-up."""
+        if name not in self._sources:
+            self._sources[name] = str(FIRST_SOURCE + next(self._numbers) % SOURCES)
+        return self._sources[name]
+
+    def variables(self, name: str = SHARED, *, in_container: bool = False) -> dict[str, str]:
+        """The environment variables with which a service, or any program, finds the members."""
+        endpoints = ",".join(self._endpoints(name, in_container=in_container).values())
+        tls = self._credentials.document() if self._credentials else None
+        return {**etcdctl_variables([endpoints], tls), "CONCLAVE_ENDPOINTS": endpoints}
+
+    def for_programs(self, status: StatusDocument) -> StatusDocument:
+        """Return a status that has the proxy's endpoints, if the cluster is a target."""
+        if SHARED not in self._taps:
+            return status
+        tls = self._credentials.document() if self._credentials else None
+        return with_endpoints(status, self._endpoints(SHARED), tls)
+
+    def _endpoints(self, name: str, *, in_container: bool = False) -> dict[str, str]:
+        """By the member's name. An endpoint has a scheme if that of the member has one."""
+        found = {node.name: self._engine.service_endpoint(node) for node in self._supervisor.nodes}
+        if (tap := self._taps.get(name)) is None:
+            return found
+        self._reserve(tap)
+        host = self._reach.present_host() if in_container else HOST
+        for member, own in found.items():
+            scheme = "https://" if self._credentials else "http://" if "://" in own else ""
+            found[member] = scheme + host_and_port(host, tap.ports[member].ports[0])
+        return found
+
+    def _check_new(self, name: str, *, for_containers: bool) -> None:
+        if name in self._taps:
+            raise Conflict(
+                f"{name} is traced already, at ports that containers cannot reach",
+                hint="choose another name",
+            )
+        if for_containers and not self._reach.addresses:
+            raise Conflict(
+                "containers cannot reach this cluster, so they cannot be traced",
+                hint="conclave down, then conclave up --listen containers",
+            )
+        if len(msgspec.msgpack.encode(self._plan())) > PLAN_BYTES_MAX:
+            raise Conflict(f"too many services are traced already: {len(self._taps)}")
+
+    def _identity(self, variables: Mapping[str, str]) -> tuple[ClientFiles | None, str]:
+        """Return the files with which the proxy connects for a service, and their etcd user."""
+        files, credentials = self._member_files, self._credentials
+        if not (files and credentials and files.cert) or self._engine.permission:
+            return files, ""
+        from conclave.transport.tls.check import check_handshake  # most clusters have no TLS
+        from conclave.transport.tls.context import BadCertificate
+
+        if cert := variables.get("ETCDCTL_CERT"):
+            files = ClientFiles(
+                cacert=files.cacert, cert=cert, key=variables.get("ETCDCTL_KEY", "")
+            )
+        try:
+            user = check_handshake(credentials.server, files, HOST).common_name
+        except BadCertificate as error:
+            raise BadRequest(f"TLS: {error}", hint="check ETCDCTL_CERT and ETCDCTL_KEY") from error
+        return files, user if credentials.server.client_cert_auth else ""
+
+    def _reserve(self, tap: OpenTap, earlier: Mapping[str, int] | None = None) -> None:
+        """Give a tap a port for each member that has none. The kernel chooses it."""
+        addresses = self._addresses(tap)
+        for name in (name for name in self._supervisor.nodes.names if name not in tap.ports):
+            with suppress(PortHeld, LookupError):
+                tap.ports[name] = reserve(HOST, [(earlier or {})[name]], addresses)
+                continue
+            tap.ports[name] = free = reserve(HOST, [0])
+            if tap.for_containers:  # the same number at all addresses
+                free.close()
+                tap.ports[name] = reserve(HOST, free.ports, addresses)
+
+    def _addresses(self, tap: OpenTap) -> tuple[str, ...]:
+        return self._reach.addresses if tap.for_containers else (HOST,)
+
+    def _plan(self) -> Plan:
+        for tap in self._taps.values():
+            with suppress(OSError, ClusterError):  # the next plan tries again
+                self._reserve(tap)
+        members = (
+            Member(
+                name=node.name,
+                id=node.member_id,
+                endpoint=self._engine.service_endpoint(node),
+                state=STATES.get(node.state, "down"),
+            )
+            for node in self._supervisor.nodes
+        )
+        taps = (self._planned(name, tap) for name, tap in self._taps.items())
+        return Plan(members=tuple(members), taps=tuple(taps), objection=self._engine.danger())
+
+    def _planned(self, name: str, tap: OpenTap) -> Tap:
+        return Tap(
+            name=name,
+            ports={member: held.ports[0] for member, held in tap.ports.items()},
+            addresses=self._addresses(tap),
+            host=self._reach.host if tap.for_containers else HOST,
+            trace_path=str(self.path(name)) if name else "",
+            source="" if self._engine.permission else self.source_of(name),
+            tls=tap.tls,
+            user=tap.user,
+        )
+
+    def _on_report(self, report: Mapping[str, Any]) -> None:
+        if report["event"] == "hit":
+            self._supervisor.faults.hit(report["fault"])
+        elif report["event"] == "refused":
+            self._engine.on_refusal(report["why"])
+
+    def _store(self) -> None:
+        stored = {
+            name: {member: held.ports[0] for member, held in tap.ports.items()}
+            for name, tap in self._taps.items()
+            if tap.for_containers
+        }
+        write_json(self._data / STORED, stored)
+
+    def _recall(self) -> None:
+        """Open the taps for containers of an earlier run, at the same ports if they are free."""
+        with suppress(OSError, ValueError, ClusterError):
+            stored = msgspec.json.decode(
+                read_own(self._data / STORED), type=dict[str, dict[str, int]]
+            )
+            for name, ports in stored.items():
+                if NAME.fullmatch(name) and self._reach.addresses:
+                    tap = OpenTap(for_containers=True)
+                    tap.tls, tap.user = self._identity({})
+                    self._reserve(tap, ports)
+                    self._taps[name] = tap

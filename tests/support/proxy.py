@@ -1,0 +1,106 @@
+"""The proxy on a thread of the test, with one tap `app` in front of one member `a`.
+
+with ServedProxy(member.address, tmp_path) as proxy:
+    EtcdClient([proxy.endpoint]).put(...)
+    assert proxy.records()[-1].verb == "put"
+"""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import ExitStack, closing
+from queue import Queue
+from threading import Thread
+
+import msgspec
+import uvloop
+
+from conclave.cluster.host.trace_file import read_trace
+from conclave.cluster.model.trace import CONNECT, DISCONNECT
+from conclave.cluster.resources.ports import reserve
+from conclave.cluster.resources.shared_memory import SharedMemory
+from conclave.cluster.traffic.plan import Member, Order, Plan, Tap
+from conclave.cluster.traffic.proxy import Proxy
+from conclave.node.faults.schema import encode_faults
+from conclave.transport.shared_memory.document import DocumentWriter, create_document
+
+HOST, MEMBER_ID, SOURCE = "127.0.0.1", 0xA1, "127.1.0.1"
+DEADLINE_S = 60.0
+
+
+class ServedProxy:
+    def __init__(self, member, directory, *, permission=None, tls=None, files=None, user=""):
+        """`tls` is what the proxy shows to services, and `files` what it shows to the member."""
+        self._exits = ExitStack()
+        memory = self._exits.enter_context(closing(SharedMemory()))
+        plan_path = memory.create("proxy", "plan", create_document)
+        faults_path = memory.create("proxy", "faults", create_document)
+        self._plans, self._faults = DocumentWriter(plan_path), DocumentWriter(faults_path)
+        (port,) = self._exits.enter_context(closing(reserve(HOST, [0]))).ports
+        self.endpoint = f"{'https://' if tls else ''}{HOST}:{port}"
+        self.path = directory / "trace.jsonl"
+        tap = Tap(
+            name="app",
+            ports={"a": port},
+            addresses=(HOST,),
+            host=HOST,
+            trace_path=str(self.path),
+            source=SOURCE,
+            tls=files,
+            user=user,
+        )
+        self._plan = Plan(members=(Member(name="a", id=MEMBER_ID, endpoint=member),), taps=(tap,))
+        self._order = Order(
+            plan_path=plan_path,
+            faults_path=faults_path,
+            log_path="",
+            tls=tls,
+            permission=permission,
+        )
+        self.reports = []
+        self.errors = []
+        self._applied = Queue()
+
+    def __enter__(self):
+        self._loop = loop = uvloop.new_event_loop()
+        loop.set_exception_handler(lambda _, context: self.errors.append(context))
+        self._proxy = Proxy(self._order, self._report)
+        self._working = loop.create_task(self._proxy.work())
+        self._thread = Thread(target=loop.run_until_complete, args=[asyncio.wait([self._working])])
+        self._thread.start()
+        self.change()
+        return self
+
+    def __exit__(self, *_):
+        self._loop.call_soon_threadsafe(self._working.cancel)
+        self._thread.join()
+        self._loop.run_until_complete(asyncio.sleep(0.05))  # the connections end
+        self._loop.close()
+        self._exits.close()
+        assert self._working.cancelled()
+        assert not self.errors
+
+    def _report(self, event, **facts):
+        if event == "applied":
+            self._applied.put(facts["number"])
+        else:
+            self.reports.append({"event": event, **facts})
+
+    def change(self, **fields):
+        """Post a plan, and wait until it is in force."""
+        self._plan = msgspec.structs.replace(self._plan, number=self._plan.number + 1, **fields)
+        self._plans.post(msgspec.msgpack.encode(self._plan))
+        self._loop.call_soon_threadsafe(self._proxy.news.set)
+        assert self._applied.get(timeout=DEADLINE_S) == self._plan.number
+
+    def set_state(self, state):
+        self.change(members=(msgspec.structs.replace(self._plan.members[0], state=state),))
+
+    def set_faults(self, *faults):
+        self._faults.post(encode_faults(faults))
+
+    def records(self, *, connections=False):
+        """The trace so far, by default without the records of connections."""
+        self.change()
+        found = read_trace(self.path)
+        return [each for each in found if (each.verb in (CONNECT, DISCONNECT)) == connections]
