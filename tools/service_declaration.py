@@ -133,7 +133,9 @@ class ServicePlan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     fresh: FreshPlan | None = None
     """Shows how long the service answers with old data."""
     trace: bool | None = None
-    """Record its requests to etcd, for `conclave trace` and the report."""
+    """Record its requests to etcd, for `conclave trace` and the report. Default: a drill traces
+    the commands that it starts, except a control plane, and except on a cluster of conclave that
+    demands client certificates."""
     budget: ServiceBudget = ServiceBudget()
     """What the drill may cost its users."""
 

@@ -204,7 +204,7 @@ def drill_command(session: Session, name: str, *options: str) -> list[str]:
 
 def announce_control_plane(session: Session, name: str, status: StatusDocument) -> None:
     """If a drill starts Kubernetes, write the kubeconfig now: CMD starts at the same time."""
-    from conclave.tools.drill.run.requirements import part_of
+    from conclave.tools.drill.plan.service import part_of
     from conclave.tools.kube.control_plane.part import APISERVER
     from conclave.tools.kube.control_plane.plane import announce
 

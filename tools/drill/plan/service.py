@@ -48,6 +48,27 @@ def settings_of(name: str, plan: ServicePlan) -> ServiceSettings:
     return settings
 
 
+def part_of(plan: ServicePlan) -> str:
+    """The part of a Kubernetes control plane that a service runs; "" = it is something else."""
+    match plan.run.split():
+        case ["conclave", "kube", "exec", part, *_]:
+            return part
+        case _:
+            return ""
+
+
+def is_traced(plan: ServicePlan, *, client_certificates: bool) -> bool:
+    """Return whether a drill traces a service that it adds. By default, it does so where the proxy
+    changes neither the service's identity nor its certificates.
+
+    Args:
+        client_certificates: the cluster is conclave's own, and demands them.
+    """
+    if plan.trace is not None:
+        return plan.trace
+    return bool(plan.run) and not part_of(plan) and not client_certificates
+
+
 def commands_of(part: object) -> Iterator[str]:
     """Yield the commands of a service and of its checks."""
     if isinstance(part, dict):
@@ -109,13 +130,18 @@ def validate_services(plans: Mapping[str, ServicePlan]) -> None:
     for name, plan in plans.items():
         if plan.added:
             settings_of(name, plan)
+            if plan.group and plan.trace is not None:
+                raise BadRequest(
+                    f"service {name} is a group, and has no 'trace' of its own",
+                    hint=f"move 'trace' to its services, such as {plan.group[0]}",
+                )
             if plan.probe is not None and plan.probes:
                 raise BadRequest(
                     f"service {name} has 'probe' and 'probes'",
                     hint="move the first one to 'probes', and give it a name",
                 )
-        elif plan != ServicePlan(budget=plan.budget):
+        elif plan != ServicePlan(budget=plan.budget, trace=plan.trace):
             raise BadRequest(
                 f"service {name} has no 'run', 'container' or 'group'",
-                hint="without them, it is a service of the cluster, and only 'budget' is allowed",
+                hint="a service of the cluster takes only 'budget' and 'trace'",
             )

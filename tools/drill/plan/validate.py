@@ -33,7 +33,7 @@ from conclave.tools.drill.errors import BadDrill
 from conclave.tools.drill.plan.drill import Drill
 from conclave.tools.drill.plan.file import describe_step
 from conclave.tools.drill.plan.notation import key_of
-from conclave.tools.drill.plan.service import service_selectors, validate_services
+from conclave.tools.drill.plan.service import is_traced, service_selectors, validate_services
 from conclave.tools.drill.plan.step import (
     COMPACTED,
     NEW_LEADER,
@@ -145,15 +145,26 @@ def validate_new_cluster(drill: Drill, config: ClusterConfig) -> None:
             )
     validate_drill(drill, config.names)
     if config.engine == "etcd":
+        certificates = config.tls.client_cert_auth or bool(config.tls.trusted_ca_file)
+        traced = service_selectors(
+            {
+                name: plan
+                for name, plan in drill.services.items()
+                if plan.group or is_traced(plan, client_certificates=certificates)
+            }
+        )
         for path, steps in (("steps", drill.steps), ("always", drill.always)):
-            refuse_unsupported(steps, path, client_links=config.client_links)
+            refuse_unsupported(steps, path, client_links=config.client_links, traced=traced)
 
 
-def refuse_unsupported(steps: Iterable[Step], path: str, *, client_links: bool) -> None:
+def refuse_unsupported(
+    steps: Iterable[Step], path: str, *, client_links: bool, traced: Collection[str] = ()
+) -> None:
     """Refuse steps that a real etcd never supports.
 
     Args:
         client_links: the cluster has the setting of this name.
+        traced: the selectors of services that may be traced.
 
     Raises:
         BadDrill: with the step and the reason.
@@ -162,13 +173,26 @@ def refuse_unsupported(steps: Iterable[Step], path: str, *, client_links: bool) 
         place = f"{path}[{number}]"
         inner = step.branches if isinstance(step, Parallel) else [getattr(step, "steps", ())]
         for branch in inner:
-            refuse_unsupported(branch, f"{place}.steps", client_links=client_links)
+            refuse_unsupported(branch, f"{place}.steps", client_links=client_links, traced=traced)
+        if isinstance(step, Link) and step.answer and not _names_only(step.ways, traced):
+            raise BadDrill(
+                f"{place} {describe_step(step)}: a real etcd does not support wrong answers,"
+                " except to a traced service",
+                hint="name a service with 'trace: true' (--trace), or use the engine conclave",
+                data={"key": place},
+            )
         if why := _unsupported(step, client_links):
             raise BadDrill(
                 f"{place} {describe_step(step)}: a real etcd does not support {why}",
                 hint="remove the step, or use the engine conclave",
                 data={"key": place},
             )
+
+
+def _names_only(ways: Iterable[str], services: Collection[str]) -> bool:
+    """Return whether each link selector has one of these services at an end."""
+    patterns = [rf"(^|[-:,]){re.escape(name)}($|[-:,])" for name in services]
+    return all(any(re.search(pattern, way) for pattern in patterns) for way in ways)
 
 
 def _unsupported(step: Step, client_links: bool) -> str:
@@ -183,8 +207,6 @@ def _unsupported(step: Step, client_links: bool) -> str:
             return "failpoints"
         case Kill(power_loss=True):
             return "a power loss: it does not record what it has synced"
-        case Link() if step.answer:
-            return "wrong answers"
         case Link() if step.duplicate or step.corrupt:
             return "duplicated or corrupted data, which TCP repairs"
         case Link() if not client_links and any(CLIENT in re.split("[-:,]", w) for w in step.ways):

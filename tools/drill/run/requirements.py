@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from conclave.tools.drill.plan.service import ServicePlan
+from conclave.tools.drill.plan.service import ServicePlan, part_of
 from conclave.tools.kube.control_plane.part import APISERVER, PARTS
 from conclave.tools.kube.control_plane.programs import folders, require
 
@@ -19,15 +19,6 @@ def require_kubernetes(plans: Mapping[str, ServicePlan]) -> None:
         part = part_of(plan)
         if part in PARTS and "--bin" not in plan.run.split():
             require(PARTS[part].program, folders())
-
-
-def part_of(plan: ServicePlan) -> str:
-    """The part of a Kubernetes control plane that a service runs; "" = it is something else."""
-    match plan.run.split():
-        case ["conclave", "kube", "exec", part, *_]:
-            return part
-        case _:
-            return ""
 
 
 def in_order(plans: Mapping[str, ServicePlan]) -> dict[str, ServicePlan]:

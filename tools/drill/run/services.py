@@ -19,11 +19,19 @@ from conclave.cluster.model.document import ServiceDocument, StatusDocument, ser
 from conclave.cluster.model.errors import ClusterError, NoSuchNode, StartFailed, WaitTimeout
 from conclave.cluster.model.service_settings import ServiceSettings
 from conclave.cluster.settings.variables import TLS_VARIABLES, port_variables, program_variables
+from conclave.tools.drill.errors import BadDrill
 from conclave.tools.drill.judge.promise import PromiseRun
 from conclave.tools.drill.judge.service import ServiceRun, is_death
 from conclave.tools.drill.judge.users import ProbeResult
-from conclave.tools.drill.plan.service import ServiceBudget, ServicePlan, service_order, settings_of
-from conclave.tools.drill.run.requirements import in_order, part_of
+from conclave.tools.drill.plan.service import (
+    ServiceBudget,
+    ServicePlan,
+    is_traced,
+    part_of,
+    service_order,
+    settings_of,
+)
+from conclave.tools.drill.run.requirements import in_order
 from conclave.tools.drill.run.service_log import lines_around, timed_lines
 from conclave.tools.kube.control_plane.files import PlaneFiles
 from conclave.tools.kube.control_plane.part import APISERVER, FAKE_NODES, FAKE_NODES_PATTERN
@@ -43,15 +51,18 @@ def running_services(
     others.
 
     Raises:
-        ClusterError: a service did not start, or the cluster has none of that name.
+        ClusterError: a service did not start, the cluster has none of that name, or it lacks the
+            trace that the drill asks for.
     """
+    status = client.status()
+    _require_traces(plans, status)
     to_end = {name: plan for name, plan in plans.items() if not plan.added}
 
     def start(names: Sequence[str]) -> None:
         for name in names:
             plan = plans[name]
             if plan.added:  # refused if the cluster has one of this name, which then stays
-                _add(client, fitted(settings_of(name, plan), plan, client))
+                _add(client, fitted(settings_of(name, plan), plan, status))
                 to_end[name] = plan
 
     try:
@@ -65,8 +76,24 @@ def running_services(
         end_services(to_end, client)
 
 
-def fitted(settings: ServiceSettings, plan: ServicePlan, client: ClusterClient) -> ServiceSettings:
-    """Add what the parts of a control plane need besides their command."""
+def _require_traces(plans: Mapping[str, ServicePlan], status: StatusDocument) -> None:
+    """A drill cannot trace a service of the cluster, because it has its endpoints already."""
+    rows = service_rows(status)
+    for name, plan in plans.items():
+        if plan.trace and not plan.added and name in rows and not rows[name].get("trace"):
+            raise BadDrill(
+                f"services.{name}.trace: the cluster runs {name} without a trace",
+                hint=f"conclave service rm {name}, then conclave service add {name} --trace …",
+            )
+
+
+def fitted(settings: ServiceSettings, plan: ServicePlan, status: StatusDocument) -> ServiceSettings:
+    """Add the default of `trace`, and what the parts of a control plane need besides their
+    command."""
+    # The programs of a target have the proxy's certificates, with or without a trace.
+    tls = None if "target" in status else status["tls"]
+    traced = is_traced(plan, client_certificates=bool(tls and tls["cert"]))
+    settings = replace(settings, trace=traced)
     name = part_of(plan)
     if not name:
         return settings
@@ -75,7 +102,6 @@ def fitted(settings: ServiceSettings, plan: ServicePlan, client: ClusterClient) 
         return replace(settings, parts=FAKE_NODES_PATTERN)
     if name == APISERVER.name and not settings.port:
         # The kubeconfigs of the cluster may name a port already.
-        status = client.status()
         return replace(settings, port=last_port(PlaneFiles(Path(status["directory"])), status))
     return settings
 

@@ -21,6 +21,7 @@ from conclave.tools.drill.errors import BadDrill
 from conclave.tools.drill.plan.drill import ClusterPlan, Drill
 from conclave.tools.drill.plan.file import describe_step
 from conclave.tools.drill.plan.program import programs_of
+from conclave.tools.drill.plan.service import part_of
 from conclave.tools.drill.plan.step import (
     Add,
     Command,
@@ -43,7 +44,6 @@ from conclave.tools.drill.plan.step import (
     step_name,
 )
 from conclave.tools.drill.plan.validate import FIXED_RANDOM
-from conclave.tools.drill.run.requirements import part_of
 from conclave.tools.drill.run.script import Script
 from conclave.tools.drill.target.preset import UNDO
 

@@ -7,7 +7,7 @@ import pytest
 from conclave.tools.drill.errors import BadDrill
 from conclave.tools.drill.plan.file import read_drill, write_drill
 from conclave.tools.drill.plan.program import programs_of
-from conclave.tools.drill.plan.service import settings_of
+from conclave.tools.drill.plan.service import is_traced, settings_of
 from conclave.tools.drill.plan.validate import validate_drill
 
 GUIDE = Path(__file__).parents[4] / "docs" / "guide"
@@ -84,6 +84,7 @@ def test_steps_take_names_of_services():
         ("lockd: {probe: {tcp: '127.0.0.1:1'}}", "service lockd has no 'run'"),
         ("lockd: {run: x, probe: {every: 1s}}", "a check takes one of the keys"),
         ("lockd: {run: x, probe: 'ftp://127.0.0.1/'}", "cannot ask 'ftp://127.0.0.1/'"),
+        ("a: {run: x}, both: {group: [a], trace: true}", "has no 'trace' of its own"),
         ("n1: {run: x}", "a service cannot be called 'n1'"),
         ("lockd: {run: x, budget: {unavailable_max: 2s}}", "lockd has a budget and no 'probe'"),
     ],
@@ -103,3 +104,23 @@ def test_variable_in_a_command_is_left_to_the_shell():
 
     assert settings.run[-1] == "serve ${TOKEN}"
     assert settings.environment["TOKEN"] == "a; rm b"
+
+
+@pytest.mark.parametrize(
+    ("keys", "certificates", "traced"),
+    [
+        ("run: x", False, True),
+        ("run: x, trace: false", False, False),
+        ("run: x", True, False),
+        ("run: x, trace: true", True, True),
+        ("container: shop-1", False, False),
+        ("container: shop-1, trace: true", False, True),
+        ("run: conclave kube exec apiserver", False, False),
+        ("group: [a, b]", False, False),
+    ],
+)
+def test_service_is_traced_where_the_proxy_changes_nothing(keys, certificates, traced):
+    drill = drill_of(f"services: {{app: {{{keys}}}}}\nsteps: [compact]")
+
+    assert is_traced(drill.services["app"], client_certificates=certificates) is traced
+    assert drill_of(write_drill(drill)) == drill

@@ -6,7 +6,12 @@ import pytest
 
 from conclave.tools.drill.errors import BadDrill
 from conclave.tools.drill.plan.file import read_drill
-from conclave.tools.drill.plan.validate import refuse_unsupported, validate_drill
+from conclave.tools.drill.plan.validate import (
+    refuse_unsupported,
+    validate_drill,
+    validate_new_cluster,
+)
+from conclave.tools.drill.run.cluster import cluster_config
 
 NAMES = ["n1", "n2", "n3"]
 
@@ -109,6 +114,29 @@ def test_step_that_a_real_etcd_supports_is_accepted() -> None:
     drill = read_drill(f"steps: [{steps}]", "x.yaml", {})
 
     refuse_unsupported(drill.steps, "steps", client_links=False)
+
+
+def validate_lost_response(keys: str, ways: str) -> None:
+    text = (
+        f"cluster: {{settings: {{engine: etcd}}}}\nservices: {{app: {{run: x, replicas: 2, {keys}}}}}\n"
+        f"steps: [{{link: {{ways: '{ways}', answer: lost}}}}]"
+    )
+    drill = read_drill(text, "x.yaml", {})
+    assert drill.cluster is not None
+    validate_new_cluster(drill, cluster_config(drill.cluster, "x"))
+
+
+@pytest.mark.parametrize("ways", ["app-all", "app-2-n1"])
+def test_real_etcd_loses_responses_to_a_traced_service(ways: str) -> None:
+    validate_lost_response("", ways)
+
+
+@pytest.mark.parametrize(("keys", "ways"), [("trace: false", "app-all"), ("", "client-all")])
+def test_real_etcd_loses_no_response_without_a_trace(keys: str, ways: str) -> None:
+    with pytest.raises(BadDrill, match="except to a traced service") as refused:
+        validate_lost_response(keys, ways)
+
+    assert "--trace" in refused.value.hint
 
 
 def test_fault_is_no_setup() -> None:
