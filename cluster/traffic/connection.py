@@ -77,6 +77,7 @@ class Connection(asyncio.Protocol):
         self._opening: Exchange | None = None
         """The record `connect`, until its outcome is known."""
         self._is_open = False
+        self._service_reads = self._member_reads = True
         self._is_guest = False
         """The service runs in a container."""
         self._member: asyncio.Transport | None = None
@@ -127,13 +128,15 @@ class Connection(asyncio.Protocol):
             self._member.close()
 
     def pause_writing(self) -> None:
-        """The service reads slowly."""
-        _read_from(self._member, wanted=False)
+        """The service reads slowly. The proxy's own responses would pile up too."""
+        self._service_reads = False
+        self._regulate()
         self._above.pause_writing()
 
     def resume_writing(self) -> None:
         """The service has caught up."""
-        _read_from(self._member, wanted=True)
+        self._service_reads = True
+        self._regulate()
         self._above.resume_writing()
 
     def _pass_eof_on(self, _: object) -> None:
@@ -157,10 +160,11 @@ class Connection(asyncio.Protocol):
         try:
             context = self._contexts.client(self._origin) if address.secure else None
             await _connect(MemberSocket(self), address, self._origin.tap.source, context)
+        except ConnectionRefusedError:
+            self._fail(f"{self._origin.member.name} refused the connection")
+            self._on_refused()
         except OSError as error:
-            self._fail(describe_error(error) or "the member closed the connection")
-            if isinstance(error, ConnectionRefusedError):
-                self._on_refused()
+            self._fail(describe_error(error) or f"{self._origin.member.name} closed the connection")
         except BadCertificate as error:
             self._fail(str(error))
 
@@ -186,7 +190,7 @@ class Connection(asyncio.Protocol):
         if context is None:
             self.succeeded()
         first, self._first = self._first, b""
-        _read_from(self._service, wanted=True)
+        self._regulate()
         self._above.data_received(first)
 
     def member_sent(self, data: bytes) -> None:
@@ -204,7 +208,12 @@ class Connection(asyncio.Protocol):
 
     def member_reads(self, *, reads: bool) -> None:
         """Read from the service only while the member takes the bytes."""
-        _read_from(self._service, wanted=reads)
+        self._member_reads = reads
+        self._regulate()
+
+    def _regulate(self) -> None:
+        _read_from(self._member, wanted=self._service_reads)
+        _read_from(self._service, wanted=self._service_reads and self._member_reads)
 
     # The handshake with the service.
 

@@ -114,6 +114,8 @@ class GrpcConnection(asyncio.Protocol):
         broken = list(self.of_member.values())
         for call in broken:
             call.end(BROKEN, reason)
+        if self.server.buffered_total:
+            self.server.goaway(reason)
         self._flush()
         if broken:
             self._service.close()

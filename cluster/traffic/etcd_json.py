@@ -67,14 +67,14 @@ class JsonConnection(Http1Protocol):
     def data_received(self, data: bytes) -> None:
         """Read requests."""
         if self._tunnel:
-            self._member.write(data)
+            _write(self._member, data)
         else:
             super().data_received(data)
 
     def member_sent(self, data: bytes) -> None:
         """Read the response. b"" = the member has closed the connection."""
         if self._tunnel:
-            self._transport.write(data)
+            _write(self._transport, data)
             return
         self._client.receive_data(data)
         try:
@@ -111,8 +111,7 @@ class JsonConnection(Http1Protocol):
         head = h11.Request(method=request.method, target=request.target, headers=pairs)
         events = (head, h11.Data(data=body), h11.EndOfMessage())
         self._call = call
-        if not self._member.is_closing():
-            self._member.write(b"".join(self._client.send(event) or b"" for event in events))
+        _write(self._member, b"".join(self._client.send(event) or b"" for event in events))
 
     def abandon(self, call: MemberEnd) -> None:
         """End a call before its response is complete. HTTP/1.1 can only close the connection."""
@@ -280,6 +279,11 @@ class MemberEnd(Stage):
         self.outer.response(
             Message(wire, partial(_response_in, self._method) if readable else None)
         )
+
+
+def _write(transport: asyncio.Transport, data: bytes) -> None:
+    if not transport.is_closing():
+        transport.write(data)
 
 
 def _requests_in(body: bytes, method: Method) -> list[Message]:

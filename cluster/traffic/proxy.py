@@ -61,6 +61,7 @@ class Proxy:
         self._refused = set[str]()
         """Members that have refused a connection since then."""
         self._numbers = count(1)
+        self._confirming = set[asyncio.Task[None]]()
         self.news = asyncio.Event()
         """Set when there may be a new plan."""
 
@@ -91,7 +92,9 @@ class Proxy:
             waits = await self._find_listening_members()
             await self._open_ports()
             if chain.plan.number != known:
-                self._confirming = asyncio.create_task(self._confirm(chain.plan.number))
+                task = asyncio.create_task(self._confirm(chain.plan.number))
+                self._confirming.add(task)
+                task.add_done_callback(self._confirming.discard)
             with suppress(TimeoutError):
                 await asyncio.wait_for(self.news.wait(), RETRY_S if waits else None)
 

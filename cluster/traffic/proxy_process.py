@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import time
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from typing import Any, Final
@@ -23,7 +24,9 @@ APPLY_S: Final = 30.0
 """Time limit for a new plan. The first one waits for the proxy's start."""
 LOOK_S: Final = 0.1
 """Time between two looks for changes that have no event."""
-RESTART_S: Final = 0.2
+RESTART_S: Final = 0.05
+RESTART_MAX_S: Final = 10.0
+"""The pause before a restart doubles up to this time, while the proxy keeps exiting."""
 Fork = Callable[[str, bytes, EntryPoint], Awaitable[ForkedChild]]
 
 
@@ -90,10 +93,14 @@ class ProxyProcess:
         """Keep the proxy running from its first use, until cancelled."""
         try:
             await self._needed.wait()
+            pause_s = RESTART_S
             while True:
+                began = time.monotonic()
                 with suppress(ClusterError):
                     await self._run_once()
-                await asyncio.sleep(RESTART_S)
+                lasted = time.monotonic() - began > RESTART_MAX_S
+                pause_s = RESTART_S if lasted else min(2 * pause_s, RESTART_MAX_S)
+                await asyncio.sleep(pause_s)
         finally:
             if self._writer is not None:
                 self._writer.close()

@@ -8,8 +8,12 @@ with ServedProxy(member.address, tmp_path) as proxy:
 from __future__ import annotations
 
 import asyncio
+import json
+import time
 from contextlib import ExitStack, closing
+from http.client import HTTPConnection
 from queue import Queue
+from secrets import token_hex
 from threading import Thread
 
 import msgspec
@@ -21,11 +25,26 @@ from conclave.cluster.resources.ports import reserve
 from conclave.cluster.resources.shared_memory import SharedMemory
 from conclave.cluster.traffic.plan import Member, Order, Plan, Tap
 from conclave.cluster.traffic.proxy import Proxy
-from conclave.node.faults.schema import encode_faults
+from conclave.node.faults.schema import CLIENTS, DOWN, LinkFault, encode_faults
+from conclave.transport.mesh.fault import Impairment
 from conclave.transport.shared_memory.document import DocumentWriter, create_document
 
 HOST, MEMBER_ID, SOURCE = "127.0.0.1", 0xA1, "127.1.0.1"
 DEADLINE_S = 60.0
+
+
+def answer_fault(answer, *, count=0, source=SOURCE):
+    """`link app-a --answer`, as the supervisor publishes it."""
+    return LinkFault(
+        id=1,
+        sender=CLIENTS,
+        to=MEMBER_ID,
+        impairment=Impairment(count=count),
+        service=DOWN,
+        source=source,
+        answer=answer,
+        tickets=token_hex(8),
+    )
 
 
 class ServedProxy:
@@ -98,6 +117,24 @@ class ServedProxy:
 
     def set_faults(self, *faults):
         self._faults.post(encode_faults(faults))
+
+    def post(self, path, document):
+        """Send a request to the JSON gateway; returns its HTTP status and its document."""
+        with closing(HTTPConnection(self.endpoint, timeout=DEADLINE_S)) as http:
+            body = None if document is None else json.dumps(document)
+            http.request("GET" if body is None else "POST", path, body)
+            response = http.getresponse()
+            return response.status, json.load(response)
+
+    def until(self, verb, outcome=None):
+        """Wait for a record, and return the first one."""
+        deadline = time.monotonic() + DEADLINE_S
+        while True:
+            for each in self.records(connections=verb in (CONNECT, DISCONNECT)):
+                if each.verb == verb and outcome in (None, each.outcome):
+                    return each
+            assert time.monotonic() < deadline, self.path.read_text()
+            time.sleep(0.01)
 
     def records(self, *, connections=False):
         """The trace so far, by default without the records of connections."""

@@ -1,55 +1,92 @@
 """Explains the deletion of a key by its lease. Pure.
 
 etcd's event does not say why a key was deleted. The proxy has seen the requests of all traced
-services, so it knows the lease of their keys, and when that lease was renewed last.
+services, so it knows the leases of their keys, and when each lease was renewed last. It names no
+cause for a key that such a service has asked to delete.
 """
 
 from __future__ import annotations
 
-from typing import Final, TypeVar
+from collections.abc import Iterator
+from typing import Any, Final, NamedTuple, TypeVar
 
 ENTRIES_MAX: Final = 20_000
 """Of keys, and of leases. The oldest are forgotten."""
-Key = TypeVar("Key")
 Value = TypeVar("Value")
+
+
+class Lease(NamedTuple):
+    """A lease that a service has granted or renewed."""
+
+    due_ms: float
+    """The earliest time at which it can expire."""
+    revoked: bool = False
+    """A service has asked to revoke it."""
 
 
 class Leases:
     """The leases that the proxy has seen. Times are milliseconds of one clock."""
 
     def __init__(self) -> None:
-        self._due_ms: dict[int, float | None] = {}
-        """The earliest time at which each lease can expire; None = it was revoked."""
-        self._of_key: dict[str, int] = {}
+        self._leases: dict[int, Lease] = {}
+        self._keys: dict[int, tuple[int, int]] = {}
+        """By the hash of a key, which may be large: its lease, and since which revision."""
 
-    def renewed(self, lease: int, sent_ms: float, ttl_s: int) -> None:
-        """Note a grant or a keep-alive that has succeeded."""
-        _remember(self._due_ms, lease, sent_ms + 1e3 * ttl_s)
+    def asked(self, method: str, request: Any) -> None:
+        """Note a request. A deletion counts at once: its event may precede its response."""
+        if method == "Lease/LeaseRevoke" and request.ID in self._leases:
+            self._leases[request.ID] = self._leases[request.ID]._replace(revoked=True)
+        for key in _deleted_keys(method, request):
+            self._keys.pop(hash(key), None)
 
-    def revoked(self, lease: int) -> None:
-        """Note that a service has asked to revoke a lease."""
-        _remember(self._due_ms, lease, None)
+    def succeeded(self, method: str, request: Any, response: Any, sent_ms: float) -> None:
+        """Note the response to a request."""
+        if method in ("Lease/LeaseGrant", "Lease/LeaseKeepAlive") and response.TTL > 0:
+            _remember(self._leases, response.ID, Lease(sent_ms + 1e3 * response.TTL))
+        for key, lease in _written_keys(method, request, response):
+            if lease:
+                _remember(self._keys, hash(key), (lease, response.header.revision))
+            else:
+                self._keys.pop(hash(key), None)
 
-    def written(self, key: str, lease: int) -> None:
-        """Note the lease of a key; 0 = it has none, or a service has asked to delete it."""
-        if lease:
-            _remember(self._of_key, key, lease)
-        else:
-            self._of_key.pop(key, None)
-
-    def cause(self, key: str, now_ms: float) -> str:
-        """Return why a key was deleted; "" = not by its lease, or unknown."""
-        lease = self._of_key.get(key, 0)
-        if lease not in self._due_ms:
+    def cause(self, key: bytes, revision: int, now_ms: float) -> str:
+        """Return why a key was deleted at a revision; "" = not by its lease, or unknown."""
+        number, since = self._keys.get(hash(key), (0, 0))
+        lease = self._leases.get(number)
+        if lease is None or revision <= since:
             return ""
-        due_ms = self._due_ms[lease]
-        if due_ms is None:
-            return f"lease {lease:x} revoked"
-        return f"lease {lease:x} expired" if now_ms >= due_ms else ""
+        causes = ["expired"] * (now_ms >= lease.due_ms) + ["revoked"] * lease.revoked
+        return f"lease {number:x} {' or '.join(causes)}" if causes else ""
 
 
-def _remember(entries: dict[Key, Value], key: Key, value: Value) -> None:
+def _remember(entries: dict[int, Value], key: int, value: Value) -> None:
     entries.pop(key, None)
     entries[key] = value
     if len(entries) > ENTRIES_MAX:
         del entries[next(iter(entries))]
+
+
+def _deleted_keys(method: str, request: Any) -> Iterator[bytes]:
+    match method:
+        case "KV/DeleteRange" | "Lock/Unlock":
+            yield request.key
+        case "Election/Resign":
+            yield request.leader.key
+        case "KV/Txn":
+            deletions = (each.request_delete_range for each in (*request.success, *request.failure))
+            yield from (each.key for each in deletions if each.key)
+
+
+def _written_keys(method: str, request: Any, response: Any) -> Iterator[tuple[bytes, int]]:
+    """Yield the keys that a request has written, each with its lease."""
+    match method:
+        case "KV/Put":
+            yield request.key, request.lease
+        case "KV/Txn":
+            taken = request.success if response.succeeded else request.failure
+            puts = (each.request_put for each in taken if each.HasField("request_put"))
+            yield from ((put.key, put.lease) for put in puts)
+        case "Lock/Lock":
+            yield response.key, request.lease
+        case "Election/Campaign":
+            yield response.leader.key, response.leader.lease

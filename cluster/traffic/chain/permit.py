@@ -10,6 +10,7 @@ from google.protobuf.message import DecodeError
 from conclave.cluster.client.permission import PUTS, Permission, is_read
 from conclave.cluster.model.errors import Unsafe
 from conclave.cluster.traffic.call import Call, Message, Stage
+from conclave.node.proto import rpc
 from conclave.transport.grpc import Status
 
 
@@ -48,8 +49,9 @@ class Guard:
             raise Unsafe(f"conclave: {text}") from error
         if method in PUTS and self.objection:
             raise Unsafe(f"conclave: {self.objection}")
-        if method == "Lease/LeaseGrant" and not message.content.ID:
-            grant = type(message.content)(TTL=message.content.TTL, ID=self._permission.draw_lease())
+        if method == "Lease/LeaseGrant":
+            grant = rpc.LeaseGrantRequest.FromString(request)
+            grant.ID = grant.ID or self._permission.draw_lease()
             return Message.of(grant)
         return message
 

@@ -11,7 +11,6 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from collections.abc import Iterator
 from functools import partial
 from typing import Any, Final
 
@@ -97,13 +96,8 @@ class Recording(Stage):
         return describe_request(self._method, message.content)
 
     def _on_request(self, message: Message) -> None:
-        """A deletion counts from its request, because its event may arrive before its response."""
-        if (request := message.content) is None:
-            return
-        if self._method == "Lease/LeaseRevoke":
-            self._traces.leases.revoked(request.ID)
-        for key in _deleted_keys(self._method, request):
-            self._traces.leases.written(key_text(key), 0)
+        if message.content is not None:
+            self._traces.leases.asked(self._method, message.content)
 
     def _on_response(self, at_ms: float, message: Message) -> None:
         self._last = message
@@ -138,17 +132,9 @@ class Recording(Stage):
         asked, content = self._words_of(request), response.content
         if content is None:
             return Words(_size_of(response) if self._call.method.unary else "")
-        leases, words = self._traces.leases, describe_response(self._method, content, asked.key)
-        match self._method:
-            case "Lease/LeaseGrant" | "Lease/LeaseKeepAlive" if content.TTL > 0:
-                leases.renewed(content.ID, exchange.sent_ms, content.TTL)
-            case "KV/Put":
-                leases.written(key_text(asked.key), asked.lease)
-            case "KV/Txn" if request.content is not None:
-                taken = request.content.success if content.succeeded else request.content.failure
-                for put in (each.request_put for each in taken if each.HasField("request_put")):
-                    leases.written(key_text(put.key), put.lease)
-        return words
+        if request.content is not None:
+            self._traces.leases.succeeded(self._method, request.content, content, exchange.sent_ms)
+        return describe_response(self._method, content, asked.key)
 
     def _add(self, at_ms: float, outcome: Outcome, verb: str, words: Words, **more: Any) -> None:
         fields = {"verb": verb, "response": words.text, **_subject(words), **more}
@@ -214,7 +200,7 @@ class WatchRecording(Recording):
         if request.HasField("cancel_request"):
             key = self._keys.pop(request.cancel_request.watch_id, b"")
             self._add(at_ms, "ok", UNWATCH, Words(key=key))
-        else:
+        elif request.HasField("progress_request"):
             self._add(at_ms, "ok", PROGRESS, Words(), request="requested")
 
     def _words_of(self, message: Message) -> Words:
@@ -252,12 +238,11 @@ class WatchRecording(Recording):
         self._traces.end(exchange, at_ms, "ok", response=text, revision=revision)
 
     def _on_event(self, at_ms: float, event: Any) -> None:
-        words, key, leases = describe_event(event), key_text(event.kv.key), self._traces.leases
-        if event.type != event.DELETE:
-            leases.written(key, words.lease)
-        elif cause := leases.cause(key, at_ms):
-            words = words._replace(text=f"{words.text} ({cause})")
-        self._add(at_ms, "ok", EVENT, words, revision=event.kv.mod_revision)
+        words, revision = describe_event(event), event.kv.mod_revision
+        if event.type == event.DELETE:
+            cause = self._traces.leases.cause(words.key, revision, at_ms)
+            words = words._replace(text=words.text + f" ({cause})" * bool(cause))
+        self._add(at_ms, "ok", EVENT, words, revision=revision)
 
     def _on_end(self, at_ms: float, outcome: Outcome, error: str) -> None:
         if self._keys or (error and not self._open):
@@ -290,14 +275,3 @@ def _why_cancelled(response: Any) -> str:
     if response.compact_revision:
         return f"cancelled: the history is compacted up to rev {response.compact_revision}"
     return f"cancelled: {response.cancel_reason[:KEY_BYTES_MAX] or 'no reason given'}"
-
-
-def _deleted_keys(method: str, request: Any) -> Iterator[bytes]:
-    match method:
-        case "KV/DeleteRange" | "Lock/Unlock":
-            yield request.key
-        case "Election/Resign":
-            yield request.leader.key
-        case "KV/Txn":
-            deletions = (each.request_delete_range for each in (*request.success, *request.failure))
-            yield from (each.key for each in deletions if each.key)

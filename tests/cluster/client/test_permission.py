@@ -11,10 +11,14 @@ from conclave.node.proto import election, lock, rpc
 
 OWN, END = OWN_KEYS + b"k", OWN_KEYS[:-1] + b"0"
 PERMISSION = Permission(faults={"kill": ("a",)}, lease_mark=7, prefixes=("/shop/", "drill/.c"))
+FOREIGN = 8 << 32 | 1
+FOREIGN_LEADER = election.LeaderKey(key=OWN, lease=FOREIGN)
 
 
-def nested(key: bytes) -> rpc.TxnRequest:
-    inner = rpc.TxnRequest(failure=[rpc.RequestOp(request_put=rpc.PutRequest(key=key))])
+def nested(key: bytes, lease: int = 0) -> rpc.TxnRequest:
+    inner = rpc.TxnRequest(
+        failure=[rpc.RequestOp(request_put=rpc.PutRequest(key=key, lease=lease))]
+    )
     return rpc.TxnRequest(success=[rpc.RequestOp(request_txn=inner)])
 
 
@@ -26,6 +30,7 @@ def nested(key: bytes) -> rpc.TxnRequest:
         ("KV/DeleteRange", rpc.DeleteRangeRequest(key=b"/shop/", range_end=b"/shop0")),
         ("KV/Txn", nested(OWN)),
         ("Lock/Lock", lock.LockRequest(name=b"/shop")),
+        ("KV/Put", rpc.PutRequest(key=OWN, lease=7 << 32 | 1)),
         ("Election/Resign", election.ResignRequest(leader=election.LeaderKey(key=OWN))),
         ("Lease/LeaseRevoke", rpc.LeaseRevokeRequest(ID=7 << 32 | 1)),
     ],
@@ -46,6 +51,12 @@ def test_own_write_is_permitted(method: str, asked: Message) -> None:
         ("KV/DeleteRange", rpc.DeleteRangeRequest(key=b"/shop/", range_end=b"/shop1")),
         ("KV/DeleteRange", rpc.DeleteRangeRequest(key=b"drill/.c", range_end=b"drill/.d")),
         ("KV/Txn", nested(b"theirs")),
+        ("KV/Put", rpc.PutRequest(key=b"/shop/cart", lease=FOREIGN)),
+        ("KV/Txn", nested(OWN, FOREIGN)),
+        ("Lock/Lock", lock.LockRequest(name=b"/shop", lease=FOREIGN)),
+        ("Election/Campaign", election.CampaignRequest(name=b"/shop", lease=FOREIGN)),
+        ("Election/Proclaim", election.ProclaimRequest(leader=FOREIGN_LEADER)),
+        ("Election/Resign", election.ResignRequest(leader=FOREIGN_LEADER)),
         ("Lock/Lock", lock.LockRequest(name=b"theirs")),
         ("Lock/Unlock", lock.UnlockRequest(key=LOCK_KEY)),
         ("Election/Campaign", election.CampaignRequest(name=b"theirs")),

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import json
-import socket
 from base64 import b64encode
 from collections.abc import Iterator
 from contextlib import closing
@@ -15,16 +13,16 @@ import pytest
 
 from conclave.cluster.client.permission import OWN_KEYS, Permission
 from conclave.cluster.settings.tls import ClusterTls, prepare
-from conclave.node.client.connection import Address
 from conclave.node.client.etcd_client import CallFailed, ClientError, EtcdClient
 from conclave.node.proto import rpc
-from conclave.transport.grpc import GrpcClient, Status
+from conclave.transport.grpc import Status
 from conclave.transport.tls import ClientFiles
+from conclave.transport.tls.check import check_handshake
 from tests.node.api.test_watch import Watching
 from tests.support.api_client import ApiClient, Failed
 from tests.support.api_member import ApiMember, ServedMember
 from tests.support.gateway_client import GatewayClient
-from tests.support.proxy import DEADLINE_S, HOST, ServedProxy
+from tests.support.proxy import DEADLINE_S, HOST, ServedProxy, answer_fault
 
 OWN = OWN_KEYS + b"k"
 PERMISSION = Permission(prefixes=("/shop/",))
@@ -51,20 +49,6 @@ def proxy(direct: tuple[str, EtcdClient], tmp_path: Path) -> Iterator[ServedProx
         yield made
 
 
-@pytest.fixture
-def client(proxy: ServedProxy) -> Iterator[EtcdClient]:
-    with EtcdClient([proxy.endpoint], timeout_s=DEADLINE_S) as made:
-        yield made
-
-
-def ask(proxy: ServedProxy, path: str, document: Any = None) -> tuple[int, Any]:
-    with closing(HTTPConnection(proxy.endpoint, timeout=DEADLINE_S)) as http:
-        body = None if document is None else json.dumps(document)
-        http.request("GET" if body is None else "POST", path, body)
-        answer = http.getresponse()
-        return answer.status, json.load(answer)
-
-
 def test_reads_and_permitted_writes_pass(proxy: ServedProxy, client: EtcdClient) -> None:
     lease = client.lease_grant(60)
     client.put(rpc.PutRequest(key=OWN, lease=lease))
@@ -86,6 +70,7 @@ def test_other_requests_do_not_reach_the_member(
     for request in (
         lambda: client.put(rpc.PutRequest(key=b"theirs")),
         lambda: client.delete_range(rpc.DeleteRangeRequest(key=b"\0", range_end=b"\0")),
+        lambda: client.put(rpc.PutRequest(key=b"/shop/cart", lease=lease)),
         lambda: client.compact(2),
         lambda: client.lease_revoke(lease),
         lambda: client.lease_keep_alive(lease),
@@ -153,7 +138,7 @@ def test_response_keeps_its_headers(direct: tuple[str, EtcdClient], proxy: Serve
 
 def test_list_of_members_names_the_proxy(proxy: ServedProxy, client: EtcdClient) -> None:
     (member,) = client.members()
-    (in_json,) = ask(proxy, "/v3/cluster/member/list", {})[1]["members"]
+    (in_json,) = proxy.post("/v3/cluster/member/list", {})[1]["members"]
 
     assert member.clientURLs == in_json["clientURLs"] == [f"http://{proxy.endpoint}"]
 
@@ -165,14 +150,14 @@ def test_json_gateway_has_the_same_rules(proxy: ServedProxy, client: EtcdClient)
         "success": [{"requestPut": own}],
     }
 
-    assert ask(proxy, "/health")[1]["health"] == "true"
-    assert ask(proxy, "/v3/kv/txn", create)[1]["succeeded"]
-    assert PERMISSION.owns(int(ask(proxy, "/v3/lease/grant", {"TTL": 60})[1]["ID"]))
-    assert ask(proxy, "/v3/kv/deleterange", theirs)[0] == 403
-    assert ask(proxy, "/v3beta/kv/txn", {"failure": [{"request_put": theirs}]})[0] == 403
-    assert ask(proxy, "/v3/auth/enable", {})[0] == 403
-    assert ask(proxy, "/v3/kv/put", {"key": 1})[0] == 400
-    assert ask(proxy, "/v2/keys/theirs", {})[0] == 404
+    assert proxy.post("/health", None)[1]["health"] == "true"
+    assert proxy.post("/v3/kv/txn", create)[1]["succeeded"]
+    assert PERMISSION.owns(int(proxy.post("/v3/lease/grant", {"TTL": 60})[1]["ID"]))
+    assert proxy.post("/v3/kv/deleterange", theirs)[0] == 403
+    assert proxy.post("/v3beta/kv/txn", {"failure": [{"request_put": theirs}]})[0] == 403
+    assert proxy.post("/v3/auth/enable", {})[0] == 403
+    assert proxy.post("/v3/kv/put", {"key": 1})[0] == 400
+    assert proxy.post("/v2/keys/theirs", {})[0] == 404
     assert [pair.key for pair in client.range(EVERYTHING).kvs] == [OWN, b"theirs"]
 
 
@@ -189,18 +174,35 @@ def test_objection_stops_puts_and_no_deletion(
             client.put(rpc.PutRequest(key=OWN))
 
 
-def test_frozen_member_is_as_silent_behind_the_proxy(tmp_path: Path) -> None:
-    with (
-        socket.create_server((HOST, 0)) as frozen,
-        proxy_of(f"{HOST}:{frozen.getsockname()[1]}", tmp_path) as proxy,
-        Address.parse(proxy.endpoint).connect(DEADLINE_S) as program,
-    ):
-        program.sendall(GrpcClient("a").data_to_send())
-        frozen.settimeout(DEADLINE_S)
-        with frozen.accept()[0] as member:
-            assert member.recv(4) == b"PRI "
+def test_nothing_is_injected_into_a_target(proxy: ServedProxy, client: EtcdClient) -> None:
+    proxy.set_faults(answer_fault("no-leader"))
 
-        assert program.recv(1) == b""
+    assert client.put(rpc.PutRequest(key=OWN)).header.revision == 3
+
+
+def test_refused_request_is_in_the_trace(proxy: ServedProxy, client: EtcdClient) -> None:
+    with pytest.raises(CallFailed):
+        client.put(rpc.PutRequest(key=b"theirs"))
+
+    assert "is not the drill's own" in proxy.until("put", "error").response
+
+
+@pytest.mark.parametrize("lent", ["root", "alice"])
+def test_trace_never_turns_one_user_into_another(lent: str, tmp_path: Path) -> None:
+    files = prepare(ClusterTls(own=True, client_cert_auth=True), tmp_path, "own", HOST)
+    own = check_handshake(files.server, files.client, HOST).common_name
+    with (
+        ServedMember(ApiMember(), tls=files.server) as served,
+        ServedProxy(
+            f"https://{served.address}", tmp_path, tls=files.server, files=files.client, user=lent
+        ) as proxy,
+        ApiClient(proxy.endpoint.removeprefix("https://"), files.client) as client,
+    ):
+        response = client.raw("/etcdserverpb.KV/Range", EVERYTHING.SerializeToString())
+
+    assert own == "root"
+    assert isinstance(response, Failed) == (lent != own)
+    assert lent == own or "ETCDCTL_CERT" in response.text
 
 
 def test_proxy_lends_its_certificate_only_to_clients_with_its_own(tmp_path: Path) -> None:

@@ -1,0 +1,157 @@
+"""The proxy records each request with its outcome, in both protocols."""
+
+import socket
+from base64 import b64encode
+from contextlib import closing
+
+import pytest
+
+from conclave.cluster.traffic.chain.record import EVENTS_MAX
+from conclave.node.client.etcd_client import CallFailed, EtcdClient
+from conclave.node.proto import rpc
+from tests.node.api.test_watch import Watching
+from tests.support.api_client import ApiClient
+from tests.support.gateway_client import GatewayClient
+from tests.support.proxy import DEADLINE_S, HOST, ServedProxy
+
+BOTH = pytest.mark.parametrize("connect", [ApiClient, GatewayClient], ids=["grpc", "json"])
+SECRET = "correct-horse"
+
+
+def words(proxy):
+    return [(r.verb, r.key, r.outcome, r.request, r.response) for r in proxy.records()]
+
+
+def encoded(text):
+    return b64encode(text.encode()).decode()
+
+
+def test_both_protocols_give_the_same_words(proxy, client):
+    client.put(rpc.PutRequest(key="schlüssel".encode(), value=b"1"))
+    proxy.post("/v3/kv/put", {"key": encoded("schlüssel"), "value": encoded("1")})
+    client.range(rpc.RangeRequest(key=b"none"))
+    proxy.post("/v3/kv/range", {"key": encoded("none")})
+
+    assert words(proxy) == [
+        ("put", "schlüssel", "ok", '"1"', "rev 2"),
+        ("put", "schlüssel", "ok", '"1"', "rev 3"),
+        *[("range", "none", "ok", "", "no key, rev 3")] * 2,
+    ]
+    assert [(r.service, r.member, r.protocol) for r in proxy.records()[:2]] == [
+        ("app", "a", "grpc"),
+        ("app", "a", "http"),
+    ]
+
+
+def test_error_of_the_member_is_recorded(proxy, client):
+    with pytest.raises(CallFailed):
+        client.put(rpc.PutRequest(key=b"k", lease=0xAB))
+    proxy.post("/v3/kv/put", {"key": encoded("k"), "lease": 0xAB})
+
+    error = "etcdserver: requested lease not found"
+    assert words(proxy) == [("put", "k", "error", '"" with lease ab', error)] * 2
+
+
+@BOTH
+def test_each_keep_alive_has_a_record(proxy, client, connect):
+    client.lease_grant(60, 0xAB)
+    requests = [rpc.LeaseKeepAliveRequest(ID=each).SerializeToString() for each in (0xAB, 0xCD)]
+    with connect(proxy.endpoint) as other:
+        assert len(list(other.stream("/etcdserverpb.Lease/LeaseKeepAlive", requests))) == 2
+
+    assert words(proxy)[1:] == [
+        ("keep-alive", "", "ok", "lease ab", "ttl 60s"),
+        ("keep-alive", "", "error", "lease cd", "expired or revoked"),
+    ]
+
+
+@BOTH
+def test_watch_has_its_events_and_its_end(member, proxy, client, connect):
+    with connect(proxy.endpoint) as other, Watching(other, require_leader=True) as watching:
+        watching.create(rpc.WatchCreateRequest(key=b"k", range_end=b"l"))
+        client.put(rpc.PutRequest(key=b"k1", value=b"v", lease=client.lease_grant(60, 0xAB)))
+        next(watching.responses)
+        client.lease_revoke(0xAB)
+        next(watching.responses)
+        member.call(member.member.lose_leader)
+        watching.failed()
+
+    assert [row for row in words(proxy) if row[0] in ("watch", "event", "end")] == [
+        ("watch", "k", "ok", "prefix, from now", "created at rev 1"),
+        ("event", "k1", "ok", "", 'put "v" with lease ab, rev 2'),
+        ("event", "k1", "ok", "", "delete, rev 3 (lease ab revoked)"),
+        ("end", "k", "error", "watch", "etcdserver: no leader"),
+    ]
+
+
+@BOTH
+def test_compacted_watch_says_so(proxy, client, connect):
+    for _ in range(3):
+        client.put(rpc.PutRequest(key=b"k"))
+    client.compact(4)
+    with connect(proxy.endpoint) as other, Watching(other) as watching:
+        watching.create(rpc.WatchCreateRequest(key=b"k", start_revision=2))
+
+        assert "compacted up to rev 4" in proxy.until("end", "error").response
+
+
+def test_events_beyond_the_limit_are_counted(proxy, client):
+    for number in range(EVENTS_MAX + 5):
+        client.put(rpc.PutRequest(key=b"k%d" % number))
+    with ApiClient(proxy.endpoint) as other, Watching(other) as watching:
+        watching.create(rpc.WatchCreateRequest(key=b"k", range_end=b"l"))
+        client.delete_range(rpc.DeleteRangeRequest(key=b"k", range_end=b"l"))
+
+        assert proxy.until("dropped").response == "5 more events of one response"
+
+
+def test_passwords_and_tokens_are_in_no_record(proxy, client):
+    client.change_auth("UserAdd", rpc.AuthUserAddRequest(name="root", password=SECRET))
+    client.change_auth("RoleAdd", rpc.AuthRoleAddRequest(name="root"))
+    client.change_auth("UserGrantRole", rpc.AuthUserGrantRoleRequest(user="root", role="root"))
+    client.change_auth("AuthEnable", rpc.AuthEnableRequest())
+    client.log_in("root", SECRET)
+    client.put(rpc.PutRequest(key=b"k"))
+    token = proxy.post("/v3/auth/authenticate", {"name": "root", "password": SECRET})[1]["token"]
+    proxy.post("/v3/auth/authenticate", {"name": "root", "password": [SECRET]})
+    proxy.post(f"/version?password={SECRET}", None)
+
+    verbs = [each.verb for each in proxy.records()]
+    assert verbs[-5:] == ["authenticate", "put", "authenticate", "authenticate", "http"]
+    assert SECRET not in proxy.path.read_text()
+    assert token not in proxy.path.read_text()
+
+
+def test_request_without_a_response_is_pending_and_then_cancelled(tmp_path):
+    with (
+        socket.create_server((HOST, 0)) as silent,
+        ServedProxy(f"{HOST}:{silent.getsockname()[1]}", tmp_path) as proxy,
+    ):
+        with socket.create_connection((HOST, int(proxy.endpoint.rpartition(":")[2]))) as service:
+            service.sendall(b"GET /health HTTP/1.1\r\nHost: a\r\n\r\n")
+            proxy.until("http", "pending")
+
+        proxy.until("http", "cancelled")
+        assert len(proxy.records()) == 1
+
+
+def test_large_json_response_arrives_whole_and_is_not_decoded(member, proxy):
+    with closing(EtcdClient([member.address], timeout_s=DEADLINE_S)) as direct:
+        direct.put(rpc.PutRequest(key=b"k", value=b"x" * 1_000_000))
+
+    _, document = proxy.post("/v3/kv/range", {"key": encoded("k")})
+
+    assert document["kvs"][0]["value"] == encoded("x" * 1_000_000)
+    assert proxy.until("range", "ok").response.endswith("bytes, not decoded)")
+
+
+def test_trace_says_how_many_records_it_could_not_write(proxy, client):
+    proxy.change()
+    proxy.path.mkdir()
+    client.put(rpc.PutRequest(key=b"k"))
+    proxy.change()
+    proxy.change()
+
+    proxy.path.rmdir()
+
+    assert proxy.until("dropped").response == "2 records: the disk was full or too slow"
