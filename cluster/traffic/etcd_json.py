@@ -8,6 +8,7 @@ seen: its requests are encoded again, and other paths than the API and `PAGES` a
 from __future__ import annotations
 
 import asyncio
+import time
 from collections.abc import Sequence
 from contextlib import suppress
 from functools import partial
@@ -38,6 +39,7 @@ OF_CONNECTION: Final = frozenset(
 LIMITS: Final = Limits(body_bytes_max=64 << 20, head_bytes_max=HEAD_BYTES_MAX)
 DECODED_BYTES_MAX: Final = 256 << 10
 """A larger response is passed on without a look, which would take more than 20 ms."""
+HALF_CLOSE_S: Final = 0.2
 LINE_BYTES_MAX: Final = 256 << 20
 """Up to this size, a message of a stream stays one chunk: etcd3gw parses each chunk as JSON."""
 
@@ -61,6 +63,7 @@ class JsonConnection(Http1Protocol):
         self._api_only = api_only
         self._client = h11.Connection(h11.CLIENT, max_incomplete_event_size=HEAD_BYTES_MAX)
         self._call: MemberEnd | None = None
+        self._asked_at = 0.0
         self._tunnel = False
         """The connection has become a WebSocket, whose bytes pass unread."""
 
@@ -70,6 +73,12 @@ class JsonConnection(Http1Protocol):
             _write(self._member, data)
         else:
             super().data_received(data)
+
+    def eof_received(self) -> bool:
+        """A client such as `nc` closes its sending side at once, and gets a short response, as from
+        a member. A client that closes it later has stopped waiting."""
+        waits = time.monotonic() - self._asked_at < HALF_CLOSE_S and not self._tunnel
+        return waits and super().eof_received()
 
     def member_sent(self, data: bytes) -> None:
         """Read the response. b"" = the member has closed the connection."""
@@ -141,8 +150,9 @@ class JsonConnection(Http1Protocol):
         service = ServiceEnd(responder, method, member)
         self._chain.begin(Call(self._origin, method), service, member)
         responder.on_disconnect = service.cancel
-        # As a member does: a client that only closes its sending side still gets a short response.
-        responder.may_wait = not method.unary or method.name.startswith(("Lock/", "Election/"))
+        is_stream = method.request_type is not None and not method.unary
+        responder.may_wait = is_stream or method.name.startswith(("Lock/", "Election/"))
+        self._asked_at = time.monotonic()
         for message in messages:
             if responder.connected:
                 service.request(message)

@@ -2,6 +2,7 @@
 
 import pytest
 
+from conclave.cluster.traffic.call import METHODS
 from conclave.cluster.traffic.chain.describe import (
     describe_request,
     describe_response,
@@ -101,3 +102,11 @@ def test_deletion_that_a_service_has_asked_for_is_no_expiry(leases):
 
 def test_deletion_from_the_history_is_no_expiry(leases):
     assert leases.cause(b"k", 4, 9_000) == ""
+
+
+@pytest.mark.parametrize("method", METHODS.values(), ids=lambda method: method.name)
+def test_empty_messages_of_each_method_have_words(method):
+    asked = describe_request(method.name, method.request_type())
+    responded = describe_response(method.name, method.response_type(), asked.key)
+
+    assert (key_text(asked.key), key_text(responded.key)) == ("", "")

@@ -1,12 +1,14 @@
 """The proxy records each request with its outcome, in both protocols."""
 
 import socket
+import time
 from base64 import b64encode
 from contextlib import closing
 
 import pytest
 
 from conclave.cluster.traffic.chain.record import EVENTS_MAX
+from conclave.cluster.traffic.etcd_json import HALF_CLOSE_S
 from conclave.node.client.etcd_client import CallFailed, EtcdClient
 from conclave.node.proto import rpc
 from tests.node.api.test_watch import Watching
@@ -130,6 +132,7 @@ def test_request_without_a_response_is_pending_and_then_cancelled(tmp_path):
         with socket.create_connection((HOST, int(proxy.endpoint.rpartition(":")[2]))) as service:
             service.sendall(b"GET /health HTTP/1.1\r\nHost: a\r\n\r\n")
             proxy.until("http", "pending")
+            time.sleep(HALF_CLOSE_S)
 
         proxy.until("http", "cancelled")
         assert len(proxy.records()) == 1

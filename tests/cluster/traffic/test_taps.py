@@ -1,0 +1,89 @@
+"""The supervisor starts the proxy when it is needed, and keeps its ports in step with the nodes."""
+
+import os
+import signal
+from pathlib import Path
+
+import pytest
+
+from conclave import Cluster
+from conclave.cluster.client.client import ClusterClient
+from conclave.cluster.host.trace_file import read_trace
+from conclave.cluster.model.errors import BadRequest, Conflict, NoSuchNode
+from conclave.node.client.etcd_client import EtcdClient
+from conclave.node.proto import rpc
+from tests.cluster.traffic.test_connection import accepts, wait_until
+from tests.support.proxy import DEADLINE_S
+
+pytestmark = pytest.mark.e2e
+
+
+@pytest.fixture
+def cluster(clusters):
+    with Cluster.up(nodes=1, ephemeral=True) as made:
+        yield made
+
+
+@pytest.fixture
+def supervisor(cluster):
+    return ClusterClient(cluster.status()["cluster"])
+
+
+def open_tap(supervisor):
+    return supervisor.open_trace("app")["variables"]["ETCDCTL_ENDPOINTS"].split(",")
+
+
+def put(endpoint, key):
+    with EtcdClient([endpoint], timeout_s=DEADLINE_S) as client:
+        client.put(rpc.PutRequest(key=key))
+
+
+def keys_put(supervisor):
+    records = read_trace(Path(supervisor.traces(["app"])["paths"]["app"]))
+    return [(each.member, each.key) for each in records if each.verb == "put"]
+
+
+def proxies(cluster):
+    return [event["pid"] for event in cluster.events() if event["type"] == "proxy.started"]
+
+
+def test_proxy_runs_only_for_a_trace_and_comes_back_at_the_same_ports(cluster, supervisor):
+    cluster.service("plain", ["sleep", "600"])
+    assert supervisor.traces() == {"paths": {}, "untraced": ["plain"]}
+    assert not proxies(cluster)
+    (endpoint,) = open_tap(supervisor)
+    put(endpoint, b"before")
+    assert keys_put(supervisor) == [("n1", "before")]
+
+    os.kill(proxies(cluster)[0], signal.SIGKILL)
+    wait_until(lambda: len(proxies(cluster)) == 2 and accepts(endpoint))
+    put(endpoint, b"after")
+
+    assert keys_put(supervisor) == [("n1", "before"), ("n1", "after")]
+
+
+def test_ports_follow_the_nodes_until_the_tap_is_closed(cluster, supervisor):
+    open_tap(supervisor)
+    cluster.add(timeout=DEADLINE_S)
+    first, second = open_tap(supervisor)
+    put(second, b"k")
+
+    cluster["n2"].kill()
+    wait_until(lambda: not accepts(second))
+    assert accepts(first)
+    supervisor.close_trace("app")
+
+    assert not accepts(first)
+    assert keys_put(supervisor) == [("n2", "k")]
+
+
+def test_trace_needs_a_name_of_its_own(cluster, supervisor):
+    cluster.service("plain", ["sleep", "600"])
+
+    for name, error in [("../x", BadRequest), ("n2", BadRequest), ("plain", Conflict)]:
+        with pytest.raises(error):
+            supervisor.open_trace(name)
+    with pytest.raises(Conflict, match="containers cannot reach"):
+        supervisor.open_trace("shop", containers=True)
+    with pytest.raises(NoSuchNode):
+        supervisor.traces(["../x"])
