@@ -19,11 +19,13 @@ from tests.differential.generator import Generator
 from tests.differential.recording import FILE, SEEDS, recorded
 from tests.differential.side import Pending, Side
 from tests.differential.step import Ask, Watch
+from tests.differential.traced import traced_endpoints, traced_verbs
 from tests.support.api_member import ApiMember, ServedMember
 from tests.support.etcd_process import running_etcd
 from tests.support.live_cluster import running_cluster
 
 ON_A_MEMBER = 1_500
+NO_ELECTION = ("--election-timeout", "3000")
 
 MUST_HAPPEN = {
     "Put: ok",
@@ -105,12 +107,24 @@ def test_member_answers_as_the_recorded_etcd(member: Side) -> None:
 @pytest.mark.smoke
 def test_cluster_answers_as_the_recorded_etcd(tmp_path: Path) -> None:
     """Writes go round the members; what a member answers by itself is asked after catching up."""
-    no_election = ("--election-timeout", "3000")
     with (
-        running_cluster(tmp_path, "differential", 3, *no_election) as cluster,
+        running_cluster(tmp_path, "differential", 3, *NO_ELECTION) as cluster,
         closing(Side("conclave", cluster.endpoints)) as conclave,
     ):
         assert replay(conclave, SEEDS[:10]).steps >= 600
+
+
+@pytest.mark.e2e
+def test_proxy_changes_no_response_of_the_recorded_etcd(tmp_path: Path) -> None:
+    with (
+        running_cluster(tmp_path, "proxy", 3, *NO_ELECTION) as cluster,
+        closing(Side("conclave", traced_endpoints(cluster))) as conclave,
+    ):
+        steps = replay(conclave, SEEDS[:10]).steps
+        verbs = traced_verbs(cluster)
+
+    assert verbs.total() >= steps >= 600
+    assert set(verbs) >= {"put", "range", "delete", "txn", "grant", "keep-alive", "watch", "event"}
 
 
 def test_member_answers_as_a_running_etcd(etcd: Side, member: Side) -> None:
