@@ -184,6 +184,7 @@ class Cluster(Nodes):
         directory: str | os.PathLike[str] = ".",
         env: Mapping[str, str] | None = None,
         depends_on: Sequence[str] = (),
+        trace: bool = False,
         **keys: Any,
     ) -> ServiceHandle:
         """Start a program beside the nodes, or take a container; returns when it is ready.
@@ -198,6 +199,7 @@ class Cluster(Nodes):
             every, timeout: of the probe.
             env: variables beside those of this process and of the cluster.
             depends_on: services that are started before it, and stopped after it.
+            trace: record its requests to etcd, for `ServiceHandle.trace` and `conclave trace`.
             keys: the other keys of a service in drill files: `replicas`, `group`, `ports`,
                 `restart`, `leads`, `writes`, `fresh` and `budget`. A check may be a text.
 
@@ -208,12 +210,13 @@ class Cluster(Nodes):
         from conclave.tools.service_declaration import declare
 
         keys |= {"run": run, "container": container, "port": port, "env": dict(env or {})}
-        keys |= {"directory": os.fspath(directory), "depends_on": depends_on}
+        keys |= {"directory": os.fspath(directory), "depends_on": depends_on, "trace": trace}
         keys |= {"ready": ready, "ready_timeout": ready_timeout}
         keys |= {"probe": probe, "every": every, "probe_timeout": timeout}
         settings = declare(name, keys, lambda duration: 1e3 * seconds(duration))
+        handle = ServiceHandle(self.client, name, since_ms=time.time() * 1e3)
         self.client.add_service(settings)
-        return ServiceHandle(self.client, name)
+        return handle
 
     def kube(
         self,
@@ -222,6 +225,7 @@ class Cluster(Nodes):
         node_timeout: Duration | None = None,
         bin_folder: str | None = None,
         flags: Sequence[str] = (),
+        trace: bool = False,
     ) -> KubeControlPlane[Self]:
         """Start a Kubernetes control plane on the cluster; returns when its API server is ready.
 
@@ -230,6 +234,7 @@ class Cluster(Nodes):
             node_timeout: pods of a lost node are replaced after this time.
             bin_folder: of kube-apiserver; by default it is searched as by `conclave kube up`.
             flags: for kube-apiserver.
+            trace: record the requests of kube-apiserver, for `conclave trace apiserver`.
 
         Raises:
             StartFailed: with the reason, such as a missing program.
@@ -242,6 +247,7 @@ class Cluster(Nodes):
             node_timeout_ms=maybe_milliseconds(node_timeout),
             bin_folder=bin_folder,
             flags=flags,
+            trace=trace,
         )
         return KubeControlPlane(self, parts, fake_nodes)
 

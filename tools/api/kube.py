@@ -152,6 +152,7 @@ def start_parts(
     node_timeout_ms: float | None,
     bin_folder: str | None,
     flags: Sequence[str],
+    trace: bool = False,
 ) -> list[plane.Started]:
     """Start the nodes that are down and the parts of a control plane, as `conclave kube up` does.
 
@@ -170,6 +171,7 @@ def start_parts(
         wanted = plane.Wanted(
             programs=_programs(folder, plane.running_folders(client)),
             arguments=flags,
+            trace=trace,
             fake_nodes=fake_nodes,
             node_timeout_ms=node_timeout_ms,
         )

@@ -9,19 +9,26 @@ assert lockd.unavailable_max < 2.0
 
 from __future__ import annotations
 
-from typing import Self
+from contextlib import suppress
+from pathlib import Path
+from typing import TYPE_CHECKING, Self
 
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.model.document import OutageDocument, ServiceDocument, service_rows
-from conclave.cluster.model.errors import NoSuchNode
+from conclave.cluster.model.errors import Conflict, NoSuchNode
 from conclave.tools.api.handle import ProcessHandle
+
+if TYPE_CHECKING:
+    from conclave.cluster.model.trace import Record
 
 
 class ServiceHandle(ProcessHandle):
     """A service that runs beside the nodes. Leaving the context ends it, and keeps its figures."""
 
-    def __init__(self, client: ClusterClient, name: str) -> None:
+    def __init__(self, client: ClusterClient, name: str, *, since_ms: float = 0.0) -> None:
+        """`since_ms`: older records of the trace belong to an earlier service of this name."""
         super().__init__(client, name)
+        self._since_ms = since_ms
         self._last: ServiceDocument | None = None
 
     def status(self) -> ServiceDocument:
@@ -55,6 +62,27 @@ class ServiceHandle(ProcessHandle):
     def unavailable_max(self) -> float:
         """The longest outage in seconds."""
         return self.status()["unavailable_max_ms"] / 1e3
+
+    def trace(self) -> list[Record]:
+        """The requests of all its replicas so far, oldest first; also after `close`. A record has
+        the fields of `conclave trace --json` as attributes.
+
+        Raises:
+            Conflict: the service was added without `trace=True`.
+        """
+        from conclave.cluster.host.trace_file import read_trace, settled  # few programs need them
+
+        status = self.status()
+        if not status.get("trace"):
+            raise Conflict(
+                f"{self.name} is not traced", hint=f"cluster.service({self.name!r}, …, trace=True)"
+            )
+        records: list[Record] = []
+        for name in status.get("replicas", [self.name]):
+            with suppress(NoSuchNode):  # removed without a request
+                for path in self.client.traces([name])["paths"].values():
+                    records += read_trace(Path(path))
+        return settled(each for each in records if each.time_ms >= self._since_ms)
 
     def close(self) -> None:
         """End the service and remove it from the cluster."""

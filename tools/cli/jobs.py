@@ -39,6 +39,7 @@ def run_together(
     commands: Sequence[Sequence[str]],
     environment: Mapping[str, str],
     on_alone: Callable[[], None],
+    own_variables: Mapping[str, str] | None = None,
 ) -> list[int]:
     """Run commands at the same time; return their exit codes, or 128 + the signal that ended them.
 
@@ -47,6 +48,7 @@ def run_together(
 
     Args:
         on_alone: called when only the first command still runs.
+        own_variables: only for the first command.
 
     Raises:
         Failure: a command cannot be executed.
@@ -57,7 +59,8 @@ def run_together(
     codes = [0] * len(commands)
     try:
         for number, command in enumerate(commands):
-            pid = spawn(command, environment, before, aside=number > 0, leads=leads)
+            own = own_variables if own_variables and number == 0 else {}
+            pid = spawn(command, {**environment, **own}, before, aside=number > 0, leads=leads)
             running[pid] = number
             if leads:
                 pass_terminal(os.getpgrp(), pid)

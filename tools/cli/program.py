@@ -23,7 +23,7 @@ SECTIONS = {
     "Faults": ("partition", "link", "slow", "failpoint", "heal", "faults"),
     "Drills": ("drill", "target"),
     "Data": ("kv", "snapshot", "mirror", "bench", "check"),
-    "Look": ("logs", "events", "history", "metrics", "top", "dashboard"),
+    "Look": ("logs", "trace", "events", "history", "metrics", "top", "dashboard"),
     "Tool": ("doctor", "completion", "version"),
 }
 """Headings and order of `--help`."""

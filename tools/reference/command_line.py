@@ -10,6 +10,7 @@ import click
 from msgspec.structs import fields
 
 from conclave.cluster.model import document
+from conclave.cluster.model.trace import Record
 from conclave.tools.bench.report import Report as BenchReport
 from conclave.tools.cli.framework.command import common_options, help_rows, option_group
 from conclave.tools.cli.framework.completion import CONDITIONS, LINKS, SELECTORS, SHAPES
@@ -50,7 +51,7 @@ CONNECTION = """\
 These options choose an etcd. Without them, a command connects to one of your clusters.
 """
 JSON = """\
-With `--json`, a command prints one document. `logs`, `events`, `mirror`, `kv watch` and
+With `--json`, a command prints one document. `logs`, `trace`, `events`, `mirror`, `kv watch` and
 `status --watch` print one per line. Keys with `?` can be missing. New versions only add keys.
 
 An event has no `schema`. It has `seq`, `ts`, `t_ms`, `type`, and facts that depend on the type.
@@ -124,6 +125,8 @@ DOCUMENTS = (
     Document("mirror", "mirror", "phase revision puts deletes extras"),
     Document("bench", "bench", keys_of(BenchReport)),
     Document("logs", "log", "node text"),
+    Document("trace", "trace", f"ts {keys_of(Record)}"),
+    Document("trace --close", "trace-close", "closed"),
     Document("history", "history", keys_of(document.HistoryDocument)),
     Document("metrics", "metrics", "samples"),
     Document("dashboard", "dashboard", "url? closed?"),

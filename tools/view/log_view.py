@@ -111,6 +111,16 @@ class Tail:
 
     def poll(self) -> list[LogLine]:
         """The new lines; empty if there are none, or no file."""
+        lines = self.raw_lines()
+        now = datetime.now(UTC)
+        if lines and growth_of(self._path):
+            return [
+                LogLine(now, each.node, each.number, each.text) for each in dated(self._node, lines)
+            ]
+        return list(dated(self._node, lines, now))
+
+    def raw_lines(self) -> list[bytes]:
+        """The new lines as they are in the file."""
         inode, size = self._inode_and_size()
         if inode != self._inode or size < self._offset:
             self._inode, self._offset, self._rest = inode, 0, b""
@@ -121,12 +131,7 @@ class Tail:
             content = file.read(size - self._offset)
         self._offset += len(content)
         *lines, self._rest = (self._rest + content).split(b"\n")
-        now = datetime.now(UTC)
-        if growth_of(self._path):
-            return [
-                LogLine(now, each.node, each.number, each.text) for each in dated(self._node, lines)
-            ]
-        return list(dated(self._node, lines, now))
+        return lines
 
     def _inode_and_size(self) -> tuple[int, int]:
         try:

@@ -127,6 +127,11 @@ def _validate_replicas(settings: ServiceSettings) -> None:
             f"service {name} is a group of other services, which keep their own settings",
             hint="leave out run, container, replicas, port, ports, ready and restart",
         )
+    if settings.group and settings.trace:
+        raise BadRequest(
+            f"service {name} is a group of other services, and sends no requests to trace",
+            hint=f"set trace on {', '.join(settings.group)}; conclave trace {name} shows them all",
+        )
     if name in settings.group or len({*settings.group}) < len(settings.group):
         raise BadRequest(f"the group {name} names a service twice, or itself")
 

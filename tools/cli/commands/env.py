@@ -6,6 +6,7 @@ import os
 
 import click
 
+from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.model.document import StatusDocument
 from conclave.cluster.settings.variables import (
     CLUSTER_VARIABLES,
@@ -14,8 +15,10 @@ from conclave.cluster.settings.variables import (
     elsewhere_variables,
 )
 from conclave.tools.cli.framework.chosen_cluster import connect
+from conclave.tools.cli.framework.completion import complete_trace
 from conclave.tools.cli.framework.session import Session, pass_session
 from conclave.tools.cli.options.tls_options import warn_about_byte_order_marks
+from conclave.tools.cli.own_tap import ENDPOINTS, TRACED, through_own_tap
 from conclave.tools.cli.shell_variables import (
     VariablesCommand,
     export_line,
@@ -48,22 +51,41 @@ endpoints, etcdctl would use port 2379 of this machine."""
     show_default=True,
     help="Where the program runs that gets the variables.",
 )
+@click.option(
+    "--trace",
+    metavar="NAME",
+    shell_complete=complete_trace,
+    help="Print endpoints that record requests, for `conclave trace NAME`.",
+)
 @pass_session
-def env_command(session: Session, shell: str, unset: bool, place: str) -> None:
-    """Print environment variables of the cluster, for eval "$(conclave env)"."""
+def env_command(session: Session, shell: str, unset: bool, place: str, trace: str | None) -> None:
+    """Print environment variables of the cluster, for eval "$(conclave env)".
+
+    The endpoints of --trace stay open until `conclave trace NAME --close`. Those for this machine
+    also close when the cluster stops.
+    """
+    if trace is not None and place == "network":
+        raise click.UsageError("--trace records only programs and containers of this machine")
+    # A shell may still have the endpoints of an earlier --trace.
+    stale = {ENDPOINTS} & {*os.environ} if not {"CONCLAVE_SERVICE", TRACED} & {*os.environ} else ()
     if unset:
-        names = [*CLUSTER_VARIABLES, *TLS_VARIABLES]
+        names = [*CLUSTER_VARIABLES, *TLS_VARIABLES, *stale]
         lines = [unset_line(name, shell) for name in names]
         session.source({"schema": "conclave/env.v1", "unset": names}, lines)
         return
-    status = connect(session).status()
+    client = connect(session)
+    status = client.status()
     warn_about_byte_order_marks(session, status)
     if place == "host":
-        variables = cluster_variables(status)
+        variables = cluster_variables(through_own_tap(status))
     else:
         variables = elsewhere_variables(
             status, _engine_host(status) if place == "container" else ""
         )
+    if trace is not None:
+        variables |= _tap_variables(client, status, trace, containers=place == "container")
+    elif stale and place == "host":
+        variables[ENDPOINTS] = variables["ETCDCTL_ENDPOINTS"]
     reach = status.get("reach")
     if place == "network" and reach and reach["open_to"] == "containers":
         session.note("note: other machines are refused; for them: conclave up --listen ADDRESS")
@@ -72,6 +94,19 @@ def env_command(session: Session, shell: str, unset: bool, place: str) -> None:
     left = [name for name in TLS_VARIABLES if name in os.environ and name not in variables]
     lines += [unset_line(name, shell) for name in left]
     session.source({"schema": "conclave/env.v1", "variables": variables}, lines)
+
+
+def _tap_variables(
+    client: ClusterClient, status: StatusDocument, name: str, *, containers: bool
+) -> dict[str, str]:
+    """Open a tap, unless it is open, and return its variables."""
+    variables: dict[str, str] = client.open_trace(name, containers=containers)["variables"]
+    if containers and (host := _engine_host(status)):
+        scheme = "https://" if status["tls"] else ""
+        ports = (each.rpartition(":")[2] for each in variables[ENDPOINTS].split(","))
+        endpoints = ",".join(f"{scheme}{host}:{port}" for port in ports)
+        variables |= {"ETCDCTL_ENDPOINTS": endpoints, ENDPOINTS: endpoints}
+    return variables
 
 
 def _engine_host(status: StatusDocument) -> str:

@@ -15,6 +15,7 @@ from conclave.tools.cli.framework.command import CONTEXT_SETTINGS, Command, Comm
 from conclave.tools.cli.framework.session import Session, pass_session
 from conclave.tools.cli.kube_pod import pod_command
 from conclave.tools.cli.kube_probe import probe_command
+from conclave.tools.cli.own_tap import through_own_tap
 from conclave.tools.cli.shell_variables import (
     VariablesCommand,
     export_line,
@@ -79,6 +80,9 @@ kube_command.add_command(pod_command)
     show_default=True,
     help="Give up if the cluster or a part is not ready after this time.",
 )
+@click.option(
+    "--trace", is_flag=True, help="Record the API server's requests, for `conclave trace`."
+)
 @click.argument("arguments", metavar="[-- FLAG...]", nargs=-1, type=click.UNPROCESSED)
 @pass_session
 def up(
@@ -88,6 +92,7 @@ def up(
     fake_nodes: int | None,
     node_timeout: float | None,
     timeout: float,
+    trace: bool,
     arguments: tuple[str, ...],
 ) -> None:
     """Start a control plane on the cluster, and return when its API server is ready.
@@ -106,6 +111,7 @@ def up(
         fake_nodes=fake_nodes,
         node_timeout_ms=node_timeout,
         ready_timeout_ms=timeout,
+        trace=trace,
     )
     for note in notes:
         session.note(f" ! {note}")
@@ -205,7 +211,7 @@ def execute(
         become_fake_nodes(connect(session).status(), arguments)
     if port is None:
         raise click.UsageError("--port is missing")
-    become(PARTS[part], port, connect(session).status(), bin_folder, arguments)
+    become(PARTS[part], port, through_own_tap(connect(session).status()), bin_folder, arguments)
 
 
 def start(session: Session, wanted: Wanted) -> None:

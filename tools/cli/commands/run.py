@@ -31,6 +31,7 @@ from conclave.tools.cli.framework.session import STEPS, Session
 from conclave.tools.cli.jobs import run_together
 from conclave.tools.cli.launch_progress import launch_cluster
 from conclave.tools.cli.options.probe_option import budget_of, probe_option
+from conclave.tools.cli.own_tap import ENDPOINTS, TRACED
 from conclave.tools.cluster_options.config import cluster_config, up_options
 from conclave.tools.service_declaration import check_keys
 from conclave.tools.view.table import printable
@@ -40,8 +41,10 @@ if TYPE_CHECKING:
     from conclave.cluster.settings.config import ClusterConfig
 
 SERVICE = "cmd"
-"""The name that CMD has in the drill if it runs as a service."""
+"""The name that CMD has in its trace, and in the drill if it runs as a service."""
 NOT_HERE = ("size", "attach", "retain")
+Tracing = contextlib.AbstractContextManager[dict[str, str] | None]
+"""Gives the variables that only CMD gets."""
 
 
 @click.command(
@@ -66,6 +69,7 @@ NOT_HERE = ("size", "attach", "retain")
     multiple=True,
     help="What the drill may cost users of the service: unavailable_max=1s, failed_max=1%.",
 )
+@click.option("--trace", is_flag=True, help="Print the requests of CMD on stderr when it exits.")
 @click.argument("command", metavar="[--] CMD...", nargs=-1, required=True, type=click.UNPROCESSED)
 @click.pass_context
 def run_command(
@@ -76,6 +80,7 @@ def run_command(
     service: bool,
     probes: dict[str, str],
     limits: tuple[str, ...],
+    trace: bool,
     **options: Any,
 ) -> None:
     """Start a cluster, run CMD with its endpoints in the environment, and stop the cluster.
@@ -99,7 +104,7 @@ def run_command(
     if limits and not probes and not has_port(command):
         raise click.UsageError("--budget needs --probe, which measures what users notice")
     if drill is not None and judged:
-        service_json = service_text(command, probes, limits)
+        service_json = service_text(command, probes, limits, trace=trace)
         commands = [drill_command(session, drill, "--with", service_json)]
     else:
         drills = [drill_command(session, drill)] if drill is not None else []
@@ -114,19 +119,41 @@ def run_command(
         if drill is not None:
             announce_control_plane(session, drill, status)
         environment = environment_with(program_variables(status))
-        codes = run_together(
-            commands,
-            environment,
-            lambda: session.note(
-                f"the drill has ended, and {printable(command[0])} still runs; "
-                "Ctrl-C ends it, and --service ends such a program with its drill"
-            ),
-        )
+        tracing: Tracing = contextlib.nullcontext(None)
+        if trace:
+            tracing = tracing_of(session, client, status, drill, as_service=bool(judged))
+        with tracing as own_variables:
+            codes = run_together(
+                commands,
+                environment,
+                lambda: session.note(
+                    f"the drill has ended, and {printable(command[0])} still runs; "
+                    "Ctrl-C ends it, and --service ends such a program with its drill"
+                ),
+                own_variables,
+            )
     finally:
         if not launched.already_up:
             with contextlib.suppress(NotRunning):
                 client.down()
     ctx.exit(next(filter(None, codes), Exit.DONE))
+
+
+def tracing_of(
+    session: Session,
+    client: ClusterClient,
+    status: StatusDocument,
+    drill: str | None,
+    *,
+    as_service: bool,
+) -> Tracing:
+    """The context that prints the trace of CMD at its end. A service has a tap of its own."""
+    from conclave.tools.cli.traced_run import printed_trace, traced_command  # few runs need them
+
+    if as_service:
+        return printed_trace(session, client, status, SERVICE)
+    taken = () if drill is None else find_drill(session, drill).services
+    return traced_command(session, client, status, SERVICE, taken)
 
 
 def require_program(name: str) -> None:
@@ -150,7 +177,11 @@ def has_port(command: Sequence[str]) -> bool:
 
 
 def service_text(
-    command: Sequence[str], probes: Mapping[str, str], limits: Sequence[str] = ()
+    command: Sequence[str],
+    probes: Mapping[str, str],
+    limits: Sequence[str] = (),
+    *,
+    trace: bool = False,
 ) -> str:
     """CMD as a service of a drill file, in JSON. It is ready when it answers its first probe.
 
@@ -162,6 +193,7 @@ def service_text(
     if not probes and has_port(command):
         probes = {"": f"tcp://127.0.0.1:{PORT}"}
     service: dict[str, object] = {"run": join(command), "budget": budget_of(limits)}
+    service |= {"trace": True} if trace else {}
     checks = {name: check_of(text) for name, text in probes.items()}
     if checks:
         service["ready"] = {**next(iter(checks.values())), "timeout_ms": 30_000.0}
@@ -238,6 +270,7 @@ def named_here(ctx: click.Context) -> bool:
 
 
 def environment_with(variables: Mapping[str, str]) -> dict[str, str]:
-    """Our environment with `variables`, and without the TLS settings of another cluster."""
-    kept = {name: value for name, value in os.environ.items() if name not in TLS_VARIABLES}
+    """Our environment with `variables`, and without the TLS settings and the tap of another run."""
+    foreign = (*TLS_VARIABLES, TRACED, *([ENDPOINTS] if TRACED in os.environ else []))
+    kept = {name: value for name, value in os.environ.items() if name not in foreign}
     return kept | dict(variables)

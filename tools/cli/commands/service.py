@@ -10,6 +10,7 @@ from typing import Any
 
 import click
 
+from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.model.errors import ClusterError
 from conclave.tools.cli.framework.chosen_cluster import connect
 from conclave.tools.cli.framework.command import Command, CommandGroup
@@ -122,7 +123,7 @@ def service_command() -> None:
 @click.option(
     "--depends-on", metavar="SERVICE", multiple=True, help="Start it after this one; repeatable."
 )
-@click.option("--trace", is_flag=True, help="Record its requests to etcd.")
+@click.option("--trace", is_flag=True, help="Record its requests to etcd, for `conclave trace`.")
 @pass_session
 def add(
     session: Session,
@@ -161,6 +162,21 @@ def add(
     session.done({"schema": "conclave/service-add.v1", **facts}, list(map(printable, lines)))
     if container and not keys["port"]:
         _warn_of_guessed_port(session, container)
+    if keys["trace"] and (container or compose):
+        _warn_of_unused_taps(session, client, list(containers))
+
+
+def _warn_of_unused_taps(session: Session, client: ClusterClient, names: list[str]) -> None:
+    """conclave cannot change the endpoints of a container."""
+    # Imported here: only this command needs it.
+    from conclave.tools.cli.trace_source import container_hint, has_records
+
+    for name, path in client.traces(names)["paths"].items():
+        if not has_records(Path(path)):
+            session.note(
+                f"note: the trace of {name} is empty so far. A container is traced only if it was "
+                f"started with the variables of: {container_hint(name)}"
+            )
 
 
 def _warn_of_guessed_port(session: Session, container: str) -> None:

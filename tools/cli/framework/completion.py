@@ -110,6 +110,15 @@ def complete_service(
     return matching(((name, "service") for name in service_names(ctx)), incomplete)
 
 
+def complete_trace(
+    ctx: click.Context, param: click.Parameter, incomplete: str
+) -> list[CompletionItem]:
+    """Complete the names of services, and of other programs that have a trace."""
+    files = (path for c in chosen_clusters(ctx) for path in c.directory.glob("services/*/trace.*"))
+    names = dict.fromkeys(service_names(ctx), "service") | {p.parent.name: "trace" for p in files}
+    return matching(sorted(names.items()), incomplete)
+
+
 def complete_partition(
     ctx: click.Context, param: click.Parameter, incomplete: str
 ) -> list[CompletionItem]:

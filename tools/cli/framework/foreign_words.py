@@ -147,6 +147,7 @@ OPTIONS: Final[Mapping[str, Mapping[str, str]]] = {
         "-fu {}": "--follow {}",
         "-g {}": "--grep {}",
     },
+    "trace": _LINES,
     "events": {**_LINES, "-w": "--follow", "--watch": "--follow"},
     "service add": {
         "-d": "",

@@ -13,6 +13,7 @@ from conclave.cluster.model.document import endpoints_of
 from conclave.tools.cli.framework.chosen_cluster import connect
 from conclave.tools.cli.framework.command import option_group
 from conclave.tools.cli.framework.session import Session
+from conclave.tools.cli.own_tap import through_own_tap
 from conclave.tools.click_types import FILE
 
 if TYPE_CHECKING:
@@ -48,7 +49,7 @@ def destination(
     given = options["endpoints"]
     if given:
         return given.split(","), client_files(options, None), None
-    status = connect(session).status()
+    status = through_own_tap(connect(session).status())
     return endpoints_of(status), client_files(options, status), status
 
 

@@ -79,6 +79,8 @@ class Wanted:
     """Time after which pods of a lost node are replaced; None = as the last time, 0 = Kubernetes'
     own times."""
     ready_timeout_ms: float = 120_000.0
+    trace: bool = False
+    """Record the requests of the API server. The other parts send none to etcd."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -111,6 +113,10 @@ def start(client: ClusterClient, status: StatusDocument, wanted: Wanted) -> Iter
         )
     if APISERVER.name in known:
         _check_flags(commands[APISERVER.name], wanted, remembered(files, wanted))
+        if wanted.trace and not known[APISERVER.name].get("trace"):
+            raise Conflict(
+                "the API server runs without a trace", hint="conclave kube down, then the same"
+            )
     wanted = remembered(files, wanted)
     write_json(files.folder / CHOSEN, {name: getattr(wanted, name) for name in REMEMBERED})
     if FAKE_NODES in known and not wanted.fake_nodes:
@@ -237,7 +243,7 @@ def _services(
             restart="always",
         )
         probe = write_probe(files) if server else None
-        yield struct_replace(settings, caches=True, probe=probe)
+        yield struct_replace(settings, caches=True, probe=probe, trace=server and wanted.trace)
     if wanted.fake_nodes:
         options = ["--directory", str(files.folder.parent), "--nodes", str(wanted.fake_nodes)]
         options += ["--timeout", f"{timeout_s:g}"] if timeout_s else []

@@ -1,0 +1,86 @@
+"""The trace of `conclave run --trace`: opens the command's tap, and prints its records."""
+
+from __future__ import annotations
+
+import fcntl
+import os
+import time
+from collections.abc import Collection, Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from pathlib import Path
+from typing import Any, Final
+
+from conclave.cluster.client.client import ClusterClient
+from conclave.cluster.host.trace_file import trace_path
+from conclave.cluster.model.document import StatusDocument, service_rows
+from conclave.cluster.model.errors import ClusterError, Conflict
+from conclave.tools.cli.framework.session import Session
+from conclave.tools.cli.own_tap import TRACED
+from conclave.tools.cli.trace_output import TraceOutput
+
+NAMES_MAX: Final = 100
+
+
+@contextmanager
+def traced_command(
+    session: Session,
+    client: ClusterClient,
+    status: StatusDocument,
+    name: str,
+    taken: Collection[str],
+) -> Iterator[dict[str, str]]:
+    """Yield the variables of a new tap. At the end, close it and print its trace.
+
+    Args:
+        name: that of the tap, if it is free; else `NAME2`, and so on.
+        taken: names of services that a drill will add.
+
+    Raises:
+        ClusterError: no tap can be opened.
+    """
+    known = client.traces()
+    used = {*taken, *service_rows(status), *({*known["paths"]} - {*known["untraced"]})}
+    with ExitStack() as stack:
+        tap = _open_free(client, name, used, stack)
+        stack.enter_context(printed_trace(session, client, status, tap["name"]))
+        try:
+            yield tap["variables"] | {TRACED: status["cluster"]}
+        finally:
+            with suppress(ClusterError):  # the command may have stopped the cluster
+                client.close_trace(tap["name"])
+
+
+@contextmanager
+def printed_trace(
+    session: Session, client: ClusterClient, status: StatusDocument, name: str
+) -> Iterator[None]:
+    """At the end, print on stderr what was added to a trace."""
+    began_ms, directory = time.time() * 1e3, Path(status["directory"])
+    try:
+        yield
+    finally:
+        with suppress(ClusterError):
+            client.traces()  # writes the last records
+        paths = {name: trace_path(directory, name)}
+        with TraceOutput(session, directory, paths, aside=True) as output:
+            output.print_past(began_ms)
+
+
+def _open_free(
+    client: ClusterClient, first: str, used: Collection[str], stack: ExitStack
+) -> dict[str, Any]:
+    """Open the first tap that no other `conclave run` uses. Each locks its trace's directory."""
+    for name in (first, *(f"{first}{number}" for number in range(2, NAMES_MAX + 1))):
+        if name in used:
+            continue
+        directory = os.open(Path(client.open_trace(name)["path"]).parent, os.O_RDONLY)
+        stack.callback(os.close, directory)
+        with suppress(OSError):  # a file system without locks for directories, such as NFS
+            try:
+                fcntl.flock(directory, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            except BlockingIOError:
+                continue
+        return client.open_trace(name)  # again: the last holder of the lock may have closed it
+    raise Conflict(
+        f"{NAMES_MAX} commands are traced already", hint=f"conclave trace {first} --close"
+    )
