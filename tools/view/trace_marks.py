@@ -57,12 +57,16 @@ def around(
     """Return the events of the time that traces cover, and the faults that are active at its start.
 
     Args:
-        first_ms: the time of the first record. The start of its service is included.
+        first_ms: the time of the first record. The starts of the services before it are included.
         since_ms: the traces begin no earlier.
     """
     own = [event for event in events if event.get("node") in services]
-    starts = (time_ms_of(event) for event in own if event["type"] == "service.spawned")
-    begin_ms = max(since_ms, max((each for each in starts if each <= first_ms), default=first_ms))
+    starts = {
+        event["node"]: time_ms_of(event)
+        for event in own
+        if event["type"] == "service.spawned" and time_ms_of(event) <= first_ms
+    }
+    begin_ms = max(since_ms, min(starts.values(), default=first_ms))
     last = {event["node"]: event for event in own if event["type"].startswith("service.")}
     removed = [time_ms_of(event) for event in last.values() if event["type"] == "service.removed"]
     end_ms = max(removed) if removed and len(removed) == len(services) else inf
