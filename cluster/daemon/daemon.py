@@ -439,7 +439,10 @@ class Daemon:
         Raises:
             ClusterError: as the command says.
         """
+        seq = self.events.seq
         answer = await self._commands.call(method, params)
+        if self.events.seq != seq:  # a traced service sees the effect as soon as others do
+            await self._taps.proxy.catch_up()
         if method == "restore":
             restarted = await restart_caches(self._services, self._commands.call)
             return {**answer, "restarted": restarted}

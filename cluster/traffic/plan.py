@@ -3,7 +3,8 @@
 A plan is a document in shared memory, and replaces the one before. The proxy writes *reports*, JSON
 lines, to a pipe:
 
-    applied   the plan with this number is in force, and all traces are written
+    applied   the plan with this number is in force
+    flushed   the traces are written, as the plan with this `flushes` has asked
     hit       a fault has acted
     refused   the permission of a target has refused its first request
 """
@@ -55,6 +56,8 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True):
     """All that changes while the proxy runs."""
 
     number: int = 0
+    flushes: int = 0
+    """Increased to have all requests written now, also those that are pending."""
     members: tuple[Member, ...] = ()
     taps: tuple[Tap, ...] = ()
     objection: str = ""

@@ -61,7 +61,7 @@ class Proxy:
         self._refused = set[str]()
         """Members that have refused a connection since then."""
         self._numbers = count(1)
-        self._confirming = set[asyncio.Task[None]]()
+        self._flushing = set[asyncio.Task[None]]()
         self.news = asyncio.Event()
         """Set when there may be a new plan."""
 
@@ -84,23 +84,25 @@ class Proxy:
         chain = self._chain
         while True:
             self.news.clear()
-            known = chain.plan.number
+            known = chain.plan
             if self._plans.changed() and (document := self._plans.read()) is not None:
                 chain.plan = decode_plan(document)
                 if chain.guard is not None:
                     chain.guard.objection = chain.plan.objection
             waits = await self._find_listening_members()
             await self._open_ports()
-            if chain.plan.number != known:
-                task = asyncio.create_task(self._confirm(chain.plan.number))
-                self._confirming.add(task)
-                task.add_done_callback(self._confirming.discard)
+            if chain.plan.number != known.number:
+                self._report("applied", number=chain.plan.number)
+            if chain.plan.flushes != known.flushes:
+                task = asyncio.create_task(self._flush(chain.plan.flushes))
+                self._flushing.add(task)
+                task.add_done_callback(self._flushing.discard)
             with suppress(TimeoutError):
                 await asyncio.wait_for(self.news.wait(), RETRY_S if waits else None)
 
-    async def _confirm(self, number: int) -> None:
+    async def _flush(self, number: int) -> None:
         await self._chain.traces.flush(everything=True)
-        self._report("applied", number=number)
+        self._report("flushed", number=number)
 
     async def _find_listening_members(self) -> bool:
         """Returns whether a member has to be tried again."""

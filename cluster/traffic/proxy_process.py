@@ -9,6 +9,7 @@ from contextlib import suppress
 from typing import Any, Final
 
 import msgspec
+from msgspec.structs import replace
 
 from conclave.cluster.host.event import EventLog
 from conclave.cluster.model.errors import ClusterError, StartFailed
@@ -22,6 +23,7 @@ from conclave.transport.shared_memory.document import DocumentWriter, create_doc
 PROXY: Final = "proxy"
 APPLY_S: Final = 30.0
 """Time limit for a new plan. The first one waits for the proxy's start."""
+CATCH_UP_S: Final = 2.0
 LOOK_S: Final = 0.1
 """Time between two looks for changes that have no event."""
 RESTART_S: Final = 0.05
@@ -35,7 +37,7 @@ class ProxyProcess:
 
     Args:
         order: has no `plan_path` yet.
-        plan: returns the present plan, without its number.
+        plan: returns the present plan, without its counters.
         on_report: gets the reports `hit` and `refused`.
     """
 
@@ -58,7 +60,9 @@ class ProxyProcess:
         self._needed = asyncio.Event()
         self._child: ChildProcess | None = None
         self._posted = Plan()
-        self._number = self._applied = 0
+        self._flushes = 0
+        self._confirmed = {"applied": 0, "flushed": 0}
+        """The highest number in the reports of each kind."""
         self._progress = asyncio.Event()
         events.follow(lambda _: self._post())
 
@@ -75,19 +79,28 @@ class ProxyProcess:
         """
         if self._writer is None:
             path = self._memory.create(PROXY, "plan", create_document)
-            self._order = msgspec.structs.replace(self._order, plan_path=path)
+            self._order = replace(self._order, plan_path=path)
             self._writer = DocumentWriter(path)
             self._needed.set()
-        self._post(always=True)
-        number = self._number
-        try:
-            async with asyncio.timeout(APPLY_S):
-                while self._applied < number:
+        self._flushes += 1
+        self._post()
+        if not await self._reported("flushed", self._flushes, APPLY_S):
+            text = f"the proxy did not respond within {APPLY_S:g} s"
+            raise StartFailed(text, hint=f"see {self._order.log_path}")
+
+    async def catch_up(self) -> None:
+        """Wait briefly until the ports are open or closed as the nodes are now."""
+        if self._child is not None:
+            await self._reported("applied", self._posted.number, CATCH_UP_S)
+
+    async def _reported(self, kind: str, number: int, timeout_s: float) -> bool:
+        """Wait for a report with at least this number; returns whether it came in time."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(timeout_s):
+                while self._confirmed[kind] < number:
                     self._progress.clear()
                     await self._progress.wait()
-        except TimeoutError:
-            text = f"the proxy did not respond within {APPLY_S:g} s"
-            raise StartFailed(text, hint=f"see {self._order.log_path}") from None
+        return self._confirmed[kind] >= number
 
     async def work(self) -> None:
         """Keep the proxy running from its first use, until cancelled."""
@@ -125,20 +138,19 @@ class ProxyProcess:
         self._events.append("proxy.exited", pid=child.pid)
 
     def _take(self, report: Mapping[str, Any]) -> None:
-        if report["event"] == "applied":
-            self._applied = max(self._applied, report["number"])
+        if (kind := report["event"]) in self._confirmed:
+            self._confirmed[kind] = max(self._confirmed[kind], report["number"])
             self._progress.set()
         else:
             self._on_report(report)
 
-    def _post(self, *, always: bool = False) -> None:
-        """Publish the plan if it has changed. Only `apply` asks for a confirmation."""
+    def _post(self) -> None:
+        """Publish the plan if it has changed."""
         if self._writer is None:
             return
-        self._number += always
-        plan = msgspec.structs.replace(self._plan(), number=self._number)
+        plan = replace(self._plan(), number=self._posted.number, flushes=self._flushes)
         if plan != self._posted:
-            self._posted = plan
-            self._writer.post(msgspec.msgpack.encode(plan))
+            self._posted = replace(plan, number=plan.number + 1)
+            self._writer.post(msgspec.msgpack.encode(self._posted))
             if self._child is not None:
                 self._child.notify()

@@ -100,17 +100,17 @@ class ServedProxy:
         assert not self.errors
 
     def _report(self, event, **facts):
-        if event == "applied":
+        if event == "flushed":
             self._applied.put(facts["number"])
-        else:
+        elif event != "applied":
             self.reports.append({"event": event, **facts})
 
     def change(self, **fields):
         """Post a plan, and wait until it is in force."""
-        self._plan = msgspec.structs.replace(self._plan, number=self._plan.number + 1, **fields)
+        self._plan = msgspec.structs.replace(self._plan, flushes=self._plan.flushes + 1, **fields)
         self._plans.post(msgspec.msgpack.encode(self._plan))
         self._loop.call_soon_threadsafe(self._proxy.news.set)
-        assert self._applied.get(timeout=DEADLINE_S) == self._plan.number
+        assert self._applied.get(timeout=DEADLINE_S) == self._plan.flushes
 
     def set_state(self, state):
         self.change(members=(msgspec.structs.replace(self._plan.members[0], state=state),))

@@ -68,9 +68,11 @@ def test_ports_follow_the_nodes_until_the_tap_is_closed(cluster, supervisor):
     first, second = open_tap(supervisor)
     put(second, b"k")
 
-    cluster["n2"].kill()
-    wait_until(lambda: not accepts(second))
-    assert accepts(first)
+    for _ in range(5):
+        supervisor.kill(["n2"])
+        assert (accepts(first), accepts(second)) == (True, False)
+        supervisor.start(["n2"])
+        assert accepts(second)
     supervisor.close_trace("app")
 
     assert not accepts(first)
