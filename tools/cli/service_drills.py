@@ -18,8 +18,10 @@ from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session
 from conclave.tools.drill.judge.weakness import Finding, not_testable
 from conclave.tools.drill.library.weakness import USUAL, WEAKNESSES, service_drill
+from conclave.tools.drill.plan.service import ServicePlan
 from conclave.tools.drill.run.batch import with_seed
 from conclave.tools.drill.run.cluster import lock_cluster
+from conclave.tools.drill.run.service_trace import how_to_trace
 from conclave.tools.drill.run.weakness import find_weaknesses, subject_of
 from conclave.tools.drill.view.word import short
 from conclave.tools.progress_bar import ProgressBar
@@ -62,6 +64,7 @@ def drill_service(
     if options["dry_run"]:
         show_plans(session, list(drills.values()))
         return
+    untraced = client.traces([service])["untraced"]
     with lock_cluster(client) as usual, ProgressBar(service, shown=session.draws) as gauge:
         root: Path = options["report_dir"] or usual
         for fault, each in find_weaknesses(
@@ -69,6 +72,10 @@ def drill_service(
         ):
             found[fault] = each
             gauge.move(len(found), len(faults))
+    if untraced and any(each.found for each in found.values()):
+        session.note(
+            f"To see the requests behind a weakness: {how_to_trace(service, ServicePlan())}"
+        )
     print_findings(session, service, {fault: found[fault] for fault in faults})
 
 

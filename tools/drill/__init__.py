@@ -5,6 +5,7 @@
     run/       carries out the steps and undoes them, whatever happens
     probe/     the clients that put load on the cluster, in a process of their own
     judge/     recorded history ──► figures, verdict and exit code
+    explain/   the requests of services around each finding
     report/    the report, and the folders that keep it
     view/      the report as text, Markdown, HTML, JUnit XML and GitHub annotations
 

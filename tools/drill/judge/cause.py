@@ -4,8 +4,10 @@
     killed nodes     by another program, or by Linux because memory ran out
     stalled disks    without a disk fault of a drill
     replaced data    by `restore`, which takes back later writes
+    exited proxy     it has broken the connections of services
 
-With either of the first two, a slow run can be *void*: it shows nothing about the cluster.
+With either of the first two, a slow run can be *void*: it shows nothing about the cluster. With the
+last one, a run shows nothing about its services.
 """
 
 from __future__ import annotations
@@ -13,7 +15,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final
 
-from conclave.tools.drill.report.document import Window
+from conclave.tools.drill.report.document import Report, Window
 
 LOAD_MAX: Final = 4.0
 """Running processes for each processor. Above this, members wait for processors."""
@@ -60,6 +62,16 @@ def replaced_data(events: Iterable[Mapping[str, Any]]) -> str:
     """Return that an older state replaced the data during the run; "" = none did."""
     if any(event["type"] == "cluster.restored" for event in events):
         return "the cluster's data were replaced by an older state during the run"
+    return ""
+
+
+def exited_proxy(report: Report) -> str:
+    """Return that the proxy exited while the drill's programs used it; "" = it did not."""
+    used = report.target or any(each.trace and each.trace.traced for each in report.services)
+    if used and any(event["type"] == "proxy.exited" for event in report.events):
+        return (
+            "the proxy exited during the run, which broke the connections of the drill's programs"
+        )
     return ""
 
 

@@ -2,7 +2,7 @@
 
     violated   a check found a broken guarantee of etcd, or a failure of a user's service or command
     void       the run shows nothing: too little traffic, a check that could not decide, a figure of
-               the budget that could not be measured, or no state at the end
+               the budget that could not be measured, no state at the end, or a proxy that exited
     aborted    a step failed, the run was interrupted, or a target is not as it was found
     budget     the run exceeded its budget, the drill's limits on outages and latency
     passed     none of these
@@ -28,6 +28,7 @@ from conclave.tools.check.linearizability import CONFIGURATIONS_MAX
 from conclave.tools.drill.judge.budget import budget_lines, service_budget_lines
 from conclave.tools.drill.judge.cause import (
     busy_machine,
+    exited_proxy,
     killed_nodes,
     node_cannot_run,
     replaced_data,
@@ -134,7 +135,7 @@ def judge_run(run: Run, history: History) -> Report:
                 _unchecked(run, history, verdict) or _check_result(verdict, gap)
                 for verdict in check_history(with_known_outcomes(history), bounds_for(history))
             ),
-            *_user_checks(run, report),
+            *(_unless_disturbed(check, report) for check in _user_checks(run, report)),
         ),
         budget=_all_budget_lines(run, report),
     )
@@ -250,10 +251,10 @@ def _warnings(injections: Sequence[Injection]) -> Iterator[str]:
 def _all_budget_lines(run: Run, report: Report, slower: float = 1.0) -> tuple[BudgetLine, ...]:
     """Compare the run with all of its limits, each multiplied by `slower`."""
     services = (replace(each, budget=_scaled_budget(each.budget, slower)) for each in run.services)
-    return (
-        *budget_lines(_scaled_budget(run.budget, slower), report),
-        *service_budget_lines(services, report),
-    )
+    of_services = service_budget_lines(services, report)
+    if exited_proxy(report):
+        of_services = (replace(line, found=UNKNOWN, kept=False) for line in of_services)
+    return (*budget_lines(_scaled_budget(run.budget, slower), report), *of_services)
 
 
 def _scaled_budget(budget: SomeBudget, slower: float) -> SomeBudget:
@@ -280,6 +281,12 @@ def _user_checks(run: Run, report: Report) -> Iterator[CheckResult]:
         )
     if run.exec_failed:
         yield CheckResult(name="exec", result="violated", findings=(run.exec_failed,))
+
+
+def _unless_disturbed(check: CheckResult, report: Report) -> CheckResult:
+    """A service or a command is not to blame for what followed an exit of the proxy."""
+    why = exited_proxy(report)
+    return CheckResult(name=check.name, result="unknown", note=why) if why else check
 
 
 def _unchecked(run: Run, history: History, verdict: Verdict) -> CheckResult | None:
@@ -370,6 +377,8 @@ def _within_scaled_budget(run: Run, report: Report) -> bool:
 
 
 def _void_reasons(run: Run, report: Report) -> Iterator[Reason]:
+    if why := exited_proxy(report):
+        return iter([Reason(Outcome.VOID, why)])
     texts = [run.void] if run.void else []
     rate, needed = _rate_before(report), run.steady.operations_min
     when = " before the first fault" if report.injections else ""

@@ -50,6 +50,7 @@ from conclave.tools.drill.report.document import (
     ServiceOutage,
     ServiceResult,
     ServiceSpan,
+    ServiceTrace,
 )
 
 IDS_SHOWN: Final = 10
@@ -77,6 +78,7 @@ class ServiceRun(msgspec.Struct, frozen=True, kw_only=True):
     """The unusual lines of its log, with their times."""
     replicas: tuple[str, ...] = ()
     promises: PromiseRun = PromiseRun()
+    trace: ServiceTrace | None = None
 
 
 def service_results(
@@ -109,7 +111,7 @@ def service_results(
         lengths: dict[str, list[float]] = defaultdict(list)
         for each in outages:
             lengths[each.probe].append(each.length_ms(ended_ms))
-        death, restarts = _death_of(service, events)
+        death, restarts = death_of(service, events)
         result = ServiceResult(
             name=service.name,
             outcome="died" if death is not None else "down" if service.down else "passed",
@@ -122,12 +124,13 @@ def service_results(
             outages=tuple(_explained(each, service, injections) for each in outages),
             replicas=service.replicas,
             restarts=restarts,
+            trace=service.trace,
         )
         result = _with_promises(result, service, events, injections, ended_ms)
         yield _with_requests(result, answers, injections, ended_ms) if answers else result
 
 
-def _death_of(
+def death_of(
     service: ServiceRun, events: Sequence[Mapping[str, Any]]
 ) -> tuple[Mapping[str, Any] | None, int]:
     """Return the exit after which a replica stayed down, and how often the supervisor or the engine

@@ -16,6 +16,7 @@ import msgspec
 from conclave.tools.drill.judge.budget import TWO_LEADERS_MS
 from conclave.tools.drill.library.weakness import ELECTION_MS, WEAKNESSES, Subject
 from conclave.tools.drill.report.document import (
+    FindingKind,
     Injection,
     Report,
     ServiceOutage,
@@ -52,8 +53,11 @@ class Symptom(NamedTuple):
 
     text: str
     remedy: str
+    kind: FindingKind
     certain: bool = False
     """It is a weakness even if the machine was busy or a step failed."""
+    cause: Injection | None = None
+    """The fault during which it showed, if it is not an outage or a span."""
 
 
 class Trial(msgspec.Struct, frozen=True):
@@ -173,14 +177,21 @@ def _broken_guarantees(seen: Observation) -> Iterator[Symptom]:
     result, writes = seen.result, seen.writes
     if (result.two_leaders_max_ms or 0.0) > TWO_LEADERS_MS:
         length = format_measured(result.two_leaders_max_ms)
-        yield Symptom(f"two replicas led for {length} (split brain)", STEP_DOWN, certain=True)
+        yield Symptom(
+            f"two replicas led for {length} (split brain)", STEP_DOWN, "two-leaders", certain=True
+        )
     if writes and writes.lost:
         text = f"it lost {len(writes.lost)} of its acknowledged writes"
-        yield Symptom(text, ACKNOWLEDGE, certain=True)
+        yield Symptom(text, ACKNOWLEDGE, "lost", certain=True)
     if writes and writes.doubled:
-        yield Symptom(f"it duplicated {len(writes.doubled)} of its writes", COMPARE, certain=True)
+        yield Symptom(
+            f"it duplicated {len(writes.doubled)} of its writes",
+            COMPARE,
+            "duplicated",
+            certain=True,
+        )
     if result.outcome == "died":
-        yield Symptom(result.reason, SURVIVE, certain=True)
+        yield Symptom(result.reason, SURVIVE, "exit", certain=True)
 
 
 def _leaderless(seen: Observation) -> Iterator[Symptom]:
@@ -188,12 +199,14 @@ def _leaderless(seen: Observation) -> Iterator[Symptom]:
         return
     gaps = seen.spans("no-leader")
     if seen.weakness.hands_over and _lost_its_turn(seen):
-        yield Symptom("a waiting replica did not take over after its own lease expired", CAMPAIGN)
+        text = "a waiting replica did not take over after its own lease expired"
+        yield Symptom(text, CAMPAIGN, "no-leader")
     elif "no-leader" in seen.result.lasting:
-        yield Symptom("no replica led again after the last fault", CAMPAIGN)
+        yield Symptom("no replica led again after the last fault", CAMPAIGN, "no-leader")
     # Until a long lease has expired, the best client cannot take over.
     elif how_long := _too_long(seen, gaps, _grace_ms(seen), whole=seen.subject.outlasts_lease):
-        yield Symptom(f"no replica led {how_long}", CAMPAIGN if seen.weakness.lasting else RENEW)
+        remedy = CAMPAIGN if seen.weakness.lasting else RENEW
+        yield Symptom(f"no replica led {how_long}", remedy, "no-leader")
 
 
 def _lost_its_turn(seen: Observation) -> bool:
@@ -214,7 +227,8 @@ def _deposed(seen: Observation) -> Iterator[Symptom]:
         for span in () if seen.renewed_leases(fault) else seen.spans("leader"):
             if span.began_ms < fault.at_ms < seen.end_ms(span) < seen.end_ms(fault):
                 text = f"{span.replicas[0]} lost its lease and its leadership during '{fault.text}'"
-                yield Symptom(f"{text}, although the other members served", RENEW)
+                text += ", although the other members served"
+                yield Symptom(text, RENEW, "deposed", cause=fault)
 
 
 def _stale(seen: Observation) -> Iterator[Symptom]:
@@ -226,7 +240,7 @@ def _stale(seen: Observation) -> Iterator[Symptom]:
             for fault in _long_faults(seen)
         )
         remedy = seen.weakness.remedy if seen.fault == "restore" else RESUME if stays else SWITCH
-        yield Symptom(f"it served stale data {how_long}", remedy)
+        yield Symptom(f"it served stale data {how_long}", remedy, "stale")
 
 
 def _unserved(seen: Observation) -> Iterator[Symptom]:
@@ -235,16 +249,19 @@ def _unserved(seen: Observation) -> Iterator[Symptom]:
     if weakness.hands_over:
         remedy = CAMPAIGN
     if result.outcome == "down":
-        yield Symptom(result.reason, remedy)
+        yield Symptom(result.reason, remedy, "outage")
     elif how_long := _too_long(seen, result.outages, _grace_ms(seen)):
-        yield Symptom(f"it was unavailable {how_long}", remedy)
+        yield Symptom(f"it was unavailable {how_long}", remedy, "outage")
     for probe in sorted({each.probe for each in result.phases} if weakness.in_turn else ()):
         phases = [each for each in result.phases if each.probe == probe]
         # An election fails and delays the requests of the best client, for a random time.
         numbers = {each.number for each in _long_faults(seen) if seen.election_ms(each) is None}
         struck = [each for each in phases if each.phase == "during" and each.injection in numbers]
         if struck:
-            yield from (Symptom(text, remedy) for text in _costs(seen, struck, phases))
+            worst = max(struck, key=lambda each: (each.scattered or 0, each.p99_ms))
+            cause = next(each for each in seen.faults if each.number == worst.injection)
+            for text in _costs(seen, struck, phases):
+                yield Symptom(text, remedy, "degraded", cause=cause)
 
 
 def _grace_ms(seen: Observation) -> float:

@@ -16,7 +16,7 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from conclave.tools.drill.judge.cause import busy_machine
+from conclave.tools.drill.judge.cause import busy_machine, exited_proxy
 from conclave.tools.drill.judge.symptom import Effect, Observation, Symptom, Trial, symptoms
 from conclave.tools.drill.library.weakness import ANY_KEY, LEASE_MARGIN_MS, WEAKNESSES, Subject
 from conclave.tools.drill.plan.validate import TOLERANT_SIZE
@@ -90,6 +90,8 @@ def not_testable(fault: str, subject: Subject, *, named: bool) -> Finding | None
 
 def verdict(trial: Trial, report: Report) -> Finding:
     """Return the result of one drill: what it has found, as far as the service could show it."""
+    if why := exited_proxy(report):
+        return Finding(undecided=True, reason=why)
     seen, subject = Observation(trial, report), trial.subject
     weakness, result = seen.weakness, seen.result
     cost, wrong = _cost(seen), symptoms(seen)

@@ -129,6 +129,27 @@ def disguise(variables: Mapping[str, str]) -> Callable[[str], str]:
     return lambda text: pattern.sub(name_of, text)
 
 
+def disguise_cut(variables: Mapping[str, str], sign: str) -> Callable[[str], str]:
+    """Return a function like `disguise` that also replaces the beginning of a value if `sign`
+    follows it, which marks a text that was cut short."""
+    hide = disguise(variables)
+    names = {form.lower(): name for name, value in variables.items() for form in _forms(value)}
+
+    def without_beginning(text: str) -> str:
+        longest = min(len(text), max(map(len, names)))
+        for length in range(longest, CHARACTERS_MIN - 1, -1):
+            end = text[-length:].lower()
+            if name := next((names[form] for form in names if form.startswith(end)), ""):
+                return f"{text[:-length]}${{{name}}}"
+        return text
+
+    def hide_all(text: str) -> str:
+        *cut, rest = text.split(sign)
+        return hide(sign.join([*map(without_beginning, cut), rest]))
+
+    return hide_all if names else hide
+
+
 def _forms(value: str) -> Iterator[str]:
     """Yield the forms in which programs may print a value."""
     encoded = b64encode(value.encode(errors="surrogateescape")).decode()

@@ -22,6 +22,19 @@ FAILOVER: Final = "failover"
 Phase: TypeAlias = Literal["before", "during", "after"]
 """Before the first fault, until the end of the last fault, or after it."""
 SpanKind: TypeAlias = Literal["leader", "two-leaders", "no-leader", "stale"]
+FindingKind: TypeAlias = Literal[
+    "two-leaders",
+    "lost",
+    "duplicated",
+    "exit",
+    "no-leader",
+    "stale",
+    "outage",
+    "degraded",
+    "deposed",
+]
+"""The most important kind first."""
+RowKind: TypeAlias = Literal["request", "fault", "finding", "state", "log"]
 
 
 class Outcome(IntEnum):
@@ -296,6 +309,83 @@ class ServiceWrites(msgspec.Struct, frozen=True, kw_only=True):
     """Ids that are listed more than once."""
 
 
+class ServiceTrace(msgspec.Struct, frozen=True, kw_only=True):
+    """Which requests of a service were recorded."""
+
+    traced: tuple[str, ...] = ()
+    """The replicas whose requests passed the proxy."""
+    untraced: tuple[str, ...] = ()
+    """The other replicas."""
+    records: int = 0
+    """The number of its records in `file`."""
+    file: str = ""
+    """The whole trace, beside the report, with the objects of `conclave trace --json`; "" = it is
+    empty."""
+    hint: str = ""
+    """How to trace the other replicas."""
+
+
+class TraceRow(msgspec.Struct, frozen=True, kw_only=True):
+    """One thing that happened around a finding."""
+
+    at_ms: float
+    """When the request was sent; negative = before the load began. A log line may have been written
+    up to 0.2 s earlier."""
+    kind: RowKind
+    """`request`: a record of the trace. `finding`: its beginning or end. `state`: a replica starts,
+    exits or leads, or has not renewed a lease."""
+    replica: str = ""
+    """"" = the row concerns all replicas."""
+    member: str = ""
+    """The member that got the request."""
+    verb: str = ""
+    """As in `conclave trace`."""
+    key: str = ""
+    """The key of the request."""
+    text: str
+    """The rest of the request with its response, or the words of another row."""
+    outcome: str = ""
+    """Of a request: ok, error, pending, cancelled or broken."""
+    took_ms: float | None = None
+    """The time until that outcome."""
+    count: int = 1
+    """The number of equal requests in this row."""
+    weight: int = 0
+    """How much the row says about the finding, from 0 to 100."""
+
+
+class ServiceFinding(msgspec.Struct, frozen=True, kw_only=True):
+    """A reason for which a service did not pass, with the requests around it."""
+
+    kind: FindingKind
+    """`lost` and `duplicated` concern a write. `degraded`: requests failed or were slow during a
+    fault. `deposed`: the leader lost its lease during a fault of one member."""
+    replicas: tuple[str, ...] = ()
+    """The replicas that led, were stale or exited."""
+    write: int | None = None
+    """The id of the write."""
+    began_ms: float
+    """When it began."""
+    ended_ms: float | None
+    """None = it lasted until the end of the run."""
+    injection: int | None = None
+    """The fault that caused it."""
+    rows: tuple[TraceRow, ...] = ()
+    """In order of time. Empty if the service has no trace."""
+    left_out: int = 0
+    """The number of lighter rows around it that are not in `rows`."""
+
+    def shortened(self, rows_max: int, weight_min: int = 0) -> ServiceFinding:
+        """Return it with the heaviest rows. Among equal ones, those nearest to its beginning
+        stay."""
+        rows = self.rows
+        places = [place for place, row in enumerate(rows) if row.weight >= weight_min]
+        places.sort(key=lambda place: (-rows[place].weight, abs(rows[place].at_ms - self.began_ms)))
+        kept = tuple(rows[place] for place in sorted(places[:rows_max]))
+        left_out = self.left_out + len(rows) - len(kept)
+        return msgspec.structs.replace(self, rows=kept, left_out=left_out)
+
+
 class ServiceResult(msgspec.Struct, frozen=True, kw_only=True):
     """What the drill cost the users of one service. With several probes, the worst one counts."""
 
@@ -346,6 +436,10 @@ class ServiceResult(msgspec.Struct, frozen=True, kw_only=True):
     """Which writes it has lost or doubled."""
     spans: tuple[ServiceSpan, ...] = ()
     """Its leaders and its stale data, in order of time."""
+    trace: ServiceTrace | None = None
+    """Which of its requests were recorded."""
+    findings: tuple[ServiceFinding, ...] = ()
+    """Why it did not pass, the most important finding first; at most three of each kind."""
 
     @property
     def lasting(self) -> set[SpanKind]:

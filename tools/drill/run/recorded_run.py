@@ -37,7 +37,8 @@ from conclave.tools.drill.plan.step import At, Step
 from conclave.tools.drill.probe import Probe, Recording
 from conclave.tools.drill.run.environment import Logs, engine_of, environment, leader_loss_of
 from conclave.tools.drill.run.injections import DoneStep, clock_rates, injections
-from conclave.tools.drill.run.secret import program_variables, without_values
+from conclave.tools.drill.run.secret import program_variables, trace_variables, without_values
+from conclave.tools.drill.run.service_trace import TraceCopy
 from conclave.tools.drill.run.services import budget_of, recording_promises, rows_of, service_run
 from conclave.transport.tls import ClientFiles
 
@@ -119,7 +120,7 @@ class RecordedRun:
     """The load runs while the context is entered. Events and logs count from the creation.
 
     Args:
-        directory: gets the history of the load.
+        directory: gets the history of the load, and the trace of the services.
         status: the cluster's status; None = conclave does not run it.
         client: the supervisor's client, for events, logs and services.
     """
@@ -211,7 +212,7 @@ class RecordedRun:
             refused=result.refused,
             void=result.void,
             slow=result.slow,
-            services=self._services(events, result, recording),
+            services=self._services(earlier, events, result, recording),
             endpoints={node["client"]: node["name"] for node in status["nodes"]} if status else {},
             exec_failed=result.exec_failed,
         )
@@ -235,12 +236,23 @@ class RecordedRun:
         return [], []
 
     def _services(
-        self, events: Sequence[Event], result: RunResult, recording: Recording
+        self,
+        earlier: Sequence[Event],
+        events: Sequence[Event],
+        result: RunResult,
+        recording: Recording,
     ) -> tuple[ServiceRun, ...]:
         plans, client, hide = self._drill.services, self._client, program_variables(self._drill)
         if client is None or not plans:
             return ()
         found = []
+        traces = TraceCopy(
+            client,
+            recording.began_at_ms,
+            self.clock.offset_ms,
+            earlier,
+            trace_variables(self._drill),
+        )
         for name, row in rows_of(plans, client.status()).items():
             run = service_run(
                 client, row, events, self.clock.offset_ms, recording.began_at_ms, hide
@@ -250,12 +262,14 @@ class RecordedRun:
                     run,
                     budget=budget_of(plans[name], row),
                     recovery_ms=self._drill.recovery_ms,
+                    trace=traces.add(name, plans[name]),
                     down=hide(result.down.get(name, "")),
                     promises=PromiseRun()
                     if result.void
                     else replace(run.promises, since_ms=result.steady_ms),
                 )
             )
+        traces.save(self._directory)
         return tuple(found)
 
 

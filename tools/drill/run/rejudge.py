@@ -17,7 +17,9 @@ from typing import Final
 
 import msgspec
 
+from conclave.cluster.host.trace_file import TRACE, read_trace
 from conclave.tools.check import load_history
+from conclave.tools.drill.explain.excerpt import explained
 from conclave.tools.drill.judge.judge import Run, judge_run
 from conclave.tools.drill.judge.symptom import Trial
 from conclave.tools.drill.judge.weakness import with_finding
@@ -44,14 +46,16 @@ def judge_again(folder: Path) -> Report:
     """
     run = msgspec.json.decode((folder / RUN).read_bytes(), type=Run)
     plain = folder / HISTORY
-    return judge_run(run, load_history(plain if plain.exists() else folder / COMPRESSED))
+    report = judge_run(run, load_history(plain if plain.exists() else folder / COMPRESSED))
+    return explained(report, run, read_trace(folder / TRACE))
 
 
 def save_trial(trial: Trial, report: Report, folder: Path) -> None:
     """Add what a drill has looked for to its saved run, and the finding to its report."""
     run = msgspec.json.decode((folder / RUN).read_bytes(), type=Run)
-    (folder / RUN).write_bytes(msgspec.json.encode(msgspec.structs.replace(run, trial=trial)))
-    write_report(with_finding(report, trial), folder)
+    run = msgspec.structs.replace(run, trial=trial)
+    (folder / RUN).write_bytes(msgspec.json.encode(run))
+    write_report(explained(with_finding(report, trial), run, read_trace(folder / TRACE)), folder)
 
 
 def save_run(report: Report, folder: Path) -> None:

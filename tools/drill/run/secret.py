@@ -2,7 +2,7 @@
 
 A variable is a `${NAME}` in a drill file. The plan in the report already shows the names
 (`tools.drill.plan.variable`). This module searches the output of programs for the values: logs of
-services, errors of probes, output of commands.
+services, their traces, errors of probes, output of commands.
 """
 
 from __future__ import annotations
@@ -13,10 +13,11 @@ from contextlib import contextmanager
 from msgspec.structs import replace
 
 from conclave.cluster.model.errors import ClusterError
+from conclave.cluster.model.trace import CUT
 from conclave.tools.drill.judge.judge import Run
 from conclave.tools.drill.plan.drill import ClusterPlan, Drill
 from conclave.tools.drill.plan.step import Command, Wait
-from conclave.tools.drill.plan.variable import disguise, disguised, variables_in
+from conclave.tools.drill.plan.variable import disguise, disguise_cut, disguised, variables_in
 
 NAMES = ("type", "node", "ts")
 """Fields of events that do not come from programs, and are not searched."""
@@ -27,7 +28,16 @@ Hide = Callable[[str], str]
 def program_variables(drill: Drill) -> Hide:
     """Return a function that replaces the values of variables that programs were given by their
     names. Names of nodes and settings of the cluster are no secrets, and stay readable."""
-    return disguise(variables_in(drill, without=(Command, Wait, ClusterPlan)))
+    return disguise(_given_to_programs(drill))
+
+
+def trace_variables(drill: Drill) -> Hide:
+    """Return a function like `program_variables` for a trace, which cuts long values short."""
+    return disguise_cut(_given_to_programs(drill), CUT)
+
+
+def _given_to_programs(drill: Drill) -> dict[str, str]:
+    return variables_in(drill, without=(Command, Wait, ClusterPlan))
 
 
 def without_values(run: Run, drill: Drill) -> Run:

@@ -51,8 +51,8 @@ def running_services(
     others.
 
     Raises:
-        ClusterError: a service did not start, the cluster has none of that name, or it lacks the
-            trace that the drill asks for.
+        ClusterError: a service did not start, the cluster has none of that name, or its `trace`
+            differs from the drill's.
     """
     status = client.status()
     _require_traces(plans, status)
@@ -77,13 +77,16 @@ def running_services(
 
 
 def _require_traces(plans: Mapping[str, ServicePlan], status: StatusDocument) -> None:
-    """A drill cannot trace a service of the cluster, because it has its endpoints already."""
+    """A service of the cluster has its endpoints already, so a drill cannot change its trace."""
     rows = service_rows(status)
     for name, plan in plans.items():
-        if plan.trace and not plan.added and name in rows and not rows[name].get("trace"):
+        if plan.added or name not in rows:
+            continue
+        if plan.trace not in (None, rows[name].get("trace", False)):
+            has, option = ("without", " --trace") if plan.trace else ("with", "")
             raise BadDrill(
-                f"services.{name}.trace: the cluster runs {name} without a trace",
-                hint=f"conclave service rm {name}, then conclave service add {name} --trace …",
+                f"services.{name}.trace: the cluster runs {name} {has} a trace",
+                hint=f"conclave service rm {name}, then conclave service add {name}{option} …",
             )
 
 

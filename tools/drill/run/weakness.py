@@ -132,7 +132,7 @@ def _refusal(client: ClusterClient, steps: Iterable[Step]) -> str:
             try:
                 client.call("link", **{**step.params(0), "for_ms": 0})
             except BadRequest as error:
-                return error.message
+                return error.message + "; add it with --trace" * ("--trace" in error.hint)
             except NoSuchNode:  # no replica leads yet, for which the drill waits
                 pass
             break

@@ -2,7 +2,7 @@
 
     report ──content──► blocks ──► text        the summary in the terminal
                               ├──► markdown    report.md, and the job summary on GitHub
-                              └──► page        report.html; chart draws its SVG, markup escapes
+                              └──► page        report.html; with chart (SVG), lanes and markup
 
 A new figure is a row or a block in `content`. The forms follow by themselves. `content` uses:
 
@@ -10,6 +10,7 @@ A new figure is a row or a block in `content`. The forms follow by themselves. `
     story        outcomes, faults with their times, leaders, the course of the run
     claim        which checks and limits get a tick, and what was not tested
     figure       the figures with their budget
+    trace        the requests around each finding about a service
     service      outages of services          event: the supervisor's events
 
 Not made of blocks:

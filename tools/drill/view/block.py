@@ -11,6 +11,8 @@ from collections.abc import Sequence
 from enum import IntEnum
 from typing import NamedTuple
 
+from conclave.tools.drill.report.document import ServiceFinding
+
 
 class Depth(IntEnum):
     """Which forms of a report show a block."""
@@ -137,7 +139,16 @@ class Chart(NamedTuple):
     """It shows the user's services, instead of etcd."""
 
 
-Block = Table | Items | Lines | Note | Chart
+class Lanes(NamedTuple):
+    """The rows around a finding. On the page, each replica has a column."""
+
+    title: str
+    replicas: Sequence[str]
+    finding: ServiceFinding
+    depth: Depth = Depth.SUMMARY
+
+
+Block = Table | Items | Lines | Note | Chart | Lanes
 
 
 def few_logs(blocks: Sequence[Block], logs_max: int) -> tuple[list[Block], int]:
@@ -158,6 +169,9 @@ class Section(NamedTuple):
     name: str
     title: str
     blocks: Sequence[Block]
+    folded: bool = False
+    """It shows conclave's own load, which matters little here. Such sections come last, on request;
+    the terminal has one line for all of them."""
 
 
 class Highlight(NamedTuple):

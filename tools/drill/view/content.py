@@ -60,6 +60,7 @@ from conclave.tools.drill.view.service_summary import (
 )
 from conclave.tools.drill.view.story import Fault, faults, tone
 from conclave.tools.drill.view.target import target_blocks
+from conclave.tools.drill.view.trace import summary_log_lines, trace_blocks
 from conclave.tools.drill.view.word import NONE, leader_loss_note, listed, plural
 from conclave.tools.quantity import format_measured, format_offset
 from conclave.tools.view.status_view import number
@@ -98,22 +99,54 @@ def verdict(report: Report) -> Verdict:
 
 def sections(report: Report) -> list[Section]:
     """Return all sections. Those without content stay empty and are not shown."""
-    of_etcd = " (etcd)" if report.services else ""
-    return [
-        Section("services", "Services", service_blocks(report)),
-        Section("cost", f"Cost{of_etcd}", cost(report)),
-        Section("promises", f"Promises{of_etcd}", promises(report)),
-        Section("faults", f"Faults{of_etcd}", fault_blocks(report)),
-        Section("timeline", f"Timeline{of_etcd}", timeline(report)),
+    of_etcd, folded = " (etcd)" if report.services else "", load_is_folded(report)
+    load = [
+        Section("cost", f"Cost{of_etcd}", cost(report), folded),
+        Section("promises", f"Promises{of_etcd}", promises(report), folded),
+        Section("faults", f"Faults{of_etcd}", fault_blocks(report), folded),
+        Section("timeline", f"Timeline{of_etcd}", timeline(report), folded),
+    ]
+    others = [
         Section("target", "Target", target_blocks(report.target) if report.target else []),
         Section("events", "Events", [event_table(report)]),
         Section("logs", "Logs", logs(report)),
         Section("drill", "Drill and environment", drill(report)),
     ]
+    return [
+        Section("services", "Services", service_blocks(report)),
+        Section("requests", "Requests around the findings", trace_blocks(report)),
+        *([*others, *load] if folded else [*load, *others]),
+    ]
+
+
+def load_is_folded(report: Report) -> bool:
+    """Return whether a report is about services, and etcd itself has failed no check or limit."""
+    done = report.operations
+    return bool(report.services) and not (
+        done.lost + done.duplicated + done.stale
+        or any(each.result in ("violated", "unknown") for each in own_checks(report))
+        or any(not line.kept for line in report.budget if "." not in line.name)
+    )
+
+
+def own_checks(report: Report) -> list[CheckResult]:
+    """Return the checks that are not shown with the services."""
+    if not report.services:
+        return list(report.checks)
+    of_users = ("service ", "writes of ", "exec")
+    return [each for each in report.checks if not each.name.startswith(of_users)]
+
+
+def load_summary(report: Report) -> str:
+    """Return the line that stands for the folded sections."""
+    outage = f"longest outage {longest_outage(report)}, " if measures_outages(report) else ""
+    return f"etcd under conclave's own load: {outage}no check failed"
 
 
 def highlights(report: Report) -> list[Highlight]:
     """Return the results that readers look for first: those of their services, then of etcd."""
+    if load_is_folded(report):
+        return service_highlights(report)
     label = "etcd: " if report.services else ""
     of_etcd = (each._replace(label=label + each.label) for each in etcd_highlights(report))
     return [*service_highlights(report), *of_etcd]
@@ -201,7 +234,7 @@ def cost(report: Report) -> list[Block]:
             if report.services
             else ""
         ),
-        Note(leader_loss_note(report.leader_loss)),
+        Note("" if report.services else leader_loss_note(report.leader_loss)),
         Table("figures", [Column(title, title in titles[1:4]) for title in titles], rows),
         Note(slow_note(report)),
         Items("budget", others),
@@ -227,7 +260,7 @@ def promises(report: Report) -> list[Block]:
         Items("operations", counts),
         Note(REFUSED if done.failed or done.unknown else ""),
         Items("promises", [count_item(report, name) for name in COUNTS]),
-        Items("checks", [check_item(report, check) for check in report.checks]),
+        Items("checks", [check_item(report, check) for check in own_checks(report)]),
     ]
 
 
@@ -309,9 +342,12 @@ def service_blocks(report: Report) -> list[Block]:
     ]
     measures = ("requests", "failed", "p50", "p99")
     limits = [limit_item(report, line) for line in report.budget if "." in line.name]
+    own, among_requests = own_checks(report), summary_log_lines(report)
     return [
         *map(service_figures, report.services),
         Items("budget", limits),
+        Items("checks", [check_item(report, each) for each in report.checks if each not in own]),
+        Note(leader_loss_note(report.leader_loss) if report.services else ""),
         Chart(services=True),
         *fault_sentences(report),
         Table("outages of services", [Column(title) for title in titles], rows),
@@ -322,7 +358,10 @@ def service_blocks(report: Report) -> list[Block]:
             [Column("service"), Column("fault"), *(Column(title, True) for title in measures)],
             requests,
         ),
-        *(Lines(title, lines) for title, lines in service_logs(report)),
+        *(
+            Lines(title, lines, Depth.REPORT if {*lines} <= among_requests else Depth.SUMMARY)
+            for title, lines in service_logs(report)
+        ),
     ]
 
 

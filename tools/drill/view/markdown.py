@@ -17,6 +17,7 @@ from conclave.tools.drill.view.block import (
     Depth,
     Item,
     Items,
+    Lanes,
     Lines,
     Note,
     Row,
@@ -25,15 +26,17 @@ from conclave.tools.drill.view.block import (
     Tone,
 )
 from conclave.tools.drill.view.chart import service_strips
-from conclave.tools.drill.view.content import sections, verdict
+from conclave.tools.drill.view.content import load_summary, sections, verdict
 from conclave.tools.drill.view.markup import put
 from conclave.tools.drill.view.story import course_rows
+from conclave.tools.drill.view.trace import is_problem, left_out_text, moment, row_text
 from conclave.tools.drill.view.word import clipped, first, fit
 from conclave.tools.view.status_view import number
 
 CELLS: Final = 72
 ROWS_MAX: Final = 50
 FINDINGS_MAX: Final = 10
+TRACE_ROW_MAX: Final = 800
 TITLE_MAX: Final = 200
 MEANING_MAX: Final = 2_000
 VERDICT: Final = frozenset({"services", "cost", "promises"})
@@ -75,7 +78,16 @@ def opening(report: Report) -> list[str]:
 
 
 def written(report: Report, shown: Sequence[Section]) -> list[str]:
-    """Return the blocks of some sections."""
+    """Return the blocks of some sections. The folded ones come last, together."""
+    blocks = blocks_of(report, (section for section in shown if not section.folded))
+    if load := blocks_of(report, (section for section in shown if section.folded)):
+        summary = f"<details><summary>{put(load_summary(report))}</summary>"
+        blocks += [summary, *load, "</details>"]
+    return blocks
+
+
+def blocks_of(report: Report, shown: Iterable[Section]) -> list[str]:
+    """Return the blocks that have content."""
     blocks = [
         block_text(report, block)
         for section in shown
@@ -94,6 +106,8 @@ def block_text(report: Report, block: Block) -> str:
             return items_text(block)
         case Lines():
             return folded(block) if any(block.lines) else ""
+        case Lanes():
+            return lanes_text(block)
         case Note():
             return plain(block.sentence)
         case Chart(services=True):
@@ -116,6 +130,18 @@ def table(block: Table) -> str:
     rows = [titles, rules, *map(cells_of, chosen)]
     more = f"\n\n{number(hidden)} more are in {block.whole}." if hidden else ""
     return "\n".join(f"| {' | '.join(row)} |" for row in rows) + more
+
+
+def lanes_text(block: Lanes) -> str:
+    """Return the rows around a finding as a table. Faults and problems are bold."""
+    finding = block.finding.shortened(ROWS_MAX)
+    rows = [["at", "replica", "member", "request, or what happened"], ["---:", *["---"] * 3]]
+    for row in finding.rows:
+        text, bold = plain(row_text(row), TRACE_ROW_MAX), is_problem(row) or row.kind == "fault"
+        cells = (moment(row.at_ms), plain(row.replica), plain(row.member))
+        rows.append([*cells, f"**{text}**" if bold else text])
+    lines = "\n".join(f"| {' | '.join(row)} |" for row in rows)
+    return "\n\n".join(filter(None, (f"### {plain(block.title)}", lines, left_out_text(finding))))
 
 
 def cells_of(row: Row) -> list[str]:

@@ -1,8 +1,9 @@
 """Writes a report as report.html, one page that loads no other file. Pure.
 
-The outcome comes first, then the user's services, the drawing, then costs, then evidence. The
-script only filters events, so the page works without it. The content security policy allows no
-other script and no loading, whatever keys and logs contain.
+The outcome comes first, then the user's services, the drawing, then costs, then evidence. With
+services, conclave's own load comes last. The script only filters events, so the page works without
+it. The content security policy allows no other script and no loading, whatever keys and logs
+contain.
 """
 
 from __future__ import annotations
@@ -22,6 +23,7 @@ from conclave.tools.drill.view.block import (
     Highlight,
     Item,
     Items,
+    Lanes,
     Lines,
     Note,
     Row,
@@ -41,7 +43,8 @@ from conclave.tools.drill.view.chart import (
     service_svg,
     timeline_svg,
 )
-from conclave.tools.drill.view.content import sections, verdict
+from conclave.tools.drill.view.content import load_summary, sections, verdict
+from conclave.tools.drill.view.lanes import lanes_html
 from conclave.tools.drill.view.markup import Html, details, element, join, note, section, table
 from conclave.tools.drill.view.word import clipped, first
 from conclave.tools.view.status_view import number
@@ -53,14 +56,18 @@ LINES_MAX: Final = 500
 LINE_MAX: Final = 400
 CELL_MAX: Final = 400
 LOGS_MAX: Final = 50
+FIRST: Final = ("services", "requests")
 
 
 def html_page(report: Report) -> str:
     found = verdict(report)
     shown = sorted(
-        sections(report), key=lambda one: (one.name != "services", one.name != "timeline")
+        sections(report), key=lambda one: (one.name not in FIRST, one.name != "timeline")
     )
-    parts = [(one, section_html(report, one)) for one in shown]
+    parts = [(one, section_html(report, one)) for one in shown if not one.folded]
+    if folded := [section_html(report, one) for one in shown if one.folded]:
+        load = Section("load", "Load of conclave itself", ())
+        parts.append((load, section(load.name, load.title, details(load_summary(report), *folded))))
     links = [
         element("a", one.title.partition(" ")[0], href=f"#{one.name}")
         for one, part in parts
@@ -156,6 +163,8 @@ def block_html(report: Report, block: Block) -> Html:
             return items_html(block)
         case Lines():
             return lines_html(block)
+        case Lanes():
+            return lanes_html(block)
         case Note():
             return note(block.sentence)
         case Chart(services=True):

@@ -20,6 +20,7 @@ from conclave.tools.drill.view.block import (
     Item,
     Items,
     Judged,
+    Lanes,
     Lines,
     Note,
     Table,
@@ -28,8 +29,9 @@ from conclave.tools.drill.view.block import (
     few_logs,
 )
 from conclave.tools.drill.view.chart import service_strips
-from conclave.tools.drill.view.content import sections, verdict
+from conclave.tools.drill.view.content import load_is_folded, load_summary, sections, verdict
 from conclave.tools.drill.view.story import course_rows
+from conclave.tools.drill.view.trace import gist, is_problem, left_out_text, moment, row_text
 from conclave.tools.drill.view.word import plural, short
 from conclave.tools.view.colour import PLAIN, Paint
 from conclave.tools.view.status_view import number
@@ -57,13 +59,13 @@ def report_lines(report: Report, paint: Paint = PLAIN) -> list[str]:
         lines += [paint(line, "yellow") for line in wrapped(text, "  ")]
     if (more := len(report.warnings) - REASONS_MAX) > 0:
         lines.append(f"  {plural(more, 'warning')} more in the report")
-    for section in sections(report):
+    for section in (each for each in sections(report) if not each.folded):
         summary = [block for block in section.blocks if block.depth is Depth.SUMMARY]
         blocks, hidden = few_logs(summary, LOGS_MAX)
         for block in blocks:
             lines += block_lines(report, block, paint)
         lines += [f"  {plural(hidden, 'log')} more in the report"] if hidden else []
-    return lines
+    return [*lines, load_summary(report)] if load_is_folded(report) else lines
 
 
 def headlines(report: Report, paint: Paint = PLAIN) -> list[str]:
@@ -108,6 +110,8 @@ def block_lines(report: Report, block: Block, paint: Paint) -> list[str]:
             return flowing(block.label, [item_text(item, paint) for item in block.items])
         case Lines():
             return log_lines(block, paint)
+        case Lanes():
+            return lanes_lines(block, paint)
         case Note():
             return list(wrapped(block.text, "  "))
         case Chart(services=True):
@@ -209,6 +213,31 @@ def log_lines(log: Lines, paint: Paint) -> list[str]:
         times = f"  ({count} times)" if count > 1 else ""
         shown.append(f"  {short(line, WIDTH - 2 - len(times))}{times}")
     return shown
+
+
+def lanes_lines(lanes: Lanes, paint: Paint) -> list[str]:
+    """Return the rows that say most about a finding. Long rows are wrapped."""
+    finding, several = gist(lanes.finding), len(lanes.replicas) > 1
+    heads = [
+        (moment(row.at_ms), short(row.replica, LABEL_WIDTH) * several, short(row.member, CELL_MIN))
+        for row in finding.rows
+    ]
+    sizes = [max((width(head[place]) for head in heads), default=0) for place in range(3)]
+    lines = [paint(line, "bold") for line in wrapped(short(lanes.title, REASON_MAX), "")]
+    for row, (at, *names) in zip(finding.rows, heads, strict=True):
+        padded = (f"{name:<{size}} " for name, size in zip(names, sizes[1:], strict=True) if size)
+        head = f"  {at:>{sizes[0]}} {''.join(padded) if row.replica else '── '}"
+        parts = textwrap.wrap(
+            printable(row_text(row)),
+            WIDTH - len(head),
+            subsequent_indent="  ",
+            break_on_hyphens=False,
+        )
+        for place, part in enumerate(map(printable, parts)):
+            shown = paint(part, "red") if is_problem(row) else part
+            lines.append(f"{' ' * len(head) if place else head}{shown}")
+    more = left_out_text(finding)
+    return [*lines, paint(f"  {more}; report.html shows more", "dim")] if more else lines
 
 
 def flowing(label: str, items: Sequence[str]) -> list[str]:

@@ -118,7 +118,8 @@ def test_step_that_a_real_etcd_supports_is_accepted() -> None:
 
 def validate_lost_response(keys: str, ways: str) -> None:
     text = (
-        f"cluster: {{settings: {{engine: etcd}}}}\nservices: {{app: {{run: x, replicas: 2, {keys}}}}}\n"
+        f"cluster: {{settings: {{engine: etcd}}}}\n"
+        f"services: {{app: {{run: x, replicas: 2, {keys}}}}}\n"
         f"steps: [{{link: {{ways: '{ways}', answer: lost}}}}]"
     )
     drill = read_drill(text, "x.yaml", {})
