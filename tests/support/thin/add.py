@@ -33,6 +33,11 @@ PROGRAMS = {
         *("--env", f"NODE_PATH={ROOT / 'node_modules'}"),
         *LEADS,
     ),
+    "stm": (
+        *run_option("node", HERE / "etcd3_stm.js"),
+        *("--env", f"NODE_PATH={ROOT / 'node_modules'}"),
+        *WRITES,
+    ),
     "clientv3": (*run_option(WORKER), *LEADS, *FRESH, *WRITES),
     "tooz": (*run_option(sys.executable, HERE / "tooz_lock.py"), *LEADS),
     "aetcd": (

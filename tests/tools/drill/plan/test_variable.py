@@ -8,7 +8,7 @@ import pytest
 from conclave.tools.drill.errors import BadDrill
 from conclave.tools.drill.plan.file import read_drill, write_drill
 from conclave.tools.drill.plan.service import settings_of
-from conclave.tools.drill.plan.variable import for_shell, variables_in
+from conclave.tools.drill.plan.variable import disguise_cut, for_shell, variables_in
 
 
 def drill_with(command, **variables):
@@ -52,3 +52,18 @@ def test_escape_works_in_commands_and_values_of_a_service():
     settings = settings_of("web", read_drill(text, "a.yaml", {"C": "$${D}"}).services["web"])
 
     assert (settings.run[-1], settings.environment["B"]) == ("serve ${A}", "${A} $${D}")
+
+
+@pytest.mark.parametrize(
+    ("text", "shown"),
+    [
+        ('put "user=a token=correct-horse-bat…"', 'put "user=a token=${TOKEN}…"'),
+        ('"corr…" and "correct-horse-battery-staple"', '"${TOKEN}…" and "${TOKEN}"'),
+        ('"Y29ycmVjdC1ob3JzZS1i…"', '"${TOKEN}…"'),
+        ('"correct answer…", "correct"', '"correct answer…", "correct"'),
+    ],
+)
+def test_value_that_is_cut_short_is_hidden_too(text, shown):
+    hide = disguise_cut({"TOKEN": "correct-horse-battery-staple"}, "…")
+
+    assert hide(text) == shown

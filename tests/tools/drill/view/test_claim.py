@@ -139,8 +139,11 @@ def shown(name: str) -> tuple[Report, Views]:
 
 
 def ticks(views: Views, check: str) -> set[bool]:
-    """Return whether the views give a check a tick; two values = they disagree."""
-    return {f"check {check}" in views.passing, *(f" {check} ✓" in text for text in views.texts)}
+    """Return whether the views give a check a tick; two values = they disagree. With services, the
+    terminal and its copy in JUnit have one line for the checks of conclave's own load."""
+    folded = "own load: " in views.terminal and not check.startswith(("service", "writes", "exec"))
+    texts = (views.markdown, views.github, views.page) if folded else views.texts
+    return {f"check {check}" in views.passing, *(f" {check} ✓" in text for text in texts)}
 
 
 def test_reports_have_every_outcome() -> None:
