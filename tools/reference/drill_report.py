@@ -48,11 +48,11 @@ check says only that this check found nothing. Programs read `outcome` for the v
 
 ## Services
 
-If the drill judges a [service](services.md), the report begins with it, and all later figures are
-labelled as those of etcd. It shows the service's figures, among them those of its
-[promises](promises.md), a drawing, and one sentence for each fault. Then comes one row for each
-outage, with the unusual lines of the log since its fault. The line `failed` has the percentage of
-failed requests in the run and in the worst second. Failures before the first fault do not count.
+If the drill judges a [service](services.md), the report begins with it. It shows the service's
+metrics and checks, among them those of its [promises](promises.md), a drawing, and one sentence for
+each fault. Then comes one row for each outage, with the unusual lines of the log since its fault.
+The line `failed` has the percentage of failed requests in the run and in the worst second. Failures
+before the first fault do not count.
 
 | column | meaning |
 |---|---|
@@ -60,6 +60,44 @@ failed requests in the run and in the worst second. Failures before the first fa
 | fault | the number of the fault that caused it |
 | served, cluster | how long after the fault the service, and the cluster itself, served again |
 | first error | what the service's users saw first |
+
+The results of conclave's own load, from [Cost](#cost) to [Timeline](#timeline), then come last.
+They are folded, and the terminal has one line for them. If etcd itself fails a check or exceeds a
+limit, they are not folded.
+
+## Requests around a finding
+
+A *finding* is a reason for which a service did not pass: two leaders, no leader, stale data or an
+outage beyond its limit, a lost or duplicated write, an exit, or a weakness that
+`conclave drill service` has found. For a [traced](drills.md#why-a-service-failed) service, each
+finding shows the requests of the replicas, merged with faults and log lines. In `report.html`, each
+replica has a column.
+
+```text
+shop: write 1831635289 at 5.156 s was duplicated
+  5.156 s ── conclave sends write 1831635289
+  5.189 s ── fault 1: link shop-all count 1 answer lost → n1 n2 n3 shop
+  5.615 s n1 txn counter if mod = 115: put "13"; put orders/13 "1831635289" →
+               error: etcdserver: request timed out (injected; the lost response
+               was: succeeded, rev 130)
+  5.955 s n2 txn counter if mod = 115: put "13"; put orders/13 "1831635289" →
+               comparison failed, rev 136
+  6.340 s n1 range counter limit 1 → "13" (create 29, mod 130), rev 145
+  6.554 s n2 txn counter if mod = 130: put "14"; put orders/14 "1831635289" →
+               succeeded, rev 149
+```
+
+Here the first transaction was applied. The client took the failed comparison of its own retry for a
+conflict, and ran the transaction again.
+
+- A request stands at the time at which it was sent, with the member that got it. Times count from
+  the beginning of the load, so earlier ones are negative. A log line may be up to 0.2 s late.
+- The rows begin before the finding's fault. They include the grant and the renewals of a lock's
+  lease, the watches of a stale replica, and the requests that name a lost or duplicated write.
+- Repeated requests are one row. Errors, slow requests, writes and events are kept before reads. The
+  terminal has at most 20 rows of a finding, `report.md` 50, and `report.html` 120.
+- `trace.jsonl` beside the report has all requests from 30 s before the load, in the format of
+  [`conclave trace --json`](trace.md#json-and-python).
 
 ## Cost
 

@@ -26,7 +26,7 @@ MARKS: Final = {
     "outage": ("the outage begins", "the outage ends"),
     "lost": (
         "conclave sends write {}",
-        "write {} is acknowledged; the service later does not list it",
+        "write {} is over; it was acknowledged, but is not listed later",
     ),
     "duplicated": (
         "conclave sends write {}",

@@ -78,7 +78,8 @@ def _weakness(service: Recorded, trial: Trial) -> Iterator[ServiceFinding]:
     elif symptom.kind in ("lost", "duplicated", "exit"):
         certain = (*_writes(service), *_exit(service))
         yield from [each for each in certain if each.kind == symptom.kind][:1]
-    elif effects := _of_kind(service.result, symptom.kind):
+    elif symptom.kind != "two-leaders" and (effects := _of_kind(service.result, symptom.kind)):
+        # Only the time after the faults may count.
         yield _finding(max(effects, key=lambda each: seen.longest_ms([each])), symptom.kind)
     else:
         yield from _effects(service, symptom.kind)
@@ -138,15 +139,16 @@ def _exit(service: Recorded) -> Iterator[ServiceFinding]:
 
 
 def _writes(service: Recorded) -> Iterator[ServiceFinding]:
-    """Yield the first lost and the first duplicated writes. A write lasts from its command until
-    the command's end."""
+    """Yield the first lost and the first duplicated writes. A write lasts as long as its command
+    and the requests that name it."""
     writes = service.result.writes
     kinds: dict[FindingKind, Sequence[int]] = (
         {"lost": writes.lost, "duplicated": writes.doubled} if writes else {}
     )
     for kind, numbers in kinds.items():
         for number in numbers[:EACH_MAX]:
-            times = [each.time_ms for each in service.records if names_write(each, number)]
+            own = [each for each in service.records if names_write(each, number)]
+            times = [at for e in own for at in (e.time_ms, e.time_ms + (e.took_ms or 0.0))]
             if command := _command_of(service.run, number):
                 times += [command.sent_ms, command.sent_ms + (command.took_ms or 0.0)]
             last_ms = max(times, default=service.report.duration_ms)

@@ -28,6 +28,7 @@ STORY: Final = 80
 ERROR: Final = 60
 NOTABLE: Final = 50
 """Slow requests, watches, log lines, states and other faults."""
+RENEWAL: Final = 45
 CHANGE: Final = 40
 """Writes and events."""
 OTHER: Final = 25
@@ -45,7 +46,7 @@ INJECTED_MS: Final = 500.0
 """For a write, the requests this close to any injected error count too."""
 LEASES_MAX: Final = 4
 WRITES: Final = ATTACHING | {"delete", "revoke", "unlock", "resign", "proclaim", "compact"}
-WATCHES: Final = frozenset({"watch", "unwatch", "observe", END})
+WATCHES: Final = frozenset({"watch", "observe", END})
 
 
 class Focus:
@@ -69,7 +70,7 @@ class Focus:
         """Return the rows around the finding with their weights, ordered by time."""
         entries, story = self._timeline.entries, set(self._story())
         weights = {
-            place: float(STORY) if place in story else self._plain_weight(entry)
+            place: self._story_weight(entry) if place in story else self._plain_weight(entry)
             for place, entry in enumerate(entries)
             if place in story or self._is_around(entry)
         }
@@ -122,6 +123,12 @@ class Focus:
             weight = READ if row.text[:1].isspace() else NOTABLE
         return weight if self._is_near(entry) and self._takes_part(row.replica) else weight * FAR
 
+    def _story_weight(self, entry: Entry) -> float:
+        """Renewals say little about a lease that never missed one."""
+        lease = self._timeline.held.get(entry.lease)
+        renews = entry.row.verb == KEEP_ALIVE and entry.row.outcome == "ok"
+        return RENEWAL if renews and lease and not lease.lapses_ms else STORY
+
     def _story(self) -> Iterator[int]:
         """Yield the positions of the rows that tell the finding's own story."""
         if self._finding.write is not None:
@@ -160,9 +167,12 @@ class Focus:
 
     def _story_of_leases(self) -> Iterator[int]:
         """The grant of each lease that matters, its first key, its last renewal before that time,
-        and all that happened to it near the finding."""
+        and all that happened to it or to its key near the finding."""
         chosen, last = self._leases(), dict[str, int]()
+        keys = {each.attached.key for each in chosen.values() if each.attached}
         for place, entry in enumerate(self._timeline.entries):
+            if entry.row.verb == EVENT and entry.row.key in keys and self._is_near(entry):
+                yield place
             if (lease := chosen.get(entry.lease)) is None or entry.row.at_ms > self._until_ms:
                 continue
             record, verb = entry.record, entry.row.verb

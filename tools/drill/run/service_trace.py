@@ -112,6 +112,11 @@ def how_to_trace(name: str, plan: ServicePlan) -> str:
     """Return the command or the key that gives a service a trace."""
     if plan.group:
         return f"trace the services of the group {name}: 'trace: true', or --trace"
+    if plan.container:
+        return (
+            f"start its container with the variables of 'conclave env --for container --trace"
+            f" {name}', and set 'trace: true' for it in the drill"
+        )
     if plan.added:
         return f"set 'trace: true' for the service {name} in the drill"
     return f"conclave service rm {name}, then conclave service add {name} --trace …"

@@ -39,8 +39,9 @@ def trace_blocks(report: Report) -> list[Block]:
         title = f"{service.name}: {title_of(finding)}"
         replicas = service.replicas or (service.name,)
         blocks.append(Lanes(title, replicas, finding, Depth.SUMMARY if first else Depth.REPORT))
-    if hidden := len(shown) - len(blocks):
-        blocks.append(Note(f"{plural(hidden, 'finding')} more in report.json", Depth.REPORT))
+    if len(shown) > len(kinds):
+        where = "report.json" if len(shown) > FINDINGS_MAX else "report.html"
+        blocks.append(Note(f"All {len(shown)} findings with their requests are in {where}."))
     return [*blocks, *(Note(text) for each in report.services for text in _remarks(each))]
 
 
@@ -100,7 +101,8 @@ def row_text(row: TraceRow) -> str:
     """Return a row without its time, replica and member. A slow request has its duration."""
     if row.kind == "log":
         return f"log: {row.text}"
-    slow = f"(after {format_measured(row.took_ms)})" if (row.took_ms or 0.0) > SLOW_MS else ""
+    took = f"({'the first ' * (row.count > 1)}took {format_measured(row.took_ms)})"
+    slow = took if (row.took_ms or 0.0) > SLOW_MS else ""
     return " ".join(filter(None, (row.verb, row.key, row.text, slow)))
 
 

@@ -51,8 +51,11 @@ def assert_in_order(finding: ServiceFinding, *parts: str) -> None:
 
 def test_two_leaders_show_the_life_of_both_leases() -> None:
     lines = ((12_700.0, "app-2 | acquired"),)
+    deleted = record(12.4, 2, "event", "/lock", response="delete (lease expired)", took_ms=None)
 
-    finding = only_finding(report_of(two_leaders(lines=lines), [*expired_lock(), *reads(5_000)]))
+    finding = only_finding(
+        report_of(two_leaders(lines=lines), [*expired_lock(), deleted, *reads(5_000)])
+    )
 
     assert_in_order(
         finding,
@@ -61,6 +64,7 @@ def test_two_leaders_show_the_life_of_both_leases() -> None:
         "app-1 keep-alive lease aa → ttl 3s (109 times",
         "fault 1: pause app-1",
         "app-1 lease aa of /lock was not renewed within its TTL of 3 s",
+        "app-2 event /lock delete",
         "app-2 txn /lock",
         "app-2 log: acquired",
         "fault 1 ends",
@@ -106,7 +110,7 @@ def test_duplicated_write_shows_its_lost_response_and_its_retries() -> None:
 
     finding = only_finding(report_of(service(writes), records))
 
-    assert (finding.kind, finding.write, finding.ended_ms) == ("duplicated", 7001, 11_300)
+    assert (finding.kind, finding.write, finding.ended_ms) == ("duplicated", 7001, 11_301)
     assert_in_order(finding, "timed out", "comparison failed", 'range n → "13"', "succeeded")
     assert any("70010" in row.text for row in finding.rows)
 
