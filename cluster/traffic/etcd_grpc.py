@@ -80,6 +80,8 @@ class GrpcConnection(asyncio.Protocol):
         """The open calls, by their ID on the service's connection."""
         self.of_member: dict[int, MemberEnd] = {}
         self._greeted = False
+        self._service_has_sent = False
+        """Until then, its TLS handshake may still go on."""
         self._member_has_sent = False
         """The member has sent a message or a status since the last ping."""
         self._closing = False
@@ -95,6 +97,7 @@ class GrpcConnection(asyncio.Protocol):
 
     def data_received(self, data: bytes) -> None:
         """Pass requests on."""
+        self._service_has_sent = True
         for event in self.server.receive(data, time.monotonic()):
             self._on_request(event)
         self._flush()
@@ -186,7 +189,8 @@ class GrpcConnection(asyncio.Protocol):
         if (data := self.client.data_to_send()) and not self._member.is_closing():
             self._member.write(data)
         ended = self.server.closed or self.client.closed
-        if (self._greeted or ended) and not self._service.is_closing():
+        may_write = self._service_has_sent and (self._greeted or ended)
+        if may_write and not self._service.is_closing():
             self._service.write(self.server.data_to_send())
         if ended or (self._closing and not self.server.buffered_total):
             self._service.close()

@@ -24,9 +24,10 @@ from conclave.transport.grpc import (
     PingReceived,
     UnaryReply,
 )
+from conclave.transport.http2.frame import SETTINGS
 from conclave.transport.http2.limits import Limits
 from conclave.transport.tcp_socket import bind_shared
-from conclave.transport.tls.context import client_context
+from conclave.transport.tls.context import client_context, server_context
 from tests.support.api_client import ApiClient
 from tests.support.api_member import ApiMember, ServedMember
 from tests.support.proxy import DEADLINE_S, HOST, SOURCE, ServedProxy
@@ -148,6 +149,33 @@ def test_paused_member_does_not_finish_a_tls_handshake(tmp_path):
             client_context(files.client).wrap_socket(service, server_hostname=HOST)
 
         proxy.until("connect", "cancelled")
+
+
+def test_greeting_of_the_member_waits_for_the_handshake_of_the_service(tmp_path):
+    """A real etcd greets at once. conclave's nodes wait for the client's first bytes."""
+    files = prepare(ClusterTls(own=True), tmp_path, "own", HOST)
+    with by_hand(tmp_path, tls=files.server, files=files.client) as (listener, _, plain):
+        service = client_context(files.client).wrap_socket(
+            plain, server_hostname=HOST, do_handshake_on_connect=False
+        )
+        service.setblocking(False)
+        with suppress(ssl.SSLWantReadError):
+            service.do_handshake()
+        accepted = server_context(files.server).wrap_socket(listener.accept()[0], server_side=True)
+        with service, accepted:
+            member = Peer(GrpcServer(unary=frozenset(), message_bytes_max=1), accepted)
+            member.codec.ping()
+            member.flush()
+            received = b""
+            while not received.endswith(bytes(8)):  # the proxy has acknowledged the ping
+                received += accepted.recv(1 << 16)
+
+            service.settimeout(DEADLINE_S)
+            service.do_handshake()
+            service.sendall(GrpcClient("a").data_to_send())
+
+            kind, flags = service.recv(9)[3:5]
+            assert (kind, flags) == (SETTINGS, 0)
 
 
 def test_failed_handshake_is_recorded_with_its_cause(tmp_path):
