@@ -133,10 +133,10 @@ class Focus:
         """Yield the positions of the rows that tell the finding's own story."""
         if self._finding.write is not None:
             yield from self._story_of_write(self._finding.write)
-            return
-        if self._finding.kind == "stale":
+        elif self._finding.kind == "stale":
             yield from self._story_of_watches()
-        yield from self._story_of_leases()
+        else:
+            yield from self._story_of_leases()
 
     def _story_of_write(self, number: int) -> Iterator[int]:
         """The requests that name the write, and before each one the last read of its key, on which

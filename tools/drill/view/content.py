@@ -139,7 +139,8 @@ def own_checks(report: Report) -> list[CheckResult]:
 
 def load_summary(report: Report) -> str:
     """Return the line that stands for the folded sections."""
-    outage = f"longest outage {longest_outage(report)}, " if measures_outages(report) else ""
+    longest = longest_outage(report) if measures_outages(report) else NONE
+    outage = "" if longest == NONE else f"longest outage {longest}, "
     return f"etcd under conclave's own load: {outage}no check failed"
 
 
