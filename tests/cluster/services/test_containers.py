@@ -262,3 +262,19 @@ def test_docker_may_be_podman_and_print_warnings(podman: Podman, tmp_path: Path)
         found = asyncio.run(compose_containers(tmp_path / "compose.yaml", ["Web.UI"], environment))
         assert found == {"web-ui": f"docker:{name}"}
         assert not asyncio.run(find_container(name, environment)).rootless
+
+
+def test_container_is_traced_if_it_has_the_endpoints_of_its_trace(
+    podman: Podman, shop: str, tmp_path: Path
+) -> None:
+    with at_home(tmp_path) as home:
+        home.done("up", "1", "--ports", "auto", "--listen", "containers")
+        tap = home.document("env", "--for", "container", "--trace", "asker")["variables"]
+        with podman.running("python3", "-c", ASK, tap["ETCDCTL_ENDPOINTS"]) as asker:
+            until(lambda: "range" in home.done("trace", "asker"))
+            traced = home("service", "add", "asker", "--container", asker, "--trace")
+            untraced = home("service", "add", "shop", "--container", shop, "--trace")
+            home.done("down")
+
+    assert (traced.returncode, traced.stderr) == (0, "")
+    assert "conclave env --for container --trace shop" in untraced.stderr

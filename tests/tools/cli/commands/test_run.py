@@ -134,6 +134,24 @@ def test_run_ends_as_its_command_or_else_as_its_drill(
     assert len(list(home.directory.glob("data/conclave/drills/*-never/report.json"))) == 1
 
 
+@pytest.mark.parametrize("service", [False, True])
+def test_trace_beside_a_drill_has_only_the_command(home: ConclaveHome, service: bool) -> None:
+    drill = home.directory / "short.yaml"
+    drill.write_text("steady: {for: 0s, operations_min: 1/s, patience: 1m}\nsteps: [heal]\n")
+    put = "etcdctl --command-timeout=60s put mine 1 && touch done"
+    options = ("--probe", "test -e done") if service else ()
+    command = f"{put} && sleep 600" if service else put
+
+    result = home(
+        "run", "-n", "1", "--trace", "--drill", str(drill), *options, "--", "sh", "-c", command
+    )
+
+    (path,) = home.directory.glob("data/conclave/drills/*-short")
+    assert_passed(result.returncode, load_report(path).reasons)
+    requests = re.findall(r"(?m)^[\d:.]{12}  cmd  n1  (\S+)", result.stderr)
+    assert [verb for verb in requests if "connect" not in verb] == ["put"]
+
+
 def test_run_ends_a_service_after_its_drill(home: ConclaveHome) -> None:
     drill = home.directory / "short.yaml"
     drill.write_text("steady: {for: 0s, operations_min: 1/s, patience: 1m}\nsteps: [heal]\n")
