@@ -55,6 +55,9 @@ CALLS: list[tuple[str, dict[str, Any]]] = [
     ("service.record", {"name": "sleeper", "for_ms": 0}),
     ("service.promises", {"name": "sleeper"}),
     ("service.rm", {"name": "sleeper"}),
+    ("trace.open", {"name": "shell"}),
+    ("traces", {}),
+    ("trace.close", {"name": "shell"}),
 ]
 """A tour of all methods, except those that need real members, and `down`, which is the last."""
 REAL_ONLY = {"add", "defrag", "save", "restore"}
