@@ -47,6 +47,8 @@ class Engine(Protocol):
     """Commands that the engine does not support → the reason."""
     permission: Permission | None = None
     """What may be done to a cluster that others run; None = the cluster is conclave's."""
+    relays_services: bool = False
+    """`service_endpoint` is a relay, which also accepts connections for a dead node."""
     leader_leaves_last: bool
     """Stop the leader last when all nodes stop. Otherwise it would try to transfer leadership to
     nodes that also stop."""

@@ -59,6 +59,7 @@ class Members(Protocol):
     """What the proxy needs from the engine (`cluster.engine.own.Engine`)."""
 
     permission: Permission | None
+    relays_services: bool
 
     def service_endpoint(self, node: Node) -> str:
         """Where services connect to a node."""
@@ -276,7 +277,7 @@ class Taps:
                 name=node.name,
                 id=node.member_id,
                 endpoint=self._engine.service_endpoint(node),
-                state=STATES.get(node.state, "down"),
+                state="up" if self._engine.relays_services else STATES.get(node.state, "down"),
             )
             for node in self._supervisor.nodes
         )
