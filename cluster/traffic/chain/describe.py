@@ -74,6 +74,11 @@ def key_text(key: bytes) -> str:
     return key[:KEY_BYTES_MAX].decode(errors="backslashreplace") + cut
 
 
+def error_text(text: str) -> str:
+    """Return the beginning of an error."""
+    return text[:KEY_BYTES_MAX] + CUT * (len(text) > KEY_BYTES_MAX)
+
+
 def value_text(value: bytes) -> str:
     """Return the beginning of a value in quotes, or the size of one that is not text."""
     text = value[:VALUE_BYTES_MAX].decode(errors="replace")

@@ -23,6 +23,7 @@ from conclave.cluster.traffic.chain.describe import (
     describe_request,
     describe_response,
     describe_watch,
+    error_text,
     key_text,
     verb_of,
 )
@@ -82,7 +83,7 @@ class Recording(Stage):
         if not text or (secret and status != BROKEN):
             text = f"gRPC status {status}"
         outcome: Outcome = "broken" if status == BROKEN else "error"
-        self._later(self._on_end, now_ms(), outcome, text[:KEY_BYTES_MAX])
+        self._later(self._on_end, now_ms(), outcome, error_text(text))
 
     def _fields_of(self, message: Message) -> dict[str, Any]:
         words = self._words_of(message)
@@ -274,4 +275,4 @@ def _revision_of(message: Message) -> int:
 def _why_cancelled(response: Any) -> str:
     if response.compact_revision:
         return f"cancelled: the history is compacted up to rev {response.compact_revision}"
-    return f"cancelled: {response.cancel_reason[:KEY_BYTES_MAX] or 'no reason given'}"
+    return f"cancelled: {error_text(response.cancel_reason) or 'no reason given'}"

@@ -2,7 +2,7 @@
 
     -1.20 s  app-2  txn /lock if create = 0: put "b" with lease 58f → succeeded, rev 250
      2.61 s  fault 1: pause app.leader → app-2
-     5.20 s  app-2  lease 58f of /lock was not renewed within its TTL of 3 s
+     5.20 s  app-2  lease 58f of /lock had no confirmed renewal within its TTL of 3 s
 
 A lease is *held* if a successful write has attached a key to it, as locks and elections do.
 """
@@ -158,7 +158,8 @@ def _faults(service: Recorded) -> Iterator[Entry]:
 def _lapses(held: dict[str, Lease]) -> Iterator[Entry]:
     for name, lease in held.items():
         key = lease.attached.key if lease.attached else ""
-        text = f"lease {name} of {key} was not renewed within its TTL of {lease.ttl_ms / 1e3:g} s"
+        ttl_s = lease.ttl_ms / 1e3
+        text = f"lease {name} of {key} had no confirmed renewal within its TTL of {ttl_s:g} s"
         for at_ms in lease.lapses_ms:
             yield mark(at_ms, "state", text, lease.replica)._replace(lease=name)
 

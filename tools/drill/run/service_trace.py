@@ -17,6 +17,7 @@ from conclave.cluster.model.trace import Record
 from conclave.tools.drill.explain.timeline import attaches
 from conclave.tools.drill.plan.service import ServicePlan
 from conclave.tools.drill.report.document import ServiceTrace
+from conclave.tools.view.trace_lines import record_document
 
 EARLIER_MS: Final = 30_000.0
 """The copy begins this long before the load. Of older records, it has only those that began a
@@ -75,7 +76,9 @@ class TraceCopy:
         if records:
             records.sort(key=lambda each: each.time_ms)
             (directory / TRACE).touch(FILE_MODE)
-            (directory / TRACE).write_bytes(msgspec.json.Encoder().encode_lines(records))
+            (directory / TRACE).write_bytes(
+                msgspec.json.Encoder().encode_lines(map(record_document, records))
+            )
 
     def _read(self, replica: str, path: Path) -> list[Record]:
         """The file may also have the records of an earlier service with the same name."""

@@ -63,7 +63,7 @@ def test_two_leaders_show_the_life_of_both_leases() -> None:
         "app-1 txn /lock",
         "app-1 keep-alive lease aa → ttl 3s (109 times",
         "fault 1: pause app-1",
-        "app-1 lease aa of /lock was not renewed within its TTL of 3 s",
+        "app-1 lease aa of /lock had no confirmed renewal within its TTL of 3 s",
         "app-2 event /lock delete",
         "app-2 txn /lock",
         "app-2 log: acquired",
