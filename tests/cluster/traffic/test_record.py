@@ -157,4 +157,6 @@ def test_trace_says_how_many_records_it_could_not_write(proxy, client):
 
     proxy.path.rmdir()
 
-    assert proxy.until("dropped").response == "2 records: the disk was full or too slow"
+    count, _, text = proxy.until("dropped").response.partition(" ")
+    assert text == "records: the disk was full or too slow"
+    assert 2 <= int(count) <= 4  # the connection and the put, each perhaps also as pending
