@@ -93,7 +93,8 @@ conflict, and ran the transaction again.
 - A request stands at the time at which it was sent, with the member that got it. Times count from
   the beginning of the load, so earlier ones are negative. A log line may be up to 0.2 s late.
 - The rows begin before the finding's fault. They include the grant and the renewals of a lock's
-  lease, the watches of a stale replica, and the requests that name a lost or duplicated write.
+  lease, the watches of a stale replica, the last requests before an exit, and the requests that
+  name a lost or duplicated write.
 - Repeated requests are one row. Errors, slow requests, writes and events are kept before reads. The
   terminal has at most 20 rows of a finding, `report.md` 50, and `report.html` 120.
 - `trace.jsonl` beside the report has all requests from 30 s before the load, in the format of

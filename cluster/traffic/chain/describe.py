@@ -74,8 +74,8 @@ def key_text(key: bytes) -> str:
     return key[:KEY_BYTES_MAX].decode(errors="backslashreplace") + cut
 
 
-def error_text(text: str) -> str:
-    """Return the beginning of an error."""
+def short_text(text: str) -> str:
+    """Return the beginning of a name or an error."""
     return text[:KEY_BYTES_MAX] + CUT * (len(text) > KEY_BYTES_MAX)
 
 
@@ -143,7 +143,8 @@ def _range(request: Any) -> Words:
 
 def _put(request: Any) -> Words:
     value = "the same value" if request.ignore_value else value_text(request.value)
-    return Words(value + _with_lease(request.lease), request.key, request.lease)
+    lease = " with the same lease" if request.ignore_lease else _with_lease(request.lease)
+    return Words(value + lease, request.key, request.lease)
 
 
 def _delete(request: Any) -> Words:
@@ -198,7 +199,7 @@ def _of_leader(leader: Any, text: str = "") -> Words:
 
 
 def _of_name(request: Any) -> Words:
-    return Words(request.name[:KEY_BYTES_MAX])
+    return Words(short_text(request.name))
 
 
 REQUESTS: Final[Mapping[str, Callable[[Any], Words]]] = {
@@ -225,7 +226,9 @@ REQUESTS: Final[Mapping[str, Callable[[Any], Words]]] = {
     "Auth/UserAdd": _of_name,
     "Auth/UserDelete": _of_name,
     "Auth/UserChangePassword": _of_name,
+    "Auth/UserGrantRole": lambda it: Words(short_text(f"{it.role} to {it.user}")),
     "Auth/RoleAdd": _of_name,
+    "Auth/RoleGrantPermission": lambda it: Words(short_text(f"to {it.name}"), it.perm.key),
 }
 
 

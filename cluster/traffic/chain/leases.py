@@ -2,12 +2,14 @@
 
 etcd's event does not say why a key was deleted. The proxy has seen the requests of all traced
 services, so it knows the leases of their keys, and when each lease was renewed last. It names no
-cause for a key that such a service has asked to delete.
+cause for a key that such a service has asked to delete. The cause is wrong if an untraced client
+has kept the lease alive, and has then deleted the key.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator
+from math import inf
 from typing import Any, Final, NamedTuple, TypeVar
 
 ENTRIES_MAX: Final = 20_000
@@ -49,6 +51,13 @@ class Leases:
             else:
                 self._keys.pop(hash(key), None)
 
+    def changed(self, pair: Any) -> None:
+        """Note the event of a put, which any client may have sent. An event may come late, so it
+        only corrects a key that is known."""
+        _, since = self._keys.get(hash(pair.key), (0, inf))
+        if pair.mod_revision > since:
+            self._keys[hash(pair.key)] = pair.lease, pair.mod_revision
+
     def cause(self, key: bytes, revision: int, now_ms: float) -> str:
         """Return why a key was deleted at a revision; "" = not by its lease, or unknown."""
         number, since = self._keys.get(hash(key), (0, 0))
@@ -80,12 +89,12 @@ def _deleted_keys(method: str, request: Any) -> Iterator[bytes]:
 def _written_keys(method: str, request: Any, response: Any) -> Iterator[tuple[bytes, int]]:
     """Yield the keys that a request has written, each with its lease."""
     match method:
-        case "KV/Put":
+        case "KV/Put" if not request.ignore_lease:
             yield request.key, request.lease
         case "KV/Txn":
             taken = request.success if response.succeeded else request.failure
             puts = (each.request_put for each in taken if each.HasField("request_put"))
-            yield from ((put.key, put.lease) for put in puts)
+            yield from ((put.key, put.lease) for put in puts if not put.ignore_lease)
         case "Lock/Lock":
             yield response.key, request.lease
         case "Election/Campaign":

@@ -23,8 +23,8 @@ from conclave.cluster.traffic.chain.describe import (
     describe_request,
     describe_response,
     describe_watch,
-    error_text,
     key_text,
+    short_text,
     verb_of,
 )
 from conclave.cluster.traffic.chain.traces import Exchange, Traces, now_ms
@@ -83,7 +83,7 @@ class Recording(Stage):
         if not text or (secret and status != BROKEN):
             text = f"gRPC status {status}"
         outcome: Outcome = "broken" if status == BROKEN else "error"
-        self._later(self._on_end, now_ms(), outcome, error_text(text))
+        self._later(self._on_end, now_ms(), outcome, short_text(text))
 
     def _fields_of(self, message: Message) -> dict[str, Any]:
         words = self._words_of(message)
@@ -240,7 +240,9 @@ class WatchRecording(Recording):
 
     def _on_event(self, at_ms: float, event: Any) -> None:
         words, revision = describe_event(event), event.kv.mod_revision
-        if event.type == event.DELETE:
+        if event.type != event.DELETE:
+            self._traces.leases.changed(event.kv)
+        else:
             cause = self._traces.leases.cause(words.key, revision, at_ms)
             words = words._replace(text=words.text + f" ({cause})" * bool(cause))
         self._add(at_ms, "ok", EVENT, words, revision=revision)
@@ -275,4 +277,4 @@ def _revision_of(message: Message) -> int:
 def _why_cancelled(response: Any) -> str:
     if response.compact_revision:
         return f"cancelled: the history is compacted up to rev {response.compact_revision}"
-    return f"cancelled: {error_text(response.cancel_reason) or 'no reason given'}"
+    return f"cancelled: {short_text(response.cancel_reason) or 'no reason given'}"

@@ -100,6 +100,21 @@ def test_deletion_that_a_service_has_asked_for_is_no_expiry(leases):
     assert leases.cause(b"k", 6, 9_000) == ""
 
 
+@pytest.mark.parametrize(("revision", "cause"), [(4, "lease ab expired"), (6, "")])
+def test_later_event_takes_a_key_off_its_lease(leases, revision, cause):
+    leases.changed(kv.KeyValue(key=b"k", mod_revision=revision))
+
+    assert leases.cause(b"k", 7, 9_000) == cause
+
+
+def test_put_that_ignores_the_lease_keeps_it(leases):
+    request = rpc.PutRequest(key=b"k", ignore_lease=True)
+    leases.succeeded("KV/Put", request, rpc.PutResponse(header=rpc.ResponseHeader(revision=6)), 0.0)
+
+    assert describe_request("KV/Put", request).text == '"" with the same lease'
+    assert leases.cause(b"k", 7, 9_000) == "lease ab expired"
+
+
 def test_deletion_from_the_history_is_no_expiry(leases):
     assert leases.cause(b"k", 4, 9_000) == ""
 

@@ -5,7 +5,8 @@ The cause usually lies before the finding, so the time *near* a finding begins b
 1. Each row starts with the weight of its kind: an error has more than a write, and a write more
    than a read.
 2. Rows that tell the finding's own story are raised: the requests that name a wrong write, the life
-   of a lock's lease, or the watches of a stale replica. They count however old they are.
+   of a lock's lease, the watches of a stale replica, or the last requests before an exit. They
+   count however old they are.
 3. Of similar rows between two faults, all but the first and the last lose half of their weight.
 """
 
@@ -16,7 +17,16 @@ from collections import defaultdict
 from collections.abc import Iterator
 from typing import Final
 
-from conclave.cluster.model.trace import DROPPED, END, EVENT, KEEP_ALIVE, PROGRESS, Record
+from conclave.cluster.model.trace import (
+    CONNECT,
+    DISCONNECT,
+    DROPPED,
+    END,
+    EVENT,
+    KEEP_ALIVE,
+    PROGRESS,
+    Record,
+)
 from conclave.tools.drill.explain.finding import names_write
 from conclave.tools.drill.explain.timeline import ATTACHING, Entry, Lease, Timeline
 from conclave.tools.drill.report.document import Report, ServiceFinding
@@ -33,6 +43,8 @@ CHANGE: Final = 40
 """Writes and events."""
 OTHER: Final = 25
 READ: Final = 10
+CONNECTION: Final = 2
+"""A connection that was opened or closed without an error."""
 FAR: Final = 0.6
 """The factor for rows that are not near the finding, or belong to a replica without a part in
 it."""
@@ -45,7 +57,11 @@ NEAR_WRITE_MS: Final = 200.0
 INJECTED_MS: Final = 500.0
 """For a write, the requests this close to any injected error count too."""
 LEASES_MAX: Final = 4
+LAST_MAX: Final = 6
+"""Requests of a replica before its exit."""
 WRITES: Final = ATTACHING | {"delete", "revoke", "unlock", "resign", "proclaim", "compact"}
+WHOLE_STORY: Final = ("lost", "duplicated", "exit")
+"""Findings whose story is short, so that its similar rows keep their weight."""
 WATCHES: Final = frozenset({"watch", "observe", END})
 
 
@@ -82,7 +98,7 @@ class Focus:
             similar[entry.shape, lease, bisect_right(breaks_ms, entry.row.at_ms)].append(place)
         for places in similar.values():
             for place in places[1:-1]:
-                if not (self._of_write and place in story):
+                if not (self._finding.kind in WHOLE_STORY and place in story):
                     weights[place] /= 2
         return [
             (entries[place], FRAME if self._is_cause(entries[place]) else round(weight))
@@ -137,6 +153,19 @@ class Focus:
             yield from self._story_of_watches()
         else:
             yield from self._story_of_leases()
+        if self._finding.kind == "exit":
+            yield from self._last_requests()
+
+    def _last_requests(self) -> list[int]:
+        """A replica may exit over any response, also a successful read."""
+        entries = self._timeline.entries
+        places = [
+            place
+            for place, entry in enumerate(entries)
+            if entry.record is not None and _request_weight(entry.record) > CONNECTION
+            if self._takes_part(entry.row.replica) and entry.row.at_ms <= self._finding.began_ms
+        ]
+        return sorted(places, key=lambda place: entries[place].until_ms)[-LAST_MAX:]
 
     def _story_of_write(self, number: int) -> Iterator[int]:
         """The requests that name the write, and before each one the last read of its key, on which
@@ -207,6 +236,8 @@ def _request_weight(record: Record) -> int:
         return ERROR
     if (record.took_ms or 0.0) > SLOW_MS or record.verb in WATCHES:
         return NOTABLE
+    if record.verb in (CONNECT, DISCONNECT):
+        return CONNECTION
     if record.verb in WRITES or record.verb == EVENT:
         return OTHER if record.response.startswith("comparison failed") else CHANGE
     return READ if record.verb in READS or record.verb == PROGRESS else OTHER

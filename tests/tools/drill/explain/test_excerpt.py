@@ -152,6 +152,22 @@ def test_exit_shows_the_error_before_it() -> None:
     assert_in_order(finding, "app-2 range /a → error: no leader", "app-2 exits")
 
 
+def test_exit_shows_the_last_read_among_many_connections() -> None:
+    exited = {"type": "service.exited", "node": "app-2", "at_ms": 12_000.0, "expected": False}
+    exited |= {"reason": "exited", "code": 1, "signal": None, "detail": ""}
+    records = [
+        record(n / 10 + later, 2, verb, protocol="grpc")
+        for n in range(119)
+        for later, verb in ((0.0, "connect"), (0.05, "disconnect"))
+    ]
+    records += [record(11.82, 2, "range", "/cfg", response='"broken"'), *reads(1_000)]
+
+    finding = only_finding(report_of(service(PromiseRun()), records, events=(exited,)))
+
+    assert_in_order(finding, 'app-2 range /cfg → "broken"', "app-2 exits")
+    assert not [row for row in gist(finding).rows if "connect" in row.verb]
+
+
 def test_outage_is_a_finding_only_beyond_the_budget() -> None:
     events = (
         {"type": "service.unavailable", "node": "app", "at_ms": 1.1e4, "late_ms": 0, "error": "x"},
