@@ -60,7 +60,8 @@ def test_report_shows_why_a_transaction_was_applied_twice(
     (directory,) = tmp_path.glob("*-stm")
     report = load_report(directory)
     (finding,) = report.services[0].findings
-    lost, retry, again = (row.text for row in finding.rows if f'"{finding.write}"' in row.text)
+    transactions = (row.text for row in finding.rows if row.verb == "txn")
+    lost, retry, again = (text for text in transactions if f'"{finding.write}"' in text)
     assert "the lost response was: succeeded" in lost
     assert "→ comparison failed" in retry
     assert "→ succeeded" in again
