@@ -38,9 +38,12 @@ def put(endpoint, key):
         client.put(rpc.PutRequest(key=key))
 
 
+def records(supervisor):
+    return read_trace(Path(supervisor.traces(["app"])["paths"]["app"]))
+
+
 def keys_put(supervisor):
-    records = read_trace(Path(supervisor.traces(["app"])["paths"]["app"]))
-    return [(each.member, each.key) for each in records if each.verb == "put"]
+    return [(each.member, each.key) for each in records(supervisor) if each.verb == "put"]
 
 
 def proxies(cluster):
@@ -66,7 +69,8 @@ def test_ports_follow_the_nodes_until_the_tap_is_closed(cluster, supervisor):
     open_tap(supervisor)
     cluster.add(timeout=DEADLINE_S)
     first, second = open_tap(supervisor)
-    put(second, b"k")
+    with EtcdClient([second], timeout_s=DEADLINE_S) as client:
+        client.status()  # n2 may not have applied its promotion yet, and would refuse a write
 
     for _ in range(5):
         supervisor.kill(["n2"])
@@ -76,7 +80,7 @@ def test_ports_follow_the_nodes_until_the_tap_is_closed(cluster, supervisor):
     supervisor.close_trace("app")
 
     assert not accepts(first)
-    assert keys_put(supervisor) == [("n2", "k")]
+    assert [each.member for each in records(supervisor) if each.verb == "status"] == ["n2"]
 
 
 def test_trace_needs_a_name_of_its_own(cluster, supervisor):
