@@ -68,15 +68,6 @@ class Http1Client:
         while isinstance(event := await self._next_event(), h11.Data):
             yield bytes(event.data)
 
-    async def chunks(self, bytes_max: int) -> AsyncIterator[bytes]:
-        """Yield a chunked body in the server's own chunks. Those above `bytes_max` are split."""
-        chunk = bytearray()
-        while isinstance(event := await self._next_event(), h11.Data):
-            chunk += event.data
-            if event.chunk_end or len(chunk) >= bytes_max:
-                yield bytes(chunk)
-                chunk.clear()
-
     def reuse(self) -> bool:
         """Prepare the next request. Returns whether the connection allows one."""
         if self._http.our_state is not h11.DONE or self._http.their_state is not h11.DONE:

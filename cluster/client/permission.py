@@ -185,13 +185,11 @@ def _written(method: str, request: bytes) -> Iterator[tuple[bytes, bytes]]:
 
 
 def _written_by(txn: rpc.TxnRequest) -> Iterator[tuple[bytes, bytes]]:
-    for each in (*txn.success, *txn.failure):
+    for each in _operations(txn):
         if each.HasField("request_put"):
             yield each.request_put.key, b""
         elif each.HasField("request_delete_range"):
             yield each.request_delete_range.key, each.request_delete_range.range_end
-        elif each.HasField("request_txn"):
-            yield from _written_by(each.request_txn)
 
 
 def _leases_in(method: str, request: bytes) -> Iterator[int]:
@@ -202,7 +200,8 @@ def _leases_in(method: str, request: bytes) -> Iterator[int]:
         case "KV/Put":
             yield rpc.PutRequest.FromString(request).lease
         case "KV/Txn":
-            yield from _leases_of(rpc.TxnRequest.FromString(request))
+            operations = _operations(rpc.TxnRequest.FromString(request))
+            yield from (each.request_put.lease for each in operations)
         case "Lock/Lock":
             yield lock.LockRequest.FromString(request).lease
         case "Election/Campaign":
@@ -213,11 +212,13 @@ def _leases_in(method: str, request: bytes) -> Iterator[int]:
             yield election.ResignRequest.FromString(request).leader.lease
 
 
-def _leases_of(txn: rpc.TxnRequest) -> Iterator[int]:
+def _operations(txn: rpc.TxnRequest) -> Iterator[rpc.RequestOp]:
+    """Yield the operations of both branches. A nested transaction yields its own."""
     for each in (*txn.success, *txn.failure):
-        yield each.request_put.lease
         if each.HasField("request_txn"):
-            yield from _leases_of(each.request_txn)
+            yield from _operations(each.request_txn)
+        else:
+            yield each
 
 
 def _within(prefix: bytes, key: bytes, range_end: bytes) -> bool:

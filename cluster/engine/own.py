@@ -106,7 +106,7 @@ class Engine(Protocol):
         return status
 
     def danger(self) -> str:
-        """Why no keys may be added to a cluster that others run; "" = they may."""
+        """Why no keys may be added to an external cluster; "" = they may."""
         return ""
 
     def on_refusal(self, reason: str) -> None:

@@ -10,7 +10,6 @@ from __future__ import annotations
 import os
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
-from math import inf
 from pathlib import Path
 from typing import BinaryIO, Final
 
@@ -62,14 +61,10 @@ def dropped(service: str, time_ms: float, what: str) -> Record:
     )
 
 
-def read_trace(path: Path, since_ms: float = -inf) -> list[Record]:
-    """Return the records of a trace in the order of time, one for each request.
-
-    Args:
-        since_ms: leave out what had ended before this time. Requests that were still waiting stay.
-    """
+def read_trace(path: Path) -> list[Record]:
+    """Return the records of a trace in the order of time, one for each request."""
     with TraceReader(path) as reader:
-        return [each for each in settled(reader.read()) if _ended_ms(each) >= since_ms]
+        return settled(reader.read())
 
 
 def settled(records: Iterable[Record]) -> list[Record]:
@@ -135,10 +130,6 @@ def _rotate(path: Path) -> None:
                 first = _decode(file.readline())
                 file.write(_encode_lines([dropped(first.service, first.time_ms - 0.001, TOO_OLD)]))
     os.replace(path, earlier)
-
-
-def _ended_ms(record: Record) -> float:
-    return inf if record.outcome == "pending" else record.time_ms + (record.took_ms or 0.0)
 
 
 def _open(path: Path) -> BinaryIO | None:

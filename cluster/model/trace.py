@@ -9,6 +9,7 @@ no password and no token, and only the beginning of a value.
 
 from __future__ import annotations
 
+from math import inf
 from typing import Final, Literal, TypeAlias
 
 import msgspec
@@ -72,3 +73,8 @@ class Record(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, gc=F
     """Records of the same connection have the same number."""
     id: int = 0
     """Identifies a request that was `pending`, and the later record with its outcome."""
+
+    @property
+    def ended_ms(self) -> float:
+        """When its outcome was known; infinite while it is `pending`."""
+        return inf if self.outcome == "pending" else self.time_ms + (self.took_ms or 0.0)

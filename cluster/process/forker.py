@@ -11,7 +11,7 @@ import asyncio
 import os
 import signal
 import time
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 
@@ -31,6 +31,8 @@ EXIT_TIMEOUT_S = 2.0
 ATTEMPTS = 2
 REPLACE_PAUSE_S = 0.1
 REPLACE_PAUSE_MAX_S = 30.0
+Fork = Callable[[str, bytes, EntryPoint], Awaitable[ForkedChild]]
+"""`Forker.fork`."""
 OnEvent = Callable[[str, int | None], None]
 """Called with "zygote.started" or "zygote.exited", and the pid."""
 

@@ -13,7 +13,7 @@ from __future__ import annotations
 import asyncio
 import os
 import time
-from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Set
+from collections.abc import Callable, Iterable, Iterator, Mapping, Set
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
@@ -49,12 +49,13 @@ from conclave.cluster.model.state import State, Trigger
 from conclave.cluster.probes.check import CheckFailed, ask
 from conclave.cluster.process.attendant import OutsideOrder
 from conclave.cluster.process.attendant import enter as attend
+from conclave.cluster.process.forker import Fork
 from conclave.cluster.process.process import Processes, exit_document, in_waves
 from conclave.cluster.process.restart_policy import Decision, decide
 from conclave.cluster.process.runner import ServiceOrder, enter
 from conclave.cluster.process.throttle import Throttle
 from conclave.cluster.process.usage import Usage
-from conclave.cluster.process.zygote import EntryPoint, ForkedChild
+from conclave.cluster.process.zygote import ForkedChild
 from conclave.cluster.resources.ports import PortClaims, reserve_port
 from conclave.cluster.services.container import commands_of, find_container, present_port
 from conclave.cluster.services.group import Group, Surroundings
@@ -89,7 +90,6 @@ NOT_PROBED: Mapping[str, Any] = {
     "outages": [],
 }
 RUNNER_KILLED = "its runner was killed"
-Fork = Callable[[str, bytes, EntryPoint], Awaitable[ForkedChild]]
 Variables = Callable[[], Mapping[str, str]]
 
 

@@ -19,6 +19,7 @@ from typing import Final, NoReturn
 
 import uvloop
 
+from conclave.cluster.probes.tasks import Tasks
 from conclave.cluster.traffic.call import Origin
 from conclave.cluster.traffic.chain.inject import Injector
 from conclave.cluster.traffic.chain.permit import Guard
@@ -61,7 +62,7 @@ class Proxy:
         self._refused = set[str]()
         """Members that have refused a connection since then."""
         self._numbers = count(1)
-        self._flushing = set[asyncio.Task[None]]()
+        self._flushing = Tasks()
         self.news = asyncio.Event()
         """Set when there may be a new plan."""
 
@@ -94,9 +95,7 @@ class Proxy:
             if chain.plan.number != known.number:
                 self._report("applied", number=chain.plan.number)
             if chain.plan.flushes != known.flushes:
-                task = asyncio.create_task(self._flush(chain.plan.flushes))
-                self._flushing.add(task)
-                task.add_done_callback(self._flushing.discard)
+                self._flushing.spawn(self._flush(chain.plan.flushes))
             with suppress(TimeoutError):
                 await asyncio.wait_for(self.news.wait(), RETRY_S if waits else None)
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from typing import Any, Final
 
@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from conclave.cluster.host.event import EventLog
 from conclave.cluster.model.errors import ClusterError, StartFailed
 from conclave.cluster.process.child import ChildProcess
-from conclave.cluster.process.zygote import EntryPoint, ForkedChild
+from conclave.cluster.process.forker import Fork
 from conclave.cluster.resources.shared_memory import SharedMemory
 from conclave.cluster.traffic.child_main import enter
 from conclave.cluster.traffic.plan import Order, Plan
@@ -29,7 +29,6 @@ LOOK_S: Final = 0.1
 RESTART_S: Final = 0.05
 RESTART_MAX_S: Final = 10.0
 """The pause before a restart doubles up to this time, while the proxy keeps exiting."""
-Fork = Callable[[str, bytes, EntryPoint], Awaitable[ForkedChild]]
 
 
 class ProxyProcess:

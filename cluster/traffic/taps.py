@@ -27,6 +27,7 @@ from conclave.cluster.model.document import StatusDocument
 from conclave.cluster.model.errors import BadRequest, ClusterError, Conflict, PortHeld
 from conclave.cluster.model.names import NAME
 from conclave.cluster.model.state import State
+from conclave.cluster.process.forker import Fork
 from conclave.cluster.resources.ports import Reservation, reserve
 from conclave.cluster.settings.config import ClusterPaths
 from conclave.cluster.settings.reach import Reach, host_and_port
@@ -35,7 +36,7 @@ from conclave.cluster.settings.variables import etcdctl_variables
 from conclave.cluster.supervisor.supervisor import Supervisor
 from conclave.cluster.supervisor.table import Node
 from conclave.cluster.traffic.plan import Member, Order, Plan, Tap
-from conclave.cluster.traffic.proxy_process import Fork, ProxyProcess
+from conclave.cluster.traffic.proxy_process import ProxyProcess
 from conclave.transport.shared_memory.document import DOCUMENT_BYTES_MAX
 from conclave.transport.tls import ClientFiles
 
@@ -106,6 +107,7 @@ class Taps:
             own = ClusterTls(own=True, client_cert_auth=True)
             credentials = prepare(own, self._data, "proxy", HOST)
         self._credentials = credentials
+        self._tls = credentials.document() if credentials else None
         self._taps: dict[str, OpenTap] = {}
         self._sources: dict[str, str] = {}
         self._numbers = count(1)
@@ -199,15 +201,13 @@ class Taps:
     def variables(self, name: str = SHARED, *, in_container: bool = False) -> dict[str, str]:
         """The environment variables with which a service, or any program, finds the members."""
         endpoints = ",".join(self._endpoints(name, in_container=in_container).values())
-        tls = self._credentials.document() if self._credentials else None
-        return {**etcdctl_variables([endpoints], tls), "CONCLAVE_ENDPOINTS": endpoints}
+        return {**etcdctl_variables([endpoints], self._tls), "CONCLAVE_ENDPOINTS": endpoints}
 
     def for_programs(self, status: StatusDocument) -> StatusDocument:
         """Return a status that has the proxy's endpoints, if the cluster is a target."""
         if SHARED not in self._taps:
             return status
-        tls = self._credentials.document() if self._credentials else None
-        return with_endpoints(status, self._endpoints(SHARED), tls)
+        return with_endpoints(status, self._endpoints(SHARED), self._tls)
 
     def _endpoints(self, name: str, *, in_container: bool = False) -> dict[str, str]:
         """By the member's name. An endpoint has a scheme if that of the member has one."""

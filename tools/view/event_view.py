@@ -57,11 +57,16 @@ def parse_time(text: object) -> datetime | None:
     return moment if moment.tzinfo is not None else moment.replace(tzinfo=UTC)
 
 
+def local_clock(moment: datetime) -> str:
+    """`12:00:01.123`, in local time."""
+    return moment.astimezone().strftime("%H:%M:%S.%f")[:-3]
+
+
 def event_line(event: Event, paint: Paint = PLAIN) -> str:
     """`12:00:01.123  +252.113 s  leader.elected  n2  term=7 cause=n1 killed`, local time."""
     kind = printable(str(event.get("type", NONE)))
     moment = parse_time(event.get("ts"))
-    clock = moment.astimezone().strftime("%H:%M:%S.%f")[:-3] if moment else NONE
+    clock = local_clock(moment) if moment else NONE
     after = event.get("t_ms")
     offset = f"{after / 1000:+.3f} s" if isinstance(after, int | float) else NONE
     return "  ".join(
@@ -113,7 +118,7 @@ def reign_row(reign: Mapping[str, object], unended: str = "still leads") -> list
     return [
         printable(str(reign["leader"])),
         number(term) if isinstance(term, int) else NONE,
-        began.astimezone().strftime("%H:%M:%S.%f")[:-3] if began else NONE,
+        local_clock(began) if began else NONE,
         format_duration(length) if isinstance(length, int | float) else unended,
         f"{gap:.0f} ms" if isinstance(gap, int | float) else NONE,
         printable(str(reign["reason"])),

@@ -18,6 +18,7 @@ from conclave.cluster.host.event import rfc3339
 from conclave.cluster.model.trace import DROPPED, KEEP_ALIVE, Record
 from conclave.tools.quantity import format_measured
 from conclave.tools.view.colour import PLAIN, Paint
+from conclave.tools.view.event_view import local_clock
 from conclave.tools.view.table import GAP, printable
 from conclave.tools.view.trace_marks import Mark
 from conclave.tools.view.trace_view import (
@@ -155,4 +156,4 @@ def _moment(time_ms: float) -> datetime:
 
 
 def _clock(time_ms: float) -> str:
-    return _moment(time_ms).astimezone().strftime("%H:%M:%S.%f")[:-3]
+    return local_clock(_moment(time_ms))

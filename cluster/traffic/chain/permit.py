@@ -15,7 +15,7 @@ from conclave.transport.grpc import Status
 
 
 class Guard:
-    """The permission of a *target*, an etcd that others run.
+    """The permission of a *target*, an external etcd.
 
     Args:
         on_refusal: gets the reason for the first request that the permission did not allow.

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from functools import partial
+from collections.abc import Callable
 from typing import Any, Final
 
 from conclave.cluster.model.trace import DROPPED, END, EVENT, PROGRESS, Outcome
@@ -44,6 +44,30 @@ def recording(call: Call, traces: Traces) -> Stage:
     return RECORDINGS.get(call.method.name, Recording)(call, traces)
 
 
+class Sent:
+    """A request on its way. It is put into words once, when a record needs them."""
+
+    __slots__ = ("_describe", "_words", "exchange", "message", "verb")
+    exchange: Exchange
+
+    def __init__(self, verb: str, message: Message, describe: Callable[[Message], Words]) -> None:
+        self.verb = verb
+        self.message = message
+        self._describe = describe
+        self._words: Words | None = None
+
+    @property
+    def words(self) -> Words:
+        """The request in words."""
+        if self._words is None:
+            self._words = self._describe(self.message)
+        return self._words
+
+    def fields(self) -> dict[str, Any]:
+        """Return the request's part of its record."""
+        return {"verb": self.verb, "request": self.words.text, **_subject(self.words)}
+
+
 class Recording(Stage):
     """Records a call with its first request and its last response."""
 
@@ -52,14 +76,15 @@ class Recording(Stage):
         self._method = call.method.name
         self._traces = traces
         self._later = asyncio.get_running_loop().call_soon
-        self._open: deque[tuple[Exchange, Message]] = deque(maxlen=OPEN_MAX)
+        self._open: deque[Sent] = deque(maxlen=OPEN_MAX)
         """Requests without a response, oldest first."""
         self._last: Message | None = None
 
     def request(self, message: Message) -> None:
         """Note the request."""
-        exchange = self._traces.begin(self._call.origin, partial(self._fields_of, message))
-        self._open.append((exchange, message))
+        sent = Sent(verb_of(self._method), message, self._words_of)
+        sent.exchange = self._traces.begin(self._call.origin, sent.fields)
+        self._open.append(sent)
         self.inner.request(message)
         self._later(self._on_request, message)
 
@@ -85,10 +110,6 @@ class Recording(Stage):
         outcome: Outcome = "broken" if status == BROKEN else "error"
         self._later(self._on_end, now_ms(), outcome, short_text(text))
 
-    def _fields_of(self, message: Message) -> dict[str, Any]:
-        words = self._words_of(message)
-        return {"verb": verb_of(self._method), "request": words.text, **_subject(words)}
-
     def _words_of(self, message: Message) -> Words:
         if self._method.startswith("/"):
             return Words(key=self._method.encode(errors="replace"))
@@ -105,37 +126,39 @@ class Recording(Stage):
 
     def _on_end(self, at_ms: float, outcome: Outcome, error: str) -> None:
         while self._open:
-            exchange, request = self._open.popleft()
+            sent = self._open.popleft()
             if outcome == "ok" and self._last is not None:
-                self._responded(exchange, request, at_ms, self._last)
+                self._responded(sent, at_ms, self._last)
                 continue
             if injected := self._call.injected:
-                error = f"{error} (injected; {self._effect(exchange, request)})"
-            self._traces.end(exchange, at_ms, outcome, response=error, injected=injected)
+                error = f"{error} (injected; {self._effect(sent)})"
+            self._traces.end(sent.exchange, at_ms, outcome, response=error, injected=injected)
 
-    def _effect(self, exchange: Exchange, request: Message) -> str:
+    def _effect(self, sent: Sent) -> str:
         """What the member has done with a request whose error was injected."""
         if self._call.lost is None:
             return "the member did not get the request"
-        return f"the lost response was: {self._read(exchange, request, self._call.lost).text}"
+        return f"the lost response was: {self._read(sent, self._call.lost).text}"
 
-    def _responded(
-        self, exchange: Exchange, request: Message, at_ms: float, response: Message
-    ) -> None:
-        words = self._read(exchange, request, response)
+    def _responded(self, sent: Sent, at_ms: float, response: Message) -> None:
+        words = self._read(sent, response)
         lease = {"lease": f"{words.lease:x}"} if words.lease else {}
         outcome: Outcome = "error" if words.failed else "ok"
         revision = _revision_of(response)
-        self._traces.end(exchange, at_ms, outcome, response=words.text, revision=revision, **lease)
+        self._traces.end(
+            sent.exchange, at_ms, outcome, response=words.text, revision=revision, **lease
+        )
 
-    def _read(self, exchange: Exchange, request: Message, response: Message) -> Words:
+    def _read(self, sent: Sent, response: Message) -> Words:
         """Return the words of a response, and note what it says about leases."""
-        asked, content = self._words_of(request), response.content
+        request, content = sent.message, response.content
         if content is None:
             return Words(_size_of(response) if self._call.method.unary else "")
         if request.content is not None:
-            self._traces.leases.succeeded(self._method, request.content, content, exchange.sent_ms)
-        return describe_response(self._method, content, asked.key)
+            self._traces.leases.succeeded(
+                self._method, request.content, content, sent.exchange.sent_ms
+            )
+        return describe_response(self._method, content, sent.words.key)
 
     def _add(self, at_ms: float, outcome: Outcome, verb: str, words: Words, **more: Any) -> None:
         fields = {"verb": verb, "response": words.text, **_subject(words), **more}
@@ -147,10 +170,10 @@ class KeepAliveRecording(Recording):
 
     def _on_response(self, at_ms: float, message: Message) -> None:
         lease = getattr(message.content, "ID", None)
-        for row in self._open:
-            if getattr(row[1].content, "ID", None) == lease:
-                self._open.remove(row)
-                self._responded(*row, at_ms, message)
+        for sent in self._open:
+            if getattr(sent.message.content, "ID", None) == lease:
+                self._open.remove(sent)
+                self._responded(sent, at_ms, message)
                 return
 
     def _on_end(self, at_ms: float, outcome: Outcome, error: str) -> None:
@@ -167,9 +190,9 @@ class ObserveRecording(Recording):
 
     def _on_response(self, at_ms: float, message: Message) -> None:
         if self._open:
-            exchange, request = self._open.popleft()
-            self._key = self._words_of(request).key
-            self._responded(exchange, request, at_ms, message)
+            sent = self._open.popleft()
+            self._key = sent.words.key
+            self._responded(sent, at_ms, message)
         elif message.content is not None:
             words = describe_response(self._method, message.content, b"")._replace(key=self._key)
             self._add(at_ms, "ok", EVENT, words, revision=_revision_of(message))
@@ -229,14 +252,14 @@ class WatchRecording(Recording):
             self._add(at_ms, "error", DROPPED, Words(f"{left} more events of one response", key))
 
     def _on_created(self, at_ms: float, response: Any) -> None:
-        exchange, request = self._open.popleft()
+        sent = self._open.popleft()
         revision = response.header.revision
         if response.canceled:
-            self._traces.end(exchange, at_ms, "error", response=_why_cancelled(response))
+            self._traces.end(sent.exchange, at_ms, "error", response=_why_cancelled(response))
             return
-        self._keys[response.watch_id] = self._words_of(request).key[: KEY_BYTES_MAX + 1]
+        self._keys[response.watch_id] = sent.words.key[: KEY_BYTES_MAX + 1]
         text = f"created at rev {revision}"
-        self._traces.end(exchange, at_ms, "ok", response=text, revision=revision)
+        self._traces.end(sent.exchange, at_ms, "ok", response=text, revision=revision)
 
     def _on_event(self, at_ms: float, event: Any) -> None:
         words, revision = describe_event(event), event.kv.mod_revision

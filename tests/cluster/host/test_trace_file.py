@@ -24,11 +24,11 @@ def test_records_are_ordered_and_an_outcome_replaces_its_pending_record(path):
     assert read_trace(path) == [late, record(2.0)]
 
 
-def test_since_keeps_the_requests_that_were_still_waiting(path):
+def test_request_has_not_ended_while_it_waits(path):
     waiting = [record(2.0, "pending", id=1), record(3.0, took_ms=8.0)]
     append_records(path, [record(1.0, took_ms=1.0), *waiting])
 
-    assert read_trace(path, since_ms=10.0) == waiting
+    assert [each for each in read_trace(path) if each.ended_ms >= 10.0] == waiting
 
 
 def test_full_trace_drops_its_oldest_records_and_says_so(path):

@@ -9,7 +9,6 @@ A lease is *held* if a successful write has attached a key to it, as locks and e
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
@@ -21,11 +20,10 @@ from conclave.tools.drill.explain.finding import Recorded
 from conclave.tools.drill.judge.excerpt import NUMBER
 from conclave.tools.drill.report.document import RowKind, TraceRow
 from conclave.tools.view.table import ESCAPE
-from conclave.tools.view.trace_view import Repeated, folded, summary
+from conclave.tools.view.trace_view import TTL, Repeated, folded, summary
 
 TEXT_MAX: Final = 200
 """Characters of a key, a request, a response or a line."""
-TTL: Final = re.compile(r"ttl (\d+)s")
 ATTACHING: Final = frozenset({"put", "txn", "lock", "campaign"})
 """Verbs that attach a key to a lease."""
 STATES: Final = {"service.exited": "exits", "service.ready": "has started"}

@@ -96,14 +96,10 @@ class TraceCopy:
 def with_origins(records: Sequence[Record], since_ms: float) -> list[Record]:
     """Return the records that have ended since a time. Before them come the last watch of each key,
     and the grant and first key of each lease that they name. Pure."""
-
-    def is_recent(record: Record) -> bool:
-        return record.outcome == "pending" or record.time_ms + (record.took_ms or 0.0) >= since_ms
-
-    recent = list(filter(is_recent, records))
+    recent = [each for each in records if each.ended_ms >= since_ms]
     leases = {each.lease for each in recent}
     origins: dict[tuple[str, str], Record] = {}
-    for record in (each for each in records if not is_recent(each)):
+    for record in (each for each in records if each.ended_ms < since_ms):
         if record.verb == "watch":
             origins["watch", record.key] = record
         elif record.lease in leases and (record.verb == "grant" or attaches(record)):
