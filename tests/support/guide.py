@@ -80,11 +80,13 @@ os.execvp(sys.argv[1], sys.argv[1:])
 """The usual ports are free there, whatever runs on this machine."""
 IN_OWN_NETWORK = ("unshare", "--map-root-user", "--net", sys.executable, "-c", OWN_NETWORK)
 UNIT = r"(?:\s?(?:ms|s|m|h|%|[kKMG]i?B?(?:/s)?)(?![a-zA-Z]))?"
+NUMBER = r"\d(?:[\d.,:]*\d)?(?:\s\d{3}(?!\d))*"
+"""Punctuation after a number is not a part of it: a random ID may end with a digit or a letter."""
 SHAPES = (
     (re.compile(r"(?<=^exit code )\d+|\d+(?= lost · )"), lambda exact: "#" * int(exact[0])),
     (re.compile(r"\x1b\[[\d;]*m"), ""),
     (re.compile(r"-[0-9a-f]{8,10}-[0-9a-z]{5}\b"), "-0"),  # pods
-    (re.compile(rf"(?<![a-zA-Z])[+-]?(?:\d[\d.,:]*(?:\s\d{{3}}(?!\d))*{UNIT}(?:-(?=\d))?)+"), "0"),
+    (re.compile(rf"(?<![a-zA-Z])[+-]?(?:{NUMBER}{UNIT}(?:-(?=\d))?)+"), "0"),
     (re.compile(r"\b(n|fake-)\d+"), "n"),
     (re.compile(r"(?<!\S)-(?!\S)"), "0"),  # not known yet
     (re.compile(r"0 / 0"), "0"),

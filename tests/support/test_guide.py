@@ -72,6 +72,13 @@ def test_exit_code_and_losses_are_as_shown(shown, printed, code, passes):
     assert (not stumbles(Typed(1, "conclave kv", [shown], []), code, [printed])) == passes
 
 
+@pytest.mark.parametrize("lease", ["f0535a7e611ce58", "5335852f685b157a", "1577"])
+def test_ellipsis_stands_for_any_id(lease):
+    shown = Typed(1, "conclave trace", ["grant → lease …, ttl 60s  1.2 ms"], [])
+
+    assert not stumbles(shown, 0, [f"grant → lease {lease}, ttl 60s  93 ms"])
+
+
 def test_hang_is_not_hidden_by_an_ellipsis():
     assert HANGS in stumbles(SHOWN._replace(output=[PASSED, "…"]), 137, [PASSED, HANGS])
 
