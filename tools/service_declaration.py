@@ -115,8 +115,9 @@ class ServicePlan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     """The working directory of its commands."""
     env: dict[str, str] = {}
     """Environment variables, beside those that tell where the cluster is."""
-    restart: RestartPolicy = "never"
-    """When to start it again after it has ended by itself."""
+    restart: RestartPolicy | None = None
+    """When to start it again after it has exited by itself. Default: `never`. In `conclave
+    explore`, the default is `always`, and `never` makes such an exit a finding."""
     depends_on: tuple[str, ...] = ()
     """Services that are started before it."""
     ready: ReadyPlan | None = None
@@ -162,7 +163,7 @@ def settings_of(name: str, plan: ServicePlan) -> ServiceSettings:
         ports=plan.ports,
         directory=os.path.abspath(plan.directory),
         environment=shell_variables() | plan.env,
-        restart=plan.restart,
+        restart=plan.restart or "never",
         depends_on=plan.depends_on,
         ready=None if ready is None else _check(ready),
         ready_timeout_ms=(ready or ReadyPlan()).timeout_ms,

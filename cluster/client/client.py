@@ -65,6 +65,7 @@ if TYPE_CHECKING:
         Sample,
         StatusDocument,
     )
+    from conclave.cluster.model.point import TrapFault
     from conclave.cluster.model.service_settings import ServiceSettings
 
 __all__ = ["ClusterClient", "KnownCluster", "known_clusters", "launch", "remove"]
@@ -414,8 +415,9 @@ class ClusterClient:
 
         return compact(self.status(), self.token())
 
-    def add_service(self, settings: ServiceSettings) -> dict[str, Any]:
-        """Start a service; returns its name, port and pid when it is ready."""
+    def add_service(self, settings: ServiceSettings, *, start: bool = True) -> dict[str, Any]:
+        """Start a service; returns its name, port and pid when it is ready. Without `start`, it is
+        only declared."""
         # Imported here: a command without services does not need them.
         import msgspec
 
@@ -432,6 +434,7 @@ class ClusterClient:
             deadline_ms=deadline_ms,
             settings=document,
             environment=caller_variables(),
+            start=None if start else False,
         )
 
     def traces(self, services: Sequence[str] = ()) -> dict[str, Any]:
@@ -445,6 +448,26 @@ class ClusterClient:
     def close_trace(self, name: str) -> dict[str, Any]:
         """Close the ports of `open_trace`."""
         return self.call("trace.close", deadline_ms=PROXY_MS, name=name)
+
+    def set_trap(
+        self,
+        service: str,
+        verb: str,
+        fault: TrapFault,
+        *,
+        key: str = "",
+        occurrence: int = 1,
+        reject_ms: float = 0.0,
+    ) -> dict[str, Any]:
+        """Hold one request or watch event of a traced service. The event `trap.held` tells when."""
+        point = {"service": service, "verb": verb, "key": key, "occurrence": occurrence}
+        return self.call(
+            "trap.set", deadline_ms=PROXY_MS, fault=fault, reject_ms=reject_ms, **point
+        )
+
+    def release_trap(self) -> dict[str, Any]:
+        """Let the held call go on, with the effect of its fault."""
+        return self.call("trap.release", deadline_ms=PROXY_MS)
 
     def service_answers(self, name: str, since_ms: float = 0.0) -> list[ProbeAnswer]:
         """The results of a service's probes. `since_ms` is a time like an event's `t_ms`."""

@@ -8,7 +8,7 @@ from __future__ import annotations
 import time
 
 from conclave.cluster.client.etcd_access import open_client, serving_endpoints
-from conclave.cluster.client.permission import check_owned
+from conclave.cluster.client.permission import KEYS, check_owned
 from conclave.cluster.model.document import NodeDocument, StatusDocument
 from conclave.cluster.model.errors import ClusterError, Inconsistent, WaitTimeout
 from conclave.node.client.etcd_client import CallFailed, ClientError, EtcdClient
@@ -16,6 +16,7 @@ from conclave.node.proto import rpc
 from conclave.transport.grpc import Status
 
 PAUSE_S = 0.02
+UNRELATED = KEYS + b"unrelated"
 
 
 def compare(status: StatusDocument, timeout_s: float, token: str = "") -> int:
@@ -81,6 +82,20 @@ def compact(status: StatusDocument, token: str = "") -> int:
     except ClientError as error:
         raise ClusterError(f"the history could not be compacted: {error}") from error
     return revision
+
+
+def advance(status: StatusDocument, token: str = "") -> None:
+    """Increase the revision by two, as other clients of a busy cluster would. No key remains.
+
+    Raises:
+        ClusterError: the cluster refused or did not respond.
+    """
+    try:
+        with open_client(status, serving_endpoints(status), token=token) as client:
+            client.put(rpc.PutRequest(key=UNRELATED))
+            client.delete_range(rpc.DeleteRangeRequest(key=UNRELATED))
+    except ClientError as error:
+        raise ClusterError(f"an unrelated key could not be written: {error}") from error
 
 
 def _compact(client: EtcdClient, revision: int) -> None:

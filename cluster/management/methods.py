@@ -79,6 +79,8 @@ SECTIONS: Mapping[str, Mapping[str, Method]] = {
         "traces": Method(params.Traces, "paths untraced"),
         "trace.open": Method(params.OpenTrace, "name variables path"),
         "trace.close": Method(params.CloseTrace, "name"),
+        "trap.set": Method(params.SetTrap, "replicas"),
+        "trap.release": Method(Params, "released", "Let the call that the trap holds go on."),
     },
 }
 METHODS: Mapping[str, Method] = {

@@ -22,6 +22,7 @@ from conclave.cluster.model.document import (
     WrongAnswer,
 )
 from conclave.cluster.model.errors import BadRequest
+from conclave.cluster.model.point import TrapFault
 from conclave.cluster.model.selector import SELECTORS_MAX
 from conclave.cluster.model.service_settings import ServiceSettings
 from conclave.cluster.settings.config import NODES_MAX
@@ -292,6 +293,8 @@ class AddService(Params, frozen=True):
     """The program and its checks."""
     environment: dict[str, str] = {}
     """Variables of the caller. They are not stored."""
+    start: bool = True
+    """`false` = only declare it, and leave its replicas to the command `start`."""
 
 
 class RemoveService(Params, frozen=True):
@@ -324,6 +327,26 @@ class CloseTrace(Params, frozen=True):
 
     name: str
     """As in `trace.open`."""
+
+
+class SetTrap(Params, frozen=True):
+    """Hold one request or watch event of a traced service until `trap.release`, for a minute at
+    most. The event `trap.held` tells when. It replaces an earlier trap, and does not see streams
+    that were open before the first one. `conclave explore` injects its faults with it."""
+
+    service: str
+    """The service. The requests of its replicas count together."""
+    verb: str
+    """As in a trace."""
+    fault: TrapFault
+    """`crash`, `pause` and `lost` hold the response, and the others the request. The release turns
+    `lost` into a timeout and `reject` into an error. `gap` at an event ends its stream."""
+    key: str = ""
+    """As in `conclave explore --list`. `*` stands for any text without a slash."""
+    occurrence: Annotated[int, msgspec.Meta(ge=1, le=2**53)] = 1
+    """Which of the requests with this verb and key, counted from now."""
+    reject_ms: Period = 0.0
+    """With `reject`: equal requests of that replica fail for this long after the release."""
 
 
 class ServiceAnswers(Params, frozen=True):

@@ -38,7 +38,7 @@ class ServiceCommands:
             permission.check_service(params.settings.name)
             if params.settings.fresh is not None:  # the supervisor itself writes this key
                 permission.check_keys(params.settings.fresh.key.encode())
-        group = await self._services.add(params.settings, params.environment)
+        group = await self._services.add(params.settings, params.environment, start=params.start)
         replicas = [_facts(service) for service in group.replicas]
         if group.plural or not replicas:
             return {"name": group.name, "port": 0, "pid": None, "replicas": replicas}

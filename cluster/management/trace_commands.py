@@ -1,11 +1,17 @@
-"""The commands that find the traces of services, and trace other programs."""
+"""The commands that find the traces of services, trace other programs, and set a trap."""
 
 from __future__ import annotations
 
+from msgspec.structs import replace
+
 from conclave.cluster.management.commands import Commands, Result
-from conclave.cluster.management.params import CloseTrace, OpenTrace, Traces
+from conclave.cluster.management.params import CloseTrace, OpenTrace, Params, SetTrap, Traces
 from conclave.cluster.model.errors import BadRequest, Conflict, NoSuchNode
 from conclave.cluster.model.names import NAME, NODE_NAME
+from conclave.cluster.model.point import Point, Trap
+
+WORD_MAX = 4_096
+"""Longer than the verb and the escaped key of any record."""
 
 
 class TraceCommands:
@@ -13,8 +19,10 @@ class TraceCommands:
 
     def __init__(self, commands: Commands) -> None:
         self._services = commands.services
+        self._engine = commands.engine
         self._taps = commands.services.taps
         commands.register(traces=self._paths, trace_open=self._open, trace_close=self._close)
+        commands.register(trap_set=self._set_trap, trap_release=self._release_trap)
 
     async def _paths(self, params: Traces) -> Result:
         words = (word.strip() for selector in params.services for word in selector.split(","))
@@ -50,6 +58,31 @@ class TraceCommands:
     async def _close(self, params: CloseTrace) -> Result:
         await self._taps.close(self._checked(params.name), also_for_containers=True)
         return {"name": params.name}
+
+    async def _set_trap(self, params: SetTrap) -> Result:
+        if self._engine.permission is not None:
+            raise BadRequest("traps are not supported on a target", hint="conclave explore --help")
+        if max(len(params.verb), len(params.key)) > WORD_MAX:
+            raise BadRequest(f"the verb and the key of a trap have at most {WORD_MAX} characters")
+        replicas = self._services.select(params.service)
+        if not all(map(self._is_traced, replicas)):
+            raise NoSuchNode(
+                f"there is no traced service {params.service!r}", hint="conclave service ls"
+            )
+        trap = Trap(
+            number=self._taps.trap.number + 1 if self._taps.trap else 1,
+            point=Point(params.service, params.verb, params.key, params.occurrence),
+            replicas=tuple(replicas),
+            fault=params.fault,
+            reject_ms=params.reject_ms,
+        )
+        await self._taps.set_trap(trap)
+        return {"replicas": replicas}
+
+    async def _release_trap(self, _: Params) -> Result:
+        if (trap := self._taps.trap) is not None:
+            await self._taps.set_trap(replace(trap, released=True))
+        return {"released": trap is not None}
 
     def _checked(self, name: str) -> str:
         """Return a name that belongs to no node, and to no program that conclave runs."""

@@ -35,6 +35,8 @@ CONNECT: Final = "connect"
 DISCONNECT: Final = "disconnect"
 DROPPED: Final = "dropped"
 """The trace lacks records here."""
+FROM_NOW: Final = "from now"
+"""In the request of a watch that has no start revision."""
 CUT: Final = "…"
 """Follows a value or a key that is cut short."""
 
@@ -65,8 +67,10 @@ class Record(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, gc=F
     """The revision in the response, or that of an event."""
     lease: str = ""
     """The lease that the request or its response names, in hex."""
+    ttl_s: int = 0
+    """The TTL that a grant or a keep-alive has given the lease."""
     injected: str = ""
-    """The error was injected by `link --answer` with this value."""
+    """The error was injected: by `link --answer` with this value, or by this fault of `explore`."""
     protocol: str = ""
     """`grpc` or `http`."""
     connection: int = 0

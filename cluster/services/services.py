@@ -266,12 +266,17 @@ class Services(Processes[Service]):
         return [self[name] for name in names if name in self]
 
     async def add(
-        self, settings: ServiceSettings, environment: Mapping[str, str] | None = None
+        self,
+        settings: ServiceSettings,
+        environment: Mapping[str, str] | None = None,
+        *,
+        start: bool = True,
     ) -> Group:
         """Start a new service; returns when all replicas are ready. If one fails, all are removed.
 
         Args:
             environment: that of the caller, which is not stored.
+            start: False = only declare it.
 
         Raises:
             BadRequest: a setting is invalid.
@@ -282,9 +287,15 @@ class Services(Processes[Service]):
         self._check_names(settings)
         group = self._admit(StoredService(settings, 0), known=False)
         group.caller = dict(environment or {})
-
-        async def start(service: Service) -> None:
+        for service in group.own_replicas:
             service.caller = group.caller
+        if start:
+            await self._start_new(group)
+        self._save()
+        return group
+
+    async def _start_new(self, group: Group) -> None:
+        async def start(service: Service) -> None:
             await self.start(service)
             await self.ready(service)
 
@@ -298,8 +309,6 @@ class Services(Processes[Service]):
                 task.cancel()
             await self.remove(group)
             raise
-        self._save()
-        return group
 
     def _check_names(self, settings: ServiceSettings) -> None:
         name, known = settings.name, {*self._rows, *self.groups}

@@ -111,7 +111,7 @@ class Call:
     method: Method
     has_token: bool = False
     injected: str = ""
-    """The error that was injected, as `link --answer` names it."""
+    """The error that was injected, as `link --answer` or a trap names it."""
     lost: Message | None = None
     """The response that the service did not get."""
 
@@ -148,6 +148,10 @@ class Stage:
         """End the call in both directions."""
         self.inner.cancel()
         self.outer.end(status, text)
+
+    def flush(self) -> None:
+        """Send what was passed on. A stage calls this if no message of the call has woken it."""
+        self.outer.flush()
 
 
 def join(stages: Sequence[Stage]) -> None:

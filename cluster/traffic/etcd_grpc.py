@@ -100,7 +100,7 @@ class GrpcConnection(asyncio.Protocol):
         self._service_has_sent = True
         for event in self.server.receive(data, time.monotonic()):
             self._on_request(event)
-        self._flush()
+        self.flush()
 
     def member_sent(self, data: bytes) -> None:
         """Pass responses on."""
@@ -109,7 +109,7 @@ class GrpcConnection(asyncio.Protocol):
         if not self._greeted and self.client.streams_max is not None:
             self.server.announce_streams_max(self.client.streams_max)
         self._greeted = True
-        self._flush()
+        self.flush()
 
     def member_lost(self, reason: str) -> None:
         """Close the connection. If no call is open, the service may read its responses first."""
@@ -119,7 +119,7 @@ class GrpcConnection(asyncio.Protocol):
             call.end(BROKEN, reason)
         if self.server.buffered_total:
             self.server.goaway(reason)
-        self._flush()
+        self.flush()
         if broken:
             self._service.close()
 
@@ -185,7 +185,8 @@ class GrpcConnection(asyncio.Protocol):
             case Draining():
                 self.server.goaway(event.reason, event.error_code)
 
-    def _flush(self) -> None:
+    def flush(self) -> None:
+        """Write what waits for either side."""
         if (data := self.client.data_to_send()) and not self._member.is_closing():
             self._member.write(data)
         ended = self.server.closed or self.client.closed
@@ -240,6 +241,10 @@ class ServiceEnd(Stage):
             self._connection.server.reply(self._id, self._reply)
         elif status != BROKEN:
             self._connection.server.finish(self._id, status, text)
+
+    def flush(self) -> None:
+        """Write to both sockets."""
+        self._connection.flush()
 
 
 class MemberEnd(Stage):

@@ -206,6 +206,9 @@ class ServiceEnd(Stage):
             self._write(bytes(member.rest))
             responder.end()
 
+    def flush(self) -> None:
+        """All is written at once."""
+
     def _write(self, data: bytes) -> None:
         if not self._started:
             self._started = True

@@ -6,6 +6,7 @@ lines, to a pipe:
     applied   the plan with this number is in force
     flushed   the traces are written, as the plan with this `flushes` has asked
     hit       a fault has acted
+    held      a call has reached the trap
     refused   the permission of a target has refused its first request
 """
 
@@ -16,6 +17,7 @@ from typing import Final, Literal
 import msgspec
 
 from conclave.cluster.client.permission import Permission
+from conclave.cluster.model.point import Trap
 from conclave.transport.tls import ClientFiles, ServerFiles
 
 
@@ -62,6 +64,7 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True):
     taps: tuple[Tap, ...] = ()
     objection: str = ""
     """Why no keys may be added to a target now; "" = they may."""
+    trap: Trap | None = None
 
 
 class Order(msgspec.Struct, frozen=True, kw_only=True):

@@ -25,6 +25,7 @@ from conclave.cluster.traffic.chain.inject import Injector
 from conclave.cluster.traffic.chain.permit import Guard
 from conclave.cluster.traffic.chain.stages import Chain
 from conclave.cluster.traffic.chain.traces import Traces
+from conclave.cluster.traffic.chain.trap import Trapper
 from conclave.cluster.traffic.connection import Connection, Contexts
 from conclave.cluster.traffic.plan import Member, Order, decode_plan
 from conclave.node.client.connection import Address
@@ -55,7 +56,8 @@ class Proxy:
         if order.permission is not None:
             guard = Guard(order.permission, lambda why: report("refused", why=why))
         injector = Injector(self._faults, lambda fault: report("hit", fault=fault))
-        self._chain = Chain(Traces(), guard, injector, "https" if order.tls else "http")
+        scheme = "https" if order.tls else "http"
+        self._chain = Chain(Traces(), guard, Trapper(report), injector, scheme)
         self._servers: dict[Place, asyncio.Server] = {}
         self._listening: dict[str, Member] = {}
         """The members that accept connections, as far as is known."""
@@ -88,6 +90,7 @@ class Proxy:
             known = chain.plan
             if self._plans.changed() and (document := self._plans.read()) is not None:
                 chain.plan = decode_plan(document)
+                chain.trapper.update(chain.plan.trap)
                 if chain.guard is not None:
                     chain.guard.objection = chain.plan.objection
             waits = await self._find_listening_members()

@@ -37,7 +37,7 @@ class ProxyProcess:
     Args:
         order: has no `plan_path` yet.
         plan: returns the present plan, without its counters.
-        on_report: gets the reports `hit` and `refused`.
+        on_report: gets the reports `hit`, `held` and `refused`.
     """
 
     def __init__(

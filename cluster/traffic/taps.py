@@ -26,6 +26,7 @@ from conclave.cluster.host.trace_file import trace_path
 from conclave.cluster.model.document import StatusDocument
 from conclave.cluster.model.errors import BadRequest, ClusterError, Conflict, PortHeld
 from conclave.cluster.model.names import NAME
+from conclave.cluster.model.point import Trap
 from conclave.cluster.model.state import State
 from conclave.cluster.process.forker import Fork
 from conclave.cluster.resources.ports import Reservation, reserve
@@ -111,6 +112,7 @@ class Taps:
         self._taps: dict[str, OpenTap] = {}
         self._sources: dict[str, str] = {}
         self._numbers = count(1)
+        self.trap: Trap | None = None
         order = Order(
             plan_path="",
             faults_path=faults_path,
@@ -180,6 +182,15 @@ class Taps:
         if tap.for_containers:
             with suppress(OSError):
                 self._store()
+
+    async def set_trap(self, trap: Trap) -> None:
+        """Replace the trap. Returns when the proxy has it.
+
+        Raises:
+            StartFailed: the proxy does not respond.
+        """
+        self.trap = trap
+        await self.proxy.apply()
 
     async def flush(self) -> None:
         """Wait until the traces have all requests so far."""
@@ -282,7 +293,8 @@ class Taps:
             for node in self._supervisor.nodes
         )
         taps = (self._planned(name, tap) for name, tap in self._taps.items())
-        return Plan(members=tuple(members), taps=tuple(taps), objection=self._engine.danger())
+        objection = self._engine.danger()
+        return Plan(members=tuple(members), taps=tuple(taps), objection=objection, trap=self.trap)
 
     def _planned(self, name: str, tap: OpenTap) -> Tap:
         return Tap(
@@ -299,6 +311,9 @@ class Taps:
     def _on_report(self, report: Mapping[str, Any]) -> None:
         if report["event"] == "hit":
             self._supervisor.faults.hit(report["fault"])
+        elif report["event"] == "held":
+            facts = {"key": report["key"], "time_ms": report["time_ms"]}
+            self._supervisor.events.append("trap.held", report["service"], **facts)
         elif report["event"] == "refused":
             self._engine.on_refusal(report["why"])
 

@@ -21,7 +21,7 @@ SECTIONS = {
     ),
     "Services": ("service", "kube"),
     "Faults": ("partition", "link", "slow", "failpoint", "heal", "faults"),
-    "Drills": ("drill", "target"),
+    "Drills": ("drill", "explore", "target"),
     "Data": ("kv", "snapshot", "mirror", "bench", "check"),
     "Look": ("logs", "trace", "events", "history", "metrics", "top", "dashboard"),
     "Tool": ("doctor", "completion", "version"),

@@ -28,6 +28,10 @@ class ExecFailed(ClusterError):
     exit_code: ClassVar[int] = 11
 
 
+class ExecKilled(ExecFailed):
+    """A command of the drill had not exited when its time was over."""
+
+
 class NotSteady(ClusterError):
     """The cluster was not steady before the first step. Nothing was done to it."""
 

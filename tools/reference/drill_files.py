@@ -69,6 +69,7 @@ EXAMPLES = {
     "heal": ["heal", "heal: {nodes: n2}"],
     "compact": ["compact"],
     "exec": ["exec: ./check-orders.sh", "exec: {command: python check.py, timeout: 5s}"],
+    "expect": ["expect: grep -q done state.txt", "expect: {command: ./check.sh, timeout: 30s}"],
     "sleep": ["sleep: 1500ms"],
     "wait": ["wait: new leader", "wait: {until: ready, timeout: 10s}", "wait: {converged: true}"],
     "parallel": ["parallel: [compact, [{sleep: 5ms}, {kill: leader}]]"],

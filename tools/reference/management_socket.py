@@ -101,6 +101,7 @@ EVENTS: Mapping[str, str] = {
     "raft.*": "notes of a node's Raft core, such as `raft.campaign`",
     "dashboard.opened, dashboard.failed": "`port`, or the `reason`",
     "zygote.started, zygote.exited": "the process that forks the nodes",
+    "trap.held": "the proxy holds the request or watch event that `trap.set` has named",
     "proxy.started, proxy.exited": "the process that carries the requests of traced services",
     "supervisor.failed, roll.unwritten": "the supervisor ends, or cannot store the members",
 }

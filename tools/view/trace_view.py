@@ -28,7 +28,6 @@ READS: Final = frozenset(
 )
 HEADER_REVISION: Final = re.compile(r", rev \d+$")
 """Writes to other keys change this part of a response."""
-TTL: Final = re.compile(r"ttl (\d+)s")
 UNANSWERED: Final = {
     "pending": "no response yet",
     "cancelled": "cancelled by the service",
@@ -125,10 +124,9 @@ def run_ends_ms(row: Repeated) -> float:
     first = row.first
     if first.verb == PROGRESS:
         return inf  # clients request it at any time
-    ttl = TTL.fullmatch(first.response) if first.verb == KEEP_ALIVE else None
-    longest_ms = int(ttl[1]) * 1000.0 if ttl else inf
+    longest_ms = first.ttl_s * 1000.0 or inf
     if row.count == 1:
-        return row.last_ms + (longest_ms if ttl else FIRST_INTERVAL_MS_MAX)
+        return row.last_ms + (longest_ms if first.ttl_s else FIRST_INTERVAL_MS_MAX)
     usual_ms = (row.last_ms - first.time_ms) / (row.count - 1)
     return row.last_ms + min(longest_ms, usual_ms + max(usual_ms, LATE_MS))
 

@@ -12,7 +12,7 @@ from collections.abc import Callable, Mapping, Sequence
 from functools import lru_cache
 from typing import Any, Final, NamedTuple
 
-from conclave.cluster.model.trace import CUT, KEEP_ALIVE
+from conclave.cluster.model.trace import CUT, FROM_NOW, KEEP_ALIVE
 from conclave.node.machine.interval import prefix_end
 from conclave.node.proto import kv, rpc
 
@@ -57,6 +57,7 @@ class Words(NamedTuple):
     lease: int = 0
     failed: bool = False
     """The response has no error status, but says that the request has failed."""
+    ttl_s: int = 0
 
 
 @lru_cache(maxsize=256)
@@ -103,7 +104,7 @@ def describe_response(method: str, response: Any, key: bytes) -> Words:
 
 def describe_watch(create: Any) -> Words:
     """Return the words of a request that creates a watch."""
-    start = f"from rev {create.start_revision}" if create.start_revision else "from now"
+    start = f"from rev {create.start_revision}" if create.start_revision else FROM_NOW
     filters = (f"no {'delete' if each else 'put'}s" for each in create.filters[:ITEMS_MAX])
     return Words(_listed(_extent(create), start, *filters), create.key)
 
@@ -273,8 +274,15 @@ def _transacted(response: Any, key: bytes) -> Words:
     return Words(_listed(verdict, *results, _revision(response).text))
 
 
+def _granted(response: Any, _: bytes) -> Words:
+    text = f"lease {response.ID:x}, ttl {response.TTL}s"
+    return Words(text, lease=response.ID, ttl_s=response.TTL)
+
+
 def _renewed(response: Any, _: bytes) -> Words:
-    return Words(f"ttl {response.TTL}s") if response.TTL > 0 else Words(EXPIRED, failed=True)
+    if response.TTL <= 0:
+        return Words(EXPIRED, failed=True)
+    return Words(f"ttl {response.TTL}s", ttl_s=response.TTL)
 
 
 def _time_left(response: Any, _: bytes) -> Words:
@@ -291,7 +299,7 @@ RESPONSES: Final[Mapping[str, Callable[[Any, bytes], Words]]] = {
     "KV/Put": _revision,
     "KV/DeleteRange": _deleted,
     "KV/Txn": _transacted,
-    "Lease/LeaseGrant": lambda it, _: Words(f"lease {it.ID:x}, ttl {it.TTL}s", lease=it.ID),
+    "Lease/LeaseGrant": _granted,
     "Lease/LeaseRevoke": _revision,
     "Lease/LeaseKeepAlive": _renewed,
     "Lease/LeaseTimeToLive": _time_left,

@@ -37,6 +37,8 @@ OPEN_MAX: Final = 10_000
 OWN_ERRORS: Final = ("etcdserver: ", "auth: ", "conclave: ")
 """Errors that begin otherwise may quote the request."""
 UNWATCH: Final = "unwatch"
+WATCH: Final = "Watch/Watch"
+OBSERVE: Final = "Election/Observe"
 
 
 def recording(call: Call, traces: Traces) -> Stage:
@@ -144,10 +146,8 @@ class Recording(Stage):
         words = self._read(sent, response)
         lease = {"lease": f"{words.lease:x}"} if words.lease else {}
         outcome: Outcome = "error" if words.failed else "ok"
-        revision = _revision_of(response)
-        self._traces.end(
-            sent.exchange, at_ms, outcome, response=words.text, revision=revision, **lease
-        )
+        facts = {"revision": _revision_of(response), "ttl_s": words.ttl_s, **lease}
+        self._traces.end(sent.exchange, at_ms, outcome, response=words.text, **facts)
 
     def _read(self, sent: Sent, response: Message) -> Words:
         """Return the words of a response, and note what it says about leases."""
@@ -162,7 +162,8 @@ class Recording(Stage):
 
     def _add(self, at_ms: float, outcome: Outcome, verb: str, words: Words, **more: Any) -> None:
         fields = {"verb": verb, "response": words.text, **_subject(words), **more}
-        self._traces.add(self._call.origin, at_ms, outcome, **fields)
+        injected = self._call.injected if verb == END else ""
+        self._traces.add(self._call.origin, at_ms, outcome, injected=injected, **fields)
 
 
 class KeepAliveRecording(Recording):
@@ -279,9 +280,9 @@ class WatchRecording(Recording):
 
 
 RECORDINGS: Final = {
-    "Watch/Watch": WatchRecording,
+    WATCH: WatchRecording,
     "Lease/LeaseKeepAlive": KeepAliveRecording,
-    "Election/Observe": ObserveRecording,
+    OBSERVE: ObserveRecording,
 }
 
 

@@ -10,6 +10,7 @@ from conclave.cluster.traffic.chain.permit import Guard, KeepUser, Permit, borro
 from conclave.cluster.traffic.chain.record import recording
 from conclave.cluster.traffic.chain.redirect import MEMBER_LIST, Redirect
 from conclave.cluster.traffic.chain.traces import Traces
+from conclave.cluster.traffic.chain.trap import Trapper
 from conclave.cluster.traffic.plan import Plan
 
 
@@ -21,10 +22,11 @@ class Chain:
     """
 
     def __init__(
-        self, traces: Traces, guard: Guard | None, injector: Injector, scheme: str
+        self, traces: Traces, guard: Guard | None, trapper: Trapper, injector: Injector, scheme: str
     ) -> None:
         self.traces = traces
         self.guard = guard
+        self.trapper = trapper
         self.plan = Plan()
         self._injector = injector
         self._scheme = scheme
@@ -40,8 +42,8 @@ class Chain:
             yield Permit(call, self.guard)
         elif borrows_user(call):
             yield KeepUser(call)
-        elif injection := self._injector.stage_for(call):
-            yield injection
+        else:
+            yield from filter(None, (self.trapper.stage_for(call), self._injector.stage_for(call)))
         if call.method.name == MEMBER_LIST:
             yield Redirect(self._urls(call), hide_others=self.guard is not None)
 

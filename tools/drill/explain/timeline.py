@@ -15,12 +15,12 @@ from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
-from conclave.cluster.model.trace import CUT, KEEP_ALIVE, Record
+from conclave.cluster.model.trace import CUT, Record
 from conclave.tools.drill.explain.finding import Recorded
 from conclave.tools.drill.judge.excerpt import NUMBER
 from conclave.tools.drill.report.document import RowKind, TraceRow
 from conclave.tools.view.table import ESCAPE
-from conclave.tools.view.trace_view import TTL, Repeated, folded, summary
+from conclave.tools.view.trace_view import Repeated, folded, summary
 
 TEXT_MAX: Final = 200
 """Characters of a key, a request, a response or a line."""
@@ -95,10 +95,9 @@ def held_leases(records: Iterable[Record], ended_ms: float) -> dict[str, Lease]:
     for record in (each for each in records if each.lease and each.took_ms is not None):
         at_ms = record.time_ms
         lease = leases.setdefault(record.lease, Lease(record.service, at_ms, at_ms))
-        ttl = TTL.search(record.response) if record.verb in ("grant", KEEP_ALIVE) else None
-        if ttl and record.outcome == "ok":
+        if record.ttl_s:
             _note_lapse(lease, at_ms)
-            lease.renewed_ms, lease.ttl_ms = at_ms, 1e3 * int(ttl[1])
+            lease.renewed_ms, lease.ttl_ms = at_ms, 1e3 * record.ttl_s
         elif record.verb == "revoke" and record.outcome == "ok":
             lease.revoked = True
         elif lease.attached is None and attaches(record):
@@ -148,7 +147,7 @@ def _faults(service: Recorded) -> Iterator[Entry]:
             marks = [(step.at_ms, f"fault {place}: {step.text}")]
             marks += [] if step.ended_ms is None else [(step.ended_ms, f"fault {place} ends")]
         else:
-            marks = [(step.at_ms, step.text)] if step.verb in ("exec", "compact") else []
+            marks = [(step.at_ms, step.text)] if step.verb in ("exec", "expect", "compact") else []
         for at_ms, text in marks:
             yield mark(at_ms, "fault", text)._replace(injection=step.number)
 

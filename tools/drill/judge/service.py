@@ -154,8 +154,8 @@ def death_of(
     return next(iter(deaths.values()), None), restarts
 
 
-def _pauses(events: Iterable[Mapping[str, Any]]) -> list[PauseSpan]:
-    """Return the times in which services were paused."""
+def pauses_of(events: Iterable[Mapping[str, Any]]) -> list[PauseSpan]:
+    """Return the times in which services were paused. The events have `at_ms`."""
     pauses, since_ms = [], dict[str, float]()
     for event in events:
         name = event.get("node", "")
@@ -174,7 +174,7 @@ def _with_promises(
     ended_ms: float,
 ) -> ServiceResult:
     """Return the result with the figures of the promises that were asked."""
-    run = without_pauses(service.promises, _pauses(events))
+    run = without_pauses(service.promises, pauses_of(events))
     leads = leader_spans(run, ended_ms) if run.leads else None
     stale = stale_spans(run, ended_ms) if run.fresh and run.commits else None
 

@@ -127,8 +127,8 @@ class Drill(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     services: dict[str, ServicePlan] = {}
     """Your own programs, by name. They run beside the nodes during the drill."""
     setup: tuple[Step, ...] = ()
-    """Commands that prepare the cluster, and steps `exec`, `wait` and `sleep`. They run when the
-    cluster and its control plane are up, before the other services start."""
+    """Commands that prepare the cluster, and steps `exec`, `expect`, `wait` and `sleep`. They run
+    when the cluster and its control plane are up, before the other services start."""
     repeat: int = 1
     """How often to run the steps."""
     steps: tuple[Step, ...]

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator
 
 from conclave.tools.drill.plan.drill import Drill
 from conclave.tools.drill.plan.service import commands_of
-from conclave.tools.drill.plan.step import At, Every, Exec, Parallel, Repeat, Step
+from conclave.tools.drill.plan.step import At, Every, Parallel, Repeat, Shell, Step
 from conclave.tools.drill.plan.variable import as_written
 
 
@@ -21,7 +21,7 @@ def programs_of(drill: Drill) -> list[str]:
         *(
             step.command
             for step in _flatten((*drill.setup, *drill.steps, *drill.always))
-            if isinstance(step, Exec)
+            if isinstance(step, Shell)
         ),
         *drill.abort.command,
     ]

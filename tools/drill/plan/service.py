@@ -140,7 +140,10 @@ def validate_services(plans: Mapping[str, ServicePlan]) -> None:
                     f"service {name} has 'probe' and 'probes'",
                     hint="move the first one to 'probes', and give it a name",
                 )
-        elif plan != ServicePlan(budget=plan.budget, trace=plan.trace):
+        elif plan not in (
+            ServicePlan(budget=plan.budget, trace=plan.trace, restart=each)
+            for each in (None, "never")
+        ):
             raise BadRequest(
                 f"service {name} has no 'run', 'container' or 'group'",
                 hint="a service of the cluster takes only 'budget' and 'trace'",

@@ -175,19 +175,34 @@ class Compact(Step, frozen=True, kw_only=True):
         return COMMAND_MS
 
 
-class Exec(Step, frozen=True, kw_only=True):
+class Shell(Step, frozen=True, kw_only=True):
+    """A step that runs a command of the user."""
+
+    command: str
+    """The command, run by /bin/sh."""
+    timeout_ms: float
+
+    def longest_ms(self) -> float:
+        return self.timeout_ms
+
+
+class Exec(Shell, frozen=True, kw_only=True):
     """Run a command of yours, with the cluster's environment variables.
 
     Its exit code has to be 0. The variable `LOCKD_PORT` has the port of a service `lockd`.
     """
 
-    command: str
-    """The command, run by /bin/sh."""
     timeout_ms: float = 60_000.0
     """The command fails after this time, and is killed."""
+    allow_failure: bool = False
+    """Accept any exit code. `conclave explore` then does not repeat the command after a fault."""
 
-    def longest_ms(self) -> float:
-        return self.timeout_ms
+
+class Expect(Shell, frozen=True, kw_only=True):
+    """Repeat a command of yours until its exit code is 0. It has the variables of `exec`."""
+
+    timeout_ms: float = 10_000.0
+    """The step fails if the command has not succeeded after this time."""
 
 
 class Sleep(Step, frozen=True, kw_only=True):
@@ -260,10 +275,13 @@ STEP_TYPES: Mapping[str, type[Step]] = {
     kind.__name__.lower(): kind
     for kind in (
         *(Start, Stop, Restart, Kill, Pause, Resume, Transfer, Add, Promote, Remove, Replace),
-        *(Defrag, Partition, Link, Slow, Failpoint, Heal, Compact, Exec, Sleep, Wait),
+        *(Defrag, Partition, Link, Slow, Failpoint, Heal, Compact, Exec, Expect, Sleep, Wait),
     )
 }
 """Steps that hold no other steps, by their names in a drill file."""
+
+
+SHELL_STEPS = frozenset(name for name, kind in STEP_TYPES.items() if issubclass(kind, Shell))
 
 
 def step_name(step: Step) -> str:

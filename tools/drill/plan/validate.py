@@ -41,7 +41,6 @@ from conclave.tools.drill.plan.step import (
     At,
     Command,
     Every,
-    Exec,
     Failpoint,
     Kill,
     Link,
@@ -53,6 +52,7 @@ from conclave.tools.drill.plan.step import (
     Repeat,
     Replace,
     Resume,
+    Shell,
     Sleep,
     Slow,
     Start,
@@ -111,9 +111,9 @@ def validate_drill(drill: Drill, names: Sequence[str]) -> None:
         raise BadDrill(f"services: {error.message}", hint=error.hint) from error
     expected = ExpectedState(list(names), services=service_selectors(drill.services))
     for number, step in enumerate(drill.setup):
-        if not isinstance(step, Exec | Wait | Sleep):
+        if not isinstance(step, Shell | Wait | Sleep):
             raise BadDrill(
-                f"setup[{number}]: only commands, exec, wait and sleep prepare a drill",
+                f"setup[{number}]: only commands, exec, expect, wait and sleep prepare a drill",
                 hint=f"move {step_name(step)} to 'steps'",
             )
     _check_steps(drill.setup, "setup", expected)
@@ -315,7 +315,7 @@ def _check_parameters(step: Step, expected: ExpectedState) -> None:
             part(step.groups, nodes, FIXED_RANDOM, clients)
         case Transfer(to=str(selector)):
             _resolve_names(selector, expected)
-        case Exec():
+        case Shell():
             shell_command(as_written(step.command))
 
 

@@ -6,19 +6,37 @@ import os
 import signal
 import subprocess
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
+from itertools import repeat
 from typing import Final
 
 from conclave.cluster.host.log_file import plain_lines
 from conclave.node.kernel import readable
-from conclave.tools.drill.errors import ExecFailed
+from conclave.tools.drill.errors import ExecFailed, ExecKilled
+from conclave.tools.drill.plan.step import Shell
+from conclave.tools.drill.plan.variable import for_shell, variables_in
+from conclave.tools.shell_command import shell_command
 
 POLL_S: Final = 0.1
 CHUNK_BYTES: Final = 1 << 20
 """The most that a pipe holds."""
 OUTPUT_BYTES: Final = 2_000
 """Only the end of the output is kept."""
+
+
+def execute_step(
+    step: Shell, environment: Mapping[str, str], timeout_s: float, stopped: Callable[[], bool]
+) -> str:
+    """Run the command of a step once, as `execute` does."""
+    command = shell_command(for_shell(step.command))
+    return execute(command, {**environment, **variables_in(step)}, timeout_s, stopped)
+
+
+def repeat_pauses() -> Iterator[float]:
+    """Yield the seconds between the attempts of a command that is repeated."""
+    yield from (0.05, 0.1, 0.2)
+    yield from repeat(0.25)
 
 
 def execute(
@@ -32,8 +50,10 @@ def execute(
     Returns the last line of its output.
 
     Raises:
-        ExecFailed: it could not be started, took too long, or its exit code was not 0.
+        ExecFailed: it could not be started, or its exit code was not 0.
+        ExecKilled: it took too long, or `stopped` returned True.
     """
+    began_s = time.monotonic()
     try:
         process = subprocess.Popen(
             command,
@@ -45,14 +65,14 @@ def execute(
         )
     except OSError as error:
         raise ExecFailed(f"cannot run {command[0]}: {error.strerror}") from error
-    deadline_s = time.monotonic() + timeout_s
+    deadline_s = began_s + timeout_s
     output = b""
     try:
         assert process.stdout is not None
         pipe = process.stdout.fileno()
         while process.poll() is None and time.monotonic() < deadline_s and not stopped():
-            output = _read(pipe, output, POLL_S)
-        output = _read(pipe, output, 0)  # one read returns all that is left in the pipe
+            output = _read(process, pipe, output, POLL_S)
+        output = _read(process, pipe, output, 0)  # one read returns all that is left in the pipe
         code = process.poll()
     finally:
         with suppress(ProcessLookupError):
@@ -65,16 +85,18 @@ def execute(
     text = "\n".join(plain_lines(output.decode(errors="replace"))).strip()
     end = f": {text}" if text else ""
     if code is None:
-        raise ExecFailed(f"it was killed after {timeout_s:g} s{end}")
+        waited_s = min(timeout_s, round(time.monotonic() - began_s, 1))
+        raise ExecKilled(f"it was killed after {waited_s:g} s{end}")
     if code:
         raise ExecFailed(f"exit code {code}{end}" if code > 0 else f"signal {-code} ended it{end}")
     return text.rpartition("\n")[2]
 
 
-def _read(pipe: int, output: bytes, wait_s: float) -> bytes:
+def _read(process: subprocess.Popen[bytes], pipe: int, output: bytes, wait_s: float) -> bytes:
     """Return the output with what the command has written since."""
     ready = readable(pipe, timeout_s=wait_s)
     more = os.read(pipe, CHUNK_BYTES) if ready else b""
     if ready and not more:  # it has closed its output
-        time.sleep(wait_s)
+        with suppress(subprocess.TimeoutExpired):
+            process.wait(wait_s)
     return (output + more)[-OUTPUT_BYTES:]

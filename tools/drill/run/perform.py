@@ -28,7 +28,7 @@ from conclave.tools.check import Operation
 from conclave.tools.check.history import COMPACTED as COMPACTED_ERROR
 from conclave.tools.check.history import Compact as Compaction
 from conclave.tools.check.history import CompactResponse, Outcome
-from conclave.tools.drill.errors import ExecFailed, StepFailed
+from conclave.tools.drill.errors import ExecFailed, ExecKilled, StepFailed
 from conclave.tools.drill.plan.file import describe_step
 from conclave.tools.drill.plan.step import (
     COMMAND_MS,
@@ -41,17 +41,16 @@ from conclave.tools.drill.plan.step import (
     Exec,
     Parallel,
     Repeat,
+    Shell,
     Sleep,
     Step,
     Wait,
     step_name,
 )
-from conclave.tools.drill.plan.variable import for_shell, variables_in
-from conclave.tools.drill.run.execute import execute
+from conclave.tools.drill.run.execute import execute_step, repeat_pauses
 from conclave.tools.drill.run.injections import DoneStep, done_step, text_of
 from conclave.tools.drill.run.selectors import candidates, has_choices, resolve_choices
 from conclave.tools.drill.run.services import exec_variables
-from conclave.tools.shell_command import shell_command
 
 LEAVE_S = 10.0
 """After an interrupt, faults and parallel branches may finish their current call for this long."""
@@ -164,7 +163,7 @@ class Performer:
             case Compact():
                 with self._name_step(step):
                     self.compact()
-            case Exec():
+            case Shell():
                 self._exec(step)
             case Repeat():
                 return [
@@ -324,13 +323,11 @@ class Performer:
                         raise StepFailed(text, hint="conclave status")
                     self._sleep(POLL_MS)
 
-    def _exec(self, step: Exec) -> None:
-        at_ms, status = self.now_ms(), self._cluster.status()
+    def _exec(self, step: Shell) -> None:
+        at_ms = self.now_ms()
         self._on_progress(describe_step(step))
-        command, timeout_s = shell_command(for_shell(step.command)), step.timeout_ms / 1e3
-        environment = exec_variables(status) | variables_in(step)
         try:
-            output = execute(command, environment, timeout_s, self._stopped.is_set)
+            output = self._output_of(step)
         except ExecFailed as error:
             if self._stopped.is_set():
                 raise Stopped("the drill was stopped") from error
@@ -340,6 +337,28 @@ class Performer:
             self._on_progress(output)
         answer = {"resolved": [], "output": output}
         self.done_steps.append(done_step(step, answer, at_ms, self.now_ms()))
+
+    def _output_of(self, step: Shell) -> str:
+        """Run the command of `exec` once, and that of `expect` until it succeeds."""
+        end_s, pauses_s = time.monotonic() + step.timeout_ms / 1e3, repeat_pauses()
+        left_s, environment = step.timeout_ms / 1e3, exec_variables(self._cluster.status())
+        failure: ExecFailed | None = None
+        while True:
+            try:
+                return execute_step(step, environment, left_s, self._stopped.is_set)
+            except ExecKilled as error:
+                failure = failure or error  # an earlier attempt says more
+            except ExecFailed as error:
+                if isinstance(step, Exec) and step.allow_failure:
+                    return f"{error.message.splitlines()[-1]} (allowed to fail)"
+                failure = error
+            if isinstance(step, Exec):
+                raise failure
+            self._sleep(1e3 * min(next(pauses_s), end_s - time.monotonic()))
+            if (left_s := round(end_s - time.monotonic(), 1)) <= 0:
+                raise ExecFailed(
+                    f"no success within {step.timeout_ms / 1e3:g} s: {failure.message}"
+                )
 
     def _every(self, step: Every, random: Random) -> list[Step]:
         """Repeat the steps until the time is over. The random pauses become `sleep` steps."""

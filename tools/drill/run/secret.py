@@ -16,12 +16,11 @@ from conclave.cluster.model.errors import ClusterError
 from conclave.cluster.model.trace import CUT
 from conclave.tools.drill.judge.judge import Run
 from conclave.tools.drill.plan.drill import ClusterPlan, Drill
-from conclave.tools.drill.plan.step import Command, Wait
+from conclave.tools.drill.plan.step import SHELL_STEPS, Command, Wait
 from conclave.tools.drill.plan.variable import disguise, disguise_cut, disguised, variables_in
 
 NAMES = ("type", "node", "ts")
 """Fields of events that do not come from programs, and are not searched."""
-EXEC = "exec"
 Hide = Callable[[str], str]
 
 
@@ -48,7 +47,7 @@ def without_values(run: Run, drill: Drill) -> Run:
         run,
         environment=disguised(run.environment, settings),
         injections=tuple(
-            replace(each, text=hide(each.text)) if each.verb == EXEC else each
+            replace(each, text=hide(each.text)) if each.verb in SHELL_STEPS else each
             for each in run.injections
         ),
         events=tuple(

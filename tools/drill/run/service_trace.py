@@ -84,13 +84,15 @@ class TraceCopy:
         """The file may also have the records of an earlier service with the same name."""
         added_ms = max(self._started_ms, self._removed_ms.get(replica, self._started_ms))
         own = [each for each in read_trace(path) if each.time_ms >= self._began_at_ms + added_ms]
-        hide = self._hide
-        return [
-            replace(
-                each, key=hide(each.key), request=hide(each.request), response=hide(each.response)
-            )
-            for each in with_origins(own, self._began_at_ms - EARLIER_MS)
-        ]
+        kept = with_origins(own, self._began_at_ms - EARLIER_MS)
+        return [hidden(each, self._hide) for each in kept]
+
+
+def hidden(record: Record, hide: Callable[[str], str]) -> Record:
+    """Return a record without secrets. Pure."""
+    return replace(
+        record, key=hide(record.key), request=hide(record.request), response=hide(record.response)
+    )
 
 
 def with_origins(records: Sequence[Record], since_ms: float) -> list[Record]:

@@ -1,0 +1,83 @@
+"""A *point* is one request or watch event of a service, and a *trap* is a fault that waits there.
+
+    bank put bank/a          the first put of this key
+    app txn election/* #2    the second transaction on any key that fits, by any replica of app
+
+The proxy (`cluster.traffic.chain.trap`) and `tools.explore` count requests with the same `fits`, so
+a point that was seen in one run is found again in the next.
+"""
+
+from __future__ import annotations
+
+import re
+from functools import lru_cache
+from typing import Final, Literal, TypeAlias
+
+import msgspec
+
+ANY: Final = "*"
+"""In the key of a point: any text without a slash."""
+TrapFault: TypeAlias = Literal["crash", "lost", "reject", "delay", "gap", "pause"]
+
+
+class Point(msgspec.Struct, frozen=True, order=True):
+    """A place in the requests of a service."""
+
+    service: str
+    """The name of the service. The requests of its replicas count together."""
+    verb: str
+    """As in a trace."""
+    key: str = ""
+    """An `escaped` key, which may contain `ANY`."""
+    occurrence: int = 1
+    """Counted from the start of the service."""
+
+    def __str__(self) -> str:
+        number = f"#{self.occurrence}" * (self.occurrence > 1)
+        return " ".join(filter(None, (self.service, self.verb, self.key, number)))
+
+    def fits(self, verb: str, key: str) -> bool:
+        """Whether a request with this verb and key, as in a trace, counts as an occurrence."""
+        if verb != self.verb:
+            return False
+        segments, patterns = escaped(key).split("/"), self.key.split("/")
+        return len(segments) == len(patterns) and all(map(_segment_fits, segments, patterns))
+
+
+class Trap(msgspec.Struct, frozen=True, kw_only=True):
+    """The proxy holds the call at a point until the trap is released."""
+
+    number: int
+    """Differs from that of the trap before."""
+    point: Point
+    replicas: tuple[str, ...]
+    fault: TrapFault
+    reject_ms: float = 0.0
+    """After the release of `reject`, equal requests are rejected for this long."""
+    released: bool = False
+
+
+@lru_cache(maxsize=4_096)
+def escaped(key: str) -> str:
+    """Return a key as one printable word, without the signs that have a meaning in a point."""
+    return re.sub(r"^#|[^!-)+-~]", _escape, key)
+
+
+def _escape(found: re.Match[str]) -> str:
+    sign = found[0]
+    if sign.isprintable() and not sign.isascii():
+        return sign
+    return "".join(f"\\x{byte:02x}" for byte in sign.encode(errors="replace"))
+
+
+def _segment_fits(segment: str, pattern: str) -> bool:
+    """A regular expression could take very long for several `ANY`."""
+    first, *others = pattern.split(ANY)
+    if not others:
+        return segment == pattern
+    rest = segment[len(first) :]
+    for middle in filter(None, others[:-1]):
+        _, found, rest = rest.partition(middle)
+        if not found:
+            return False
+    return segment.startswith(first) and rest.endswith(others[-1])

@@ -1,0 +1,231 @@
+"""The stage that holds one call at a point, for the faults of `conclave explore`.
+
+The proxy reports the held call. The explorer then acts, for example kills the service, and releases
+the trap. So the explorer knows of a fault before the service can notice it.
+
+    fault          is held                        after the release
+    crash, pause   the response, or the event     it is passed on
+    lost           the response                   the service gets a timeout
+    reject         the request                    it fails, and so do its retries for a time
+    delay          the request, or the event      it is passed on
+    gap            the creation of a watch        it is passed on
+                   the event                      the stream ends: no event is dropped from it
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Callable, Iterable
+from functools import partial
+from typing import Final
+
+from conclave.cluster.model.point import Trap
+from conclave.cluster.model.trace import EVENT
+from conclave.cluster.traffic.call import Call, Message, Stage
+from conclave.cluster.traffic.chain.describe import (
+    describe_request,
+    describe_watch,
+    key_text,
+    verb_of,
+)
+from conclave.cluster.traffic.chain.record import EVENTS_MAX, OBSERVE, WATCH
+from conclave.cluster.traffic.chain.traces import now_ms
+from conclave.node.api.errors import STOPPED, GrpcError
+from conclave.node.api.wrong_answers import ERRORS
+
+AFTER_EFFECT: Final = frozenset({"crash", "pause", "lost"})
+"""Faults that strike when the member has applied the request."""
+BLOCKING: Final = frozenset({"Lock/Lock", "Election/Campaign"})
+WAITS_S: Final = 0.25
+"""After this time without a response, a blocking request is taken to wait in the member."""
+HOLD_S: Final = 60.0
+HELD_MAX: Final = 10_000
+"""A call goes on by itself after that time, or when this many messages wait."""
+
+
+class Trapper:
+    """The trap of the plan, and how far it has come. `report` sends a report to the supervisor."""
+
+    def __init__(self, report: Callable[..., None]) -> None:
+        self._report = report
+        self.trap: Trap | None = None
+        self._seen = 0
+        self._holder: Hold | None = None
+        self._struck = ""
+        """The replica whose call was held."""
+        self._rejects_until_s = 0.0
+
+    def update(self, trap: Trap | None) -> None:
+        """Follow a new plan."""
+        known, self.trap = self.trap, trap
+        is_other = trap is None or known is None or trap.number != known.number
+        holder = self._holder
+        if is_other:
+            self._seen, self._struck, self._rejects_until_s, self._holder = 0, "", 0.0, None
+            if holder is not None:
+                holder.go_on()
+        elif holder is not None and trap is not None and trap.released:
+            self._holder = None
+            if trap.fault == "reject":
+                self._rejects_until_s = time.monotonic() + trap.reject_ms / 1e3
+            holder.release()
+
+    def stage_for(self, call: Call) -> Stage | None:
+        """Return the stage of a call that may reach the point."""
+        concerned = self.trap is not None and call.origin.tap.name in self.trap.replicas
+        return Hold(call, self) if concerned else None
+
+    def reached(self, verb: str, keys: Iterable[str]) -> tuple[Trap, str] | None:
+        """Count a request, or the events of a response. At the point, return its trap and key."""
+        if (trap := self.trap) is not None and self._seen < trap.point.occurrence:
+            for key in keys:
+                self._seen += trap.point.fits(verb, key)
+                if self._seen == trap.point.occurrence:
+                    return trap, key
+        return None
+
+    def rejects(self, replica: str, verb: str, key: str) -> bool:
+        """Whether a request repeats the one that was rejected a moment ago."""
+        if self.trap is None or replica != self._struck:
+            return False
+        return time.monotonic() < self._rejects_until_s and self.trap.point.fits(verb, key)
+
+    def holds(self, holder: Hold, replica: str, key: str) -> None:
+        """Tell the supervisor that a call is held."""
+        self._holder, self._struck = holder, replica
+        self._report("held", service=replica, key=key, time_ms=now_ms())
+
+
+class Hold(Stage):
+    """Counts the messages of one call. While it holds one, the later ones wait behind it."""
+
+    def __init__(self, call: Call, trapper: Trapper) -> None:
+        self._call = call
+        self._method = call.method.name
+        self._trapper = trapper
+        self._due: tuple[Trap, str] | None = None
+        """The point was reached, and the next response is held."""
+        self._fault = ""
+        self._inward: list[Callable[[], None]] | None = None
+        self._outward: list[Callable[[], None]] | None = None
+        """What waits in this direction; None = it is open."""
+        self._response: Message | None = None
+        self._key = ""
+        """The key of the last request."""
+        self._responses = 0
+        self._ended = False
+        self._later = asyncio.get_running_loop().call_later
+
+    def request(self, message: Message) -> None:
+        """Count the request, and hold it if it is the point."""
+        verb, key = verb_of(self._method), self._key_of(message)
+        if key is not None:
+            self._key = key
+            if self._trapper.rejects(self._call.origin.tap.name, verb, key):
+                self._reject()
+                return
+            if reached := self._trapper.reached(verb, [key]):
+                self._reach_request(*reached)
+        self._pass(self._inward, partial(self.inner.request, message))
+
+    def half_close(self) -> None:
+        """It must not overtake a held request."""
+        self._pass(self._inward, self.inner.half_close)
+
+    def cancel(self) -> None:
+        """A held request is dropped with its call."""
+        self._ended = True
+        self.inner.cancel()
+
+    def response(self, message: Message) -> None:
+        """Hold the response to the point's request, or an event that is the point."""
+        self._responses += 1
+        if reached := self._due or self._trapper.reached(EVENT, self._events_in(message)):
+            self._due, self._outward, self._response = None, [], message
+            self._spring(*reached)
+        self._pass(self._outward, partial(self.outer.response, message))
+
+    def end(self, status: int, text: str) -> None:
+        """It must not overtake a held response."""
+        self._pass(self._outward, partial(self._end, status, text))
+
+    def release(self) -> None:
+        """Give the held call the effect of its fault."""
+        if self._ended or (self._inward is None and self._outward is None):
+            return
+        if self._fault == "reject" and self._inward is not None:
+            self._reject()
+        elif self._fault == "lost" and self._call.method.unary:
+            self._call.lost = self._response
+            self._fail("lost", ERRORS["lost"])
+        elif self._fault == "gap" and self._outward is not None:
+            self._fail("gap", STOPPED)
+        self.go_on()
+
+    def go_on(self) -> None:
+        """Pass on all that waits."""
+        waiting = [*(self._inward or ()), *(self._outward or ())]
+        self._inward = self._outward = None
+        for act in waiting:
+            self._pass(None, act)
+        if waiting:
+            self.flush()
+
+    def _reach_request(self, trap: Trap, key: str) -> None:
+        if trap.fault not in AFTER_EFFECT:
+            self._inward = []
+            self._spring(trap, key)
+            return
+        self._due = trap, key
+        if self._method in BLOCKING and trap.fault != "lost":
+            self._later(WAITS_S, self._spring_while_waiting)
+
+    def _spring_while_waiting(self) -> None:
+        if self._due is not None and not self._ended:
+            due, self._due, self._outward = self._due, None, []
+            self._spring(*due)
+
+    def _spring(self, trap: Trap, key: str) -> None:
+        self._fault = trap.fault
+        self._later(HOLD_S, self.go_on)
+        self._trapper.holds(self, self._call.origin.tap.name, key)
+
+    def _pass(self, waiting: list[Callable[[], None]] | None, act: Callable[[], None]) -> None:
+        if self._ended:
+            return
+        if waiting is None:
+            act()
+            return
+        waiting.append(act)
+        if len(waiting) > HELD_MAX:
+            self.go_on()
+
+    def _end(self, status: int, text: str) -> None:
+        self._ended = True
+        self.outer.end(status, text)
+
+    def _reject(self) -> None:
+        """etcd ends a stream with `no leader` only if its client has asked for that."""
+        self._fail("reject", ERRORS["no-leader"] if self._call.method.unary else STOPPED)
+
+    def _fail(self, fault: str, error: GrpcError) -> None:
+        if not self._ended:
+            self._ended, self._call.injected = True, fault
+            self.refuse(error.status, error.text)
+
+    def _key_of(self, message: Message) -> str | None:
+        """The key of a request as in its record; None = it is not a point."""
+        if (request := message.content) is None:
+            return None
+        if self._method != WATCH:
+            return key_text(describe_request(self._method, request).key)
+        creates = request.HasField("create_request")
+        return key_text(describe_watch(request.create_request).key) if creates else None
+
+    def _events_in(self, message: Message) -> Iterable[str]:
+        """Yield the keys of the events that the trace has for a response."""
+        if self._method == OBSERVE and self._responses > 1:
+            yield self._key
+        elif self._method == WATCH and message.content is not None:
+            yield from (key_text(each.kv.key) for each in message.content.events[:EVENTS_MAX])

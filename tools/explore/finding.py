@@ -1,0 +1,158 @@
+"""Explains a confirmed failure by the requests around its fault. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Final, Literal
+
+from conclave.cluster.model.trace import CONNECT, DISCONNECT, EVENT, KEEP_ALIVE, PROGRESS, Record
+from conclave.tools.drill.run.secret import program_variables, trace_variables
+from conclave.tools.drill.run.service_trace import hidden
+from conclave.tools.explore.plan.points import occurrences
+from conclave.tools.explore.plan.scenario import Scenario
+from conclave.tools.explore.plan.trial import WRITES, Fault, Trial
+from conclave.tools.explore.report import ExcerptLine, Finding, Trace, TraceMark
+from conclave.tools.explore.result import RunResult, Strike, Symptom
+from conclave.tools.view.trace_view import Repeated, folded, summary
+
+LINES_BEFORE: Final = 3
+LINES_AFTER: Final = 5
+NEVER_MAX: Final = 3
+TRACE_BEFORE: Final = 200
+TRACE_AFTER: Final = 300
+ROUTINE: Final = frozenset({CONNECT, DISCONNECT, KEEP_ALIVE, PROGRESS})
+EFFECTS: Final[Mapping[Fault, str]] = {
+    "crash": "applied, then killed before the response",
+    "lost": "applied, but the response is a timeout",
+    "reject": "rejected, and so are its retries for a moment",
+    "delay": "delayed",
+    "gap": "held until its start revision was compacted",
+    "pause": "applied, then paused until its lease had expired",
+}
+EVENT_EFFECTS: Final[Mapping[Fault, str]] = {
+    "crash": "killed before the event arrived",
+    "delay": "delayed",
+    "gap": "disconnected before the event arrived, which was then compacted",
+    "pause": "paused until its lease had expired, before the event arrived",
+}
+STEP_EFFECTS: Final[Mapping[Fault, str]] = {
+    "pause": "paused until its lease had expired",
+    "down": "killed before the step, and restarted after it",
+}
+
+
+class Explanation:
+    """A run whose fault has struck, beside a clean one."""
+
+    def __init__(
+        self, scenario: Scenario, trial: Trial, run: RunResult, strike: Strike, clean: RunResult
+    ) -> None:
+        self._scenario = scenario
+        self._trial = trial
+        self._run = run
+        self._strike = strike
+        self._clean = clean
+        self._hide = program_variables(scenario.drill)
+        self._hide_cut = trace_variables(scenario.drill)
+        self._in_clean = self._record_at_point(clean)
+        # The trace lacks an event that was not delivered. A later one has taken its number.
+        is_missing = trial.point.verb == EVENT and trial.fault in ("crash", "gap")
+        self._at_point = None if is_missing else self._record_at_point(run)
+
+    def finding(
+        self, number: int, symptom: Symptom, *, failed_runs: int, clean_runs: int, command: str
+    ) -> Finding:
+        """Return the finding of the run."""
+        condition = self._trial.condition(
+            self._strike.replica, self._scenario.title_of(self._trial.step)
+        )
+        repeated = (
+            f"{self._scenario.title_of(step)} was repeated, after: {error.splitlines()[-1]}"
+            for step, error in self._run.repeated.items()
+            if not symptom.text.startswith(f"{self._scenario.title_of(step)} ")
+        )
+        return Finding(
+            number=number,
+            kind=symptom.kind,
+            title=f"{symptom.text} if {condition}",
+            run=str(self._trial),
+            detail=tuple(map(self._hide, (*repeated, *symptom.detail))),
+            excerpt=tuple(self._excerpt()),
+            log=tuple(map(self._hide, self._run.log)),
+            failed_runs=failed_runs,
+            clean_runs=clean_runs,
+            command=command,
+            trace=self._trace(self._run, self._at_point, self._strike.time_ms),
+            clean_trace=self._trace(self._clean, self._in_clean, self._clean_time_ms()),
+        )
+
+    def _record_at_point(self, run: RunResult) -> Record | None:
+        point = self._trial.point
+        equal = occurrences(point, run.records, self._scenario.owners)
+        return equal[point.occurrence - 1] if point.occurrence <= len(equal) else None
+
+    def _clean_time_ms(self) -> float:
+        if self._trial.step:
+            return self._clean.steps[self._trial.step - 1].time_ms
+        return self._in_clean.time_ms if self._in_clean else 0.0
+
+    def _excerpt(self) -> Iterator[ExcerptLine]:
+        """The struck replica's requests before the fault, and those of all replicas after it."""
+        strike, trial, at_point = self._strike, self._trial, self._at_point
+        shown = [it for it in self._run.records if it.verb not in ROUTINE and it is not at_point]
+        before = [
+            it for it in shown if it.time_ms <= strike.time_ms and it.service == strike.replica
+        ]
+        after = [each for each in shown if each.time_ms > strike.time_ms]
+        yield from (self._line("before", row) for row in folded(before, polls=True)[-LINES_BEFORE:])
+        effects = (
+            STEP_EFFECTS if trial.step else EVENT_EFFECTS if trial.point.verb == EVENT else EFFECTS
+        )
+        request = self._hide_cut(at_point.request) if at_point else ""
+        yield ExcerptLine(
+            role="point",
+            replica=strike.replica,
+            verb=trial.point.verb,
+            key=self._hide_cut(strike.key) if not trial.step else trial.point.key,
+            text=" ".join(filter(None, (request, "←", effects[trial.fault]))),
+        )
+        for record in self._never():
+            key = self._hide_cut(record.key)
+            yield ExcerptLine(role="never", replica=strike.replica, verb=record.verb, key=key)
+        yield from (self._line("after", row) for row in folded(after, polls=True)[:LINES_AFTER])
+
+    def _never(self) -> list[Record]:
+        """The writes that follow the point in the same step of a clean run."""
+        at_point, clean = self._in_clean, self._clean
+        if self._trial.fault != "crash" or at_point is None:
+            return []
+        step = clean.step_at(at_point.time_ms)
+        return [
+            each
+            for each in clean.records
+            if each.service == at_point.service
+            and each.verb in WRITES
+            and at_point.time_ms < each.time_ms <= clean.ended_ms
+            and clean.step_at(each.time_ms) == step
+        ][:NEVER_MAX]
+
+    def _line(self, role: Literal["before", "after"], row: Repeated) -> ExcerptLine:
+        record = hidden(row.first, self._hide_cut)
+        text = summary(row._replace(first=record))
+        return ExcerptLine(
+            role=role, replica=record.service, verb=record.verb, key=record.key, text=text
+        )
+
+    def _trace(self, run: RunResult, at_point: Record | None, time_ms: float) -> Trace:
+        middle = sum(each.time_ms < time_ms for each in run.records)
+        kept = run.records[max(0, middle - TRACE_BEFORE) : middle + TRACE_AFTER]
+        return Trace(
+            records=tuple(hidden(each, self._hide_cut) for each in kept),
+            marks=tuple(TraceMark(each.time_ms, self._hide(each.text)) for each in run.marks),
+            point=_index_of(at_point, kept),
+            omitted=len(run.records) - len(kept),
+        )
+
+
+def _index_of(record: Record | None, records: Sequence[Record]) -> int | None:
+    return next((place for place, each in enumerate(records) if each is record), None)

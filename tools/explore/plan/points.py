@@ -1,0 +1,148 @@
+"""Finds the points that all clean runs have in common.
+
+A segment of a key that differs between the runs becomes `*`, and so does one that makes many keys
+of one kind. Of equal requests, the first, the second and the last are points. So is the first one
+of each step, of each replica and of each content.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import Counter, defaultdict
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from typing import Final, NamedTuple
+
+from conclave.cluster.model import trace
+from conclave.cluster.model.point import ANY, Point, escaped
+from conclave.cluster.model.trace import Record
+from conclave.tools.explore.result import RunResult, without_numbers
+
+NOT_POINTS: Final = frozenset(
+    {trace.CONNECT, trace.DISCONNECT, trace.END, trace.PROGRESS, trace.DROPPED, "unwatch"}
+    | {"http", "health", "status", "alarm", "member-list"}
+)
+"""Records that are not requests, and requests that only discover the cluster."""
+NUMBERED_MAX: Final = 4
+"""More keys that differ only in numbers count as equal."""
+SIBLINGS_MAX: Final = 16
+"""More keys that differ only in their last segment count as equal."""
+LEADING_WORDS: Final = re.compile(r"(?:[A-Za-z]+[-_.:=])*")
+Subject = tuple[str, str]
+"""A service and a verb."""
+
+
+class SeenPoint(NamedTuple):
+    """A point with its record in the first clean run."""
+
+    point: Point
+    record: Record
+
+
+def requests_of(run: RunResult) -> list[Record]:
+    """Return the records of a run that may be points."""
+    records = (each for each in run.records if each.time_ms <= run.ended_ms)
+    return [each for each in records if each.verb not in NOT_POINTS]
+
+
+def occurrences(point: Point, records: Sequence[Record], owners: Mapping[str, str]) -> list[Record]:
+    """Return the records that count for a point. `owners` has the service of each replica."""
+    own = (each for each in records if owners.get(each.service) == point.service)
+    return [each for each in own if point.fits(each.verb, each.key)]
+
+
+def find_points(
+    runs: Sequence[RunResult], owners: Mapping[str, str], hide: Callable[[str], str]
+) -> list[SeenPoint]:
+    """Return the points in the order of the first run.
+
+    Args:
+        hide: replaces secrets. The name of a point has none.
+    """
+    by_subject = [_by_subject(run, owners) for run in runs]
+    found = list[SeenPoint]()
+    for subject in by_subject[0]:
+        records = [each.get(subject, []) for each in by_subject]
+        patterns = _patterns([{each.key for each in own} for own in records], hide)
+        by_key = [_by_key(own) for own in records]
+        for pattern in dict.fromkeys(patterns.values()):
+            point = Point(*subject, pattern)
+            equal = [
+                occurrences(point, own, owners) if ANY in pattern else known.get(pattern, [])
+                for own, known in zip(records, by_key, strict=True)
+            ]
+            # A key may fit a pattern, and be a point by its own name.
+            rows = enumerate(zip(*equal, strict=False), 1)
+            own_rows = {number: row for number, row in rows if patterns[row[0].key] == pattern}
+            found += (
+                SeenPoint(Point(*subject, pattern, number), own_rows[number][0])
+                for number in _distinct(own_rows, runs)
+            )
+    return sorted(found, key=lambda each: each.record.time_ms)
+
+
+def _by_subject(run: RunResult, owners: Mapping[str, str]) -> dict[Subject, list[Record]]:
+    found = defaultdict[Subject, list[Record]](list)
+    for record in requests_of(run):
+        found[owners[record.service], record.verb].append(record)
+    return found
+
+
+def _by_key(records: Sequence[Record]) -> dict[str, list[Record]]:
+    found = defaultdict[str, list[Record]](list)
+    for record in records:
+        found[escaped(record.key)].append(record)
+    return found
+
+
+def _distinct(rows: Mapping[int, Sequence[Record]], runs: Sequence[RunResult]) -> set[int]:
+    """Choose among equal requests. A row has the record of each run for one occurrence."""
+    numbers, firsts = list(rows), dict[object, int]()
+    for number, row in rows.items():
+        kinds = {_kind_of(record, run) for record, run in zip(row, runs, strict=True)}
+        if len(kinds) == 1:
+            firsts.setdefault(kinds.pop(), number)
+    return {*numbers[:2], *numbers[-1:], *firsts.values()}
+
+
+def _kind_of(record: Record, run: RunResult) -> tuple[str, int, str]:
+    step = 0 if record.verb == trace.KEEP_ALIVE else run.step_at(record.time_ms)
+    content = record.response if record.verb == trace.EVENT else record.request
+    return record.service, step, without_numbers(content)
+
+
+def _patterns(keys: Sequence[Collection[str]], hide: Callable[[str], str]) -> dict[str, str]:
+    """Return the pattern of each key of the first run. `keys` has those of each run."""
+    common = set.intersection(*({part for key in own for part in key.split("/")} for own in keys))
+    patterns = {key: "/".join(_segments(key, common, hide)) for key in sorted(keys[0])}
+    for merge, most in ((_without_numbers, NUMBERED_MAX), (_any_sibling, SIBLINGS_MAX)):
+        sizes = Counter(map(merge, set(patterns.values())))
+        patterns = {
+            key: merge(each) if sizes[merge(each)] > most else each
+            for key, each in patterns.items()
+        }
+    return patterns
+
+
+def _segments(key: str, common: Collection[str], hide: Callable[[str], str]) -> Iterator[str]:
+    shown = hide(key).split("/")
+    for segment, word in zip(key.split("/"), escaped(key).split("/"), strict=True):
+        if segment not in shown:
+            yield ANY
+        else:
+            yield word if segment in common else _stem(word) + ANY
+
+
+def _stem(word: str) -> str:
+    """Return the beginning of a segment that is not generated: `job-` of `job-8f3a`. Eight random
+    hex digits may all be letters."""
+    found = LEADING_WORDS.match(word)
+    return re.sub(r"\b[a-f]{4,}\b.*", "", found[0] if found else "")
+
+
+def _without_numbers(pattern: str) -> str:
+    return "/".join(_stem(it) + ANY if re.search(r"\d", it) else it for it in pattern.split("/"))
+
+
+def _any_sibling(pattern: str) -> str:
+    parent, slash, _ = pattern.rpartition("/")
+    return f"{parent}{slash}{ANY}"

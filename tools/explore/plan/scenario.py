@@ -1,0 +1,253 @@
+"""The *scenario* of a search: services and steps, without faults and without conclave's own load.
+
+It comes from a drill file, or from a command with a script or a function that uses it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from dataclasses import dataclass, field
+from itertools import islice
+from typing import Final
+
+import msgspec
+from msgspec.structs import replace
+
+from conclave.cluster.client.client import ClusterClient
+from conclave.cluster.model.service_settings import PORT
+from conclave.tools.drill.errors import BadDrill
+from conclave.tools.drill.plan.drill import ClusterPlan, Drill
+from conclave.tools.drill.plan.file import describe_step
+from conclave.tools.drill.plan.service import ReadyPlan, ServicePlan, part_of, service_selectors
+from conclave.tools.drill.plan.step import (
+    Command,
+    Exec,
+    Expect,
+    Parallel,
+    Repeat,
+    Restart,
+    Shell,
+    Sleep,
+    Start,
+    Step,
+    Stop,
+    Wait,
+)
+from conclave.tools.drill.plan.validate import validate_drill
+
+STEPS_MAX: Final = 1_000
+PROGRAM: Final = "app"
+"""The name of the service in a scenario without a file."""
+ONE_NODE: Final = ClusterPlan(nodes=1)
+"""The proxy injects the faults, so more nodes would only cost time."""
+UNUSED_KEYS: Final = ("workload", "steady", "budget", "abort")
+UNUSED_CHECKS: Final = ("probe", "probes", "writes", "fresh")
+"""Their requests come at random times, so no two runs would agree."""
+
+
+class Function(Step, frozen=True, kw_only=True):
+    """A step in Python. It fails if it raises an exception."""
+
+    act: Callable[[ClusterClient], object]
+    timeout_ms: float = 60_000.0
+    allow_failure: bool = False
+
+
+class ExpectFunction(Function, frozen=True, kw_only=True):
+    """A step in Python that is repeated until it succeeds."""
+
+    timeout_ms: float = 10_000.0
+
+
+class Job(Step, frozen=True, kw_only=True):
+    """Start a service that exits by itself, and wait for its exit. The step is not repeated."""
+
+    service: str
+    timeout_ms: float = 60_000.0
+    is_second: bool = False
+
+
+@dataclass(frozen=True, kw_only=True)
+class Scenario:
+    """What each run of a search does."""
+
+    drill: Drill
+    """Its steps are a flat list, and its services have no checks but `ready` and `leads`."""
+    titles: Mapping[int, str] = field(default_factory=dict)
+    """Names of steps by their number, instead of `step 1`."""
+    unused: tuple[str, ...] = ()
+    """Keys of the file that a search ignores."""
+
+    @property
+    def is_job(self) -> bool:
+        """Whether its program exits by itself."""
+        return isinstance(self.drill.steps[0], Job)
+
+    @property
+    def owners(self) -> dict[str, str]:
+        """The service of each replica."""
+        return {
+            replica: name
+            for name, plan in self.drill.services.items()
+            for replica in replicas_of(name, plan)
+        }
+
+    def title_of(self, number: int) -> str:
+        """Return the name of a step in a sentence. Steps count from 1, and `setup` is 0."""
+        return self.titles.get(number, f"step {number}" if number else "setup")
+
+
+def replicas_of(name: str, plan: ServicePlan) -> list[str]:
+    """Return the names under which a service runs. A group runs nothing of its own."""
+    numbered = [f"{name}-{number + 1}" for number in range(plan.replicas)]
+    return [] if plan.group else numbered or [name]
+
+
+def is_check(step: Step) -> bool:
+    """Whether a step is repeated until it succeeds, also without a fault. A command may have to
+    wait for a replica that leads."""
+    return isinstance(step, Expect | ExpectFunction | Command)
+
+
+def is_action(step: Step) -> bool:
+    """Whether a step runs code of the user that may change something."""
+    if isinstance(step, Parallel):
+        return any(is_action(each) for branch in step.branches for each in branch)
+    return isinstance(step, Exec | Function) and not is_check(step)
+
+
+def from_drill(drill: Drill, settings: Mapping[str, str]) -> Scenario:
+    """Return the scenario of a drill. `settings` replace those of its cluster.
+
+    Raises:
+        BadDrill: it has a fault, or a service that a search cannot start or trace.
+    """
+    if not drill.services:
+        raise BadDrill(
+            f"{drill.name} has no services, so there are no requests to explore",
+            hint='add services: {app: {run: "./app"}}, or see conclave explore --help',
+        )
+    for name, plan in drill.services.items():
+        _check_service(name, plan)
+    cluster = drill.cluster or ONE_NODE
+    validate_drill(drill, [f"n{number + 1}" for number in range(cluster.nodes)])
+    selectors = service_selectors(drill.services)
+    steps = _flat([Repeat(times=drill.repeat, steps=drill.steps)], selectors)
+    usual, plain = Drill(name="", steps=()), ServicePlan()
+    unused = [key for key in UNUSED_KEYS if getattr(drill, key) != getattr(usual, key)]
+    unused += [
+        f"services.{name}.{key}"
+        for name, plan in drill.services.items()
+        for key in UNUSED_CHECKS
+        if getattr(plan, key)
+    ]
+    without_checks = {key: getattr(plain, key) for key in UNUSED_CHECKS}
+    runnable = replace(
+        drill,
+        cluster=replace(cluster, settings={**cluster.settings, **settings}),
+        services={name: replace(plan, **without_checks) for name, plan in drill.services.items()},
+        steps=steps,
+        always=tuple(step for step in drill.always if isinstance(step, Shell | Function)),
+    )
+    return Scenario(drill=runnable, unused=tuple(unused))
+
+
+def from_program(
+    plan: ServicePlan,
+    steps: Mapping[str, Step],
+    settings: Mapping[str, str],
+    *,
+    setup: Iterable[Step] = (),
+    name: str = PROGRAM,
+) -> Scenario:
+    """Return the scenario of a service. One with `{port}` is ready when it listens there.
+
+    Args:
+        steps: by their titles.
+
+    Raises:
+        BadDrill: the service or a command cannot work.
+    """
+    if plan.ready is None and PORT in plan.run:
+        plan = replace(plan, ready=ReadyPlan(tcp=f"127.0.0.1:{PORT}", timeout_ms=30_000.0))
+    drill = Drill(name=name, services={name: plan}, steps=tuple(steps.values()))
+    checked = replace(from_drill(drill, settings).drill, setup=tuple(setup))
+    return Scenario(drill=checked, titles=dict(enumerate(steps, 1)))
+
+
+def from_job(
+    plan: ServicePlan,
+    settings: Mapping[str, str],
+    *,
+    setup: Iterable[Step] = (),
+    check: Step | None = None,
+    timeout_ms: float | None = None,
+    name: str = PROGRAM,
+) -> Scenario:
+    """Return the scenario of a program that exits by itself: it runs twice.
+
+    Raises:
+        BadDrill: the command cannot work.
+    """
+    first = Job(service=name) if timeout_ms is None else Job(service=name, timeout_ms=timeout_ms)
+    steps: dict[str, Step] = {
+        "the first run": first,
+        "the second run": replace(first, is_second=True),
+    }
+    steps |= {} if check is None else {"the expectation": check}
+    return from_program(replace(plan, restart="never"), steps, settings, setup=setup, name=name)
+
+
+def given_timeout_ms(step: Step) -> float | None:
+    """Return the timeout of a step; None = it has the default."""
+    for known in msgspec.structs.fields(step):
+        if known.name == "timeout_ms" and (value := getattr(step, known.name)) != known.default:
+            return float(value)
+    return None
+
+
+def _check_service(name: str, plan: ServicePlan) -> None:
+    if plan.container or not (plan.run or plan.group):
+        what = "is a container" if plan.container else "has no 'run'"
+        raise BadDrill(
+            f"service {name} {what}, but explore starts each service again for every run",
+            hint=f"give {name} a command: 'run: ./program'",
+        )
+    if part_of(plan):
+        raise BadDrill(
+            f"service {name} is a part of Kubernetes, which explore does not support",
+            hint="conclave drill run runs this file",
+        )
+
+
+def _flat(steps: Iterable[Step], selectors: frozenset[str]) -> tuple[Step, ...]:
+    """Return steps without `repeat`, so that each has a number."""
+    found = tuple(islice(_unrolled(steps, selectors), STEPS_MAX + 1))
+    if len(found) > STEPS_MAX:
+        raise BadDrill(f"a scenario has at most {STEPS_MAX} steps", hint="repeat them less often")
+    return found
+
+
+def _unrolled(steps: Iterable[Step], selectors: frozenset[str]) -> Iterator[Step]:
+    for step in steps:
+        match step:
+            case Repeat():
+                once = _flat(step.steps, selectors)
+                yield from (each for _ in range(step.times) for each in once)
+            case Parallel():
+                yield Parallel(branches=tuple(_flat(each, selectors) for each in step.branches))
+            case Shell() | Sleep() | Wait() | Function() | Job():
+                yield step
+            case Start() | Stop() | Restart() if _names_services(step.nodes, selectors):
+                yield step
+            case _:
+                text = describe_step(step) if isinstance(step, Command) else type(step).__name__
+                raise BadDrill(
+                    f"a scenario cannot have the step '{text.lower()}': explore injects the faults",
+                    hint="use exec, expect, wait, sleep, repeat and parallel, and start, stop or"
+                    " restart with the name of a service",
+                )
+
+
+def _names_services(nodes: Iterable[str], selectors: frozenset[str]) -> bool:
+    return all(word.strip() in selectors for each in nodes for word in each.split(","))

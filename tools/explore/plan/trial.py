@@ -1,0 +1,140 @@
+"""A *trial* is one fault at one point: the plan of a run, and its name.
+
+crash at bank put bank/a        at a request or a watch event
+down at app-2 step 3            during a step; it names a replica
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from typing import Final, Literal, NamedTuple, TypeAlias, get_args
+
+from conclave.cluster.model.errors import BadRequest
+from conclave.cluster.model.point import Point
+from conclave.cluster.model.trace import EVENT, KEEP_ALIVE
+from conclave.spelling import meant
+
+Fault: TypeAlias = Literal["crash", "lost", "reject", "delay", "gap", "pause", "down"]
+FAULTS: Final[tuple[Fault, ...]] = get_args(Fault)
+STEP: Final = "step"
+"""The verb of a point that is a step. Its key is the step's number."""
+WATCH: Final = "watch"
+WRITES: Final = frozenset(
+    {"put", "delete", "txn", "compact", "grant", "revoke"}
+    | {"lock", "unlock", "campaign", "proclaim", "resign"}
+)
+OF_READS: Final[tuple[Fault, ...]] = ("crash", "reject", "delay", "pause")
+"""A lost response to a read is the same as a rejection."""
+BY_VERB: Final[Mapping[str, tuple[Fault, ...]]] = {
+    **dict.fromkeys(WRITES, ("crash", "lost", "reject", "delay", "pause")),
+    WATCH: ("crash", "reject", "delay", "gap", "pause"),
+    EVENT: ("crash", "delay", "gap", "pause"),
+    STEP: ("pause", "down"),
+}
+NAME: Final = re.compile(
+    r"(?:(?P<fault>\S+) at )?(?P<service>\S+) (?P<verb>\S+)"
+    r"(?: (?P<key>[^#\s]\S*))?(?: #(?P<number>[1-9][0-9]{0,8}))?"
+)
+CONDITIONS: Final[Mapping[Fault, str]] = {
+    "crash": "{service} crashes after {its}",
+    "lost": "{service} loses the response to {its}",
+    "reject": "etcd rejects {owned}",
+    "delay": "{owned} is delayed",
+    "gap": "the history is compacted before {owned}",
+    "pause": "{service} is paused past its lease after {its}",
+}
+AT_EVENT: Final[Mapping[Fault, str]] = {
+    "crash": "{service} crashes before it gets {the}",
+    "delay": "{the} reaches {service} late",
+    "gap": "{service} is disconnected before {the}, which is then compacted",
+    "pause": "{service} is paused past its lease before it gets {the}",
+}
+AT_STEP: Final[Mapping[Fault, str]] = {
+    "pause": "{service} is paused past its lease at {the}",
+    "down": "{service} is down during {the}",
+}
+
+
+class Trial(NamedTuple):
+    """One fault at one point."""
+
+    fault: Fault
+    point: Point
+
+    def __str__(self) -> str:
+        return f"{self.fault} at {self.point}"
+
+    @property
+    def step(self) -> int:
+        """The number of the step that is its point; 0 = the point is a request or an event."""
+        return int(self.point.key) if self.point.verb == STEP else 0
+
+    def condition(self, replica: str, step_title: str) -> str:
+        """Return the fault as the clause after `if`. `step_title` names the trial's step."""
+        point = self.point
+        if self.step:
+            return AT_STEP[self.fault].format(service=replica, the=step_title)
+        # The occurrence of replicas counts the requests of all, so it is not that replica's own.
+        place = f"{_ordinal(point.occurrence)} " * (
+            replica == point.service and point.occurrence > 1
+        )
+        noun = f"{place}{point.verb}" + f" of {point.key}" * bool(point.key)
+        sentences = AT_EVENT if point.verb == EVENT else CONDITIONS
+        return sentences[self.fault].format(
+            service=replica, its=f"its {noun}", owned=f"{replica}'s {noun}", the=f"the {noun}"
+        )
+
+
+def faults_at(verb: str) -> tuple[Fault, ...]:
+    """Return the faults that can strike a point with this verb."""
+    return BY_VERB.get(verb, OF_READS)
+
+
+def is_heartbeat(point: Point) -> bool:
+    """Whether a long fault at this point would let a lease expire."""
+    return point.verb == KEEP_ALIVE
+
+
+def read_fault(word: str) -> Fault:
+    """Return the fault of this name.
+
+    Raises:
+        BadRequest: there is none.
+    """
+    for fault in FAULTS:
+        if fault == word:
+            return fault
+    similar = meant(word, FAULTS)
+    raise BadRequest(
+        f"there is no fault {word!r}" + f"; did you mean {similar!r}?" * bool(similar),
+        hint=f"choose from {', '.join(FAULTS)}",
+    )
+
+
+def read_name(text: str) -> tuple[Fault | None, Point]:
+    """Read the name of a trial, or that of a point. The fault of a point is None.
+
+    Raises:
+        BadRequest: it is neither, or the fault cannot strike there.
+    """
+    found = NAME.fullmatch(" ".join(text.split()))
+    key = (found["key"] or "") if found else ""
+    if found is None or (found["verb"] == STEP and not re.fullmatch("[1-9][0-9]{0,3}", key)):
+        raise BadRequest(
+            f"{text!r} is not a run such as 'crash at app put jobs/1 #2'",
+            hint="conclave explore --list prints the names",
+        )
+    point = Point(found["service"], found["verb"], key, int(found["number"] or 1))
+    fault = read_fault(found["fault"]) if found["fault"] else None
+    if fault is not None and fault not in faults_at(point.verb):
+        raise BadRequest(
+            f"the fault {fault} cannot strike at {point}",
+            hint=f"choose from {', '.join(faults_at(point.verb))}",
+        )
+    return fault, point
+
+
+def _ordinal(number: int) -> str:
+    endings = {} if 10 < number % 100 < 14 else {1: "st", 2: "nd", 3: "rd"}
+    return f"{number}{endings.get(number % 10, 'th')}"

@@ -1,0 +1,121 @@
+"""Chooses the trials of a search, and their order."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Collection, Iterator, Sequence
+from dataclasses import dataclass
+from hashlib import sha256
+from typing import Final
+
+from conclave.cluster.model.point import Point
+from conclave.cluster.model.trace import FROM_NOW
+from conclave.tools.explore.plan.points import SeenPoint
+from conclave.tools.explore.plan.scenario import Scenario, is_action
+from conclave.tools.explore.plan.trial import FAULTS, STEP, WATCH, WRITES, Fault, Trial, faults_at
+from conclave.tools.explore.result import RunResult
+
+PAUSE_TTL_S: Final = 30
+"""A pause lasts as long as the lease. With a longer TTL, it runs only if the user names it."""
+PAUSE_TTL_MAX_S: Final = 600
+
+
+@dataclass(frozen=True, kw_only=True)
+class Choice:
+    """Which trials the user wants."""
+
+    faults: Collection[Fault] = ()
+    """() = all."""
+    only: Sequence[tuple[Fault | None, Point]] = ()
+    """Trials, and points with all their faults; () = all."""
+    shard: tuple[int, int] = (1, 1)
+    """A number from 1, and the count of shards."""
+
+    @property
+    def pause_ttl_s(self) -> int:
+        """The longest TTL that a pause waits for."""
+        named = "pause" in self.faults or any(fault == "pause" for fault, _ in self.only)
+        return PAUSE_TTL_MAX_S if named else PAUSE_TTL_S
+
+
+def choose_trials(
+    scenario: Scenario, clean: RunResult, points: Sequence[SeenPoint], choice: Choice
+) -> list[Trial]:
+    """Return the trials in the order of their runs."""
+    if choice.only:
+        found = [
+            trial
+            for fault, point in choice.only
+            for trial in ([Trial(fault, point)] if fault else _at(point, scenario, clean, points))
+        ]
+    else:
+        found = [trial for seen in points for trial in _at_request(seen, clean, choice.pause_ttl_s)]
+        found = _most_different_first([*found, *_at_steps(scenario, clean, choice.pause_ttl_s)])
+    wanted = (each for each in found if each.fault in (choice.faults or FAULTS))
+    return [each for each in dict.fromkeys(wanted) if _in_shard(each, *choice.shard)]
+
+
+def lease_ttls(run: RunResult, replica: str, time_ms: float) -> list[int]:
+    """Return the TTLs of the leases that a replica was granted, and has not revoked, at a time."""
+    ttls = dict[str, int]()
+    for record in (each for each in run.records if each.service == replica and each.lease):
+        if record.ttl_s and record.ended_ms <= time_ms:
+            ttls[record.lease] = record.ttl_s
+        elif record.verb == "revoke" and record.time_ms <= time_ms:
+            ttls.pop(record.lease, None)
+    return list(ttls.values())
+
+
+def _at(
+    point: Point, scenario: Scenario, clean: RunResult, points: Sequence[SeenPoint]
+) -> list[Trial]:
+    """The trials of one point. It may be one that a whole search leaves out."""
+    planned = [trial for seen in points for trial in _at_request(seen, clean, PAUSE_TTL_S)]
+    planned += _at_steps(scenario, clean, PAUSE_TTL_S)
+    usual = [Trial(fault, point) for fault in faults_at(point.verb) if fault != "pause"]
+    return [each for each in planned if each.point == point] or usual
+
+
+def _at_request(seen: SeenPoint, clean: RunResult, ttl_max_s: int) -> Iterator[Trial]:
+    record = seen.record
+    ttls = lease_ttls(clean, record.service, record.time_ms)
+    impossible = {
+        "lost": record.outcome != "ok",
+        "gap": record.verb == WATCH and FROM_NOW in record.request,
+        # Only a service that is ready can be paused.
+        "pause": not clean.step_at(record.time_ms) or all(ttl > ttl_max_s for ttl in ttls),
+    }
+    return (Trial(it, seen.point) for it in faults_at(record.verb) if not impossible.get(it))
+
+
+def _at_steps(scenario: Scenario, clean: RunResult, ttl_max_s: int) -> Iterator[Trial]:
+    """Each replica is down during each action, and paused at these and at the first step."""
+    ends_ms = [*(each.time_ms for each in clean.steps[1:]), clean.ended_ms]
+    steps = zip(scenario.drill.steps, clean.steps, ends_ms, strict=True)
+    for number, (step, begin, end_ms) in enumerate(steps, 1):
+        for replica in sorted(begin.running):
+            point = Point(replica, STEP, str(number))
+            if is_action(step):
+                yield Trial("down", point)
+            ttls = lease_ttls(clean, replica, begin.time_ms if number > 1 else end_ms)
+            if (is_action(step) or number == 1) and any(ttl <= ttl_max_s for ttl in ttls):
+                yield Trial("pause", point)
+
+
+def _most_different_first(trials: Sequence[Trial]) -> list[Trial]:
+    """Each fault comes once for each verb, then once for each key, then for the other occurrences.
+    Writes come before reads, because more bugs need a fault there."""
+    seen, ranks = Counter[object](), dict[Trial, tuple[int, ...]]()
+    for trial in trials:
+        point = trial.point
+        of_verb = trial.fault, point.service, point.verb
+        of_key = *of_verb, point.key
+        is_read = point.verb not in WRITES
+        ranks[trial] = seen[of_key], seen[of_verb], is_read, FAULTS.index(trial.fault)
+        seen.update([of_verb, of_key])
+    return sorted(trials, key=ranks.__getitem__)
+
+
+def _in_shard(trial: Trial, number: int, count: int) -> bool:
+    """The name alone decides, so machines agree even if their lists differ."""
+    return int.from_bytes(sha256(str(trial).encode()).digest()) % count == number - 1

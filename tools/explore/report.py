@@ -1,0 +1,132 @@
+"""The report of a search, as `conclave explore --json` prints it.
+
+No text in it has the value of a variable of the scenario's file. Texts are not escaped.
+"""
+
+from __future__ import annotations
+
+from typing import Final, Literal, TypeAlias
+
+import msgspec
+
+from conclave.cluster.model.point import Point
+from conclave.cluster.model.trace import Record
+from conclave.tools.explore.plan.trial import Fault
+from conclave.tools.explore.result import SymptomKind
+
+SCHEMA: Final = "conclave/explore.v1"
+RunOutcome: TypeAlias = Literal["passed", "failed", "flaky", "not-reached", "left"]
+SearchOutcome: TypeAlias = Literal["passed", "found", "inconclusive", "listed", "interrupted"]
+EXIT_CODES: Final[dict[SearchOutcome, int]] = {
+    "passed": 0,
+    "listed": 0,
+    "found": 11,
+    "inconclusive": 12,
+    "interrupted": 130,
+}
+
+
+class RunRow(msgspec.Struct, frozen=True, kw_only=True):
+    """One fault at one point."""
+
+    name: str
+    """As `--only` takes it."""
+    fault: Fault
+    point: Point
+    outcome: RunOutcome = "left"
+    """`failed`: it shows a finding. `flaky`: it has failed, and that was not confirmed.
+    `not-reached`: the fault did not strike. `left`: it was not run."""
+    note: str = ""
+    """Why it has this outcome; may be empty if it has passed."""
+    finding: int = 0
+    """The number of its finding; 0 = none."""
+    duration_ms: float = 0.0
+    """With the runs that have confirmed it."""
+
+
+class TraceMark(msgspec.Struct, frozen=True):
+    """A step, the fault, a start or an exit between the records of a trace."""
+
+    time_ms: float
+    text: str
+
+
+class Trace(msgspec.Struct, frozen=True, kw_only=True):
+    """The requests of one run around a point."""
+
+    records: tuple[Record, ...] = ()
+    marks: tuple[TraceMark, ...] = ()
+    point: int | None = None
+    """The index of the point's record; null = it has none, as a step or an undelivered event."""
+    omitted: int = 0
+    """The number of earlier and later records that are left out."""
+
+
+class ExcerptLine(msgspec.Struct, frozen=True, kw_only=True):
+    """A request near the fault."""
+
+    role: Literal["before", "point", "never", "after"]
+    """`never`: the replica sends it next in a clean run, and was killed before."""
+    replica: str
+    verb: str
+    key: str
+    text: str = ""
+
+
+class Finding(msgspec.Struct, frozen=True, kw_only=True):
+    """A failure that has repeated with its fault, and not without."""
+
+    number: int
+    kind: SymptomKind
+    title: str
+    """The symptom and the fault in one sentence."""
+    run: str
+    """The name of the run that was confirmed."""
+    detail: tuple[str, ...]
+    """What was seen, such as a command and the end of its output."""
+    excerpt: tuple[ExcerptLine, ...]
+    log: tuple[str, ...]
+    """The last lines that the struck replica has printed."""
+    failed_runs: int
+    """How often the run was performed. It has failed each time."""
+    clean_runs: int
+    """Runs without a fault, which have all passed."""
+    also: tuple[str, ...] = ()
+    """Other runs that have failed with the same symptom. They were not repeated."""
+    command: str
+    """Repeats the run."""
+    trace: Trace
+    clean_trace: Trace
+    """The same place in a clean run."""
+
+
+class SearchReport(msgspec.Struct, frozen=True, kw_only=True):
+    """The result of a search."""
+
+    schema: str = SCHEMA
+    name: str
+    engine: str
+    began: str
+    """RFC 3339, in UTC."""
+    duration_ms: float = 0.0
+    outcome: SearchOutcome = "interrupted"
+    """`passed`: no finding in the runs that were performed. `listed`: `--list`."""
+    exit_code: int = EXIT_CODES["interrupted"]
+    reason: str = ""
+    """Why the search is inconclusive."""
+    detail: tuple[str, ...] = ()
+    """What the clean run that has failed has shown."""
+    hint: str = ""
+    clean_runs: int = 0
+    """Runs without a fault that have passed before the search."""
+    requests: int = 0
+    """Requests and watch events of one clean run."""
+    points: int = 0
+    runs: tuple[RunRow, ...] = ()
+    findings: tuple[Finding, ...] = ()
+    notes: tuple[str, ...] = ()
+    """What was not tested, and what else the user should know."""
+
+    def count(self, outcome: RunOutcome) -> int:
+        """Return the number of runs with an outcome."""
+        return sum(run.outcome == outcome for run in self.runs)

@@ -1,0 +1,98 @@
+"""What one run has shown: whether its fault struck, what failed, and the requests."""
+
+from __future__ import annotations
+
+import re
+from bisect import bisect_right
+from dataclasses import dataclass, field
+from typing import Literal, NamedTuple, TypeAlias
+
+from conclave.cluster.model.trace import Record
+from conclave.tools.view.trace_marks import Mark
+
+SymptomKind: TypeAlias = Literal[
+    "fails", "hangs", "exits", "not-ready", "two-leaders", "no-leader", "unknown"
+]
+"""`unknown`: conclave could not perform or check the run. That is never a finding."""
+
+
+class Symptom(NamedTuple):
+    """How a run has failed."""
+
+    kind: SymptomKind
+    text: str
+    """A clause such as `step 2 fails`. It is the same in each run that fails in this way."""
+    detail: tuple[str, ...] = ()
+    """What was seen, such as the command and the end of its output."""
+    output: str = ""
+    """The last line that the step has printed."""
+
+    @property
+    def identity(self) -> tuple[str, str]:
+        """Failures with the same identity are one finding."""
+        return self.text, without_numbers(self.output)
+
+
+class Failed(Exception):
+    """Ends a run."""
+
+    def __init__(self, kind: SymptomKind, text: str, *detail: str, output: str = "") -> None:
+        super().__init__(text)
+        self.symptom = Symptom(kind, text, detail, output)
+
+
+@dataclass(slots=True)
+class Strike:
+    """The fault of a run has struck."""
+
+    replica: str
+    time_ms: float
+    """In milliseconds since 1970, as in a trace."""
+    key: str = ""
+    lasted_s: float = 0.0
+
+
+class StepBegin(NamedTuple):
+    """The moment at which a step began."""
+
+    time_ms: float
+    running: frozenset[str]
+    """The replicas that were running."""
+
+
+@dataclass(slots=True, kw_only=True)
+class RunResult:
+    """One run. Its texts may contain the values of variables."""
+
+    symptom: Symptom | None = None
+    """None = it has passed, or its fault has not struck."""
+    strike: Strike | None = None
+    steps: list[StepBegin] = field(default_factory=list)
+    ended_ms: float = 0.0
+    """Later requests are not points."""
+    records: list[Record] = field(default_factory=list)
+    marks: list[Mark] = field(default_factory=list)
+    final_checks: tuple[int, ...] = ()
+    """Of a clean run: the numbers of the last `expect` steps that still hold at its end."""
+    recovery_s: float = 0.0
+    """The longest time that a step or a service took to recover after the fault."""
+    repeated: dict[int, str] = field(default_factory=dict)
+    """Steps that failed after the fault and were repeated, each with its first error."""
+    exited: tuple[str, ...] = ()
+    """Replicas that exited by themselves after the fault, and were restarted."""
+    log: tuple[str, ...] = ()
+    """After a failure: the end of the log of the replica that it concerns."""
+
+    def step_at(self, time_ms: float) -> int:
+        """Return the number of the step that was running; 0 = the services were starting."""
+        return bisect_right([each.time_ms for each in self.steps], time_ms)
+
+    def step_seconds(self, number: int) -> float:
+        """Return how long a step took."""
+        times = [*(each.time_ms for each in self.steps), self.ended_ms]
+        return (times[number] - times[number - 1]) / 1e3 if 0 < number < len(times) else 0.0
+
+
+def without_numbers(text: str) -> str:
+    """Return a text without what differs between runs: IDs, revisions, ports and times."""
+    return re.sub(r"[\w.:-]+", lambda word: "0" if re.search(r"\d", word[0]) else word[0], text)

@@ -1,0 +1,103 @@
+"""Runs one step of a scenario once."""
+
+from __future__ import annotations
+
+import traceback
+from collections.abc import Callable, Mapping
+from concurrent.futures import Future, wait
+from math import inf
+from random import Random
+from threading import Thread
+from typing import Final
+
+from conclave.cluster.client.client import ClusterClient
+from conclave.cluster.model.document import exit_reason
+from conclave.tools.drill.errors import ExecFailed, ExecKilled, StepFailed
+from conclave.tools.drill.plan.file import describe_step
+from conclave.tools.drill.plan.step import Shell, Step, step_name
+from conclave.tools.drill.plan.variable import as_written
+from conclave.tools.drill.run.execute import execute_step
+from conclave.tools.drill.run.perform import Performer
+from conclave.tools.drill.run.services import exec_variables
+from conclave.tools.explore.plan.scenario import Function, Job
+from conclave.tools.explore.run.services import Services
+
+POLL_S: Final = 0.1
+IsLate = Callable[[], bool]
+
+
+class Attempts:
+    """Runs steps on the cluster of one run. `variables` are added to those of the cluster."""
+
+    def __init__(
+        self, client: ClusterClient, services: Services, variables: Mapping[str, str]
+    ) -> None:
+        self._client = client
+        self._services = services
+        self._variables = variables
+        self._performer = Performer(client, lambda: 0.0, lambda _: None, lifetime_ms=0)
+
+    def run(self, step: Step, is_late: IsLate) -> None:
+        """Run a step once. Code of the user is given up when `is_late` returns True.
+
+        Raises:
+            ExecKilled: it was given up.
+            ExecFailed: it has failed.
+        """
+        match step:
+            case Shell():
+                environment = {**exec_variables(self._client.status()), **self._variables}
+                execute_step(step, environment, inf, is_late)
+            case Function():
+                call_in_thread(lambda: step.act(self._client), is_late)
+            case Job():
+                self._run_job(step.service, is_late)
+            case _:
+                try:
+                    self._performer.perform([step], Random(0))  # noqa: S311
+                except StepFailed as error:
+                    raise ExecFailed(error.message.removeprefix(f"{text_of(step)}: ")) from error
+
+    def _run_job(self, service: str, is_late: IsLate) -> None:
+        self._services.start(service)
+        while not self._services.reaches(service, "down"):
+            if is_late():
+                raise ExecKilled("\n".join(["it did not exit", *self._services.log_of(service)]))
+        ended = self._services.row(service)["exit"]
+        if ended is not None and ended["code"] != 0:
+            raise ExecFailed("\n".join([exit_reason(ended), *self._services.log_of(service)]))
+
+
+def text_of(step: Step) -> str:
+    """Return a step as the user has written it; "" = it has no text."""
+    match step:
+        case Shell():
+            return f"{step_name(step)}: {as_written(step.command)}"
+        case Function() | Job():
+            return ""
+        case _:
+            return describe_step(step)
+
+
+def call_in_thread(act: Callable[[], object], is_late: IsLate) -> None:
+    """Call a function of the user. One that hangs is left behind, because nothing can end it.
+
+    Raises:
+        ExecKilled, ExecFailed: as `Attempts.run`.
+    """
+    end = Future[BaseException | None]()
+
+    def call() -> None:
+        try:
+            act()
+        except BaseException as error:  # `pytest.fail` does not raise an `Exception`
+            end.set_result(error)
+        else:
+            end.set_result(None)
+
+    Thread(target=call, daemon=True).start()
+    while not wait([end], POLL_S).done:
+        if is_late():
+            raise ExecKilled("it did not return")
+    if (error := end.result()) is not None:
+        raise ExecFailed("".join(traceback.format_exception_only(error)).strip()) from error

@@ -1,0 +1,92 @@
+"""Waits for the leases of a replica that is dead or paused.
+
+A lease of a living process is never revoked: a correct client trusts its own clock until the lease
+is due. A long lease of a dead process is revoked to save time, but not in a patient run.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Collection, Iterable
+from contextlib import suppress
+from typing import Final
+
+from conclave.cluster.client.client import ClusterClient
+from conclave.cluster.client.etcd_access import CALL_S, cluster_errors, connect
+from conclave.cluster.model.trace import KEEP_ALIVE, Record
+from conclave.node.client.etcd_client import CallFailed
+from conclave.node.proto import rpc
+from conclave.tools.explore.run.patience import TTL_MAX_S, Patience
+from conclave.tools.explore.run.trace import RunTrace
+
+SHORT_TTL_S: Final = 10
+"""A longer lease may belong to data that is meant to outlive the process. It counts as the
+process's own only if that has kept it alive."""
+ADOPT_S: Final = 2.0
+"""A restarted process has this long to take its old lease over."""
+LATE_S: Final = 3.0
+"""etcd rounds the remaining time down, and looks for expired leases twice a second."""
+POLL_S: Final = 0.05
+LEASES_MAX: Final = 200
+Lease = rpc.LeaseTimeToLiveResponse
+
+
+class Leases:
+    """The leases in the trace of one run. Each method may raise `ClusterError`."""
+
+    def __init__(self, client: ClusterClient, trace: RunTrace, patience: Patience) -> None:
+        self._client = client
+        self._trace = trace
+        self._patience = patience
+
+    def held_by(self, replica: str) -> list[Lease]:
+        """Return the living leases that a replica was granted or has renewed, with their keys."""
+        own = (each for each in self._trace.records() if each.service == replica and each.ttl_s)
+        return self._living(list(_ids(own))[-LEASES_MAX:])
+
+    def left_by(self, replica: str, *, all_are_sessions: bool) -> list[Lease]:
+        """Return the leases that stand for a process which has just died, and hold keys."""
+        renewed = _ids(each for each in self._trace.records() if each.verb == KEEP_ALIVE)
+        return [
+            lease
+            for lease in self.held_by(replica)
+            if lease.keys
+            and (all_are_sessions or lease.grantedTTL <= SHORT_TTL_S or lease.ID in renewed)
+        ]
+
+    def outlast(self, leases: Collection[Lease], died_ms: float) -> None:
+        """Wait until the leases of a dead process have expired, unless another one uses them."""
+        limit_s = TTL_MAX_S if self._patience.patient else SHORT_TTL_S
+        if long := {each.ID for each in leases if limit_s < each.TTL}:
+            self._patience.sleep(ADOPT_S)
+            used = _ids(each for each in self._trace.records() if each.time_ms > died_ms)
+            self._revoke(long - used.keys())
+        self.await_expiry([each for each in leases if each.ID not in long])
+
+    def await_expiry(self, leases: Collection[Lease]) -> None:
+        """Wait until these leases have expired, or have outlived their TTL by a renewal."""
+        began_s = time.monotonic()
+        due_s = {each.ID: began_s + each.grantedTTL + LATE_S for each in leases}
+        while self._living([number for number, at_s in due_s.items() if at_s > time.monotonic()]):
+            self._patience.sleep(POLL_S)
+
+    def _living(self, numbers: Collection[int]) -> list[Lease]:
+        if not numbers:
+            return []
+        client = self._client
+        with cluster_errors("leases"), connect(client.status(), client.token(), CALL_S) as etcd:
+            found = [etcd.lease_time_to_live(each, keys=True) for each in numbers]
+        # An expired lease has a negative TTL, but keeps its granted TTL until its keys are deleted.
+        return [each for each in found if each.grantedTTL]
+
+    def _revoke(self, numbers: Iterable[int]) -> None:
+        client = self._client
+        with cluster_errors("revoke"), connect(client.status(), client.token(), CALL_S) as etcd:
+            for number in numbers:
+                with suppress(CallFailed):  # it has just expired
+                    etcd.lease_revoke(number)
+
+
+def _ids(records: Iterable[Record]) -> dict[int, None]:
+    """The leases that records name, oldest first."""
+    return dict.fromkeys(int(each.lease, 16) for each in records if each.lease)

@@ -1,0 +1,256 @@
+"""Performs one run: a new cluster, `setup`, the services, the steps, and the checks at the end.
+
+The last `expect` steps are checked again at the end, because the fault may strike after they have
+held.
+"""
+
+from __future__ import annotations
+
+import os
+import time
+from contextlib import closing, suppress
+from dataclasses import dataclass, replace
+from functools import partial
+from itertools import count
+from typing import Final
+
+from conclave.cluster.client.client import ClusterClient
+from conclave.cluster.model.errors import ClusterError
+from conclave.tools.drill.plan.step import Expect, Sleep
+from conclave.tools.drill.plan.validate import validate_new_cluster
+from conclave.tools.drill.run.cluster import cluster_config, own_cluster
+from conclave.tools.explore.plan.scenario import (
+    ONE_NODE,
+    ExpectFunction,
+    Job,
+    Scenario,
+    is_action,
+)
+from conclave.tools.explore.plan.trial import Trial
+from conclave.tools.explore.result import Failed, RunResult, StepBegin, Symptom
+from conclave.tools.explore.run.attempt import Attempts, text_of
+from conclave.tools.explore.run.fault import FaultInjector
+from conclave.tools.explore.run.leaders import Leaders
+from conclave.tools.explore.run.leases import Leases
+from conclave.tools.explore.run.patience import Patience, longest_ttl_s
+from conclave.tools.explore.run.services import Services, service_settings
+from conclave.tools.explore.run.steps import NOTICE_S, Steps
+from conclave.tools.explore.run.trace import RunTrace
+from conclave.tools.explore.run.workspace import Workspace
+from conclave.tools.view.trace_marks import Mark, marks_of
+
+LINGER_S: Final = 2.0
+"""After the last step, a run waits this long for its point."""
+NUMBERS: Final = count(1)
+
+
+@dataclass(frozen=True, kw_only=True)
+class RunOrder:
+    """How one run differs from the first clean one."""
+
+    clean: RunResult | None = None
+    """An earlier clean run."""
+    trial: Trial | None = None
+    patient: bool = False
+    idle: tuple[int, float] = (0, 0.0)
+    """After the step with this number, wait for these seconds; 0 = before the first step."""
+
+
+class Runs:
+    """Performs the runs of one scenario, one at a time.
+
+    Raises:
+        BadDrill, BadRequest: the cluster or a service of the scenario cannot work.
+    """
+
+    def __init__(self, scenario: Scenario, workspace: Workspace) -> None:
+        self._scenario = scenario
+        self._workspace = workspace
+        self.config = cluster_config(scenario.drill.cluster or ONE_NODE, "explore")
+        validate_new_cluster(scenario.drill, self.config)
+        self._settings = service_settings(scenario, workspace.variables)
+
+    def perform(self, order: RunOrder) -> RunResult:
+        """Perform a run on a new cluster.
+
+        Raises:
+            ClusterError: the cluster did not start.
+        """
+        self._workspace.renew()
+        config = replace(self.config, name=f"explore-{os.getpid()}-{next(NUMBERS)}")
+        with own_cluster(config, lambda _: None) as client, closing(RunTrace(client)) as trace:
+            for settings in self._settings:
+                client.add_service(settings, start=False)
+            return Run(self._scenario, order, client, trace, self._workspace).perform()
+
+
+class Run:
+    """One run, on a cluster whose services are declared."""
+
+    def __init__(
+        self,
+        scenario: Scenario,
+        order: RunOrder,
+        client: ClusterClient,
+        trace: RunTrace,
+        workspace: Workspace,
+    ) -> None:
+        self._scenario = scenario
+        self._order = order
+        self._client = client
+        self._trace = trace
+        clean = order.clean or RunResult()
+        patience = Patience(patient=order.patient, ttl_s=longest_ttl_s(clean.records))
+        self._patience = patience
+        self._services = Services(scenario, client, trace, patience)
+        self._leases = Leases(client, trace, patience)
+        self._leaders = Leaders(scenario, client, patience)
+        self._attempts = Attempts(client, self._services, workspace.variables)
+        self._fault = order.trial and FaultInjector(
+            order.trial, clean, client, self._services, self._leases, patience
+        )
+        self._result = RunResult()
+        self._steps = Steps(
+            scenario, clean, self._attempts, self._services, self._fault, patience, self._result
+        )
+
+    def perform(self) -> RunResult:
+        """Return what the run has shown."""
+        result = self._result
+        try:
+            result.symptom = self._symptom()
+            if self._fault:
+                self._fault.disarm()
+                result.strike = self._fault.strike
+            self._collect()
+        finally:
+            self._patience.ended.set()
+            self._clean_up()
+        return result
+
+    def _symptom(self) -> Symptom | None:
+        try:
+            try:
+                self._set_up()
+                self._perform_steps()
+            except Failed:
+                # Two leaders, or an exit, are the cause of what fails after them.
+                self._leaders.check_two()
+                self._services.check_exits(list(self._client.events()))
+                raise
+        except Failed as failure:
+            return failure.symptom
+        except ClusterError as error:
+            return Symptom("unknown", "conclave could not perform the run", (error.message,))
+        return None
+
+    def _set_up(self) -> None:
+        for step in self._scenario.drill.setup:
+            self._steps.perform(step, 0)
+        if self._fault:
+            self._fault.arm()
+        self._services.start_all()
+        self._steps.await_recovery(of_any_fault=False)
+        self._await_leaders()
+
+    def _perform_steps(self) -> None:
+        result, fault = self._result, self._fault
+        for number, step in enumerate(self._scenario.drill.steps, 1):
+            self._idle_after(number - 1)
+            self._steps.await_recovery(of_any_fault=False)
+            if isinstance(step, Job) and step.is_second and not self._between_jobs(step):
+                return
+            result.steps.append(StepBegin(time.time() * 1e3, self._services.running()))
+            if fault:
+                fault.before_step(number)
+                if not is_action(step):
+                    self._steps.await_recovery(of_any_fault=False)
+            self._steps.perform(step, number)
+        self._idle_after(len(result.steps))
+        if fault is None or self._has_struck(LINGER_S):
+            self._check_end()
+
+    def _between_jobs(self, job: Job) -> bool:
+        """Wait for what the first run of a program has left. Returns whether the run goes on."""
+        self._result.ended_ms = ended_ms = time.time() * 1e3
+        if self._fault and not self._has_struck(NOTICE_S):
+            return False
+        self._steps.await_recovery(of_any_fault=True)
+        self._leases.outlast(self._leases.left_by(job.service, all_are_sessions=True), ended_ms)
+        return True
+
+    def _has_struck(self, wait_s: float) -> bool:
+        """Wait for the fault a last time."""
+        self._patience.struck.wait(wait_s)
+        if self._fault:
+            self._fault.disarm()
+            self._fault.await_end()
+        return self._patience.struck.is_set()
+
+    def _check_end(self) -> None:
+        result, steps = self._result, self._scenario.drill.steps
+        self._steps.await_recovery(of_any_fault=True)
+        self._trace.settle()
+        result.ended_ms = result.ended_ms or time.time() * 1e3
+        if self._order.clean is None:
+            result.final_checks = self._lasting_checks()
+        elif self._fault or self._order.idle[1]:
+            for number in self._order.clean.final_checks:
+                self._steps.perform(steps[number - 1], number)
+        self._await_leaders()
+        self._leaders.check_silence()
+        events = list(self._client.events())
+        result.exited = self._services.check_exits(events)
+        if any(each["type"] == "proxy.exited" for each in events):
+            raise Failed("unknown", "the proxy exited")
+
+    def _lasting_checks(self) -> tuple[int, ...]:
+        """Return the last `expect` steps that describe the end, and not a state on the way."""
+        found = list[int]()
+        for number, step in reversed(list(enumerate(self._scenario.drill.steps, 1))):
+            if isinstance(step, Sleep):
+                continue
+            if not isinstance(step, Expect | ExpectFunction):
+                break
+            if self._steps.holds(step):
+                found.insert(0, number)
+        return tuple(found)
+
+    def _idle_after(self, number: int) -> None:
+        if number == self._order.idle[0]:
+            self._patience.sleep(self._order.idle[1])
+
+    def _await_leaders(self) -> None:
+        self._patience.ttl_s = max(self._patience.ttl_s, longest_ttl_s(self._trace.records()))
+        self._steps.timed(self._leaders.await_one)
+
+    def _collect(self) -> None:
+        """Add the trace, and after a failure a log."""
+        result, owners = self._result, self._scenario.owners
+        result.records = self._trace.records()
+        result.marks = marks_of(self._client.events(), owners)
+        result.marks += (
+            Mark(begin.time_ms, ": ".join(filter(None, (self._scenario.title_of(number), text))))
+            for (number, begin), text in zip(
+                enumerate(result.steps, 1), map(text_of, self._scenario.drill.steps), strict=False
+            )
+        )
+        if result.strike is not None:
+            result.marks.append(Mark(result.strike.time_ms, f"fault: {self._order.trial}"))
+        result.marks.sort()
+        if result.symptom is not None and not self._scenario.is_job:
+            replica = result.strike.replica if result.strike else next(iter(owners))
+            result.log = tuple(self._services.log_of(replica))
+
+    def _clean_up(self) -> None:
+        """Run the commands of `always`, whether or not they fail, and stop the services."""
+        for step in self._scenario.drill.always:
+            end_s = time.monotonic() + step.longest_ms() / 1e3
+            with suppress(ClusterError):
+                self._attempts.run(step, partial(_has_passed, end_s))
+        with suppress(ClusterError):  # the end of the cluster kills them
+            self._services.stop_all()
+
+
+def _has_passed(moment_s: float) -> bool:
+    return time.monotonic() > moment_s

@@ -1,0 +1,192 @@
+"""Starts, kills and watches the services of a run.
+
+Replicas start one after the other, so that they take the same roles in each run. A service that
+exits after the fault is restarted, as an init system would do, unless its plan says otherwise.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Collection, Mapping
+from contextlib import suppress
+from math import inf
+from pathlib import Path
+from typing import Final, NoReturn, cast
+
+from msgspec.structs import replace
+
+from conclave.cluster.client.client import ClusterClient
+from conclave.cluster.host.log_file import last_lines
+from conclave.cluster.management.params import MILLISECONDS_MAX
+from conclave.cluster.model.document import Event, Exit, ServiceDocument, exit_reason, service_rows
+from conclave.cluster.model.errors import WaitTimeout
+from conclave.cluster.model.service_settings import ServiceSettings
+from conclave.tools.drill.judge.service import is_death
+from conclave.tools.drill.plan.service import ReadyPlan, service_order, settings_of
+from conclave.tools.explore.plan.scenario import Scenario, replicas_of
+from conclave.tools.explore.result import Failed
+from conclave.tools.explore.run.patience import Patience
+from conclave.tools.explore.run.trace import RunTrace
+
+TURN_S: Final = 3.0
+"""The next replica starts after this time in any case: replicas may wait for each other."""
+LOOK_MS: Final = 100
+STOP_MS: Final = 2_000
+LOG_LINES: Final = 8
+RESTARTABLE: Final = frozenset({"exited", "backoff", "failed"})
+
+
+def service_settings(scenario: Scenario, variables: Mapping[str, str]) -> list[ServiceSettings]:
+    """Return the settings of the services in the order of their start.
+
+    Raises:
+        BadRequest: one cannot work.
+    """
+    plans = scenario.drill.services
+    return [
+        settings_of(
+            name,
+            plan
+            if (plan := plans[name]).group
+            else replace(
+                plan,
+                env={**variables, **plan.env},
+                restart=plan.restart or "always",
+                trace=plan.trace is not False,
+            ),
+        )
+        for name in service_order(plans)
+    ]
+
+
+class Services:
+    """The services of one run. Methods raise `Failed` for the program's failures."""
+
+    def __init__(
+        self, scenario: Scenario, client: ClusterClient, trace: RunTrace, patience: Patience
+    ) -> None:
+        self._plans = scenario.drill.services
+        self._owners = scenario.owners
+        self._is_job = scenario.is_job
+        self._client = client
+        self._trace = trace
+        self._patience = patience
+        self._elected = {
+            each
+            for name, plan in self._plans.items()
+            if plan.leads
+            for each in plan.group or replicas_of(name, plan)
+        }
+        """Replicas whose roles depend on the order of their first requests."""
+        self._started: list[str] = []
+
+    def start_all(self) -> None:
+        """Start the services, which are declared, and wait until they are ready."""
+        for name in [] if self._is_job else service_order(self._plans):
+            plan = self._plans[name]
+            for replica in replicas_of(name, plan):
+                self._started.append(replica)
+                self.start(replica)
+                if plan.replicas > 1 or replica in self._elected:
+                    self._await_ready(replica, TURN_S)
+                    starts_slowly = replica in self._elected or plan.ready is None
+                    self._trace.settle(replica, TURN_S if starts_slowly else 0.0)
+            self.await_ready()
+
+    def await_ready(self) -> None:
+        """Wait until all services are ready, but those that a step has stopped."""
+        for replica in self._started:
+            self._await_ready(replica, inf)
+
+    def running(self) -> frozenset[str]:
+        """Return the replicas that are running."""
+        rows = self._client.status()["services"]
+        return frozenset(row["name"] for row in rows if row["state"] == "running")
+
+    def row(self, name: str) -> ServiceDocument:
+        """Return the status of a service or a replica."""
+        return service_rows(self._client.status())[name]
+
+    def has_sessions(self, replica: str) -> bool:
+        """Whether all leases of a replica stand for its process, and none for data."""
+        return self._is_job or replica in self._elected
+
+    def start(self, replica: str) -> None:
+        """Start a replica, and do not wait for it."""
+        self._client.start([replica], wait=False)
+
+    def kill(self, replica: str) -> None:
+        """Kill a replica. The late restart keeps its restart policy from acting."""
+        self._client.kill([replica], restart_after_ms=MILLISECONDS_MAX)
+
+    def restart(self, replica: str) -> None:
+        """Start a replica that was killed, unless a step was stopping it."""
+        if not self._is_job and self.row(replica)["state"] in RESTARTABLE:
+            self.start(replica)
+
+    def reaches(self, replica: str, state: str, timeout_ms: int = LOOK_MS) -> bool:
+        """Wait for a state of `conclave wait`, and return whether it was reached in time."""
+        with suppress(WaitTimeout):
+            self._client.wait(f"service {replica}={state}", timeout_ms=timeout_ms)
+            return True
+        return False
+
+    def check_exits(self, events: Collection[Event]) -> tuple[str, ...]:
+        """Return the replicas that have exited by themselves and may do so."""
+        deaths = [] if self._is_job else [each for each in events if is_death(each)]
+        for death in deaths:
+            self._check_exit(death["node"], cast(Exit, death))
+        return tuple(dict.fromkeys(each["node"] for each in deaths if each["code"] != 0))
+
+    def log_of(self, replica: str) -> list[str]:
+        """Return the end of a replica's log."""
+        return last_lines(Path(self._client.logs([replica])[replica]), LOG_LINES)
+
+    def stop_all(self) -> None:
+        """Stop the services. They get a moment to remove what they have outside of `TMPDIR`."""
+        self._client.stop(list(self._owners), timeout_ms=STOP_MS)
+
+    def _await_ready(self, replica: str, most_s: float) -> None:
+        """Wait for a replica, and give up without a failure after `most_s`."""
+        plan, patience, began_s = (
+            self._plans[self._owners[replica]],
+            self._patience,
+            time.monotonic(),
+        )
+        limit_s = (plan.ready or ReadyPlan()).timeout_ms / 1e3
+        if patience.struck.is_set() and limit_s == ReadyPlan().timeout_ms / 1e3:
+            limit_s = patience.usual_s
+        while not self.reaches(replica, "running") and time.monotonic() - began_s < most_s:
+            row = self.row(replica)
+            if (ended := row["exit"]) is not None and not ended["expected"]:
+                self._check_exit(replica, ended)
+                if ended["code"] == 0 and row["state"] == "exited":
+                    return  # it has done its work
+            if row["state"] == "stopped":
+                return
+            if patience.waited_s(began_s) > limit_s:
+                self._fail_to_start(replica, row, limit_s)
+            if row["state"] == "failed" and patience.over.is_set():
+                self.start(replica)  # its restarts were used up during the fault
+
+    def _check_exit(self, replica: str, ended: Exit) -> None:
+        policy = self._plans[self._owners[replica]].restart
+        if policy == "never" and ended["code"] != 0:
+            raise Failed("exits", f"{self._owners[replica]} exits", self._exit_line(replica, ended))
+        if policy is None and not self._patience.struck.is_set():
+            raise Failed(
+                "exits",
+                f"{self._owners[replica]} exits without a fault",
+                self._exit_line(replica, ended),
+            )
+
+    def _exit_line(self, replica: str, ended: Exit) -> str:
+        return "\n".join([f"{replica}: {exit_reason(ended)}", *self.log_of(replica)])
+
+    def _fail_to_start(self, replica: str, row: ServiceDocument, limit_s: float) -> NoReturn:
+        raise Failed(
+            "not-ready",
+            f"{self._owners[replica]} does not become ready",
+            f"{replica} is {row['state']} after {limit_s:g} s",
+            *self.log_of(replica),
+        )

@@ -1,0 +1,64 @@
+"""Reads the traces of a run's services while they grow."""
+
+from __future__ import annotations
+
+import time
+from contextlib import ExitStack
+from pathlib import Path
+from threading import Lock
+from typing import Final
+
+from conclave.cluster.client.client import ClusterClient
+from conclave.cluster.host.trace_file import TraceReader, settled
+from conclave.cluster.model.trace import Record
+
+QUIET_S: Final = 0.1
+SETTLE_S: Final = 1.0
+"""A service that keeps sending new requests counts as settled after this time."""
+POLL_S: Final = 0.025
+RECORDS_MAX: Final = 500_000
+
+
+class RunTrace:
+    """The records of all services. Any thread may use it."""
+
+    def __init__(self, client: ClusterClient) -> None:
+        self._client = client
+        self._readers: dict[str, TraceReader] = {}
+        self._files = ExitStack()
+        self._records: list[Record] = []
+        self._lock = Lock()
+
+    def close(self) -> None:
+        """Close the files."""
+        with self._lock:
+            self._files.close()
+
+    def records(self) -> list[Record]:
+        """Return all records so far, ordered by time."""
+        paths = self._client.traces()["paths"]
+        with self._lock:
+            for name, path in paths.items():
+                if name not in self._readers:
+                    self._readers[name] = self._files.enter_context(TraceReader(Path(path)))
+                self._records += self._readers[name].read()
+            del self._records[RECORDS_MAX:]
+            return settled(self._records)
+
+    def settle(self, first_of: str = "", first_s: float = 0.0) -> None:
+        """Wait until the services only repeat earlier requests, as polls and keep-alives do.
+
+        Args:
+            first_of: before that, wait up to `first_s` for a request of this replica.
+        """
+        end_s = time.monotonic() + first_s
+        while time.monotonic() < end_s and all(it.service != first_of for it in self.records()):
+            time.sleep(POLL_S)
+        known, since_s, end_s = -1, 0.0, time.monotonic() + SETTLE_S
+        while (now_s := time.monotonic()) < end_s:
+            kinds = len({(it.service, it.verb, it.key, it.request) for it in self.records()})
+            if kinds != known:
+                known, since_s = kinds, now_s
+            elif now_s - since_s >= QUIET_S:
+                return
+            time.sleep(POLL_S)

@@ -1,0 +1,308 @@
+"""A search: three clean runs, one run for each trial, and the confirmation of each failure.
+
+A failure is a *finding* if its run fails twice more in the same way, and another clean run passes.
+The first repetition is patient, so a program that only recovers slowly passes. The clean run idles
+for as long as the fault has lasted, so time alone cannot be the cause. Other failures are *flaky*.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Iterator, Sequence
+from datetime import UTC, datetime
+from difflib import get_close_matches
+from math import inf
+from typing import Any, Final, NamedTuple
+
+from msgspec.structs import replace
+
+from conclave.cluster.host.event import rfc3339
+from conclave.tools.drill.run.secret import program_variables, trace_variables
+from conclave.tools.explore.finding import Explanation
+from conclave.tools.explore.plan.points import SeenPoint, find_points, occurrences, requests_of
+from conclave.tools.explore.plan.scenario import Scenario
+from conclave.tools.explore.plan.trial import Trial
+from conclave.tools.explore.plan.trials import Choice, choose_trials
+from conclave.tools.explore.report import (
+    EXIT_CODES,
+    Finding,
+    RunOutcome,
+    RunRow,
+    SearchOutcome,
+    SearchReport,
+)
+from conclave.tools.explore.result import RunResult, Strike, Symptom
+from conclave.tools.explore.run.patience import QUICK_S
+from conclave.tools.explore.run.run import RunOrder, Runs
+from conclave.tools.explore.run.workspace import Workspace
+
+CLEAN_RUNS: Final = 3
+REPETITIONS: Final = 2
+ATTEMPTS: Final = 2
+"""Runs of a trial before it counts as not reached."""
+NO_REQUEST_HINT: Final = (
+    "let the program connect to $ETCDCTL_ENDPOINTS, and let the scenario wait for its requests"
+)
+CLEAN_HINT: Final = (
+    "the scenario has to pass without a fault; does each service have a ready check?"
+)
+
+
+class Listener:
+    """Follows a search. This class ignores all."""
+
+    def running(self, done: int, total: int | None, text: str) -> None:
+        """A run begins. `done` and `total` count trials; None = they are not known yet."""
+
+    def planned(self, report: SearchReport) -> None:
+        """The clean runs have passed, and the report lists the trials."""
+
+    def found(self, finding: Finding) -> None:
+        """A failure is confirmed."""
+
+
+class Verdict(NamedTuple):
+    """The outcome of one trial."""
+
+    outcome: RunOutcome
+    note: str = ""
+    finding: int = 0
+
+
+class Inconclusive(Exception):
+    """The search shows nothing about the program."""
+
+    def __init__(self, reason: str, hint: str, detail: Sequence[str] = ()) -> None:
+        super().__init__(reason)
+        self.reason, self.hint, self.detail = reason, hint, detail
+
+
+class Search:
+    """One search. Its `report` is complete at any time, also after an exception.
+
+    Args:
+        command_for: returns what the user types to repeat the run of this name.
+
+    Raises:
+        BadDrill, BadRequest: the cluster or a service of the scenario cannot work.
+    """
+
+    def __init__(
+        self,
+        scenario: Scenario,
+        workspace: Workspace,
+        choice: Choice,
+        command_for: Callable[[str], str],
+        listener: Listener | None = None,
+    ) -> None:
+        self._scenario = scenario
+        self._runs = Runs(scenario, workspace)
+        self._choice = choice
+        self._command_for = command_for
+        self._listener = listener or Listener()
+        self._hide = program_variables(scenario.drill)
+        self._began_s = time.monotonic()
+        self._clean = RunResult()
+        self._rows: list[RunRow] = []
+        self._findings: dict[tuple[str, str], Finding] = {}
+        """By the identity of their symptom."""
+        self._exits: dict[str, list[str]] = {}
+        """The trials after which a service has exited by itself, by its name."""
+        self._place = 0
+        self._head = SearchReport(
+            name=scenario.drill.name,
+            engine=self._runs.config.engine,
+            began=rfc3339(datetime.now(UTC)),
+        )
+
+    @property
+    def report(self) -> SearchReport:
+        """The report so far."""
+        return replace(
+            self._head,
+            duration_ms=round(1e3 * (time.monotonic() - self._began_s)),
+            runs=tuple(self._rows),
+            findings=tuple(self._findings.values()),
+            notes=tuple(self._notes()),
+        )
+
+    def run(self, *, for_s: float = inf, only_list: bool = False) -> SearchReport:
+        """Perform the search, and return its report.
+
+        Args:
+            for_s: begin no trial after this time, except the first one.
+            only_list: perform only the clean runs.
+
+        Raises:
+            ClusterError: a cluster did not start.
+        """
+        try:
+            trials = self._plan()
+            self._listener.planned(self.report)
+            for self._place, trial in enumerate([] if only_list else trials):
+                if self._place and time.monotonic() - self._began_s > for_s:
+                    break
+                began_s, verdict = time.monotonic(), self._try(trial)
+                self._set_row(verdict, duration_ms=round(1e3 * (time.monotonic() - began_s)))
+            self._end("listed" if only_list else self._outcome())
+        except Inconclusive as error:
+            detail = tuple(map(self._hide, error.detail))
+            self._end("inconclusive", reason=error.reason, hint=error.hint, detail=detail)
+        return self.report
+
+    def _end(self, outcome: SearchOutcome, **fields: Any) -> None:
+        self._head = replace(self._head, outcome=outcome, exit_code=EXIT_CODES[outcome], **fields)
+
+    def _outcome(self) -> SearchOutcome:
+        """A search passes only if a fault has struck, and each one that the user has named."""
+        if self._findings:
+            return "found"
+        missed = [row.name for row in self._rows if row.outcome == "not-reached"]
+        performed = [row for row in self._rows if row.outcome != "left"]
+        if missed and (self._choice.only or len(missed) == len(performed)):
+            raise Inconclusive(f"the fault did not strike: {missed[0]}", "conclave explore --list")
+        return "passed"
+
+    # The plan.
+
+    def _plan(self) -> list[Trial]:
+        runs = [self._clean_run(number) for number in range(1, CLEAN_RUNS + 1)]
+        self._clean = clean = runs[0]
+        clean.final_checks = tuple(
+            each for each in clean.final_checks if all(each in run.final_checks for run in runs)
+        )
+        points = find_points(runs, self._scenario.owners, trace_variables(self._scenario.drill))
+        self._head = replace(self._head, requests=len(requests_of(clean)), points=len(points))
+        if not points:
+            seen = "in all clean runs" if any(map(requests_of, runs)) else "in a clean run"
+            raise Inconclusive(f"no request to etcd was seen {seen}", NO_REQUEST_HINT)
+        trials = choose_trials(self._scenario, clean, points, self._choice)
+        self._rows = [RunRow(name=str(each), fault=each.fault, point=each.point) for each in trials]
+        for trial in trials if self._choice.only else ():
+            self._require_point(trial, runs, points)
+        if not trials and self._choice.shard[1] == 1:
+            raise Inconclusive(
+                "these faults fit no point of the scenario", "conclave explore --list"
+            )
+        return trials
+
+    def _clean_run(self, number: int) -> RunResult:
+        self._listener.running(0, None, f"clean run {number} of {CLEAN_RUNS}")
+        run = self._runs.perform(RunOrder())
+        if (symptom := run.symptom) is not None:
+            detail = dict.fromkeys([*"\n".join(symptom.detail).splitlines(), *run.log])
+            raise Inconclusive(f"clean run {number}: {symptom.text}", CLEAN_HINT, list(detail))
+        self._head = replace(self._head, clean_runs=number)
+        return run
+
+    def _require_point(
+        self, trial: Trial, runs: Sequence[RunResult], points: Sequence[SeenPoint]
+    ) -> None:
+        point, owners = trial.point, self._scenario.owners
+        if trial.step:
+            exists = point.service in owners and trial.step <= len(self._clean.steps)
+        else:
+            counts = (len(occurrences(point, requests_of(run), owners)) for run in runs)
+            exists = max(counts) >= point.occurrence
+        if not exists:
+            similar = get_close_matches(str(point), [str(each.point) for each in points], n=3)
+            self._rows = [
+                replace(row, outcome="not-reached") if row.point == point else row
+                for row in self._rows
+            ]
+            raise Inconclusive(
+                f"the clean runs have no point '{point}'",
+                "conclave explore --list",
+                [f"a similar point: {each}" for each in similar],
+            )
+
+    # One trial.
+
+    def _try(self, trial: Trial) -> Verdict:
+        run = self._perform(trial, str(trial))
+        symptom, strike = run.symptom, run.strike
+        if symptom is not None and (strike is None or symptom.kind == "unknown"):
+            before = " before the fault" * (strike is None)
+            return Verdict("flaky", self._hide(f"{symptom.text}{before}: {_last_line(symptom)}"))
+        if strike is None:
+            return Verdict("not-reached", f"the fault did not strike in {ATTEMPTS} runs")
+        if symptom is None:
+            for replica in run.exited:
+                self._exits.setdefault(self._scenario.owners[replica], []).append(str(trial))
+            return Verdict("passed")
+        if known := self._findings.get(symptom.identity):
+            self._findings[symptom.identity] = replace(known, also=(*known.also, str(trial)))
+            return Verdict("failed", symptom.text, known.number)
+        self._set_row(Verdict("flaky", f"{symptom.text}, and the search ended before a repetition"))
+        return self._confirm(trial, run, symptom, strike)
+
+    def _perform(self, trial: Trial, text: str, *, patient: bool = False) -> RunResult:
+        """Perform the run of a trial, and again if it says nothing about the fault."""
+        for _ in range(ATTEMPTS):
+            self._listener.running(self._place, len(self._rows), text)
+            run = self._runs.perform(RunOrder(clean=self._clean, trial=trial, patient=patient))
+            if run.symptom.kind != "unknown" if run.symptom else run.strike is not None:
+                break
+        return run
+
+    def _confirm(self, trial: Trial, run: RunResult, symptom: Symptom, strike: Strike) -> Verdict:
+        idle_s, shown = strike.lasted_s, (run, symptom, strike)
+        for number in range(REPETITIONS):
+            again = self._perform(trial, f"confirming {trial}", patient=not number)
+            if again.strike and not again.symptom and not number and again.recovery_s > QUICK_S:
+                return Verdict("passed", f"the recovery took {again.recovery_s:.0f} s")
+            if not (again.strike and again.symptom and again.symptom.text == symptom.text):
+                text = f"{symptom.text} in {number + 1} of {number + 2} runs: {_last_line(symptom)}"
+                return Verdict("flaky", self._hide(text))
+            idle_s = max(idle_s, again.strike.lasted_s)
+            if not number:  # it has waited longest
+                shown = again, again.symptom, again.strike
+        self._listener.running(self._place, len(self._rows), f"confirming {trial}: a clean run")
+        step = trial.step - 1 if trial.step else run.step_at(strike.time_ms)
+        control = self._runs.perform(RunOrder(clean=self._clean, idle=(step, idle_s)))
+        if control.symptom is not None:
+            text = f"{symptom.text}, but in a clean run that idles as long, {control.symptom.text}"
+            return Verdict("flaky", text)
+        return self._add_finding(trial, symptom, *shown)
+
+    def _add_finding(
+        self, trial: Trial, first: Symptom, run: RunResult, symptom: Symptom, strike: Strike
+    ) -> Verdict:
+        finding = Explanation(self._scenario, trial, run, strike, self._clean).finding(
+            len(self._findings) + 1,
+            symptom,
+            failed_runs=1 + REPETITIONS,
+            clean_runs=CLEAN_RUNS + 1,
+            command=self._command_for(str(trial)),
+        )
+        self._findings[first.identity] = finding
+        verdict = Verdict("failed", symptom.text, finding.number)
+        self._set_row(verdict)
+        self._listener.found(finding)
+        return verdict
+
+    def _set_row(self, verdict: Verdict, **more: Any) -> None:
+        self._rows[self._place] = replace(self._rows[self._place], **verdict._asdict(), **more)
+
+    def _notes(self) -> Iterator[str]:
+        if unused := self._scenario.unused:
+            yield f"explore does not use {', '.join(unused)}"
+        seen = {self._scenario.owners[each.service] for each in requests_of(self._clean)}
+        for name in dict.fromkeys(self._scenario.owners.values() if seen else ()):
+            if name not in seen:
+                yield f"no request of {name} was seen"
+        ttl_s = max((each.ttl_s for each in self._clean.records), default=0)
+        whole = not self._choice.only and "pause" in (self._choice.faults or ["pause"])
+        if whole and ttl_s > self._choice.pause_ttl_s:
+            named = "" if self._choice.faults else ", or name it: --faults pause"
+            yield f"pause is left out for a lease of {ttl_s} s: use a shorter TTL{named}"
+        for name, trials in self._exits.items():
+            runs = "1 run" if len(trials) == 1 else f"{len(trials)} runs"
+            yield (
+                f"{name} exited by itself and was restarted in {runs}, such as '{trials[0]}';"
+                " with 'restart: never', that is a finding"
+            )
+
+
+def _last_line(symptom: Symptom) -> str:
+    return symptom.output or (symptom.detail[0].splitlines()[0] if symptom.detail else "")

@@ -1,0 +1,1 @@
+"""The report of a search as text, HTML and JUnit XML. Pure."""

@@ -1,0 +1,110 @@
+"""The report of a search as lines for a terminal. Keys and output cannot control the terminal."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from conclave.tools.explore.report import ExcerptLine, Finding, RunOutcome, SearchReport
+from conclave.tools.view.colour import PLAIN, Paint
+from conclave.tools.view.table import columns, printable
+
+LISTED_MAX: Final = 5
+"""Runs of one kind that the summary names. The JSON and HTML reports have all."""
+LOG_LINES: Final = 4
+
+
+def counted(number: int, noun: str) -> str:
+    """Return `1 run` or `2 runs`."""
+    return f"{number} {noun}" + "s" * (number != 1)
+
+
+def plan_line(report: SearchReport) -> str:
+    """Return what the clean runs have shown."""
+    sizes = counted(report.requests, "request"), counted(report.points, "point")
+    runs = counted(len(report.runs), "run")
+    return f"{report.clean_runs} clean runs passed: {', '.join(sizes)}, {runs}"
+
+
+def finding_lines(finding: Finding, paint: Paint = PLAIN) -> list[str]:
+    """Return a finding with its requests, its evidence, and the command that repeats it."""
+    detail = "\n".join(finding.detail).splitlines()
+    log = [line for line in finding.log[-LOG_LINES:] if line not in detail]
+    replica = next(each.replica for each in finding.excerpt if each.role == "point")
+    return [
+        f"{paint('FOUND', 'bold', 'red')}  {paint(printable(finding.title), 'bold')}",
+        *_excerpt_lines(finding.excerpt, paint),
+        *(f"  {printable(line)}" for line in detail),
+        *(paint(f"  {printable(replica)} | {printable(line)}", "dim") for line in log),
+        f"  {evidence(finding)}",
+        f"  {printable(finding.command)}",
+    ]
+
+
+def evidence(finding: Finding) -> str:
+    """Return why a finding can be trusted."""
+    runs, clean = finding.failed_runs, finding.clean_runs
+    return f"It failed in {runs} of {runs} runs with the fault, and in 0 of {clean} without."
+
+
+def summary_lines(report: SearchReport, paint: Paint = PLAIN) -> list[str]:
+    """Return all that follows the findings. The last line counts the runs."""
+    lines = list[str]()
+    for finding in report.findings:
+        if finding.also:
+            more = counted(len(finding.also), "more run")
+            lines.append(f"The symptom of '{printable(finding.run)}' also showed in {more}:")
+            lines += _some(finding.also)
+    for outcome, word in (("flaky", "FLAKY"), ("not-reached", "NOT REACHED"), ("passed", "SLOW")):
+        rows = [row for row in report.runs if row.outcome == outcome and row.note]
+        texts = [printable(f"{row.name}: {row.note}") for row in rows[:LISTED_MAX]]
+        texts += [f"and {len(rows) - LISTED_MAX} more"] * (len(rows) > LISTED_MAX)
+        lines += (f"{paint(word, 'yellow')}  {text}" for text in texts)
+    if report.outcome != "inconclusive" and (left := _names(report, "left")):
+        lines += [f"{counted(len(left), 'run')} left, and not tested:", *_some(left)]
+    lines += (f"note: {printable(note)}" for note in report.notes)
+    if report.outcome == "inconclusive":
+        lines.append(f"{paint('INCONCLUSIVE', 'bold', 'yellow')}  {printable(report.reason)}")
+        return [*lines, *(f"  {printable(line)}" for line in report.detail)]
+    return [*lines, count_line(report)]
+
+
+def count_line(report: SearchReport) -> str:
+    """Return how many runs have each outcome."""
+    left = report.count("left")
+    findings = f" ({counted(len(report.findings), 'finding')})" * bool(report.findings)
+    return (
+        f"{counted(len(report.runs) - left, 'run')}: {report.count('failed')} failed{findings},"
+        f" {report.count('passed')} passed, {report.count('flaky')} flaky,"
+        f" {report.count('not-reached')} not reached" + f"; {left} left" * bool(left)
+    )
+
+
+def report_lines(report: SearchReport, paint: Paint = PLAIN) -> list[str]:
+    """Return the whole report."""
+    plan = [plan_line(report)] if report.points else []
+    findings = (line for each in report.findings for line in finding_lines(each, paint))
+    return [*plan, *findings, *summary_lines(report, paint)]
+
+
+def _excerpt_lines(excerpt: Sequence[ExcerptLine], paint: Paint) -> Iterator[str]:
+    sent = [each for each in excerpt if each.role != "never"]
+    first = 0 if len({each.replica for each in sent}) > 1 else 1
+    cells = [[printable(it) for it in (e.replica, e.verb, e.key, e.text)][first:] for e in sent]
+    rows = iter(columns(cells))
+    for each in excerpt:
+        if each.role == "never":
+            yield paint(f"    (never: {printable(f'{each.verb} {each.key}'.strip())})", "dim")
+        elif each.role == "point":
+            yield paint(f"  > {next(rows)}", "bold")
+        else:
+            yield f"    {next(rows)}"
+
+
+def _names(report: SearchReport, outcome: RunOutcome) -> list[str]:
+    return [row.name for row in report.runs if row.outcome == outcome]
+
+
+def _some(names: Sequence[str]) -> list[str]:
+    rest = [f"and {len(names) - LISTED_MAX} more"] * (len(names) > LISTED_MAX)
+    return [f"    {printable(name)}" for name in (*names[:LISTED_MAX], *rest)]
