@@ -40,6 +40,8 @@ class Service(Process):
     container: Container | None = None
     """The service's container; None = it is a program, or was not started yet."""
 
+    recalled: bool = False
+    """It is from an earlier run of the cluster, and starts with the cluster."""
     owner_paused: bool = False
     """Its container was paused by another program or user, not by conclave."""
 

@@ -238,7 +238,8 @@ class Services(Processes[Service]):
         for wave in self.in_waves():
             needed = (each for service in wave for each in self.needed_by(service))
             if all(each.state is State.RUNNING for each in needed):
-                await asyncio.gather(*(self._resume(each) for each in wave if not each.starts))
+                due = (each for each in wave if each.recalled and not each.starts)
+                await asyncio.gather(*map(self._resume, due))
 
     async def _resume(self, service: Service) -> None:
         await self.start_quietly(service)
@@ -349,7 +350,7 @@ class Services(Processes[Service]):
     def _admit(self, stored: StoredService, *, known: bool) -> Group:
         """Register a service. `known`: it is from an earlier run, and keeps its ports."""
         for service in make_replicas(stored, self._host, self._ports, known=known):
-            self._rows[service.name] = service
+            self._rows[service.name], service.recalled = service, known
         group = self.groups[stored.settings.name] = Group(stored.settings, self._around)
         return group
 

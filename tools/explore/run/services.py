@@ -28,7 +28,7 @@ from conclave.tools.explore.result import Failed
 from conclave.tools.explore.run.patience import Patience
 from conclave.tools.explore.run.trace import RunTrace
 
-TURN_S: Final = 3.0
+TURN_S: Final = 5.0
 """The next replica starts after this time in any case: replicas may wait for each other."""
 LOOK_MS: Final = 100
 STOP_MS: Final = 2_000
