@@ -37,10 +37,10 @@ def record(at_s: float, replica: int, verb: str, key: str = "", **more: Any) -> 
 
 def lock(at_s: float, replica: int, lease: str, until_s: float) -> list[Record]:
     """Return the records of a replica that takes a lock, and renews its lease each second."""
-    renewal = {"lease": lease, "request": f"lease {lease}", "response": "ttl 3s"}
+    renewal = {"lease": lease, "request": f"lease {lease}", "response": "ttl 3s", "ttl_s": 3}
     taken = {"lease": lease, "request": f"if create = 0: put with lease {lease}"}
     return [
-        record(at_s, replica, "grant", lease=lease, response=f"lease {lease}, ttl 3s"),
+        record(at_s, replica, "grant", lease=lease, response=f"lease {lease}, ttl 3s", ttl_s=3),
         record(at_s + 0.1, replica, "txn", "/lock", response="succeeded, rev 2", **taken),
         *(record(s, replica, "keep-alive", **renewal) for s in range(int(at_s) + 1, int(until_s))),
     ]

@@ -38,7 +38,7 @@ def test_mark_ends_a_followed_run() -> None:
 
 
 def test_failed_keep_alive_follows_the_end_of_its_run() -> None:
-    failed = renewal(2, outcome="error", response="expired")
+    failed = renewal(2, outcome="error", response="expired", ttl_s=0)
 
     _, ended, last = texts(LiveFolding().add([renewal(0), renewal(1), failed], []))
 

@@ -17,7 +17,7 @@ def record(time_s: float, verb: str, **fields: Any) -> Record:
 
 
 def renewal(time_s: float, lease: str = "694d", **fields: Any) -> Record:
-    usual = {"request": f"lease {lease}", "response": "ttl 10s", "lease": lease}
+    usual = {"request": f"lease {lease}", "response": "ttl 10s", "lease": lease, "ttl_s": 10}
     return record(time_s, "keep-alive", **(usual | fields))
 
 
