@@ -90,7 +90,13 @@ class RunResult:
     def step_seconds(self, number: int) -> float:
         """Return how long a step took."""
         times = [*(each.time_ms for each in self.steps), self.ended_ms]
-        return (times[number] - times[number - 1]) / 1e3 if 0 < number < len(times) else 0.0
+        is_known = 0 < number < len(times)
+        return max(0.0, times[number] - times[number - 1]) / 1e3 if is_known else 0.0
+
+    def sends_at_start(self, replica: str) -> bool:
+        """Whether a replica has sent a request before the first step."""
+        first = next((each for each in self.records if each.service == replica), None)
+        return first is not None and not self.step_at(first.time_ms)
 
 
 def without_numbers(text: str) -> str:

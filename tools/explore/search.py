@@ -166,16 +166,17 @@ class Search:
     # The plan.
 
     def _plan(self) -> list[Trial]:
-        runs = [self._clean_run(number) for number in range(1, CLEAN_RUNS + 1)]
-        self._clean = clean = runs[0]
+        self._clean = clean = self._clean_run(1, None)
+        if not requests_of(clean):
+            raise Inconclusive("no request to etcd was seen", NO_REQUEST_HINT)
+        runs = [clean, *(self._clean_run(number, clean) for number in range(2, CLEAN_RUNS + 1))]
         clean.final_checks = tuple(
             each for each in clean.final_checks if all(each in run.final_checks for run in runs)
         )
         points = find_points(runs, self._scenario.owners, trace_variables(self._scenario.drill))
         self._head = replace(self._head, requests=len(requests_of(clean)), points=len(points))
         if not points:
-            seen = "in all clean runs" if any(map(requests_of, runs)) else "in a clean run"
-            raise Inconclusive(f"no request to etcd was seen {seen}", NO_REQUEST_HINT)
+            raise Inconclusive("no request to etcd was seen in all clean runs", NO_REQUEST_HINT)
         trials = choose_trials(self._scenario, clean, points, self._choice)
         self._rows = [RunRow(name=str(each), fault=each.fault, point=each.point) for each in trials]
         for trial in trials if self._choice.only else ():
@@ -186,9 +187,9 @@ class Search:
             )
         return trials
 
-    def _clean_run(self, number: int) -> RunResult:
+    def _clean_run(self, number: int, first: RunResult | None) -> RunResult:
         self._listener.running(0, None, f"clean run {number} of {CLEAN_RUNS}")
-        run = self._runs.perform(RunOrder())
+        run = self._runs.perform(RunOrder(clean=first))
         if (symptom := run.symptom) is not None:
             detail = dict.fromkeys([*"\n".join(symptom.detail).splitlines(), *run.log])
             raise Inconclusive(f"clean run {number}: {symptom.text}", CLEAN_HINT, list(detail))

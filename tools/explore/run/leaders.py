@@ -8,10 +8,11 @@ from __future__ import annotations
 
 import time
 from collections.abc import Iterator, Sequence
+from math import inf
 from typing import Final
 
 from conclave.cluster.client.client import ClusterClient
-from conclave.cluster.model.document import LeadsAnswer, service_rows
+from conclave.cluster.model.document import Event, LeadsAnswer, service_rows
 from conclave.tools.drill.judge.budget import TWO_LEADERS_MS
 from conclave.tools.drill.judge.promise import (
     PauseSpan,
@@ -117,10 +118,22 @@ class Leaders:
         return without_pauses(run, self._excused(leads))
 
     def _excused(self, leads: Sequence[LeadsAnswer]) -> Iterator[PauseSpan]:
-        events = ({**each, "at_ms": each["t_ms"]} for each in self._client.events())
+        events = [{**each, "at_ms": each["t_ms"]} for each in self._client.events()]
+        yield from _downtimes(events)
         for pause in pauses_of(events):
             led = any(
                 yes and replica == pause.replica and 0 <= pause.began_ms - known_ms < LED_MS
                 for replica, _, known_ms, yes in leads
             )
             yield pause._replace(ended_ms=pause.ended_ms + 1e3 * self._patience.ttl_s * led)
+
+
+def _downtimes(events: Sequence[Event]) -> Iterator[PauseSpan]:
+    """A check that does not need the process may say that a dead replica leads."""
+    since_ms = dict[str, float]()
+    for event in events:
+        if event["type"] == "service.exited":
+            since_ms.setdefault(event["node"], event["t_ms"])
+        elif event["type"] == "service.ready" and event["node"] in since_ms:
+            yield PauseSpan(event["node"], since_ms.pop(event["node"]), event["t_ms"])
+    yield from (PauseSpan(name, at_ms, inf) for name, at_ms in since_ms.items())

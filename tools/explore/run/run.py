@@ -49,7 +49,7 @@ class RunOrder:
     """How one run differs from the first clean one."""
 
     clean: RunResult | None = None
-    """An earlier clean run."""
+    """The first clean run; None = this is it."""
     trial: Trial | None = None
     patient: bool = False
     idle: tuple[int, float] = (0, 0.0)
@@ -149,7 +149,7 @@ class Run:
             self._steps.perform(step, 0)
         if self._fault:
             self._fault.arm()
-        self._services.start_all()
+        self._services.start_all(self._order.clean)
         self._steps.await_recovery(of_any_fault=False)
         self._await_leaders()
 
@@ -192,11 +192,11 @@ class Run:
         self._steps.await_recovery(of_any_fault=True)
         self._trace.settle()
         result.ended_ms = result.ended_ms or time.time() * 1e3
-        if self._order.clean is None:
-            result.final_checks = self._lasting_checks()
-        elif self._fault or self._order.idle[1]:
+        if self._order.clean and (self._fault or self._order.idle[1]):
             for number in self._order.clean.final_checks:
                 self._steps.perform(steps[number - 1], number)
+        else:
+            result.final_checks = self._lasting_checks()
         self._await_leaders()
         self._leaders.check_silence()
         events = list(self._client.events())

@@ -21,15 +21,18 @@ from conclave.cluster.management.params import MILLISECONDS_MAX
 from conclave.cluster.model.document import Event, Exit, ServiceDocument, exit_reason, service_rows
 from conclave.cluster.model.errors import WaitTimeout
 from conclave.cluster.model.service_settings import ServiceSettings
+from conclave.cluster.model.state import RestartPolicy
 from conclave.tools.drill.judge.service import is_death
 from conclave.tools.drill.plan.service import ReadyPlan, service_order, settings_of
 from conclave.tools.explore.plan.scenario import Scenario, replicas_of
-from conclave.tools.explore.result import Failed
+from conclave.tools.explore.result import Failed, RunResult
 from conclave.tools.explore.run.patience import Patience
 from conclave.tools.explore.run.trace import RunTrace
 
 TURN_S: Final = 5.0
 """The next replica starts after this time in any case: replicas may wait for each other."""
+FIRST_REQUEST_S: Final = 1.0
+"""The first run waits this long for a request of a service that has passed its `ready` check."""
 LOOK_MS: Final = 100
 STOP_MS: Final = 2_000
 LOG_LINES: Final = 8
@@ -80,17 +83,20 @@ class Services:
         """Replicas whose roles depend on the order of their first requests."""
         self._started: list[str] = []
 
-    def start_all(self) -> None:
-        """Start the services, which are declared, and wait until they are ready."""
+    def start_all(self, clean: RunResult | None) -> None:
+        """Start the declared services. Wait until they are ready, and have sent the requests of
+        their start. An earlier clean run tells which replicas send any."""
         for name in [] if self._is_job else service_order(self._plans):
             plan = self._plans[name]
             for replica in replicas_of(name, plan):
                 self._started.append(replica)
                 self.start(replica)
-                if plan.replicas > 1 or replica in self._elected:
-                    self._await_ready(replica, TURN_S)
-                    starts_slowly = replica in self._elected or plan.ready is None
-                    self._trace.settle(replica, TURN_S if starts_slowly else 0.0)
+                self._await_ready(replica, TURN_S if plan.replicas > 1 else inf)
+                if clean is None:
+                    is_unsure = plan.ready is None or replica in self._elected
+                    self._trace.settle(replica, TURN_S if is_unsure else FIRST_REQUEST_S)
+                elif clean.sends_at_start(replica):
+                    self._trace.settle(replica, TURN_S)
             self.await_ready()
 
     def await_ready(self) -> None:
@@ -132,11 +138,12 @@ class Services:
         return False
 
     def check_exits(self, events: Collection[Event]) -> tuple[str, ...]:
-        """Return the replicas that have exited by themselves and may do so."""
+        """Return the replicas that have exited by themselves, and have no restart policy."""
         deaths = [] if self._is_job else [each for each in events if is_death(each)]
         for death in deaths:
             self._check_exit(death["node"], cast(Exit, death))
-        return tuple(dict.fromkeys(each["node"] for each in deaths if each["code"] != 0))
+        unasked = (each["node"] for each in deaths if self._policy_of(each["node"]) is None)
+        return tuple(dict.fromkeys(unasked))
 
     def log_of(self, replica: str) -> list[str]:
         """Return the end of a replica's log."""
@@ -169,8 +176,11 @@ class Services:
             if row["state"] == "failed" and patience.over.is_set():
                 self.start(replica)  # its restarts were used up during the fault
 
+    def _policy_of(self, replica: str) -> RestartPolicy | None:
+        return self._plans[self._owners[replica]].restart
+
     def _check_exit(self, replica: str, ended: Exit) -> None:
-        policy = self._plans[self._owners[replica]].restart
+        policy = self._policy_of(replica)
         if policy == "never" and ended["code"] != 0:
             raise Failed("exits", f"{self._owners[replica]} exits", self._exit_line(replica, ended))
         if policy is None and not self._patience.struck.is_set():

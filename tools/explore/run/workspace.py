@@ -11,6 +11,9 @@ from pathlib import Path
 from tempfile import mkdtemp
 from typing import Final
 
+from conclave.cluster.settings.variables import CLUSTER_VARIABLES, TLS_VARIABLES
+
+OF_CLUSTER: Final = frozenset({*CLUSTER_VARIABLES, *TLS_VARIABLES, "CONCLAVE_ENDPOINTS"})
 NO_KUBERNETES: Final = {"KUBERNETES_MASTER": "https://127.0.0.1:0", "KUBERNETES_SERVICE_HOST": ""}
 """With an empty kubeconfig, clients try localhost:8080, or the cluster in which they run."""
 
@@ -25,6 +28,11 @@ class Workspace:
             "KUBECONFIG": str(self._kubeconfig),
             **NO_KUBERNETES,
         }
+
+    def file_variables(self) -> dict[str, str]:
+        """Return what `${NAME}` stands for in a file. The shell's cluster is not among them."""
+        kept = {name: text for name, text in os.environ.items() if name not in OF_CLUSTER}
+        return kept | self.variables
 
     def renew(self) -> None:
         """Remove what the last run has left."""
