@@ -150,6 +150,7 @@ class Explanation:
             records=tuple(hidden(each, self._hide_cut) for each in kept),
             marks=tuple(TraceMark(each.time_ms, self._hide(each.text)) for each in run.marks),
             point=_index_of(at_point, kept),
+            time_ms=time_ms,
             omitted=len(run.records) - len(kept),
         )
 

@@ -58,6 +58,8 @@ class Trace(msgspec.Struct, frozen=True, kw_only=True):
     marks: tuple[TraceMark, ...] = ()
     point: int | None = None
     """The index of the point's record; null = it has none, as a step or an undelivered event."""
+    time_ms: float = 0.0
+    """The moment of the point."""
     omitted: int = 0
     """The number of earlier and later records that are left out."""
 

@@ -14,6 +14,8 @@ from functools import partial
 from itertools import count
 from typing import Final
 
+from msgspec import structs
+
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.model.errors import ClusterError
 from conclave.tools.drill.plan.step import Expect, Sleep
@@ -67,7 +69,8 @@ class Runs:
         self._scenario = scenario
         self._workspace = workspace
         self.config = cluster_config(scenario.drill.cluster or ONE_NODE, "explore")
-        validate_new_cluster(scenario.drill, self.config)
+        # A function in `setup` is no step of a drill. That of a file is validated already.
+        validate_new_cluster(structs.replace(scenario.drill, setup=()), self.config)
         self._settings = service_settings(scenario, workspace.variables)
 
     def perform(self, order: RunOrder) -> RunResult:
