@@ -23,7 +23,7 @@ from conclave.node.api.errors import GrpcError
 from conclave.node.api.gateway import NOT_FOUND, OLD_PREFIX, PREFIX
 from conclave.node.api.http import HEAD_BYTES_MAX
 from conclave.node.api.json_message import BadRequest, documents, encode, fill
-from conclave.node.api.json_response import refuse
+from conclave.node.api.json_response import error_line, refuse, refuse_stream
 from conclave.node.api.route import ROUTES
 from conclave.transport.grpc import Status
 from conclave.transport.http1 import Http1Protocol, Limits, Request, Responder
@@ -198,7 +198,13 @@ class ServiceEnd(Stage):
         if status == BROKEN:
             responder.on_disconnect = None
         elif (status, text) != member.ending and not self._started:
-            refuse(responder, GrpcError(Status(status), text))
+            if self._method.unary or member.in_pieces:
+                refuse(responder, GrpcError(Status(status), text))
+            else:
+                refuse_stream(responder, status, text)
+        elif (status, text) != member.ending and not member.in_pieces:
+            self._write(error_line(status, text))
+            responder.end()
         elif self._body is not None:
             headers = [row for row in member.headers if row[0].lower() != "content-length"]
             responder.respond(member.status, headers, self._body)

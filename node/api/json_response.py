@@ -186,7 +186,7 @@ class JsonResponse:
     def _write_end(self, status: int, text: str) -> None:
         self._start(HTTP_STATUS[status])
         if status != Status.OK:
-            self._write(msgspec.json.encode({"error": _error_document(status, text)}) + b"\n")
+            self._write(error_line(status, text))
         self._responder.end()
 
     def _start(self, status: int) -> None:
@@ -205,6 +205,18 @@ def refuse(responder: Responder, grpc_error: GrpcError) -> None:
         headers = (*headers, ("Www-Authenticate", grpc_error.text))
     body = msgspec.json.encode(_error_document(grpc_error.status, grpc_error.text))
     responder.respond(HTTP_STATUS[grpc_error.status], headers, body)
+
+
+def refuse_stream(responder: Responder, status: int, text: str) -> None:
+    """Respond to a stream with an error as its only line."""
+    responder.start(HTTP_STATUS[status], _JSON)
+    responder.write(error_line(status, text))
+    responder.end()
+
+
+def error_line(status: int, text: str) -> bytes:
+    """Return the last line of a stream that fails."""
+    return msgspec.json.encode({"error": _error_document(status, text)}) + b"\n"
 
 
 def _error_document(status: int, text: str) -> dict[str, Any]:

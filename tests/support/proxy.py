@@ -20,6 +20,7 @@ import msgspec
 import uvloop
 
 from conclave.cluster.host.trace_file import read_trace
+from conclave.cluster.model.point import Point, Trap
 from conclave.cluster.model.trace import CONNECT, DISCONNECT
 from conclave.cluster.resources.ports import reserve
 from conclave.cluster.resources.shared_memory import SharedMemory
@@ -117,6 +118,18 @@ class ServedProxy:
 
     def set_faults(self, *faults):
         self._faults.post(encode_faults(faults))
+
+    def set_trap(self, fault, verb, key="", occurrence=1, *, replicas=("app",), reject_ms=0.0):
+        number = self._plan.trap.number + 1 if self._plan.trap else 1
+        point = Point("app", verb, key, occurrence)
+        self.change(
+            trap=Trap(
+                number=number, point=point, replicas=replicas, fault=fault, reject_ms=reject_ms
+            )
+        )
+
+    def release_trap(self):
+        self.change(trap=msgspec.structs.replace(self._plan.trap, released=True))
 
     def post(self, path, document):
         """Send a request to the JSON gateway; returns its HTTP status and its document."""

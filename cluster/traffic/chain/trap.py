@@ -22,7 +22,7 @@ from typing import Final
 
 from conclave.cluster.model.point import Trap
 from conclave.cluster.model.trace import EVENT
-from conclave.cluster.traffic.call import Call, Message, Stage
+from conclave.cluster.traffic.call import BROKEN, Call, Message, Stage
 from conclave.cluster.traffic.chain.describe import (
     describe_request,
     describe_watch,
@@ -57,7 +57,7 @@ class Trapper:
         self._rejects_until_s = 0.0
 
     def update(self, trap: Trap | None) -> None:
-        """Follow a new plan."""
+        """Follow a new plan. A trap that is released before its point is reached never holds."""
         known, self.trap = self.trap, trap
         is_other = trap is None or known is None or trap.number != known.number
         holder = self._holder
@@ -78,7 +78,8 @@ class Trapper:
 
     def reached(self, verb: str, keys: Iterable[str]) -> tuple[Trap, str] | None:
         """Count a request, or the events of a response. At the point, return its trap and key."""
-        if (trap := self.trap) is not None and self._seen < trap.point.occurrence:
+        trap = self.trap
+        if trap is not None and not trap.released and self._seen < trap.point.occurrence:
             for key in keys:
                 self._seen += trap.point.fits(verb, key)
                 if self._seen == trap.point.occurrence:
@@ -115,6 +116,7 @@ class Hold(Stage):
         """The key of the last request."""
         self._responses = 0
         self._ended = False
+        self._limit: asyncio.TimerHandle | None = None
         self._later = asyncio.get_running_loop().call_later
 
     def request(self, message: Message) -> None:
@@ -141,13 +143,17 @@ class Hold(Stage):
     def response(self, message: Message) -> None:
         """Hold the response to the point's request, or an event that is the point."""
         self._responses += 1
-        if reached := self._due or self._trapper.reached(EVENT, self._events_in(message)):
-            self._due, self._outward, self._response = None, [], message
-            self._spring(*reached)
+        if reached := self._take_due() or self._trapper.reached(EVENT, self._events_in(message)):
+            self._response = message
+            self._hold_responses(*reached)
         self._pass(self._outward, partial(self.outer.response, message))
 
     def end(self, status: int, text: str) -> None:
-        """It must not overtake a held response."""
+        """It must not overtake a held response. An error is a response too, but is never lost."""
+        if status == BROKEN:  # the service's connection ends at once
+            self._outward = None
+        elif (due := self._take_due()) and due[0].fault != "lost":
+            self._hold_responses(*due)
         self._pass(self._outward, partial(self._end, status, text))
 
     def release(self) -> None:
@@ -167,6 +173,8 @@ class Hold(Stage):
         """Pass on all that waits."""
         waiting = [*(self._inward or ()), *(self._outward or ())]
         self._inward = self._outward = None
+        if self._limit is not None:
+            self._limit.cancel()
         for act in waiting:
             self._pass(None, act)
         if waiting:
@@ -182,13 +190,21 @@ class Hold(Stage):
             self._later(WAITS_S, self._spring_while_waiting)
 
     def _spring_while_waiting(self) -> None:
-        if self._due is not None and not self._ended:
-            due, self._due, self._outward = self._due, None, []
-            self._spring(*due)
+        if due := self._take_due():
+            self._hold_responses(*due)
+
+    def _take_due(self) -> tuple[Trap, str] | None:
+        """Return the point whose response is awaited, unless its trap was replaced or released."""
+        due, self._due = self._due, None
+        return due if due and not self._ended and due[0] == self._trapper.trap else None
+
+    def _hold_responses(self, trap: Trap, key: str) -> None:
+        self._outward = []
+        self._spring(trap, key)
 
     def _spring(self, trap: Trap, key: str) -> None:
         self._fault = trap.fault
-        self._later(HOLD_S, self.go_on)
+        self._limit = self._later(HOLD_S, self.go_on)
         self._trapper.holds(self, self._call.origin.tap.name, key)
 
     def _pass(self, waiting: list[Callable[[], None]] | None, act: Callable[[], None]) -> None:
@@ -217,7 +233,7 @@ class Hold(Stage):
     def _key_of(self, message: Message) -> str | None:
         """The key of a request as in its record; None = it is not a point."""
         if (request := message.content) is None:
-            return None
+            return ""
         if self._method != WATCH:
             return key_text(describe_request(self._method, request).key)
         creates = request.HasField("create_request")
@@ -227,5 +243,7 @@ class Hold(Stage):
         """Yield the keys of the events that the trace has for a response."""
         if self._method == OBSERVE and self._responses > 1:
             yield self._key
-        elif self._method == WATCH and message.content is not None:
+        elif self._method == WATCH and message.content is None:
+            yield ""
+        elif self._method == WATCH:
             yield from (key_text(each.kv.key) for each in message.content.events[:EVENTS_MAX])
