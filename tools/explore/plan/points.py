@@ -8,7 +8,7 @@ of each step, of each replica and of each content.
 from __future__ import annotations
 
 import re
-from collections import Counter, defaultdict
+from collections import defaultdict
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from typing import Final, NamedTuple
 
@@ -29,6 +29,8 @@ SIBLINGS_MAX: Final = 16
 LEADING_WORDS: Final = re.compile(r"(?:[A-Za-z]+[-_.:=])*")
 Subject = tuple[str, str]
 """A service and a verb."""
+Segment = tuple[int, str]
+"""A part of an escaped key between slashes, with its place."""
 
 
 class SeenPoint(NamedTuple):
@@ -63,12 +65,12 @@ def find_points(
     for subject in by_subject[0]:
         records = [each.get(subject, []) for each in by_subject]
         patterns = _patterns([{each.key for each in own} for own in records], hide)
-        by_key = [_by_key(own) for own in records]
+        indexes = [_by_segment(own) for own in records]
         for pattern in dict.fromkeys(patterns.values()):
             point = Point(*subject, pattern)
             equal = [
-                occurrences(point, own, owners) if ANY in pattern else known.get(pattern, [])
-                for own, known in zip(records, by_key, strict=True)
+                occurrences(point, _candidates(pattern, own, index), owners)
+                for own, index in zip(records, indexes, strict=True)
             ]
             # A key may fit a pattern, and be a point by its own name.
             rows = enumerate(zip(*equal, strict=False), 1)
@@ -87,11 +89,20 @@ def _by_subject(run: RunResult, owners: Mapping[str, str]) -> dict[Subject, list
     return found
 
 
-def _by_key(records: Sequence[Record]) -> dict[str, list[Record]]:
-    found = defaultdict[str, list[Record]](list)
+def _by_segment(records: Sequence[Record]) -> dict[Segment, list[Record]]:
+    found = defaultdict[Segment, list[Record]](list)
     for record in records:
-        found[escaped(record.key)].append(record)
+        for segment in enumerate(escaped(record.key).split("/")):
+            found[segment].append(record)
     return found
+
+
+def _candidates(
+    pattern: str, records: Sequence[Record], index: Mapping[Segment, Sequence[Record]]
+) -> Sequence[Record]:
+    """Return the records whose keys have the rarest fixed segment of a pattern."""
+    fixed = (each for each in enumerate(pattern.split("/")) if ANY not in each[1])
+    return min((index.get(each, ()) for each in fixed), key=len, default=records)
 
 
 def _distinct(rows: Mapping[int, Sequence[Record]], runs: Sequence[RunResult]) -> set[int]:
@@ -115,12 +126,18 @@ def _patterns(keys: Sequence[Collection[str]], hide: Callable[[str], str]) -> di
     common = set.intersection(*({part for key in own for part in key.split("/")} for own in keys))
     patterns = {key: "/".join(_segments(key, common, hide)) for key in sorted(keys[0])}
     for merge, most in ((_without_numbers, NUMBERED_MAX), (_any_sibling, SIBLINGS_MAX)):
-        sizes = Counter(map(merge, set(patterns.values())))
-        patterns = {
-            key: merge(each) if sizes[merge(each)] > most else each
-            for key, each in patterns.items()
-        }
+        groups = defaultdict[str, set[str]](set)
+        for pattern in patterns.values():
+            groups[merge(pattern)].add(pattern)
+        merged = {wide: _narrowed(wide, own) for wide, own in groups.items() if len(own) > most}
+        patterns = {key: merged.get(merge(each), each) for key, each in patterns.items()}
     return patterns
+
+
+def _narrowed(wide: str, patterns: Collection[str]) -> str:
+    """Return a pattern with the segments that all of `patterns` have in common, such as `v1`."""
+    columns = zip(wide.split("/"), *(each.split("/") for each in patterns), strict=True)
+    return "/".join(own[0] if len(set(own)) == 1 else either for either, *own in columns)
 
 
 def _segments(key: str, common: Collection[str], hide: Callable[[str], str]) -> Iterator[str]:
@@ -140,7 +157,12 @@ def _stem(word: str) -> str:
 
 
 def _without_numbers(pattern: str) -> str:
-    return "/".join(_stem(it) + ANY if re.search(r"\d", it) else it for it in pattern.split("/"))
+    return "/".join(_stem(it) + ANY if _has_number(it) else it for it in pattern.split("/"))
+
+
+def _has_number(word: str) -> bool:
+    """An escaped byte may be a part of a binary number, but a space is text."""
+    return any(map(str.isdigit, word.replace(escaped(" "), "")))
 
 
 def _any_sibling(pattern: str) -> str:

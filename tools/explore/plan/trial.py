@@ -33,9 +33,10 @@ BY_VERB: Final[Mapping[str, tuple[Fault, ...]]] = {
     STEP: ("pause", "down"),
 }
 NAME: Final = re.compile(
-    r"(?:(?P<fault>\S+) at )?(?P<service>\S+) (?P<verb>\S+)"
+    r"(?:(?P<fault>\S+) at )?(?P<service>\S+) (?!at\b)(?P<verb>\S+)"
     r"(?: (?P<key>[^#\s]\S*))?(?: #(?P<number>[1-9][0-9]{0,8}))?"
 )
+NUMBER: Final = re.compile("[1-9][0-9]{0,3}")
 CONDITIONS: Final[Mapping[Fault, str]] = {
     "crash": "{service} crashes after {its}",
     "lost": "{service} loses the response to {its}",
@@ -120,7 +121,7 @@ def read_name(text: str) -> tuple[Fault | None, Point]:
     """
     found = NAME.fullmatch(" ".join(text.split()))
     key = (found["key"] or "") if found else ""
-    if found is None or (found["verb"] == STEP and not re.fullmatch("[1-9][0-9]{0,3}", key)):
+    if found is None or (found["verb"] == STEP and (found["number"] or not NUMBER.fullmatch(key))):
         raise BadRequest(
             f"{text!r} is not a run such as 'crash at app put jobs/1 #2'",
             hint="conclave explore --list prints the names",

@@ -48,8 +48,21 @@ def test_schema_accepts_built_in_drills(name: str) -> None:
 
 
 @pytest.mark.parametrize(
+    "step",
+    ["expect: a", "expect: {command: a, timeout: 1s}", "exec: {command: a, allow_failure: true}"],
+)
+def test_schema_accepts_commands_in_each_list_of_steps(step: str) -> None:
+    schema, steps = drill_schema(), [yaml.safe_load(step)]
+
+    assert admits(schema, {"setup": steps, "steps": steps, "always": steps}, schema)
+
+
+@pytest.mark.parametrize(
     "text",
-    ["steps: [{kil: n1}]", "steps: [kill]", "step: [heal]", "steps: [{kill: {node: n1}}]", "{}"],
+    [
+        *("steps: [{kil: n1}]", "steps: [kill]", "step: [heal]", "steps: [{kill: {node: n1}}]"),
+        *("{}", "steps: [expect]", "steps: [expect: {command: a, allow_failure: true}]"),
+    ],
 )
 def test_schema_refuses_wrong_keys(text: str) -> None:
     schema = drill_schema()

@@ -32,6 +32,7 @@ NAMES = ["n1", "n2", "n3"]
         ("{kill: {nodes: n1, signal: STOP}}", "steps[0] kill n1 signal STOP: SIGSTOP only pauses"),
         ("{transfer: n9}", "steps[0] transfer n9: no node matches 'n9'"),
         ("{partition: 'n1,n2/n2'}", "steps[0] partition n1,n2/n2: n2 is in two groups"),
+        ("{expect: 'if true'}", "steps[0] expect if true: cannot read the command"),
         ("{exec: 'if true'}", "steps[0] exec if true: cannot read the command"),
         (
             "{failpoint: {point: no, nodes: n1, action: panic}}",

@@ -1,0 +1,64 @@
+"""The name of a run, and the sentence about its fault."""
+
+import pytest
+
+from conclave.cluster.model.errors import BadRequest
+from conclave.cluster.model.point import Point
+from conclave.tools.explore.plan.trial import Trial, faults_at, read_name
+
+
+@pytest.mark.parametrize(
+    ("text", "fault", "point"),
+    [
+        ("crash at app put a/b", "crash", Point("app", "put", "a/b")),
+        ("  delay  at app keep-alive  #12 ", "delay", Point("app", "keep-alive", "", 12)),
+        ("app put at #2", None, Point("app", "put", "at", 2)),
+        ("at put k", None, Point("at", "put", "k")),
+        ("down at app-2 step 3", "down", Point("app-2", "step", "3")),
+    ],
+)
+def test_name_is_read(text, fault, point):
+    assert read_name(text) == (fault, point)
+
+
+@pytest.mark.parametrize(
+    ("text", "message"),
+    [
+        ("", "is not a run such as"),
+        ("app", "is not a run such as"),
+        ("crash at app", "is not a run such as"),
+        ("crash app put a", "is not a run such as"),
+        ("app put a #0", "is not a run such as"),
+        ("down at app step one", "is not a run such as"),
+        ("down at app step 0", "is not a run such as"),
+        ("down at app step 1 #2", "is not a run such as"),
+        ("crahs at app put a", "did you mean 'crash'"),
+        ("lost at app range a", "the fault lost cannot strike at app range a"),
+        ("down at app put a", "the fault down cannot strike"),
+    ],
+)
+def test_wrong_name_is_refused(text, message):
+    with pytest.raises(BadRequest, match=message):
+        read_name(text)
+
+
+@pytest.mark.parametrize(
+    ("name", "replica", "clause"),
+    [
+        ("crash at app put a", "app", "app crashes after its put of a"),
+        ("lost at app grant #2", "app", "app loses the response to its 2nd grant"),
+        ("reject at app txn {a} #11", "app", "etcd rejects app's 11th txn of {a}"),
+        ("delay at app put a #3", "app-2", "app-2's put of a is delayed"),
+        ("delay at app event a #21", "app", "the 21st event of a reaches app late"),
+        ("down at app-2 step 1", "app-2", "app-2 is down during the scenario"),
+    ],
+)
+def test_fault_is_a_clause(name, replica, clause):
+    assert Trial(*read_name(name)).condition(replica, "the scenario") == clause
+
+
+@pytest.mark.parametrize("verb", ["put", "range", "watch", "event", "step"])
+def test_each_fault_of_a_verb_has_a_clause_of_its_own(verb):
+    trials = [Trial(fault, Point("app", verb, "1")) for fault in faults_at(verb)]
+
+    assert len({each.condition("app", "step 1") for each in trials}) == len(trials)

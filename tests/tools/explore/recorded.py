@@ -1,0 +1,24 @@
+"""Scenarios, and the results of runs, for tests without a cluster."""
+
+from conclave.cluster.model.trace import Record
+from conclave.tools.drill.plan.file import read_drill
+from conclave.tools.explore.plan.scenario import from_drill
+from conclave.tools.explore.result import RunResult, StepBegin
+
+SECRET = "tok-12345-secret"
+APP = "services: {app: {run: ./app}}\n"
+
+
+def scenario_of(text, **settings):
+    return from_drill(read_drill(text, "a.yaml", {"TOKEN": SECRET}), settings)
+
+
+def record(time_ms, verb, key="", **more):
+    usual = {"service": "app", "member": "n1", "outcome": "ok", "took_ms": 0.5}
+    return Record(time_ms=time_ms, verb=verb, key=key, **(usual | more))
+
+
+def run_of(records, steps_ms=(0.0,), running=("app",), **more):
+    """Return a run whose steps began at these times."""
+    steps = [StepBegin(each, frozenset(running)) for each in steps_ms]
+    return RunResult(records=list(records), steps=steps, **{"ended_ms": 1e9, **more})

@@ -1,0 +1,162 @@
+"""A finding explains a failure by the requests around its fault."""
+
+import msgspec
+import pytest
+from msgspec.structs import replace
+
+from conclave.tools.explore.finding import TRACE_AFTER, TRACE_BEFORE, Explanation
+from conclave.tools.explore.plan.trial import Trial, read_name
+from conclave.tools.explore.report import RunRow, SearchReport
+from conclave.tools.explore.result import Strike, Symptom
+from conclave.tools.explore.view.text import LISTED_MAX, finding_lines, summary_lines
+from conclave.tools.view.trace_marks import Mark
+from tests.tools.explore.recorded import SECRET, record, run_of, scenario_of
+
+SCENARIO = scenario_of(
+    "services: {app: {run: './app ${TOKEN}'}}\nsteps: [exec: move, expect: total]"
+)
+READ, FIRST = record(11, "range", "bank/", response="2 keys"), record(12, "put", "bank/a")
+CLEAN = [READ, FIRST, record(13, "put", "bank/b"), record(21, "put", "audit")]
+FAILS = Symptom("fails", "step 2 fails", ("expect: total", "exit code 1"))
+
+
+def finding_of(name, records, *, clean=CLEAN, key="bank/a", at_ms=12.2, symptom=FAILS, **more):
+    run, strike = run_of(records, (10, 20), **more), Strike("app", at_ms, key)
+    explained = Explanation(SCENARIO, Trial(*read_name(name)), run, strike, run_of(clean, (10, 20)))
+    return explained.finding(1, symptom, failed_runs=3, clean_runs=4, command="conclave explore")
+
+
+def roles(finding):
+    return [(each.role, each.verb, each.key) for each in finding.excerpt]
+
+
+def report_of(*outcomes, note="", **more):
+    fault, point = read_name("lost at app put a")
+    rows = (
+        RunRow(name=f"run {number}", fault=fault, point=point, outcome=each, note=note)
+        for number, each in enumerate(outcomes)
+    )
+    return SearchReport(name="a", engine="conclave", began="", runs=tuple(rows), **more)
+
+
+def test_crash_shows_the_writes_that_its_step_never_made():
+    records = [
+        READ,
+        FIRST,
+        record(14, "connect"),
+        record(15, "keep-alive"),
+        record(22, "range", "b"),
+    ]
+
+    finding = finding_of("crash at app put bank/a", records)
+
+    assert finding.title == "step 2 fails if app crashes after its put of bank/a"
+    assert roles(finding) == [
+        ("before", "range", "bank/"),
+        ("point", "put", "bank/a"),
+        ("never", "put", "bank/b"),
+        ("after", "range", "b"),
+    ]
+    assert (finding.trace.point, finding.clean_trace.point) == (1, 1)
+
+
+def test_later_event_does_not_stand_for_one_that_was_not_delivered():
+    clean, later = [record(12, "event", "k")], record(18, "event", "k")
+
+    finding = finding_of("gap at app event k", [later], clean=clean, key="k")
+
+    assert roles(finding) == [("point", "event", "k"), ("after", "event", "k")]
+    assert (finding.trace.point, finding.clean_trace.point) == (None, 0)
+
+
+def test_fault_at_a_step_has_no_record():
+    finding = finding_of("down at app step 1", [], key="", at_ms=10)
+
+    assert finding.title == "step 2 fails if app is down during step 1"
+    assert (roles(finding), finding.trace.point) == ([("point", "step", "1")], None)
+
+
+def test_earlier_step_that_was_repeated_is_named():
+    repeated = {1: "exit code 22: a\nstatus 500", 2: "exit code 1"}
+
+    finding = finding_of("lost at app put bank/a", CLEAN, repeated=repeated)
+
+    assert finding.detail == ("step 1 was repeated, after: status 500", *FAILS.detail)
+
+
+def test_long_trace_is_cut_around_the_point():
+    reads = [record(number / 1e3, "range", f"k{number}") for number in range(1_000)]
+    records = [*reads, FIRST, *(replace(each, time_ms=each.time_ms + 13) for each in reads)]
+
+    trace = finding_of("lost at app put bank/a", records).trace
+
+    assert trace.records[trace.point] == FIRST
+    assert len(trace.records) == TRACE_BEFORE + TRACE_AFTER == len(records) - trace.omitted
+
+
+def test_finding_has_no_secret():
+    key, cut = f"users/{SECRET}", f'"{SECRET[:10]}…"'
+    records = [record(at, "put", key, request=cut, response=SECRET) for at in (11, 12, 13)]
+    said = {"log": (SECRET,), "marks": [Mark(10, SECRET)], "repeated": {1: SECRET}}
+    symptom = FAILS._replace(detail=(SECRET,), output=SECRET)
+
+    finding = finding_of(
+        "crash at app put users/* #2", records, clean=records, key=key, symptom=symptom, **said
+    )
+
+    assert SECRET[:10].encode() not in msgspec.json.encode(finding)
+    assert {each.key for each in finding.excerpt} == {"users/${TOKEN}"}
+
+
+def test_text_has_the_requests_the_evidence_and_the_command():
+    finding = finding_of("crash at app put bank/a", [READ, FIRST], log=("listening",))
+
+    assert [" ".join(line.split()) for line in finding_lines(finding)] == [
+        "FOUND step 2 fails if app crashes after its put of bank/a",
+        "range bank/ → 2 keys",
+        "> put bank/a ← applied, then killed before the response",
+        "(never: put bank/b)",
+        "expect: total",
+        "exit code 1",
+        "app | listening",
+        "It failed in 3 of 3 runs with the fault, and in 0 of 4 without.",
+        "conclave explore",
+    ]
+
+
+def test_keys_and_output_cannot_control_the_terminal():
+    text = "a\x1b[2J\x07\x9b"
+    records = [record(at, "put", text, request=text, response=text) for at in (11, 12, 13)]
+    symptom = FAILS._replace(detail=(text,))
+    finding = finding_of(
+        "crash at app put * #2", records, clean=records, key=text, symptom=symptom, log=(text * 2,)
+    )
+    report = report_of("flaky", note=text, outcome="inconclusive", reason=text, detail=(text,))
+
+    assert all(map(str.isprintable, [*finding_lines(finding), *summary_lines(report)]))
+
+
+@pytest.mark.parametrize(
+    ("outcomes", "last"),
+    [
+        (["passed"], "1 run: 0 failed, 1 passed, 0 flaky, 0 not reached"),
+        (
+            ["flaky", "not-reached", "left"],
+            "2 runs: 0 failed, 0 passed, 1 flaky, 1 not reached; 1 left",
+        ),
+    ],
+)
+def test_summary_ends_with_the_counts(outcomes, last):
+    assert summary_lines(report_of(*outcomes))[-1] == last
+
+
+def test_summary_names_only_the_first_runs_of_a_kind():
+    lines = summary_lines(report_of(*["flaky"] * (LISTED_MAX + 2), note="step 1 fails"))
+
+    assert lines[LISTED_MAX - 1 : -1] == ["FLAKY  run 4: step 1 fails", "FLAKY  and 2 more"]
+
+
+def test_inconclusive_search_has_its_reason_and_no_counts():
+    report = report_of("left", outcome="inconclusive", reason="step 1 fails", detail=("no",))
+
+    assert summary_lines(report) == ["INCONCLUSIVE  step 1 fails", "  no"]
