@@ -181,21 +181,14 @@ def whole_numbers(recording: object) -> str:
     return json.dumps(rounded, separators=(",", ":")) + "\n"
 
 
-def build_go(directory: Path) -> Path:
-    """Build the service in Go, or skip the test."""
+def build_go(directory: Path, source: Path = FOLDER / "weak_service.go") -> Path:
+    """Build a program in Go, or skip the test. It gets the name of its source."""
     if not shutil.which("go") or not (GOPATH / "src" / "go.etcd.io" / "etcd").exists():
         pytest.skip("needs Debian's golang-go and golang-etcd-server-dev")
     variables = {"GO111MODULE": "off", "GOPATH": str(GOPATH)}
-    command = [
-        "go",
-        "build",
-        "-ldflags=-s -w",
-        "-o",
-        directory / "built",
-        FOLDER / "weak_service.go",
-    ]
+    command = ["go", "build", "-ldflags=-s -w", "-o", directory / source.stem, source]
     subprocess.run(command, env=os.environ | variables, check=True)
-    return directory / "built"
+    return directory / source.stem
 
 
 if __name__ == "__main__":
