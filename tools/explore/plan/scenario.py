@@ -198,10 +198,11 @@ def from_job(
     return from_program(replace(plan, restart="never"), steps, settings, setup=setup, name=name)
 
 
-def given_timeout_ms(step: Step) -> float | None:
-    """Return the timeout of a step; None = it has the default."""
-    for known in msgspec.structs.fields(step):
-        if known.name == "timeout_ms" and (value := getattr(step, known.name)) != known.default:
+def given_timeout_ms(plan: Step | ReadyPlan) -> float | None:
+    """Return the timeout of a step or a check; None = the user has set none."""
+    for known in msgspec.structs.fields(plan):
+        # By identity: the user may have written a timeout that equals the default.
+        if known.name == "timeout_ms" and (value := getattr(plan, known.name)) is not known.default:
             return float(value)
     return None
 

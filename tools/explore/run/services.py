@@ -24,7 +24,7 @@ from conclave.cluster.model.service_settings import ServiceSettings
 from conclave.cluster.model.state import RestartPolicy
 from conclave.tools.drill.judge.service import is_death
 from conclave.tools.drill.plan.service import ReadyPlan, service_order, settings_of
-from conclave.tools.explore.plan.scenario import Scenario, replicas_of
+from conclave.tools.explore.plan.scenario import Scenario, given_timeout_ms, replicas_of
 from conclave.tools.explore.result import Failed, RunResult
 from conclave.tools.explore.run.patience import Patience
 from conclave.tools.explore.run.trace import RunTrace
@@ -155,14 +155,9 @@ class Services:
 
     def _await_ready(self, replica: str, most_s: float) -> None:
         """Wait for a replica, and give up without a failure after `most_s`."""
-        plan, patience, began_s = (
-            self._plans[self._owners[replica]],
-            self._patience,
-            time.monotonic(),
-        )
-        limit_s = (plan.ready or ReadyPlan()).timeout_ms / 1e3
-        if patience.struck.is_set() and limit_s == ReadyPlan().timeout_ms / 1e3:
-            limit_s = patience.usual_s
+        patience, began_s = self._patience, time.monotonic()
+        given_ms = given_timeout_ms(self._plans[self._owners[replica]].ready or ReadyPlan())
+        limit_s = patience.usual_s if given_ms is None else given_ms / 1e3
         while not self.reaches(replica, "running") and time.monotonic() - began_s < most_s:
             row = self.row(replica)
             if (ended := row["exit"]) is not None and not ended["expected"]:
