@@ -58,6 +58,7 @@ doors = {
     "bridge": lambda: cluster.partition(shape="bridge"),
     "transfer": cluster.transfer,
     "defrag": cluster.leader.defrag,
+    "trap": lambda: cluster.client.set_trap("job", "put", "lost"),
 }
 for door, act in doors.items():
     try:
@@ -125,14 +126,15 @@ def test_refusal_aborts_a_python_drill(operator: Operator) -> None:
     assert ended.reasons.startswith("deleting all keys is not allowed on a target")
 
 
-def test_programs_get_through_no_door(operator: Operator) -> None:
+@pytest.mark.parametrize("step", ["exec", "expect"])
+def test_programs_get_through_no_door(operator: Operator, step: str) -> None:
     """The drill is aborted, although its command hides the refusals."""
     words = "del --prefix ''", "put registry/new 1", "compact 2", "defrag --cluster"
     command = "; ".join(f"{BINARY} {each} && exit 1" for each in words)
     service = {"run": f"{BINARY} put /shop/a 1 && {BINARY} del /shop/a && touch ran; sleep 600"}
     service |= {"directory": str(operator.home.directory), "ready": {"command": "test -e ran"}}
     service["ready"] |= {"timeout": "2m"}
-    path = operator.drill({"exec": f"{command}; true"}, services={"shop": service})
+    path = operator.drill({step: f"{command}; true"}, services={"shop": service})
 
     ended = operator.run(path, None, "--allow-writes=/shop/")
 
@@ -153,7 +155,7 @@ def test_flag_allows_a_compaction(staging: Staging, tmp_path: Path) -> None:
 
 
 def test_plan_shows_all_that_may_happen(operator: Operator) -> None:
-    always = [{"defrag": "b"}, "compact", {"exec": "./tidy-up"}]
+    always = [{"defrag": "b"}, "compact", {"exec": "./tidy-up"}, {"expect": "./is-tidy"}]
 
     refused = operator.ask(operator.script("pass", always=always))
     flags = "--allow-compaction", "--allow-writes=/shop/"
@@ -165,6 +167,7 @@ def test_plan_shows_all_that_may_happen(operator: Operator) -> None:
         "may use all faults that the target file allows: kill (a, b, c)",
         "defrag b (b)",
         "runs your program: ./tidy-up",
+        "runs your program: ./is-tidy",
         "they may also change and delete all keys below '/shop/'",
         "a program that connects to a member's own address can write any key",
         "the history of all keys may be compacted",

@@ -59,6 +59,17 @@ def test_service_is_told_where_the_cluster_is(cluster):
     assert log.read_text() == f"{','.join(cluster.endpoints)} {service.port}\n"
 
 
+def test_service_that_is_only_declared_does_not_start_with_the_cluster():
+    with Cluster.up(1, ephemeral=True) as new:
+        settings = ServiceSettings(name="late", run=("sleep", "600"))
+        new.client.add_service(settings, start=False)
+        new.service("other", ["sleep", "600"])
+
+        assert [row["name"] for row in new.status()["services"] if row["pid"]] == ["other"]
+        new.client.start(["late"])
+        assert all(row["pid"] for row in new.status()["services"])
+
+
 def test_outage_of_a_killed_service_ends_when_it_answers_again(cluster):
     with cluster.service("echo", ECHO, ready=URL, probe=URL, every=0.02) as service:
         while not service.status()["probes"]:

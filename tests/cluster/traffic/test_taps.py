@@ -2,6 +2,7 @@
 
 import os
 import signal
+import sys
 from pathlib import Path
 
 import pytest
@@ -10,12 +11,16 @@ from conclave import Cluster
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.host.trace_file import read_trace
 from conclave.cluster.model.errors import BadRequest, Conflict, NoSuchNode
+from conclave.cluster.model.service_settings import ServiceSettings
 from conclave.node.client.etcd_client import EtcdClient
 from conclave.node.proto import rpc
 from tests.cluster.traffic.test_connection import accepts, wait_until
+from tests.support import explored_program
 from tests.support.proxy import DEADLINE_S
 
 pytestmark = pytest.mark.e2e
+
+PROGRAM = (sys.executable, explored_program.__file__)
 
 
 @pytest.fixture
@@ -93,3 +98,30 @@ def test_trace_needs_a_name_of_its_own(cluster, supervisor):
         supervisor.open_trace("shop", containers=True)
     with pytest.raises(NoSuchNode):
         supervisor.traces(["../x"])
+
+
+def test_trap_holds_a_request_of_a_service_until_its_release(cluster, supervisor):
+    settings = ServiceSettings(name="app", run=(*PROGRAM, "put:a", "put:b"), trace=True)
+    supervisor.add_service(settings, start=False)
+    assert supervisor.release_trap() == {"released": False}
+    assert supervisor.set_trap("app", "put", "delay", key="*", occurrence=2) == {
+        "replicas": ["app"]
+    }
+
+    supervisor.start(["app"], wait=False)
+
+    held = next(each for each in supervisor.events(follow=True) if each["type"] == "trap.held")
+    assert (held["node"], held["key"], cluster.kv.get("b")) == ("app", "b", None)
+    assert supervisor.release_trap() == {"released": True}
+    wait_until(lambda: cluster.kv.get("b") is not None)
+
+
+def test_trap_needs_a_traced_service_and_a_possible_point(cluster, supervisor):
+    cluster.service("plain", ["sleep", "600"])
+
+    for name in ("plain", "unknown", "n1", ""):
+        with pytest.raises((NoSuchNode, BadRequest), match=r"no .*service"):
+            supervisor.set_trap(name, "put", "lost")
+    for wrong in ({"key": "k" * 5_000}, {"occurrence": 0}, {"reject_ms": -1}):
+        with pytest.raises(BadRequest):
+            supervisor.set_trap("plain", "put", "lost", **wrong)

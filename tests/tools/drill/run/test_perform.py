@@ -4,17 +4,19 @@ from __future__ import annotations
 
 import time
 from collections.abc import Iterator
+from pathlib import Path
 from random import Random
 from threading import Timer
 
 import pytest
 
 from conclave.cluster.model.errors import ClusterError
-from conclave.tools.drill.errors import StepFailed
+from conclave.tools.drill.errors import ExecFailed, StepFailed
 from conclave.tools.drill.plan.step import (
     At,
     Every,
     Exec,
+    Expect,
     Kill,
     Parallel,
     Partition,
@@ -133,6 +135,62 @@ def test_failed_step_is_kept_for_a_replay(daemon: Daemon, step: Step) -> None:
 
     assert performer.failed_step is not None
     assert performer.failed_step.steps == (step,)
+
+
+def test_expect_is_repeated_until_it_succeeds(daemon: Daemon, tmp_path: Path) -> None:
+    count = tmp_path / "count"
+    step = Expect(command=f"echo >> {count}; wc -l < {count} | grep -x 3", timeout_ms=LONG_MS)
+    performer = performer_of(daemon)
+
+    assert performer.perform((step,), Random(1)) == [step]
+    assert [done.output for done in performer.done_steps] == ["3"]
+
+
+def test_expect_fails_with_the_last_error_that_was_not_a_timeout(
+    daemon: Daemon, tmp_path: Path
+) -> None:
+    tried = tmp_path / "tried"
+    command = f"[ -e {tried} ] && exec sleep 600; : > {tried}; echo 9 orders; exit 3"
+    step, performer = Expect(command=command, timeout_ms=3_000), performer_of(daemon)
+
+    with pytest.raises(ExecFailed, match=r"no success within 3 s: exit code 3: 9 orders$"):
+        performer.perform((step,), Random(1))
+
+    assert performer.failed_step is not None
+    assert performer.failed_step.steps == (step,)
+
+
+@pytest.mark.parametrize(
+    "step",
+    [
+        Expect(command="sleep 600", timeout_ms=100),
+        Exec(command="sleep 600", timeout_ms=100, allow_failure=True),
+    ],
+)
+def test_command_that_hangs_fails(daemon: Daemon, step: Step) -> None:
+    with pytest.raises(ExecFailed, match=r"killed after 0\.1 s"):
+        performer_of(daemon).perform((step,), Random(1))
+
+
+def test_command_that_may_fail_runs_once(daemon: Daemon, tmp_path: Path) -> None:
+    count, performer = tmp_path / "count", performer_of(daemon)
+    step = Exec(command=f"echo >> {count}; echo no; exit 3", allow_failure=True)
+
+    performer.perform((step,), Random(1))
+
+    assert count.read_text() == "\n"
+    assert [done.output for done in performer.done_steps] == ["exit code 3: no (allowed to fail)"]
+
+
+@pytest.mark.parametrize("command", ["false", "sleep 600"])
+def test_stop_interrupts_an_expect(daemon: Daemon, command: str) -> None:
+    performer = performer_of(daemon)
+    Timer(0.2, performer.stop).start()
+
+    with pytest.raises(Stopped):
+        performer.perform((Expect(command=command, timeout_ms=LONG_MS),), Random(1))
+
+    assert performer.failed_step is None
 
 
 def test_stop_interrupts_a_sleep(daemon: Daemon) -> None:

@@ -347,6 +347,35 @@ def test_report_names_variables_instead_of_their_values(
     assert not [path for path in folder.iterdir() if b"tok-12345" in path.read_bytes()]
 
 
+def test_expect_that_fails_is_a_violation_in_the_report_and_in_its_replay(
+    cluster: LiveCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setitem(cluster.home.environment, "TOKEN", "tok-12345-secret")
+    text = """
+setup: [expect: echo prepared]
+steps:
+  - expect: echo got ${TOKEN}
+  - exec: {command: "echo tried ${TOKEN}; false", allow_failure: true}
+  - expect: {command: "echo no ${TOKEN}; false", timeout: 200ms}
+always: [expect: echo tidied]
+"""
+    ran = run(cluster, "expected", LIGHT + text)
+    folder = folder_of(cluster, "expected")
+    replay = cluster.home.start("drill", "replay", folder.name)
+    again = "".join(replay.communicate(timeout=5 * DEADLINE_S))
+
+    assert (ran.returncode, replay.returncode) == (Exit.VIOLATED,) * 2, ran.stderr + again
+    assert [each.text.rpartition(" → ")[2] for each in load_report(folder).injections] == [
+        "got ${TOKEN}",
+        "exit code 1: tried ${TOKEN} (allowed to fail)",
+        "tidied",
+    ]
+    views = [each.read_text() for each in folder.iterdir() if each.suffix in (".html", ".md")]
+    assert all("no success within 0.2 s" in each for each in (ran.stdout, again, *views))
+    assert "tok-12345" not in ran.stdout + ran.stderr + again
+    assert not [path for path in folder.iterdir() if b"tok-12345" in path.read_bytes()]
+
+
 def test_setup_runs_before_services_have_to_be_ready(cluster: LiveCluster) -> None:
     made = cluster.home.directory / "made"
     text = f"""

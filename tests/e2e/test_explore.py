@@ -1,0 +1,314 @@
+"""Runs and searches of `conclave explore`, with a small program.
+
+No clean run has a short timeout. Its failures need none: a service exits, or a second run fails.
+"""
+
+import json
+import shlex
+import shutil
+import sys
+from contextlib import closing
+from pathlib import Path
+
+import psutil
+import pytest
+
+from conclave.cluster.model.trace import CONNECT, DISCONNECT
+from conclave.tools.drill.plan.file import read_drill
+from conclave.tools.drill.plan.service import ServicePlan
+from conclave.tools.explore.plan.scenario import from_drill, from_job
+from conclave.tools.explore.plan.trial import Trial, read_name
+from conclave.tools.explore.plan.trials import Choice
+from conclave.tools.explore.result import RunResult, StepBegin
+from conclave.tools.explore.run.fault import FAULT_S
+from conclave.tools.explore.run.run import RunOrder, Runs
+from conclave.tools.explore.run.workspace import open_workspace
+from conclave.tools.explore.search import CLEAN_RUNS, Search
+from tests.cluster.traffic.test_connection import wait_until
+from tests.support import explored_program
+from tests.support.conclave_process import DEADLINE_S, ConclaveHome
+
+pytestmark = [
+    pytest.mark.e2e,
+    pytest.mark.skipif(not shutil.which("curl"), reason="curl is not installed"),
+]
+
+WORDS = [sys.executable, "-IS", explored_program.__file__]
+PROGRAM = shlex.join(WORDS)
+SECRET = "tok-12345-secret"
+LONG = "1m"
+SLOW_RUN = RunResult(
+    steps=[StepBegin(60e3 * each, frozenset()) for each in range(4)], ended_ms=240e3
+)
+"""Stands for a clean run. Its steps took a minute, so no limit that follows from it is short."""
+
+
+def server(*commands, **keys):
+    ready = {"tcp": "127.0.0.1:{port}", "timeout": LONG}
+    return {"run": f"{PROGRAM} --serve {{port}} {' '.join(commands)}", "ready": ready, **keys}
+
+
+def ask(commands):
+    return f"curl -fsS --noproxy '*' 127.0.0.1:$APP_PORT/{commands}"
+
+
+def once(command):
+    """A step that is not repeated."""
+    return {"exec": {"command": command, "allow_failure": True}}
+
+
+def next_count(directory):
+    """Shell code for a number that is 1 at its first use, and grows with each."""
+    return f"$(echo >> {directory}/count; wc -l < {directory}/count)"
+
+
+def processes_in(directory):
+    found = psutil.process_iter(["environ"])
+    return [it for it in found if str(directory) in (it.info["environ"] or {}).get("TMPDIR", "")]
+
+
+def drill_text(app, *steps, **keys):
+    return json.dumps({"services": {"app": app}, "steps": steps, **keys})
+
+
+def requests(run, *verbs):
+    return [each for each in run.records if each.verb in verbs]
+
+
+def outcomes(run):
+    shown = (each for each in run.records if each.verb not in (CONNECT, DISCONNECT))
+    return [(each.verb, each.key, each.injected or each.outcome) for each in shown]
+
+
+@pytest.fixture
+def workspace(clusters):
+    with open_workspace() as made:
+        yield made
+
+
+@pytest.fixture
+def perform(workspace):
+    """Performs the run of this name, without the clean runs before it."""
+
+    def perform(name, app, *steps):
+        scenario = from_drill(read_drill(drill_text(app, *steps), "a.json", {}), {})
+        order = RunOrder(clean=SLOW_RUN, trial=Trial(*read_name(name)), patient=True)
+        return Runs(scenario, workspace).perform(order)
+
+    return perform
+
+
+@pytest.fixture
+def search(workspace):
+    """Performs a search."""
+
+    def search(app, *steps, only=()):
+        scenario = from_drill(read_drill(drill_text(app, *steps), "a.json", {}), {})
+        choice = Choice(only=[read_name(each) for each in only])
+        return Search(scenario, workspace, choice, str).run()
+
+    return search
+
+
+@pytest.fixture
+def home(clusters, tmp_path):
+    with closing(ConclaveHome(tmp_path)) as made:
+        made.environment["PATH"] = f"{Path(sys.executable).parent}:{made.environment['PATH']}"
+        yield made
+
+
+def explore(home, *arguments):
+    """Return the exit code and the output of the command."""
+    process = home.start("explore", *arguments)
+    out, err = process.communicate(timeout=5 * DEADLINE_S)
+    return process.returncode, out, err
+
+
+# The faults.
+
+
+def test_crash_strikes_between_two_writes(perform):
+    run = perform("crash at app put a", server(), once(ask("put:a,put:b")), {"exec": ask("get:a")})
+
+    assert (run.symptom, run.strike.key) == (None, "a")
+    assert [each[:2] for each in outcomes(run)] == [("put", "a"), ("range", "a")]
+
+
+def test_lost_write_is_applied_and_its_step_is_repeated(perform):
+    run = perform("lost at app put a", server(), {"exec": ask("put:a")})
+
+    lost, again = requests(run, "put")
+    assert (run.symptom, list(run.repeated), lost.injected) == (None, [1], "lost")
+    assert lost.response.endswith("the lost response was: rev 2)")
+    assert again.revision > 3  # an unrelated key was written
+
+
+def test_rejected_write_is_not_applied_and_a_step_that_may_fail_runs_once(perform):
+    run = perform("reject at app put a", server(), once(ask("put:a")), {"exec": ask("put:b")})
+
+    assert (run.symptom, run.repeated) == (None, {})
+    assert outcomes(run) == [("put", "a", "reject"), ("put", "b", "ok")]
+    assert requests(run, "put")[1].revision == 2
+
+
+def test_delay_holds_a_request(perform):
+    run = perform("delay at app put a #2", server(), {"exec": ask("put:a,put:a")})
+
+    assert (run.symptom, outcomes(run)) == (None, [("put", "a", "ok")] * 2)
+    assert requests(run, "put")[1].took_ms >= 1e3 * FAULT_S
+
+
+def test_gap_ends_a_watch_and_compacts_its_event(perform):
+    old = f"{PROGRAM} at:2 2>&1 | grep -q compacted"
+    run = perform("gap at app event a", server("watch:a"), {"exec": ask("put:a")}, {"expect": old})
+
+    assert (run.symptom, run.strike.key, requests(run, "event")) == (None, "a", [])
+    assert [each.injected for each in requests(run, "end")] == ["gap"]
+
+
+def test_pause_lasts_until_the_lease_has_expired(perform):
+    steps = {"exec": ask("lease:mine,put:a")}, {"exec": f"! {ask('get:mine')}"}
+
+    run = perform("pause at app put a", server(), *steps)
+
+    assert (run.symptom, run.repeated, run.strike.key) == (None, {}, "a")
+
+
+def test_service_is_down_during_one_step(perform):
+    steps = once(ask("put:a")), {"exec": ask("put:b")}
+
+    run = perform("down at app step 1", server(), *steps)
+
+    assert (run.symptom, run.strike.replica) == (None, "app")
+    assert outcomes(run) == [("put", "b", "ok")]
+
+
+# Symptoms.
+
+
+def test_step_that_hangs_fails_its_run(perform):
+    hanging = {"exec": {"command": "sleep 600", "timeout": "100ms", "allow_failure": True}}
+
+    run = perform("lost at app put a", server(), {"exec": ask("put:a")}, hanging)
+
+    assert (run.symptom.kind, run.symptom.text, run.strike.key) == ("hangs", "step 2 hangs", "a")
+
+
+def test_service_that_exits_after_the_fault_is_restarted(perform):
+    run = perform("lost at app put a", server(env={"ON_ERROR": "exit"}), {"exec": ask("put:a")})
+
+    assert (run.symptom, run.exited) == (None, ("app",))
+    assert outcomes(run) == [("put", "a", "lost"), ("put", "a", "ok")]
+
+
+def test_exit_fails_the_run_if_the_service_is_never_restarted(perform):
+    app = server(env={"ON_ERROR": "exit"}, restart="never")
+
+    run = perform("lost at app put a", app, {"exec": ask("put:a")})
+
+    assert (run.symptom.kind, run.symptom.text) == ("exits", "app exits")
+    assert "request timed out" in run.symptom.detail[0]
+
+
+# Verdicts.
+
+
+def test_clean_run_that_fails_is_inconclusive(search):
+    report = search(server(), {"exec": ask("get:a")})
+
+    assert (report.outcome, report.exit_code, report.runs) == ("inconclusive", 12, ())
+    assert report.reason == "clean run 1: step 1 fails"
+    assert "/get:a a is missing" in report.detail
+
+
+def test_search_without_a_request_is_inconclusive(search):
+    report = search(server(), {"exec": "true"})
+
+    assert (report.exit_code, report.reason) == (12, "no request to etcd was seen")
+
+
+def test_point_that_is_not_reached_does_not_pass(search, tmp_path):
+    step = f"if [ {next_count(tmp_path)} -le {CLEAN_RUNS} ]; then {ask('put:a')}; fi"
+
+    report = search(server(), {"exec": step}, only=["lost at app put a"])
+
+    assert ([each.outcome for each in report.runs], report.exit_code) == (["not-reached"], 12)
+
+
+def test_failure_that_does_not_repeat_is_flaky(search, tmp_path):
+    in_one_run = f"[ {next_count(tmp_path)} -eq {CLEAN_RUNS + 1} ] && export ON_ERROR=exit"
+    app = server(restart="never", run=f"{in_one_run}; exec {server()['run']}")
+
+    report = search(app, {"exec": ask("put:a")}, only=["lost at app put a"])
+
+    (run,) = report.runs
+    assert (report.exit_code, report.findings, run.outcome) == (0, (), "flaky")
+    assert run.note.startswith("app exits in 1 of 2 runs")
+
+
+def test_failure_that_time_alone_causes_is_not_a_finding(workspace, tmp_path):
+    """The second run of the program fails if it begins as late as after a delay."""
+    script = f"""
+        cd "$TMPDIR"
+        [ -e began ] || {{ date +%s%3N > began; exec {PROGRAM} put:a; }}
+        late=$(($(date +%s%3N) - $(cat began) >= {FAULT_S * 1e3:.0f}))
+        [ {next_count(tmp_path)} -le {CLEAN_RUNS} ] || exit $late
+    """
+    scenario = from_job(ServicePlan(run=shlex.join(["sh", "-c", script])), {})
+    choice = Choice(only=[read_name("delay at app put a")])
+
+    report = Search(scenario, workspace, choice, str).run()
+
+    (run,) = report.runs
+    assert (report.exit_code, report.findings, run.outcome) == (0, (), "flaky")
+    assert "in a clean run that idles as long, the second run fails" in run.note
+
+
+# The command.
+
+
+def test_program_that_exits_has_to_succeed_in_its_second_run(home):
+    migration = f"if {PROGRAM} get:a; then {PROGRAM} get:b; else {PROGRAM} put:a put:b; fi"
+    only = "--only=crash at app put a", "--only=crash at app put b"
+
+    code, out, err = explore(home, *only, "--", "sh", "-c", migration)
+
+    assert code == 11, out + err
+    assert "FOUND  the second run fails if app crashes after its put of a\n" in out
+    assert "(never: put b)" in out
+    assert "b is missing" in out
+    assert "2 runs: 1 failed (1 finding), 1 passed, 0 flaky, 0 not reached" in out
+
+
+def test_server_that_reports_its_errors_passes_its_scenario(home):
+    scenario = ask("put:a,get:a")
+
+    code, out, err = explore(
+        home, "--faults=crash,lost", "--scenario", scenario, "--", *WORDS, "--serve", "{port}"
+    )
+
+    assert code == 0, out + err
+    assert "3 runs: 0 failed, 3 passed, 0 flaky, 0 not reached" in out
+
+
+def test_search_keeps_its_runs_apart_and_leaves_neither_secrets_nor_files(home):
+    """Without XDG_RUNTIME_DIR, conclave finds its clusters although a step has another TMPDIR."""
+    del home.environment["XDG_RUNTIME_DIR"]
+    home.environment |= {"TMPDIR": str(home.runtime), "TOKEN": SECRET, "KUBECONFIG": __file__}
+    no_kubernetes = '[ -f "$KUBECONFIG" ] && [ ! -s "$KUBECONFIG" ]'
+    start = f'{no_kubernetes} && [ -z "$(ls -A "$TMPDIR")" ] && touch "$TMPDIR/mine"'
+    app = server(restart="never", env={"ON_ERROR": "exit"}, run=f"{start} && {server()['run']}")
+    steps = f'{no_kubernetes} && [ "$(ls "$TMPDIR")" = mine ]', ask("get:given,put:users/${TOKEN}")
+    text = drill_text(app, *({"exec": each} for each in steps), setup="conclave kv put given 1")
+    (home.directory / "a.json").write_text(text)
+
+    code, out, err = explore(home, "a.json", "--faults=lost", "--json")
+
+    assert code == 11, out + err
+    (finding,) = json.loads(out)["findings"]
+    assert (finding["kind"], finding["run"]) == ("exits", "lost at app put users/*")
+    assert "users/${TOKEN}" in "".join(finding["log"])
+    assert SECRET not in out + err
+    wait_until(lambda: not processes_in(home.runtime))
+    assert not list(home.runtime.glob("conclave-explore-*"))
+    assert not [each for each in home.runtime.rglob("*") if not each.is_dir()]
