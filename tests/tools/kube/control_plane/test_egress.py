@@ -152,9 +152,17 @@ def test_log_of_a_pod_is_its_annotation(connect, monkeypatch, query, shown):
 
 
 def test_names_are_never_looked_up(monkeypatch):
-    monkeypatch.setattr(socket, "getaddrinfo", lambda *_, **__: pytest.fail("looked up"))
+    """Threads of earlier tests may look up other names meanwhile."""
+    names = []
+
+    def look_up(name, *_, **__):
+        names.append(name)
+        raise socket.gaierror
+
+    monkeypatch.setattr(socket, "getaddrinfo", look_up)
 
     assert not is_here("webhook.example.com")
+    assert "webhook.example.com" not in names
 
 
 def test_proxies_of_the_user_are_left_out(monkeypatch):
