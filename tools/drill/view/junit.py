@@ -8,7 +8,7 @@ like a pass.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Final, Literal, NamedTuple
 from xml.etree import ElementTree
 
@@ -29,55 +29,49 @@ class Case(NamedTuple):
     result: Result | None = None
     message: str = ""
     text: str = ""
+    duration_ms: float = 0.0
+
+
+class Suite(NamedTuple):
+    """A drill or a search. Its texts may contain any character."""
+
+    name: str
+    began: str
+    """RFC 3339, in UTC."""
+    duration_ms: float
+    properties: Mapping[str, object]
+    cases: Sequence[Case]
+    output: Sequence[str]
 
 
 def junit_xml(reports: Sequence[Report]) -> str:
     """Return one document for all drills."""
-    root = ElementTree.Element("testsuites", name="conclave drills")
-    for report in reports:
-        root.append(suite(report))
-    for count in ("tests", "failures", "errors", "skipped"):
-        root.set(count, str(sum(int(one.get(count, "0")) for one in root)))
-    root.set("time", seconds(sum(report.duration_ms for report in reports)))
-    ElementTree.indent(root)
-    return ElementTree.tostring(root, encoding="unicode", xml_declaration=False) + "\n"
+    return suites_xml("conclave drills", [suite_of(report) for report in reports])
 
 
-def suite(report: Report) -> ElementTree.Element:
+def suite_of(report: Report) -> Suite:
     """Return the suite of one drill."""
-    cases = cases_of(report)
-    results = [case.result for case in cases]
-    element = ElementTree.Element(
-        "testsuite",
-        name=fit(f"drill.{report.name}"),
-        tests=str(len(cases)),
-        failures=str(results.count("failure")),
-        errors=str(results.count("error")),
-        skipped=str(results.count("skipped")),
-        time=seconds(report.duration_ms),
-        timestamp=report.began.partition(".")[0].removesuffix("Z"),
-        hostname="localhost",
+    return Suite(
+        name=f"drill.{report.name}",
+        began=report.began,
+        duration_ms=report.duration_ms,
+        properties={
+            "seed": report.seed,
+            "engine": report.engine,
+            "leader_loss": report.leader_loss,
+            "nodes": report.nodes,
+        },
+        cases=cases_of(report),
+        output=report_lines(report),
     )
-    properties = ElementTree.SubElement(element, "properties")
-    for name, value in (
-        ("seed", report.seed),
-        ("engine", report.engine),
-        ("leader_loss", report.leader_loss),
-        ("nodes", report.nodes),
-    ):
-        ElementTree.SubElement(properties, "property", name=name, value=str(value))
-    for place, case in enumerate(cases):
-        element.append(case_element(report, case, 0.0 if place else report.duration_ms))
-    ElementTree.SubElement(element, "system-out").text = fit("\n".join(report_lines(report)))
-    return element
 
 
 def cases_of(report: Report) -> list[Case]:
-    """Return the cases of a drill, beginning with its outcome."""
+    """Return the cases of a drill. The first is its outcome, and has the whole duration."""
     result = OUTCOMES.get(report.exit_code, "error") if report.exit_code else None
     message = f"{report.outcome}: {report.reasons[0] if report.reasons else meaning(report)}"
     return [
-        Case("outcome", result, message, "\n".join(report.reasons)),
+        Case("outcome", result, message, "\n".join(report.reasons), report.duration_ms),
         *(case_of(f"budget {line.name}", budget_claim(report, line)) for line in report.budget),
         *(
             case_of(f"check {check.name}", check_claim(report, check), check.findings)
@@ -102,12 +96,43 @@ def case_of(name: str, claim: Claim, findings: Sequence[str] = ()) -> Case:
             return Case(name, "skipped", ": ".join(filter(None, (claim.tone.word, claim.why))))
 
 
-def case_element(report: Report, case: Case, duration_ms: float) -> ElementTree.Element:
-    """Return the XML element. The outcome's case has the whole duration, so that the sum is
-    right."""
-    name = fit(f"drill.{report.name}")
+def suites_xml(name: str, suites: Sequence[Suite]) -> str:
+    """Return a document with these suites."""
+    root = ElementTree.Element("testsuites", name=name)
+    root.extend([suite_element(suite) for suite in suites])
+    for count in ("tests", "failures", "errors", "skipped"):
+        root.set(count, str(sum(int(one.get(count, "0")) for one in root)))
+    root.set("time", seconds(sum(suite.duration_ms for suite in suites)))
+    ElementTree.indent(root)
+    return ElementTree.tostring(root, encoding="unicode", xml_declaration=False) + "\n"
+
+
+def suite_element(suite: Suite) -> ElementTree.Element:
+    """Return the XML element of a suite."""
+    results = [case.result for case in suite.cases]
     element = ElementTree.Element(
-        "testcase", classname=name, name=fit(case.name), time=seconds(duration_ms)
+        "testsuite",
+        name=fit(suite.name),
+        tests=str(len(results)),
+        failures=str(results.count("failure")),
+        errors=str(results.count("error")),
+        skipped=str(results.count("skipped")),
+        time=seconds(suite.duration_ms),
+        timestamp=suite.began.partition(".")[0].removesuffix("Z"),
+        hostname="localhost",
+    )
+    properties = ElementTree.SubElement(element, "properties")
+    for name, value in suite.properties.items():
+        ElementTree.SubElement(properties, "property", name=name, value=str(value))
+    element.extend([case_element(suite.name, case) for case in suite.cases])
+    ElementTree.SubElement(element, "system-out").text = fit("\n".join(suite.output))
+    return element
+
+
+def case_element(suite: str, case: Case) -> ElementTree.Element:
+    """Return the XML element of a case."""
+    element = ElementTree.Element(
+        "testcase", classname=fit(suite), name=fit(case.name), time=seconds(case.duration_ms)
     )
     if case.result:
         child = ElementTree.SubElement(element, case.result, message=fit(case.message))

@@ -68,17 +68,37 @@ def html_page(report: Report) -> str:
     if folded := [section_html(report, one) for one in shown if one.folded]:
         load = Section("load", "Load of conclave itself", ())
         parts.append((load, section(load.name, load.title, details(load_summary(report), *folded))))
-    links = [
-        element("a", one.title.partition(" ")[0], href=f"#{one.name}")
-        for one, part in parts
-        if part
-    ]
+    return whole_page(
+        found,
+        header(found, report.began, report.exit_code),
+        [(one.name, one.title.partition(" ")[0]) for one, part in parts if part],
+        join([tiles(found), *(part for _, part in parts)]),
+        "report.json",
+        REPORT_SCHEMA,
+    )
+
+
+def whole_page(
+    found: Verdict,
+    top: Html,
+    links: Sequence[tuple[str, str]],
+    content: Html,
+    json: str,
+    schema: str,
+) -> str:
+    """Return a page.
+
+    Args:
+        links: the name of each section, with the text of its link.
+        json: where programs get the report, in this `schema`.
+    """
+    anchors = (element("a", text, href=f"#{name}") for name, text in links)
     body = [
         Html('<a class="skip" href="#content">Skip to the report</a>'),
-        header(report, found),
-        element("nav", *links, aria_label="Parts of the report"),
-        element("main", tiles(found), *(part for _, part in parts), id="content"),
-        element("footer", "For programs: report.json, ", element("code", REPORT_SCHEMA), "."),
+        top,
+        element("nav", *anchors, aria_label="Parts of the report"),
+        element("main", content, id="content"),
+        element("footer", "For programs: ", json, ", ", element("code", schema), "."),
     ]
     return f"<!doctype html>\n{element('html', head(found), element('body', *body), lang='en')}\n"
 
@@ -104,10 +124,10 @@ def asset(name: str) -> str:
     return files("conclave.tools.drill.view").joinpath(name).read_text(encoding="utf-8")
 
 
-def header(report: Report, found: Verdict) -> Html:
+def header(found: Verdict, began: str, exit_code: int) -> Html:
     """Return the outcome with its reasons, and the data of the run."""
-    began = report.began.replace("T", " ").partition(".")[0].removesuffix("Z") + " UTC"
-    facts = (*found.facts, began, f"exit code {report.exit_code}")
+    began = began.replace("T", " ").partition(".")[0].removesuffix("Z") + " UTC"
+    facts = (*found.facts, began, f"exit code {exit_code}")
     chosen, more = first(found.reasons, FINDINGS_MAX, "report.json")
     reasons = [element("li", clipped(reason)) for reason in chosen]
     warned, more_warnings = first(found.warnings, FINDINGS_MAX, "report.json")

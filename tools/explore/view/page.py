@@ -1,0 +1,131 @@
+"""Writes the report of a search as one HTML page that loads no other file. Pure.
+
+The page has the style and the content security policy of a drill's report.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Final
+
+from conclave.tools.drill.view.block import Highlight, Tone, Verdict
+from conclave.tools.drill.view.markup import Html, details, element, join, note, section, table
+from conclave.tools.drill.view.page import badge, header, tiles, whole_page
+from conclave.tools.drill.view.word import clipped, plural
+from conclave.tools.explore.report import (
+    SCHEMA,
+    Finding,
+    RunOutcome,
+    RunRow,
+    SearchOutcome,
+    SearchReport,
+)
+from conclave.tools.explore.view.text import evidence
+from conclave.tools.explore.view.traces import traces_html
+from conclave.tools.quantity import format_measured
+from conclave.tools.view.table import printable
+
+SEARCH_TONES: Final[Mapping[SearchOutcome, Tone]] = {
+    "passed": Tone("NO FINDING", "✓", "green"),
+    "found": Tone("FOUND", "✗", "red"),
+    "inconclusive": Tone("INCONCLUSIVE", "?", "yellow"),
+    "listed": Tone("LISTED", "?", "yellow"),
+    "interrupted": Tone("INTERRUPTED", "?", "yellow"),
+}
+RUN_TONES: Final[Mapping[RunOutcome, tuple[Tone, str]]] = {
+    "failed": (Tone("failed", "✗", "red"), "show a finding"),
+    "flaky": (Tone("flaky", "?", "yellow"), "failure not confirmed"),
+    "not-reached": (Tone("not reached", "?", "yellow"), "the fault did not strike"),
+    "passed": (Tone("passed", "✓", "green"), "with their fault"),
+    "left": (Tone("left", "-", ""), "not tested"),
+}
+"""Each outcome with its meaning, in the order of the table."""
+
+
+def html_page(report: SearchReport) -> str:
+    """Return the page."""
+    verdict = _verdict(report)
+    failure = _lines(report.detail), note(report.hint and f"Try: {report.hint}")
+    parts = [
+        ("cause", "Cause", failure),
+        *((_anchor(it.number), f"Finding {it.number}", _finding(it)) for it in report.findings),
+        ("runs", "Runs", [_runs(report.runs)]),
+    ]
+    shown = [(name, title, content) for name, title, content in parts if any(content)]
+    return whole_page(
+        verdict,
+        header(verdict, report.began, report.exit_code),
+        [(name, title) for name, title, _ in shown],
+        join([tiles(verdict), *(section(name, title, *content) for name, title, content in shown)]),
+        element("code", "conclave explore --json"),
+        SCHEMA,
+    )
+
+
+def _verdict(report: SearchReport) -> Verdict:
+    reasons = [*filter(None, [report.reason]), *(each.title for each in report.findings)]
+    sizes = (report.clean_runs, "clean run"), (report.requests, "request"), (report.points, "point")
+    return Verdict(
+        name=report.name,
+        title="conclave explore: one fault at one request in each run",
+        tone=SEARCH_TONES[report.outcome],
+        meaning=" ".join(_untested(report)),
+        reasons=[printable(each) for each in reasons],
+        facts=[
+            *(plural(*each) for each in sizes),
+            f"engine {report.engine}",
+            format_measured(report.duration_ms),
+        ],
+        highlights=[
+            Highlight(tone.word, str(count), meaning, tone.colour if count else "")
+            for outcome, (tone, meaning) in (RUN_TONES.items() if report.runs else ())
+            for count in [report.count(outcome)]
+        ],
+        warnings=[printable(each) for each in report.notes],
+    )
+
+
+def _untested(report: SearchReport) -> Iterator[str]:
+    if left := report.count("left"):
+        yield f"Not tested: {left} of {plural(len(report.runs), 'run')}."
+    if report.outcome == "passed" and not report.runs:
+        yield "This shard has no run."
+
+
+def _finding(finding: Finding) -> list[Html]:
+    others = f"The symptom also showed in {plural(len(finding.also), 'more run')}"
+    point = next(each for each in finding.excerpt if each.role == "point")
+    fault = " ".join(filter(None, (point.replica, point.verb, point.key, point.text)))
+    return [
+        element("h3", clipped(printable(finding.title)), class_="finding"),
+        element("p", "The fault: ", element("code", clipped(printable(fault)))),
+        _lines(finding.detail),
+        element("p", evidence(finding), " To repeat it:"),
+        element("pre", printable(finding.command), tabindex=0),
+        traces_html(finding),
+        details("End of the program's log", _lines(finding.log)),
+        details(others, _lines(finding.also)),
+    ]
+
+
+def _runs(rows: Iterable[RunRow]) -> Html:
+    ordered = sorted(rows, key=lambda row: [*RUN_TONES].index(row.outcome))
+    return table("Runs", ("run", "outcome", "#took", "note"), map(_run_cells, ordered))
+
+
+def _run_cells(row: RunRow) -> list[object]:
+    remarks = [join([clipped(printable(row.note))])] if row.note else []
+    if row.finding:
+        remarks.append(element("a", f"finding {row.finding}", href=f"#{_anchor(row.finding)}"))
+    took = format_measured(row.duration_ms) if row.duration_ms else ""
+    name = element("code", printable(row.name))
+    return [name, badge(RUN_TONES[row.outcome][0]), took, join(remarks, ": ")]
+
+
+def _lines(texts: Iterable[str]) -> Html:
+    lines = [clipped(printable(line)) for text in texts for line in text.splitlines()]
+    return element("pre", "\n".join(lines), tabindex=0) if lines else Html("")
+
+
+def _anchor(number: int) -> str:
+    return f"finding-{number}"
