@@ -6,7 +6,7 @@ import os
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import Final
+from typing import Final, Generic, TypeVar
 
 import pytest
 
@@ -17,18 +17,19 @@ from conclave.tools.kube.control_plane.plane import NAMES
 PACKAGES: Final = ("kubernetes.", "kubernetes_asyncio.")
 READ_AT_IMPORT: Final = "KUBE_CONFIG_DEFAULT_LOCATION"
 """Modules of these packages copy KUBECONFIG into this constant when they are imported."""
+Some = TypeVar("Some", bound=DrillCluster)
 
 
-class SharedPlane:
+class SharedPlane(Generic[Some]):
     """A new control plane, with its initial state, which is restored before each test."""
 
-    def __init__(self, kube: KubeControlPlane[DrillCluster]) -> None:
+    def __init__(self, kube: KubeControlPlane[Some]) -> None:
         self._kube = kube.save()
         self._saved = dict(kube.saved)
         self._kubeconfig = kube.kubeconfig.read_bytes()
 
     @contextmanager
-    def lend(self) -> Iterator[KubeControlPlane[DrillCluster]]:
+    def lend(self) -> Iterator[KubeControlPlane[Some]]:
         """Undo the last test, and point Kubernetes clients in this process at the control plane."""
         kube, cluster = self._kube, self._kube.cluster
         down = [
@@ -47,7 +48,7 @@ class SharedPlane:
 
 
 @contextmanager
-def as_only_cluster(kube: KubeControlPlane[DrillCluster]) -> Iterator[None]:
+def as_only_cluster(kube: KubeControlPlane[Some]) -> Iterator[None]:
     """Point all Kubernetes clients in this process, and in its children, at a control plane."""
     with pytest.MonkeyPatch.context() as patch:
         for name in os.environ.keys() - kube.env().keys():

@@ -9,8 +9,8 @@ cluster.
     def test_two_may_die(conclave_cluster_session): …
 
 `conclave_cluster` is a new cluster for each test. `conclave_cluster_session` is shared by tests,
-and reset before each. Both are a `tools.drill.load.DrillCluster`: the Python API, with `load`. The
-marker sets fields of `ClusterConfig`. Fixtures with a wider scope use `conclave_cluster_factory`:
+and reset before each. Both have the Python API, `load` and `explore`. The marker sets fields of
+`ClusterConfig`. Fixtures with a wider scope use `conclave_cluster_factory`:
 
     @pytest.fixture(scope="module")
     def cluster(conclave_cluster_factory):
@@ -42,8 +42,7 @@ if TYPE_CHECKING:
     from conclave.tools.api.async_cluster import AsyncCluster
     from conclave.tools.api.cluster import Cluster
     from conclave.tools.api.kube import KubeControlPlane
-    from conclave.tools.drill.load import DrillCluster
-    from conclave.tools.pytest_clusters import Pool
+    from conclave.tools.pytest_clusters import Pool, PytestCluster
     from conclave.tools.pytest_kube import SharedPlane
 
 FIXTURES = (
@@ -73,7 +72,7 @@ def pytest_collection_finish(session: pytest.Session) -> None:
 
 
 @pytest.fixture
-def conclave_cluster(request: pytest.FixtureRequest) -> Iterator[DrillCluster]:
+def conclave_cluster(request: pytest.FixtureRequest) -> Iterator[PytestCluster]:
     """A new cluster for this test. It ends with the test, also if pytest is killed."""
     from conclave.tools.pytest_clusters import new_cluster
 
@@ -82,13 +81,13 @@ def conclave_cluster(request: pytest.FixtureRequest) -> Iterator[DrillCluster]:
 
 
 @pytest.fixture
-def conclave_cluster_session(request: pytest.FixtureRequest, _conclave_pool: Pool) -> DrillCluster:
+def conclave_cluster_session(request: pytest.FixtureRequest, _conclave_pool: Pool) -> PytestCluster:
     """A cluster that tests share. At the start of each, all nodes run, without faults and data."""
     return _conclave_pool.lend(settings_of(request))
 
 
 @pytest.fixture
-def conclave_cluster_async(conclave_cluster: DrillCluster) -> AsyncCluster:
+def conclave_cluster_async(conclave_cluster: PytestCluster) -> AsyncCluster:
     """The same as `conclave_cluster`, for tests with asyncio."""
     from conclave.tools.api.async_cluster import AsyncCluster
 
@@ -96,7 +95,7 @@ def conclave_cluster_async(conclave_cluster: DrillCluster) -> AsyncCluster:
 
 
 @pytest.fixture(scope="session")
-def conclave_cluster_factory() -> Iterator[Callable[..., DrillCluster]]:
+def conclave_cluster_factory() -> Iterator[Callable[..., PytestCluster]]:
     """A function that starts a cluster with fields of `ClusterConfig`. The clusters end with the
     session."""
     from conclave.tools.pytest_clusters import new_cluster
@@ -107,8 +106,8 @@ def conclave_cluster_factory() -> Iterator[Callable[..., DrillCluster]]:
 
 @pytest.fixture
 def conclave_kube(
-    _conclave_kube_lent: KubeControlPlane[DrillCluster],
-) -> Iterator[KubeControlPlane[DrillCluster]]:
+    _conclave_kube_lent: KubeControlPlane[PytestCluster],
+) -> Iterator[KubeControlPlane[PytestCluster]]:
     """A Kubernetes control plane with three fake nodes. At the start of each test, all nodes run,
     and it has the objects of a new one. During the test, KUBECONFIG names it."""
     from conclave.tools.pytest_kube import as_only_cluster
@@ -126,14 +125,16 @@ def _conclave_kube_first(request: pytest.FixtureRequest) -> None:
 
 
 @pytest.fixture
-def _conclave_kube_lent(_conclave_kube: SharedPlane) -> Iterator[KubeControlPlane[DrillCluster]]:
+def _conclave_kube_lent(
+    _conclave_kube: SharedPlane[PytestCluster],
+) -> Iterator[KubeControlPlane[PytestCluster]]:
     """The control plane, for one test."""
     with _conclave_kube.lend() as kube:
         yield kube
 
 
 @pytest.fixture(scope="session")
-def _conclave_kube() -> Iterator[SharedPlane]:
+def _conclave_kube() -> Iterator[SharedPlane[PytestCluster]]:
     """The control plane of this process."""
     from conclave.tools.pytest_clusters import new_cluster
     from conclave.tools.pytest_kube import SharedPlane
@@ -182,13 +183,17 @@ def pytest_fixture_post_finalizer(fixturedef: pytest.FixtureDef[Any]) -> None:
 
 
 @pytest.hookimpl(hookwrapper=True)
-def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, Result[Any], None]:
-    """Add the state of its clusters to the report of a failed test."""
+def pytest_runtest_makereport(
+    item: pytest.Item, call: pytest.CallInfo[None]
+) -> Generator[None, Result[Any], None]:
+    """Add the state of its clusters to the report of a failed test. A search has not used them."""
     outcome = yield
     if not RETURNED or outcome.excinfo is not None:
         return
     report = outcome.get_result()
-    if report.failed:
+    explore = sys.modules.get("conclave.tools.pytest_explore")
+    of_search = explore and call.excinfo and call.excinfo.errisinstance(explore.SearchFailed)
+    if report.failed and not of_search:
         from conclave.tools.pytest_clusters import evidence
 
         used = getattr(item, "fixturenames", ())

@@ -215,20 +215,37 @@ def declare(
         BadRequest: a key is unknown, or its value cannot be read.
     """
     words = keys.get("run") if isinstance(keys.get("run"), list | tuple) else None
-    try:
-        given = _as_fields({**keys, "run": None} if words is not None else keys, milliseconds)
-        ready_ms = given.pop("ready_timeout_ms", ReadyPlan().timeout_ms)
-        plan = msgspec.convert(
-            _expand_short_forms(given, ready_ms, milliseconds), ServicePlan, strict=False
-        )
-    except (ValueError, TypeError) as error:
-        raise BadRequest(f"service {name}: {error}") from error
+    plan, ready_ms = _read(name, keys if words is None else {**keys, "run": None}, milliseconds)
     settings = settings_of(name, plan)
     return msgspec.structs.replace(
         settings,
         run=tuple(words or settings.run),
         ready_timeout_ms=plan.ready.timeout_ms if plan.ready else ready_ms,
     )
+
+
+def plan_of(
+    name: str, keys: Mapping[str, Any], milliseconds: Callable[[Any], float] = float
+) -> ServicePlan:
+    """Return the plan of a service from the keys that `declare` takes. `run` is a text.
+
+    Raises:
+        BadRequest: as `declare`.
+    """
+    return _read(name, keys, milliseconds)[0]
+
+
+def _read(
+    name: str, keys: Mapping[str, Any], milliseconds: Callable[[Any], float]
+) -> tuple[ServicePlan, float]:
+    """Return the plan, and `ready_timeout`, for which a plan without `ready` has no place."""
+    try:
+        given = _as_fields(keys, milliseconds)
+        ready_ms = given.pop("ready_timeout_ms", ReadyPlan().timeout_ms)
+        fields = _expand_short_forms(given, ready_ms, milliseconds)
+        return msgspec.convert(fields, ServicePlan, strict=False), ready_ms
+    except (ValueError, TypeError) as error:
+        raise BadRequest(f"service {name}: {error}") from error
 
 
 def _as_fields(keys: Mapping[str, Any], milliseconds: Callable[[Any], float]) -> dict[str, Any]:

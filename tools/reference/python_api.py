@@ -21,6 +21,7 @@ from conclave.tools.api.kv import KeyValues
 from conclave.tools.api.service_handle import ServiceHandle
 from conclave.tools.cluster_options.config import up_options
 from conclave.tools.drill.load import DrillCluster, Load
+from conclave.tools.pytest_clusters import PytestCluster
 from conclave.tools.reference.markdown import code, field_texts, summary, table
 
 HEAD = """\
@@ -73,6 +74,14 @@ CLASSES: Mapping[type, str] = {
     Cluster: "",
     DrillCluster: "It has all members of `Cluster`, and:\n",
     Load: "`DrillCluster.load` returns it.\n",
+    PytestCluster: """\
+The program is the service `app` of each run. `scenario(cluster, service)` uses it, and fails by an
+exception. It gets the [Cluster](#cluster) and the [ServiceHandle](#servicehandle) of the run.
+`setup(cluster)` is called before the program starts. `expect(cluster, service)` is repeated at the
+end, until it neither raises an exception nor returns False. Without a scenario, the program exits
+by itself. `only` and `faults` take a name or several. `service_keys` are those of
+`Cluster.service`. The report has the fields of `conclave explore --json` as attributes.
+""",
     AsyncCluster: """\
 It has the methods of `Cluster` as coroutines, with the same parameters. The table has only what
 differs. Methods that return a `NodeHandle` there return a name here. Those that return a `Fault`,
@@ -121,7 +130,7 @@ PYTEST = """\
 ## pytest
 
 The plug-in is active where conclave is installed. A failed test shows the status, events and logs
-of its cluster. Clusters are a [DrillCluster](#drillcluster), those for asyncio an
+of its cluster. Clusters are a [PytestCluster](#pytestcluster), those for asyncio an
 [AsyncCluster](#asynccluster).
 """
 MARKER = (
@@ -198,7 +207,7 @@ def members(kind: type) -> Iterator[tuple[str, str]]:
 
 def public_members(kind: type) -> dict[str, Any]:
     """Methods and properties by name, the class's own first."""
-    classes = [kind] if kind is DrillCluster else kind.__mro__
+    classes = [kind] if issubclass(kind, DrillCluster) else kind.__mro__
     found: dict[str, Any] = {}
     for each in classes:
         if each.__module__.startswith("conclave."):

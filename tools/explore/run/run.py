@@ -108,7 +108,8 @@ class Run:
         self._services = Services(scenario, client, trace, patience)
         self._leases = Leases(client, trace, patience)
         self._leaders = Leaders(scenario, client, patience)
-        self._attempts = Attempts(client, self._services, workspace.variables)
+        program = next(iter(scenario.owners)) if scenario.titles else ""  # it has no file
+        self._attempts = Attempts(client, self._services, workspace.variables, program)
         self._fault = order.trial and FaultInjector(
             order.trial, clean, client, self._services, self._leases, patience
         )

@@ -1,0 +1,155 @@
+"""Runs the search of `conclave_cluster.explore`, and turns its report into the result of a test."""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+import os
+import shlex
+import warnings
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from typing import Any, Final, TypeAlias
+
+import pytest
+
+from conclave.cluster.client.client import ClusterClient
+from conclave.cluster.model.errors import BadRequest
+from conclave.cluster.model.service_settings import PORT
+from conclave.tools.api.cluster import Cluster
+from conclave.tools.api.handle import Duration, seconds
+from conclave.tools.api.service_handle import ServiceHandle
+from conclave.tools.drill.errors import ExecFailed
+from conclave.tools.drill.plan.service import ServicePlan
+from conclave.tools.drill.plan.step import Step
+from conclave.tools.explore.plan.scenario import (
+    PROGRAM,
+    ExpectFunction,
+    Function,
+    Scenario,
+    from_job,
+    from_program,
+)
+from conclave.tools.explore.plan.trial import read_fault, read_name
+from conclave.tools.explore.plan.trials import Choice
+from conclave.tools.explore.report import SearchReport
+from conclave.tools.explore.run.workspace import open_workspace
+from conclave.tools.explore.search import Search
+from conclave.tools.explore.view.text import finding_lines, summary_lines
+from conclave.tools.service_declaration import plan_of
+from conclave.tools.view.table import printable
+
+Words: TypeAlias = str | Sequence[str | os.PathLike[str]]
+Use: TypeAlias = Callable[[Cluster, ServiceHandle], object]
+READY_S: Final = 30.0
+
+
+class SearchFailed(AssertionError):
+    """A search has a finding, or is inconclusive. The first line of its text says which."""
+
+    def __init__(self, report: SearchReport) -> None:
+        findings = (line for each in report.findings for line in finding_lines(each))
+        first = [] if report.findings else [f"inconclusive: {printable(report.reason)}"]
+        super().__init__("\n".join([*first, *findings, *summary_lines(report)]))
+        self.report = report
+
+
+def service_plan(command: Words, keys: Mapping[str, Any]) -> ServicePlan:
+    """Return the plan of a service with the keys of `Cluster.service`.
+
+    Raises:
+        BadRequest: a key is unknown, or its value cannot be read.
+    """
+    run = command if isinstance(command, str) else shlex.join(os.fspath(it) for it in command)
+    usual = {"ready": f"tcp://127.0.0.1:{PORT}" if PORT in run else None, "ready_timeout": READY_S}
+    directory = os.fspath(keys.get("directory", "."))
+    given = {**usual, **keys, "run": run, "directory": directory}
+    return plan_of(PROGRAM, given, lambda duration: 1e3 * seconds(duration))
+
+
+def scenario_of(
+    plan: ServicePlan,
+    settings: Mapping[str, str],
+    *,
+    use: Use | None,
+    setup: Callable[[Cluster], object] | None,
+    expect: Use | None,
+    allow_failure: bool,
+    timeout: Duration | None,
+) -> Scenario:
+    """Return the scenario of the arguments of `explore`.
+
+    Raises:
+        BadRequest, BadDrill: they cannot work.
+    """
+    for name, function in (("scenario", use), ("setup", setup), ("expect", expect)):
+        if function is not None and (
+            not callable(function) or inspect.isgeneratorfunction(function)
+        ):
+            raise BadRequest(f"{name} has to be a function without yield, not {function!r}")
+    limit: dict[str, Any] = {} if timeout is None else {"timeout_ms": 1e3 * seconds(timeout)}
+    first = [] if setup is None else [Function(act=_act(lambda cluster, _: setup(cluster)))]
+    check = None if expect is None else ExpectFunction(act=_act(expect, is_check=True), **limit)
+    if use is None:
+        if allow_failure:
+            raise BadRequest("allow_failure needs a scenario")
+        return from_job(plan, settings, setup=first, check=check, **limit)
+    action = Function(act=_act(use), allow_failure=allow_failure, **limit)
+    steps: dict[str, Step] = {"the scenario": action}
+    steps |= {} if check is None else {"the expectation": check}
+    return from_program(plan, steps, settings, setup=first)
+
+
+def choice_of(only: str | Iterable[str], faults: str | Iterable[str]) -> Choice:
+    """Read which runs a test wants.
+
+    Raises:
+        BadRequest: a name cannot be read.
+    """
+    return Choice(
+        faults=[
+            read_fault(each.strip())
+            for each in (faults.split(",") if isinstance(faults, str) else faults)
+        ],
+        only=[read_name(each) for each in ([only] if isinstance(only, str) else only)],
+    )
+
+
+def search(scenario: Scenario, choice: Choice) -> SearchReport:
+    """Perform a search."""
+    with open_workspace() as workspace:
+        return Search(scenario, workspace, choice, _repeats).run()
+
+
+def require_pass(report: SearchReport) -> None:
+    """Warn about all that a search without findings has not shown.
+
+    Raises:
+        SearchFailed: it has not passed.
+    """
+    __tracebackhide__ = True
+    if report.outcome != "passed":
+        raise SearchFailed(report)
+    if report.notes or any(row.note for row in report.runs):
+        text = "\n".join(["conclave explore has passed, with remarks:", *summary_lines(report)])
+        warnings.warn(text, pytest.PytestWarning, stacklevel=3)  # the line of the test
+
+
+def _repeats(name: str) -> str:
+    return f"To repeat it: explore(…, only={name!r})"
+
+
+def _act(function: Use, *, is_check: bool = False) -> Callable[[ClusterClient], None]:
+    """Return a step that calls a function with the cluster and the service of a run."""
+
+    def act(client: ClusterClient) -> None:
+        result = function(Cluster(client.name), ServiceHandle(client, PROGRAM))
+        if inspect.isawaitable(result):
+            result = asyncio.run(_awaited(result))
+        if is_check and result is False:
+            raise ExecFailed("it returned False")
+
+    return act
+
+
+async def _awaited(result: Awaitable[object]) -> object:
+    return await result
