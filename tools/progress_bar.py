@@ -12,12 +12,19 @@ from __future__ import annotations
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
+from datetime import timedelta
+from math import inf
 from typing import TYPE_CHECKING
 
 from conclave.tools.view.table import printable
 
 if TYPE_CHECKING:
-    from rich.progress import Progress, TaskID
+    from rich.progress import Progress, Task, TaskID
+
+FIXED_COLUMNS = 48
+"""The width of all but the text, so that a long text does not displace the times."""
+SPEED_WINDOW_S = 3_600.0
+"""The time left follows from the steps in this time. One step may take minutes."""
 
 
 class ProgressBar:
@@ -26,14 +33,18 @@ class ProgressBar:
     Args:
         shown: False = draw nothing.
         after_s: draw the bar only after this time.
+        most_s: the work ends after about this time, even if steps are left.
     """
 
-    def __init__(self, text: str, *, shown: bool, after_s: float = 0.0) -> None:
+    def __init__(
+        self, text: str, *, shown: bool, after_s: float = 0.0, most_s: float = inf
+    ) -> None:
         self._text = printable(text)
         self._total: int | None = None
         self._done = 0
         self._shown = shown
         self._after_s = after_s
+        self._most_s = most_s
         self._lock = threading.Lock()
         self._timer: threading.Timer | None = None
         self._line: tuple[Progress, TaskID] | None = None
@@ -90,23 +101,34 @@ class ProgressBar:
         from rich.progress import (
             BarColumn,
             Progress,
+            ProgressColumn,
             SpinnerColumn,
             TextColumn,
             TimeElapsedColumn,
-            TimeRemainingColumn,
         )
+        from rich.table import Column
+        from rich.text import Text
+
+        most_s = self._most_s
+
+        class TimeLeftColumn(ProgressColumn):
+            def render(self, task: Task) -> Text:
+                return Text(time_left(task, most_s), style="progress.remaining")
 
         with self._lock:
             if not self._shown:
                 return  # the work has ended
+            console = Console(stderr=True)
+            text = Column(max_width=max(console.width - FIXED_COLUMNS, 10), no_wrap=True)
             progress = Progress(
                 SpinnerColumn(),
-                TextColumn("{task.description}", markup=False),
-                BarColumn(bar_width=24),
+                TextColumn("{task.description}", markup=False, table_column=text),
+                BarColumn(bar_width=16),
                 TextColumn("{task.fields[count]}"),
                 TimeElapsedColumn(),
-                TimeRemainingColumn(elapsed_when_finished=True),
-                console=Console(stderr=True),
+                TimeLeftColumn(),
+                speed_estimate_period=SPEED_WINDOW_S,
+                console=console,
                 transient=True,
                 refresh_per_second=5,
             )
@@ -115,3 +137,11 @@ class ProgressBar:
             )
             progress.start()
             self._line = progress, task
+
+
+def time_left(task: Task, most_s: float) -> str:
+    """Return the time that the work still takes; "" = it is not known yet."""
+    if task.time_remaining is None:
+        return ""
+    left_s = max(0.0, min(task.time_remaining, most_s - (task.elapsed or 0.0)))
+    return f"{timedelta(seconds=round(left_s))} left"

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import sys
 
 import pytest
@@ -16,6 +17,15 @@ with ProgressBar("working", shown=sys.stderr.isatty()) as gauge:
     sys.stderr.write("a line\\n")
     with gauge.lifted():
         print("x" * 200)
+print("done")
+"""
+LONG_WORK = """
+import time
+from conclave.tools.progress_bar import ProgressBar
+with ProgressBar("working", shown=True, most_s=599) as gauge:
+    for done in (1, 2):
+        time.sleep(0.05)
+        gauge.move(done, 99_999, "x" * 200)
 print("done")
 """
 
@@ -36,4 +46,13 @@ def test_bar_moves_on_a_terminal_and_leaves_whole_lines() -> None:
     assert "nearly" in seen
     assert "3/4" in seen
     assert "x" * 200 in seen
+    assert terminal.close() == 0
+
+
+def test_long_text_leaves_room_for_the_time_left() -> None:
+    terminal = Terminal(command=[sys.executable, "-c", LONG_WORK])
+
+    seen = terminal.read_until("done")
+
+    assert re.search(r"2/99999 .*0:0\d:\d\d left", seen)
     assert terminal.close() == 0
