@@ -1,10 +1,9 @@
-"""Runs the search of `conclave explore`, and prints its report."""
+"""Runs the search of `conclave explore`, and prints and writes its report."""
 
 from __future__ import annotations
 
 import os
 import re
-import shlex
 from collections.abc import Mapping, Sequence
 from math import inf
 from pathlib import Path
@@ -12,27 +11,30 @@ from typing import Any, Final
 
 import click
 import msgspec
+from msgspec.structs import replace
 
+from conclave.cluster.model.errors import ClusterError
+from conclave.tools.cli.drill_run import writing
+from conclave.tools.cli.explore_scenario import command_line, scenario_of
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session
-from conclave.tools.drill.plan.file import load_drill
-from conclave.tools.drill.plan.service import ReadyPlan, ServicePlan
-from conclave.tools.drill.plan.step import Exec, Expect, Step
 from conclave.tools.drill.run.secret import naming_variables
-from conclave.tools.explore.plan.scenario import Scenario, from_drill, from_job, from_program
 from conclave.tools.explore.plan.trial import read_fault, read_name
 from conclave.tools.explore.plan.trials import Choice
 from conclave.tools.explore.report import Finding, SearchReport
-from conclave.tools.explore.run.workspace import Workspace, open_workspace
+from conclave.tools.explore.run.workspace import open_workspace
 from conclave.tools.explore.search import Listener, Search
-from conclave.tools.explore.view.text import finding_lines, plan_line, summary_lines
+from conclave.tools.explore.view.junit import junit_xml
+from conclave.tools.explore.view.page import html_page
+from conclave.tools.explore.view.text import counted, finding_lines, plan_line, summary_lines
 from conclave.tools.progress_bar import ProgressBar
-from conclave.tools.quantity import format_duration
-from conclave.tools.service_declaration import check_keys
+from conclave.tools.signals import Terminated
 from conclave.tools.view.table import printable
 
-OF_PROGRAM: Final = ("scenario", "setup", "expect", "ready", "step_timeout")
-"""Options that stand for the keys of a file."""
+FORMATS: Final = {"html": html_page, "junit": junit_xml}
+"""By the option that names their file."""
+LIST: Final = "conclave explore --list"
+"""A hint of the search, which does not know the rest of the command line."""
 
 
 class Terminal(Listener):
@@ -55,50 +57,41 @@ class Terminal(Listener):
         """Print the finding."""
         if not self._session.json:
             with self._bar.lifted():
-                self._session.result({}, finding_lines(finding, self._session.out))
+                self._session.result({}, [*finding_lines(finding, self._session.out), ""])
 
 
 def explore(
     session: Session, file: str | None, program: Sequence[str], options: Mapping[str, Any]
 ) -> None:
-    """Run a search. Its report is printed also after an interruption.
+    """Run a search. Once it has begun, its report is written in any case.
 
     Raises:
         Failure: it has found a bug, or is inconclusive.
     """
     choice = choice_of(options)
-    with open_workspace() as workspace, ProgressBar("explore", shown=session.draws) as bar:
+    for_s = inf if options["period"] is None else options["period"] / 1e3
+    bar = ProgressBar("explore", shown=session.draws, most_s=for_s)
+
+    def command_for(name: str) -> str:
+        return command_line(file, program, options, "--only", name)
+
+    with open_workspace() as workspace:
         scenario = scenario_of(file, program, options, workspace)
-
-        def command_for(name: str) -> str:
-            return command_line(file, program, options, name)
-
+        require_report_files(file, options)
         with naming_variables(scenario.drill):
             search = Search(scenario, workspace, choice, command_for, Terminal(session, bar))
-            period_ms = inf if options["period"] is None else options["period"]
-            try:
-                search.run(for_s=period_ms / 1e3, only_list=options["only_list"])
-            finally:
-                report = search.report
-                if report.runs or report.outcome == "inconclusive":
-                    with bar.lifted():
-                        show(session, report)
+        try:
+            with naming_variables(scenario.drill), bar:
+                report = search.run(for_s=for_s, only_list=options["only_list"])
+        except BaseException as error:
+            report = ended_by(error, search.report)
+            publish(session, report, options, in_text=bool(report.runs))
+            raise
+    if report.hint == LIST:
+        report = replace(report, hint=command_line(file, program, options, "--list"))
+    publish(session, report, options)
     if report.exit_code:
-        first = report.findings[0] if report.findings else None
-        raise Failure(
-            first.title if first else report.reason,
-            code=Exit(report.exit_code),
-            hint=first.command if first else report.hint,
-        )
-
-
-def show(session: Session, report: SearchReport) -> None:
-    """Print the end of the report, or the names of the runs."""
-    if report.outcome == "listed":
-        lines = [printable(row.name) for row in report.runs]
-    else:
-        lines = summary_lines(report, session.out)
-    session.result(msgspec.to_builtins(report), lines)
+        raise failure_of(report, session, options)
 
 
 def choice_of(options: Mapping[str, Any]) -> Choice:
@@ -117,56 +110,78 @@ def choice_of(options: Mapping[str, Any]) -> Choice:
     )
 
 
-def scenario_of(
-    file: str | None, program: Sequence[str], options: Mapping[str, Any], workspace: Workspace
-) -> Scenario:
-    """Return the scenario of a file, or of a program.
+def require_report_files(file: str | None, options: Mapping[str, Any]) -> None:
+    """Check that the reports can be written, and change no file.
 
     Raises:
-        BadDrill, click.UsageError: there is none, or it cannot work.
+        Failure, click.UsageError: one cannot, or would replace another file of the command.
     """
-    given = {"engine": options["engine"], "etcd": options["etcd_path"]}
-    settings = {name: value for name, value in given.items() if value}
-    if (file is None) == (not program):
-        raise click.UsageError("name either a FILE, or a PROGRAM after --")
-    if file is None:
-        return scenario_of_program(program, options, settings)
-    for name in OF_PROGRAM:
-        if options[name] is not None:
-            raise click.UsageError(f"--{name.replace('_', '-')} needs a PROGRAM, and no FILE")
-    drill = load_drill(Path(file), {**os.environ, **workspace.variables})
-    with naming_variables(drill):
-        return from_drill(drill, settings)
+    taken = {} if file is None else {os.path.realpath(file): "FILE"}
+    for option in filter(options.get, FORMATS):
+        path = Path(os.path.realpath(options[option]))
+        if other := taken.get(str(path)):
+            raise click.UsageError(f"--{option} and {other} name the same file")
+        taken[str(path)] = f"--{option}"
+        with writing(options[option]):
+            if not options[option].exists():
+                path.touch(exist_ok=False)
+                path.unlink()
+            elif options[option].is_file():
+                path.open("a").close()
 
 
-def scenario_of_program(
-    program: Sequence[str], options: Mapping[str, Any], settings: Mapping[str, str]
-) -> Scenario:
-    """Return the scenario of a program with `--scenario`, or of one that exits by itself."""
-    timeout_ms = options["step_timeout"]
-    limit = {} if timeout_ms is None else {"timeout_ms": timeout_ms}
-    setup = [Exec(command=options["setup"])] if options["setup"] else []
-    check = Expect(command=options["expect"], **limit) if options["expect"] else None
-    plan = ServicePlan(run=shlex.join(program))
-    if options["scenario"] is None:
-        if options["ready"]:
-            raise click.UsageError("--ready needs --scenario")
-        return from_job(plan, settings, setup=setup, check=check, timeout_ms=timeout_ms)
-    if options["ready"]:
-        ready = ReadyPlan(**check_keys(options["ready"]), timeout_ms=30_000.0)
-        plan = msgspec.structs.replace(plan, ready=ready)
-    steps: dict[str, Step] = {"the scenario": Exec(command=options["scenario"], **limit)}
-    steps |= {} if check is None else {"the expectation": check}
-    return from_program(plan, steps, settings, setup=setup)
+def ended_by(error: BaseException, report: SearchReport) -> SearchReport:
+    """Return the report of a search that an exception has ended."""
+    match error:
+        case Terminated():
+            return replace(report, exit_code=error.code)
+        case BrokenPipeError():
+            return replace(report, exit_code=int(Exit.PIPE_CLOSED))
+        case ClusterError():
+            reason, hint, code = error.message, error.hint, error.exit_code
+        case Exception():
+            reason, hint, code = f"unexpected {type(error).__name__}", "", int(Exit.FAILED)
+        case _:
+            return report
+    return replace(report, outcome="inconclusive", reason=reason, hint=hint, exit_code=code)
 
 
-def command_line(
-    file: str | None, program: Sequence[str], options: Mapping[str, Any], name: str
-) -> str:
-    """Return the command that repeats one run."""
-    words = ["conclave", "explore", *filter(None, [file])]
-    for key in ("engine", "etcd_path", *OF_PROGRAM):
-        if (value := options[key]) is not None:
-            option = key.removesuffix("_path").replace("_", "-")
-            words += [f"--{option}", value if isinstance(value, str) else format_duration(value)]
-    return shlex.join([*words, "--only", name, *(["--", *program] if program else [])])
+def publish(
+    session: Session, report: SearchReport, options: Mapping[str, Any], *, in_text: bool = True
+) -> None:
+    """Write the files of a report, and print its end. Each works even if the other fails.
+
+    Raises:
+        Failure: a file cannot be written.
+    """
+    try:
+        for option, form in FORMATS.items():
+            if (path := options[option]) is not None:
+                with writing(path):
+                    path.write_text(form(report), encoding="utf-8")
+    finally:
+        if report.outcome == "listed":
+            lines = [printable(row.name) for row in report.runs]
+        else:
+            lines = summary_lines(report, session.out)
+        if session.json or (in_text and lines):
+            session.result(msgspec.to_builtins(report), lines)
+    if report.exit_code == Exit.DONE and not report.runs:
+        session.note(f"shard {options['shard']} has no run: the other shards have all of them")
+    if options["html"] is not None:
+        session.note(f"report: {printable(str(options['html']))}")
+
+
+def failure_of(report: SearchReport, session: Session, options: Mapping[str, Any]) -> Failure:
+    """Return the error that follows the report. Only as JSON it repeats what the report says."""
+    causes = [each.title for each in report.findings] or [report.reason]
+    cause, code = "\n".join(causes) if session.json else "", Exit(report.exit_code)
+    if report.outcome == "inconclusive":
+        return Failure("the search is inconclusive", code=code, cause=cause, hint=report.hint)
+    traces = "the same command with --html FILE shows the whole traces" * (not options["html"])
+    return Failure(
+        f"{report.name} has {counted(len(report.findings), 'finding')}",
+        code=code,
+        cause=cause,
+        hint=report.findings[0].command if session.json else traces,
+    )

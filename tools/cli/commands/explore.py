@@ -5,38 +5,107 @@ The package `tools.explore` is imported on use, because `conclave --help` import
 
 from __future__ import annotations
 
+import os
+import shlex
+import shutil
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
 import click
+from click.core import ParameterSource
+from click.shell_completion import CompletionItem
 
 from conclave.tools.cli.framework.command import Command
+from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session
 from conclave.tools.click_types import PathType, duration
 
 SEPARATOR = "conclave.explore.program"
 """The key in `ctx.meta` of the words after `--`."""
+SCENARIO_FILES = (".yaml", ".yml", ".json", ".toml")
+OF_OTHER_CLUSTERS = ("--target", "--endpoints")
+"""Options of `conclave drill run` that a user may try here."""
 
 
 class ExploreCommand(Command):
     """Keeps the words after `--` apart from FILE, which click does not do."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        """Parse the words before `--`."""
+        """Parse the words before `--`.
+
+        Raises:
+            Failure: a program stands before `--`, or an option names another cluster.
+        """
         end = args.index("--") if "--" in args else len(args)
         ctx.meta[SEPARATOR] = args[end + 1 :]
+        if not ctx.resilient_parsing:
+            self._check_words(args[:end])
         return super().parse_args(ctx, args[:end])
+
+    def _check_words(self, args: list[str]) -> None:
+        lenient = click.Context(self, ignore_unknown_options=True, **self.context_settings)
+        with suppress(click.UsageError):  # click reports it next
+            found, rest, _ = self.make_parser(lenient).parse_args(args)
+            file = found.get("file")
+            words = [file, *rest] if isinstance(file, str) else []
+            if words and is_program(words[0]):
+                raise Failure(
+                    f"{words[0]} is a program, so it has to follow --",
+                    code=Exit.USAGE,
+                    hint=f"conclave explore [OPTIONS] -- {shlex.join(words)}",
+                )
+            for word in words:
+                if (option := word.partition("=")[0]) in OF_OTHER_CLUSTERS:
+                    raise own_clusters_only(option)
+
+
+def is_program(word: str) -> bool:
+    """Whether the word in the place of FILE is a program. A file here hides one on PATH."""
+    found = shutil.which(f"./{word}" if os.path.lexists(word) and "/" not in word else word)
+    return found is not None and not word.lower().endswith(SCENARIO_FILES)
+
+
+def own_clusters_only(option: str) -> Failure:
+    """Return the refusal of an option that names a cluster."""
+    return Failure(
+        f"{option} does not work with explore, which never uses a running cluster",
+        code=Exit.USAGE,
+        cause="each run needs a new, empty cluster, so that it sends the same requests",
+        hint=f"the same command without {option}; for a real etcd, add --engine etcd",
+    )
+
+
+def complete_file(
+    ctx: click.Context, param: click.Parameter, incomplete: str
+) -> list[CompletionItem]:
+    """Let the shell complete the name of a file."""
+    return [CompletionItem(incomplete, type="file")]
+
+
+def complete_faults(
+    ctx: click.Context, param: click.Parameter, incomplete: str
+) -> list[CompletionItem]:
+    """Complete the names of faults, also after a comma."""
+    from conclave.tools.explore.plan.trial import FAULTS
+
+    *before, last = incomplete.split(",")
+    fitting = (each for each in FAULTS if each.startswith(last) and each not in before)
+    return [CompletionItem(",".join([*before, each])) for each in fitting]
 
 
 @click.command(
     "explore", cls=ExploreCommand, short_help="Find bugs with a fault at each request of a program."
 )
-@click.argument("file", metavar="FILE | -- PROGRAM...", required=False)
+@click.argument(
+    "file", metavar="FILE | -- PROGRAM...", required=False, shell_complete=complete_file
+)
 @click.option("--list", "only_list", is_flag=True, help="Print the runs, and inject no fault.")
 @click.option(
     "--faults",
     metavar="NAME,…",
     multiple=True,
+    shell_complete=complete_faults,
     help="Only these of crash, lost, reject, delay, gap, pause and down.",
 )
 @click.option(
@@ -52,7 +121,13 @@ class ExploreCommand(Command):
     type=click.Choice(["conclave", "etcd"]),
     help="Server of each run: conclave's own node, or a real etcd.  [default: conclave]",
 )
-@click.option("--etcd", "etcd_path", metavar="PATH", help="Path of etcd, for --engine etcd.")
+@click.option(
+    "--etcd",
+    "etcd_path",
+    metavar="PATH",
+    type=PathType(exists=True, dir_okay=False),
+    help="Path of etcd, for --engine etcd.",
+)
 @click.option(
     "--html", type=PathType(dir_okay=False, path_type=Path), help="Write an HTML report to FILE."
 )
@@ -92,6 +167,10 @@ def explore_command(ctx: click.Context, /, file: str | None, **options: Any) -> 
     The exit code is 11 after a finding: a failure that repeats with its fault, and not without. It
     is 12 if the search is inconclusive, for example because the scenario fails without a fault.
     """
+    # CONCLAVE_CLUSTER and the settings files name the cluster of other commands, and are ignored.
+    for each in (ctx, ctx.find_root()):
+        if each.get_parameter_source("cluster") is ParameterSource.COMMANDLINE:
+            raise own_clusters_only("--cluster")
     from conclave.tools.cli.explore_run import explore
 
     explore(ctx.ensure_object(Session), file, ctx.meta[SEPARATOR], options)

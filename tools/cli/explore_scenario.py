@@ -1,0 +1,127 @@
+"""Reads the scenario of `conclave explore` from its file, or from a program and options."""
+
+from __future__ import annotations
+
+import os
+import shlex
+import shutil
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Any, Final
+
+import click
+import msgspec
+
+from conclave.cluster.model.service_settings.command import shell_variables
+from conclave.tools.cli.framework.exit import Exit, Failure
+from conclave.tools.drill.errors import BadDrill
+from conclave.tools.drill.library import NAMES
+from conclave.tools.drill.plan.file import load_drill
+from conclave.tools.drill.plan.service import ReadyPlan, ServicePlan
+from conclave.tools.drill.plan.step import Exec, Expect, Step
+from conclave.tools.drill.run.secret import naming_variables
+from conclave.tools.explore.plan.scenario import Scenario, from_drill, from_job, from_program
+from conclave.tools.explore.run.workspace import OF_CLUSTER, Workspace
+from conclave.tools.quantity import format_duration
+from conclave.tools.service_declaration import check_keys
+
+OF_PROGRAM: Final = ("scenario", "setup", "expect", "ready", "step_timeout")
+"""Options that stand for the keys of a file."""
+
+
+def scenario_of(
+    file: str | None, program: Sequence[str], options: Mapping[str, Any], workspace: Workspace
+) -> Scenario:
+    """Return the scenario of a file, or of a program.
+
+    Raises:
+        BadDrill, Failure, click.UsageError: there is none, or it cannot work.
+    """
+    if (file is None) == (not program):
+        raise click.UsageError("name either a FILE, or a PROGRAM after --")
+    if options["etcd_path"] and options["engine"] != "etcd":
+        raise click.UsageError("--etcd needs --engine etcd")
+    given = {"engine": options["engine"], "etcd": options["etcd_path"]}
+    settings = {name: value for name, value in given.items() if value}
+    if file is None:
+        return _of_program(program, options, settings)
+    _require_scenario_file(file)
+    for name in OF_PROGRAM:
+        if options[name] is not None:
+            raise click.UsageError(f"--{name.replace('_', '-')} needs a PROGRAM, and no FILE")
+    try:
+        drill = load_drill(Path(file), workspace.file_variables())
+    except BadDrill as error:
+        for name in (each for each in OF_CLUSTER if each in error.message):
+            error.hint = f"write ${name} without braces: each run has a cluster of its own"
+        raise
+    with naming_variables(drill):
+        return from_drill(drill, settings)
+
+
+def command_line(
+    file: str | None, program: Sequence[str], options: Mapping[str, Any], *more: str
+) -> str:
+    """Return a command with the same scenario, and with more options."""
+    words = ["conclave", "explore", *filter(None, [file])]
+    for key in ("engine", "etcd_path", *OF_PROGRAM):
+        if (value := options[key]) is not None:
+            option = key.removesuffix("_path").replace("_", "-")
+            words += [f"--{option}", value if isinstance(value, str) else format_duration(value)]
+    return shlex.join([*words, *more, *(["--", *program] if program else [])])
+
+
+def _require_scenario_file(file: str) -> None:
+    if file.lower().endswith(".py"):
+        raise Failure(
+            f"{file} is not a scenario: explore does not run drills in Python",
+            code=Exit.USAGE,
+            cause="a scenario in Python is a test that calls conclave_cluster.explore",
+            hint=f"if it is your program: conclave explore -- python3 {shlex.quote(file)}",
+        )
+    if not os.path.exists(file):
+        is_built_in = file in NAMES
+        raise Failure(
+            f"{file} is a built-in drill, not a scenario" if is_built_in else f"no file {file}",
+            code=Exit.USAGE,
+            cause="FILE is a drill file with your services, and without faults",
+            hint=f"conclave drill run {file}" if is_built_in else "conclave explore --help",
+        )
+
+
+def _of_program(
+    program: Sequence[str], options: Mapping[str, Any], settings: Mapping[str, str]
+) -> Scenario:
+    """Return the scenario of a program with `--scenario`, or of one that exits by itself."""
+    if not options["setup"]:  # it may build the program
+        _require_program(program[0])
+    timeout_ms = options["step_timeout"]
+    limit = {} if timeout_ms is None else {"timeout_ms": timeout_ms}
+    setup = [Exec(command=options["setup"])] if options["setup"] else []
+    check = Expect(command=options["expect"], **limit) if options["expect"] else None
+    plan = ServicePlan(run=shlex.join(program))
+    if options["scenario"] is None:
+        if options["ready"]:
+            raise click.UsageError("--ready needs --scenario")
+        return from_job(plan, settings, setup=setup, check=check, timeout_ms=timeout_ms)
+    if options["ready"]:
+        ready = ReadyPlan(**check_keys(options["ready"]), timeout_ms=30_000.0)
+        plan = msgspec.structs.replace(plan, ready=ready)
+    steps: dict[str, Step] = {"the scenario": Exec(command=options["scenario"], **limit)}
+    steps |= {} if check is None else {"the expectation": check}
+    return from_program(plan, steps, settings, setup=setup)
+
+
+def _require_program(word: str) -> None:
+    is_assignment = word.partition("=")[0].isidentifier() and "=" in word
+    if is_assignment or word == "conclave" or shutil.which(word, path=shell_variables()["PATH"]):
+        return
+    if " " in word:
+        cause, hint = "it is one word", f"for a command of the shell: -- sh -c {shlex.quote(word)}"
+    elif not os.path.isfile(word):
+        cause, hint = "there is no such program", "check its name, and PATH"
+    elif os.access(word, os.X_OK):
+        cause, hint = "it is not on PATH", f"write ./{word}"
+    else:
+        cause, hint = "it is not executable", f"chmod +x {shlex.quote(word)}"
+    raise Failure(f"cannot run {word!r}", code=Exit.USAGE, cause=cause, hint=hint)
