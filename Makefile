@@ -7,7 +7,7 @@ JOBS ?= 4
 # Otherwise each process of a test run would compile the tests again.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: up test test-rest test-all test-fast install-check compile check format base-image screenshots proto reference bench bench-proxy differential differential-record drills fuzz sim sim-coverage sim-determinism sim-mutants clean
+.PHONY: up test test-rest test-all test-fast install-check compile check format base-image screenshots proto reference bench bench-proxy bench-explore differential differential-record drills fuzz sim sim-coverage sim-determinism sim-mutants clean
 # `up` needs no packages for tests. An environment that has them has the product too.
 # etcdctl is optional, must not hide the user's own, and is installed last so that it does not delay the cluster.
 up: $(or $(wildcard .venv/installed),.venv/product)
@@ -33,8 +33,10 @@ kube: up ; $(BIN)/conclave kube up --fake-nodes 3
 screenshots: .venv/installed ; $(BIN)/python -m tests.support.screenshots
 proto: .venv/installed ; $(BIN)/python -m conclave.tools.proto
 reference: .venv/installed ; $(BIN)/python -m conclave.tools.reference
-bench: compile ; $(BIN)/python -m conclave.tools.bench.interpreter conclave.tools.bench.compare $(ETCD:%=--etcd %) $(if $(KEEP),--keep $(KEEP)) && $(BIN)/python -m conclave.tools.bench.interpreter tests.bench.leader_loss $(ETCD:%=--etcd %) && $(BENCH_PROXY)
+bench: compile ; $(BIN)/python -m conclave.tools.bench.interpreter conclave.tools.bench.compare $(ETCD:%=--etcd %) $(if $(KEEP),--keep $(KEEP)) && $(BIN)/python -m conclave.tools.bench.interpreter tests.bench.leader_loss $(ETCD:%=--etcd %) && $(BENCH_PROXY) && $(BENCH_EXPLORE)
 bench-proxy: compile ; $(BENCH_PROXY)
+bench-explore: compile ; $(BENCH_EXPLORE)
+BENCH_EXPLORE = $(BIN)/python -m conclave.tools.bench.interpreter conclave.tools.bench.explore
 BENCH_PROXY = $(BIN)/python -m conclave.tools.bench.interpreter conclave.tools.bench.proxy $(MINUTES:%=--minutes %)
 differential: .venv/installed ; $(BIN)/python -m tests.differential $(ETCD:%=--etcd %) --operations $(or $(OPS),10000) --seed $(or $(SEED),1) --against $(or $(AGAINST),cluster)
 differential-record: .venv/installed ; $(BIN)/python -m tests.differential --record --etcd $(ETCD)

@@ -1,0 +1,34 @@
+"""The measurement of a run of `conclave explore`. No test here checks how fast it is."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+import sys
+
+import pytest
+
+from conclave.tools.bench.explore import TRIALS, result_of
+from tests.support.conclave_process import DEADLINE_S, ConclaveHome
+
+
+def test_result_marks_a_median_above_the_target():
+    line = result_of("clean run", [0.1, 0.6, 0.6, 0.6, 0.6]).line()
+
+    assert " ".join(line.split()) == "clean run 5 600 ms 600 ms MISSED: p50 at most 500 ms"
+
+
+@pytest.mark.e2e
+def test_each_kind_of_run_is_measured(tmp_path):
+    home = ConclaveHome(tmp_path)
+    command = [sys.executable, "-m", "conclave.tools.bench.explore", "--rounds=1", "--json"]
+    try:
+        done = subprocess.run(
+            command, env=home.environment, capture_output=True, text=True, timeout=5 * DEADLINE_S
+        )
+    finally:
+        home.close()
+
+    assert done.returncode == 0, done.stderr
+    _, *rows = json.loads(done.stdout)["rows"]
+    assert [(row["title"], row["runs"]) for row in rows] == [(title, 1) for title in TRIALS]

@@ -1,0 +1,143 @@
+"""Measures what one run of `conclave explore` costs beside the user's program.
+
+    python -m conclave.tools.bench.explore [--rounds 20] [--json]
+
+A run is measured as a whole: a new cluster, the proxy, the program's start, one step, the checks,
+and the clean-up. Nothing is subtracted. The program and its step take a few milliseconds, and the
+faults have no wait. A missed target is marked, and does not change the exit code.
+"""
+
+from __future__ import annotations
+
+import argparse
+import shlex
+import socket
+import sys
+import time
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from conclave.cluster.client.client import ClusterClient
+from conclave.cluster.model.errors import ClusterError
+from conclave.cluster.model.point import Point
+from conclave.cluster.model.service_settings import PORT
+from conclave.tools.api.service_handle import ServiceHandle
+from conclave.tools.bench.errors import BenchFailed
+from conclave.tools.bench.report import percentile_ms
+from conclave.tools.drill.plan.service import ServicePlan
+from conclave.tools.explore.plan.scenario import PROGRAM, Function, from_program
+from conclave.tools.explore.plan.trial import Trial
+from conclave.tools.explore.result import RunResult
+from conclave.tools.explore.run.run import RunOrder, Runs
+from conclave.tools.explore.run.workspace import open_workspace
+
+SCHEMA: Final = "conclave/bench-explore.v1"
+RUN_MS_MAX: Final = 500.0
+IN_STEP: Final = Point(PROGRAM, "put", "key", 2)
+TRIALS: Final[Mapping[str, Trial | None]] = {
+    "clean run": None,
+    "run with the fault lost": Trial("lost", IN_STEP),
+    "run with the fault crash": Trial("crash", IN_STEP),
+}
+"""The program has no lease, so a crash does not wait for an expiry."""
+
+
+class Result(msgspec.Struct, frozen=True, kw_only=True):
+    """The wall times of one kind of run."""
+
+    title: str
+    runs: int
+    p50_ms: float
+    p90_ms: float
+    met: bool | None = None
+    """Whether the median is at most `RUN_MS_MAX`; None = it has no target."""
+
+    def line(self) -> str:
+        """Return the result as text."""
+        verdict = f"{'met' if self.met else 'MISSED'}: p50 at most {RUN_MS_MAX:g} ms"
+        times = f"{self.runs:>4} {self.p50_ms:>7,.0f} ms {self.p90_ms:>7,.0f} ms"
+        return f"{self.title:<28} {times}  {verdict * (self.met is not None)}".rstrip()
+
+
+def result_of(title: str, times_s: Sequence[float], *, has_target: bool = True) -> Result:
+    """Return the result of some runs."""
+    p50_ms, p90_ms = (percentile_ms(sorted(times_s), share) for share in (0.5, 0.9))
+    met = p50_ms <= RUN_MS_MAX if has_target else None
+    return Result(title=title, runs=len(times_s), p50_ms=p50_ms, p90_ms=p90_ms, met=met)
+
+
+def use_program(client: ClusterClient) -> None:
+    """Let the program put a key, and wait until it has, or has crashed."""
+    address = "127.0.0.1", ServiceHandle(client, PROGRAM).port
+    with socket.create_connection(address) as program, suppress(ConnectionResetError):
+        program.sendall(b"!")
+        program.recv(1)
+
+
+def timed(runs: Runs, order: RunOrder) -> tuple[RunResult, float]:
+    """Perform a run, and return it with its wall time in seconds.
+
+    Raises:
+        BenchFailed: it has failed, or its fault has not struck.
+    """
+    began_s = time.perf_counter()
+    run = runs.perform(order)
+    took_s = time.perf_counter() - began_s
+    if run.symptom is not None:
+        raise BenchFailed("\n".join([run.symptom.text, *run.symptom.detail]))
+    if order.trial is not None and run.strike is None:
+        raise BenchFailed(f"the fault did not strike: {order.trial}")
+    return run, took_s
+
+
+def measure_runs(rounds: int) -> list[Result]:
+    """Measure the first run of a search, and then each kind of run in turns.
+
+    Raises:
+        BenchFailed: as `timed`.
+    """
+    program = Path(__file__).with_name("explored_program.py")
+    plan = ServicePlan(run=shlex.join([sys.executable, "-I", "-S", str(program), PORT]))
+    scenario = from_program(plan, {"the step": Function(act=use_program)}, {})
+    times_s: dict[str, list[float]] = {title: [] for title in TRIALS}
+    with open_workspace() as workspace:
+        runs = Runs(scenario, workspace)
+        clean, first_s = timed(runs, RunOrder())
+        for _ in range(rounds):
+            for title, trial in TRIALS.items():
+                times_s[title].append(timed(runs, RunOrder(clean=clean, trial=trial))[1])
+    first = result_of("first run of a search", [first_s], has_target=False)
+    return [first, *(result_of(*each) for each in times_s.items())]
+
+
+def main(arguments: Sequence[str] | None = None) -> int:
+    """Run the measurement from the command line, and return the exit code."""
+    parser = argparse.ArgumentParser(
+        prog="conclave.tools.bench.explore",
+        description=__doc__,
+        formatter_class=argparse.RawDescriptionHelpFormatter,
+    )
+    parser.add_argument("--rounds", type=int, default=20)
+    parser.add_argument("--json", action="store_true")
+    options = parser.parse_args(arguments)
+    if options.rounds < 1:
+        parser.error("--rounds must be positive")
+    try:
+        results = measure_runs(options.rounds)
+    except (BenchFailed, ClusterError) as error:
+        print(f"bench: {error}", file=sys.stderr)
+        return 1
+    if options.json:
+        print(msgspec.json.encode({"schema": SCHEMA, "rows": results}).decode())
+    else:
+        print(f"{'conclave explore':<28} {'runs':>4} {'p50':>10} {'p90':>10}")
+        print("\n".join(result.line() for result in results))
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
