@@ -38,8 +38,7 @@ NUMBERS = count(1)
 class PytestCluster(DrillCluster):
     """A `DrillCluster` with `explore`. The pytest fixtures return it."""
 
-    _engine: Mapping[str, str] = {}
-    """The options of `conclave up` that choose its engine."""
+    _engine: Mapping[str, str] = {}  # options of `conclave up`
 
     def explore(
         self,
