@@ -31,6 +31,8 @@ class Point(msgspec.Struct, frozen=True, order=True):
     """An `escaped` key, which may contain `ANY`."""
     occurrence: int = 1
     """Counted from the start of the service."""
+    before: bool = False
+    """The service has sent the request, and etcd has not got it. Only a crash strikes there."""
 
     def __str__(self) -> str:
         number = f"#{self.occurrence}" * (self.occurrence > 1)

@@ -134,6 +134,13 @@ def test_crash_strikes_between_two_writes(perform):
     assert [each[:2] for each in outcomes(run)] == [("put", "a"), ("range", "a")]
 
 
+def test_crash_before_a_write_leaves_it_out(perform):
+    run = perform("crash before app put a", server(), once(ask("put:a")), {"exec": ask("put:b")})
+
+    assert run.symptom is None
+    assert [(each.key, each.revision) for each in requests(run, "put")] == [("a", 0), ("b", 2)]
+
+
 def test_lost_write_is_applied_and_its_step_is_repeated(perform):
     run = perform("lost at app put a", server(), {"exec": ask("put:a")})
 
@@ -197,7 +204,7 @@ def test_step_that_hangs_fails_its_run(perform):
 def test_service_that_exits_after_the_fault_is_restarted(perform):
     run = perform("lost at app put a", server(env={"ON_ERROR": "exit"}), {"exec": ask("put:a")})
 
-    assert (run.symptom, run.exited) == (None, ("app",))
+    assert (run.symptom, {each.replica for each in run.exits}) == (None, {"app"})
     assert outcomes(run) == [("put", "a", "lost"), ("put", "a", "ok")]
 
 

@@ -142,6 +142,10 @@ def test_whole_search_finds_that_the_bank_loses_money(explore):
 
     finding = only_finding(report)
     assert finding["run"] == "crash at bank put bank/a"
-    assert set(finding["also"]) == {"lost at bank put bank/a", "reject at bank put bank/b"}
+    assert set(finding["also"]) == {
+        "lost at bank put bank/a",
+        "reject at bank put bank/b",
+        "crash before bank put bank/b",
+    }
     assert report["points"] == 4
-    assert Counter(run["outcome"] for run in report["runs"]) == {"failed": 3, "passed": 12}
+    assert Counter(run["outcome"] for run in report["runs"]) == {"failed": 4, "passed": 13}

@@ -3,14 +3,24 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
+from operator import itemgetter
 from typing import Final, Literal
 
-from conclave.cluster.model.trace import CONNECT, DISCONNECT, EVENT, KEEP_ALIVE, PROGRESS, Record
+from conclave.cluster.model.point import escaped
+from conclave.cluster.model.trace import (
+    CONNECT,
+    CUT,
+    DISCONNECT,
+    EVENT,
+    KEEP_ALIVE,
+    PROGRESS,
+    Record,
+)
 from conclave.tools.drill.run.secret import program_variables, trace_variables
 from conclave.tools.drill.run.service_trace import hidden
 from conclave.tools.explore.plan.points import occurrences
 from conclave.tools.explore.plan.scenario import Scenario
-from conclave.tools.explore.plan.trial import WRITES, Fault, Trial
+from conclave.tools.explore.plan.trial import CHANGES, STEP, WRITES, Fault, Trial
 from conclave.tools.explore.report import ExcerptLine, Finding, Trace, TraceMark
 from conclave.tools.explore.result import RunResult, Strike, Symptom
 from conclave.tools.view.trace_view import Repeated, folded, summary
@@ -21,6 +31,8 @@ NEVER_MAX: Final = 3
 TRACE_BEFORE: Final = 200
 TRACE_AFTER: Final = 300
 ROUTINE: Final = frozenset({CONNECT, DISCONNECT, KEEP_ALIVE, PROGRESS})
+EXITS: Final = "exits"
+UNSENT: Final = "killed before etcd got it"
 EFFECTS: Final[Mapping[Fault, str]] = {
     "crash": "applied, then killed before the response",
     "lost": "applied, but the response is a timeout",
@@ -98,28 +110,61 @@ class Explanation:
 
     def _excerpt(self) -> Iterator[ExcerptLine]:
         """The struck replica's requests before the fault, and those of all replicas after it."""
-        strike, trial, at_point = self._strike, self._trial, self._at_point
-        shown = [it for it in self._run.records if it.verb not in ROUTINE and it is not at_point]
-        before = [
-            it for it in shown if it.time_ms <= strike.time_ms and it.service == strike.replica
+        strike = self._strike
+        shown = [
+            each
+            for each in self._run.records
+            if each.verb not in ROUTINE and each is not self._at_point
         ]
-        after = [each for each in shown if each.time_ms > strike.time_ms]
-        yield from (self._line("before", row) for row in folded(before, polls=True)[-LINES_BEFORE:])
-        effects = (
-            STEP_EFFECTS if trial.step else EVENT_EFFECTS if trial.point.verb == EVENT else EFFECTS
-        )
-        request = self._hide_cut(at_point.request) if at_point else ""
-        yield ExcerptLine(
+        own = [it for it in shown if it.time_ms <= strike.time_ms and it.service == strike.replica]
+        yield from (self._line("before", row) for row in folded(own, polls=True)[-LINES_BEFORE:])
+        yield self._point_line()
+        for record in self._never():
+            key = self._key(record.key)
+            yield ExcerptLine(role="never", replica=strike.replica, verb=record.verb, key=key)
+        yield from self._later([each for each in shown if each.time_ms > strike.time_ms])
+
+    def _point_line(self) -> ExcerptLine:
+        (fault, point), strike = self._trial, self._strike
+        effects = {STEP: STEP_EFFECTS, EVENT: EVENT_EFFECTS}.get(point.verb, EFFECTS)
+        request = self._hide_cut(self._at_point.request) if self._at_point else ""
+        return ExcerptLine(
             role="point",
             replica=strike.replica,
-            verb=trial.point.verb,
-            key=self._hide_cut(strike.key) if not trial.step else trial.point.key,
-            text=" ".join(filter(None, (request, "←", effects[trial.fault]))),
+            verb=point.verb,
+            key=point.key if self._trial.step else self._key(strike.key),
+            text=f"{request} ← {UNSENT if point.before else effects[fault]}".lstrip(),
         )
-        for record in self._never():
-            key = self._hide_cut(record.key)
-            yield ExcerptLine(role="never", replica=strike.replica, verb=record.verb, key=key)
-        yield from (self._line("after", row) for row in folded(after, polls=True)[:LINES_AFTER])
+
+    def _later(self, records: Sequence[Record]) -> Iterator[ExcerptLine]:
+        """The next requests, then each replica's first exit and first write. `CUT` is a gap."""
+        # Errors are not folded: the requests between them would seem to have succeeded.
+        rows = folded((each for each in records if each.outcome == "ok"), polls=True)
+        rows += (Repeated.once(each) for each in records if each.outcome != "ok")
+        timed = [(row.first.time_ms, self._line("after", row)) for row in rows]
+        timed += (
+            (
+                at_ms,
+                ExcerptLine(role="after", replica=name, verb=EXITS, key="", text=self._hide(why)),
+            )
+            for at_ms, name, why in self._run.exits
+            if at_ms > self._strike.time_ms
+        )
+        seen, is_cut = set[tuple[str, bool]](), False
+        for place, (_, line) in enumerate(sorted(timed, key=itemgetter(0))):
+            kind = line.replica, line.verb == EXITS
+            is_first = line.verb in {*CHANGES, EXITS} and kind not in seen
+            seen |= {kind} if is_first else set()
+            if place < LINES_AFTER or is_first:
+                is_cut = False
+                yield line
+            elif not is_cut:
+                is_cut = True
+                yield ExcerptLine(role="after", replica="", verb=CUT, key="")
+
+    def _key(self, key: str) -> str:
+        """A key as in the name of a point, so that binary keys stay distinct."""
+        return escaped(self._hide_cut(key))
 
     def _never(self) -> list[Record]:
         """The writes that follow the point in the same step of a clean run."""
@@ -140,7 +185,7 @@ class Explanation:
         record = hidden(row.first, self._hide_cut)
         text = summary(row._replace(first=record))
         return ExcerptLine(
-            role=role, replica=record.service, verb=record.verb, key=record.key, text=text
+            role=role, replica=record.service, verb=record.verb, key=escaped(record.key), text=text
         )
 
     def _trace(self, run: RunResult, at_point: Record | None, time_ms: float) -> Trace:

@@ -52,6 +52,14 @@ class Strike:
     lasted_s: float = 0.0
 
 
+class OwnExit(NamedTuple):
+    """A replica has exited by itself."""
+
+    time_ms: float
+    replica: str
+    reason: str
+
+
 class StepBegin(NamedTuple):
     """The moment at which a step began."""
 
@@ -78,8 +86,7 @@ class RunResult:
     """The longest time that a step or a service took to recover after the fault."""
     repeated: dict[int, str] = field(default_factory=dict)
     """Steps that failed after the fault and were repeated, each with its first error."""
-    exited: tuple[str, ...] = ()
-    """Replicas that exited by themselves after the fault, and were restarted."""
+    exits: list[OwnExit] = field(default_factory=list)
     log: tuple[str, ...] = ()
     """After a failure: the end of the log of the replica that it concerns."""
 

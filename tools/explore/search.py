@@ -43,9 +43,8 @@ ATTEMPTS: Final = 2
 NO_REQUEST_HINT: Final = (
     "let the program connect to $ETCDCTL_ENDPOINTS, and let the scenario wait for its requests"
 )
-CLEAN_HINT: Final = (
-    "the scenario has to pass without a fault; does each service have a ready check?"
-)
+CLEAN_HINT: Final = "make the scenario pass without a fault"
+TWICE_HINT: Final = "the program runs twice, also without a fault, so it has to be idempotent"
 
 
 class Listener:
@@ -192,9 +191,20 @@ class Search:
         run = self._runs.perform(RunOrder(clean=first))
         if (symptom := run.symptom) is not None:
             detail = dict.fromkeys([*"\n".join(symptom.detail).splitlines(), *run.log])
-            raise Inconclusive(f"clean run {number}: {symptom.text}", CLEAN_HINT, list(detail))
+            hint = self._hint_for(symptom, run)
+            raise Inconclusive(f"clean run {number}: {symptom.text}", hint, list(detail))
         self._head = replace(self._head, clean_runs=number)
         return run
+
+    def _hint_for(self, symptom: Symptom, run: RunResult) -> str:
+        """Return the likely cause of a clean run's failure."""
+        if self._scenario.is_job:
+            return TWICE_HINT if len(run.steps) > 1 else CLEAN_HINT
+        if symptom.kind == "exits":
+            return f"{CLEAN_HINT}; a service that may exit needs 'restart: on-failure'"
+        plans = self._scenario.drill.services.items()
+        unready = [name for name, plan in plans if plan.run and plan.ready is None]
+        return f"{CLEAN_HINT}; {unready[0]} may need a 'ready' check" if unready else CLEAN_HINT
 
     def _require_point(
         self, trial: Trial, runs: Sequence[RunResult], points: Sequence[SeenPoint]
@@ -227,9 +237,10 @@ class Search:
             return Verdict("flaky", self._hide(f"{symptom.text}{before}: {_last_line(symptom)}"))
         if strike is None:
             return Verdict("not-reached", f"the fault did not strike in {ATTEMPTS} runs")
+        for name in {self._scenario.owners[each.replica] for each in run.exits}:
+            if self._scenario.drill.services[name].restart is None:
+                self._exits.setdefault(name, []).append(str(trial))
         if symptom is None:
-            for replica in run.exited:
-                self._exits.setdefault(self._scenario.owners[replica], []).append(str(trial))
             return Verdict("passed")
         if known := self._findings.get(symptom.identity):
             self._findings[symptom.identity] = replace(known, also=(*known.also, str(trial)))

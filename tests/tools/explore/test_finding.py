@@ -7,7 +7,7 @@ from msgspec.structs import replace
 from conclave.tools.explore.finding import TRACE_AFTER, TRACE_BEFORE, Explanation
 from conclave.tools.explore.plan.trial import Trial, read_name
 from conclave.tools.explore.report import RunRow, SearchReport
-from conclave.tools.explore.result import Strike, Symptom
+from conclave.tools.explore.result import OwnExit, Strike, Symptom
 from conclave.tools.explore.view.text import LISTED_MAX, finding_lines, summary_lines
 from conclave.tools.view.trace_marks import Mark
 from tests.tools.explore.recorded import SECRET, record, run_of, scenario_of
@@ -58,6 +58,28 @@ def test_crash_shows_the_writes_that_its_step_never_made():
         ("after", "range", "b"),
     ]
     assert (finding.trace.point, finding.clean_trace.point) == (1, 1)
+
+
+def test_crash_before_a_write_says_that_it_was_not_applied():
+    finding = finding_of("crash before app put bank/a", [READ, FIRST])
+
+    assert finding.title == "step 2 fails if app crashes before its put of bank/a reaches etcd"
+    assert finding.excerpt[1].text == "← killed before etcd got it"
+
+
+def test_excerpt_reaches_the_next_exit_and_the_next_write():
+    reads = [record(13 + each / 10, "range", f"k{each}") for each in range(9)]
+    records = [FIRST, *reads, record(16, "put", "a\0"), record(17, "put", "b")]
+
+    finding = finding_of("lost at app put bank/a", records, exits=[OwnExit(15, "app", "signal 6")])
+
+    assert [(verb, key) for _, verb, key in roles(finding)[-5:]] == [
+        ("range", "k4"),
+        ("…", ""),
+        ("exits", ""),
+        ("put", "a\\x00"),
+        ("…", ""),
+    ]
 
 
 def test_later_event_does_not_stand_for_one_that_was_not_delivered():

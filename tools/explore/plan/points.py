@@ -112,7 +112,9 @@ def _distinct(rows: Mapping[int, Sequence[Record]], runs: Sequence[RunResult]) -
         kinds = {_kind_of(record, run) for record, run in zip(row, runs, strict=True)}
         if len(kinds) == 1:
             firsts.setdefault(kinds.pop(), number)
-    return {*numbers[:2], *numbers[-1:], *firsts.values()}
+    # The number of the last keep-alive depends on the speed of the run.
+    last = [each for each in numbers[-1:] if rows[each][0].verb != trace.KEEP_ALIVE]
+    return {*numbers[:2], *last, *firsts.values()}
 
 
 def _kind_of(record: Record, run: RunResult) -> tuple[str, int, str]:

@@ -1,7 +1,10 @@
 """A *trial* is one fault at one point: the plan of a run, and its name.
 
-crash at bank put bank/a        at a request or a watch event
-down at app-2 step 3            during a step; it names a replica
+    crash at bank put bank/a        at a request or a watch event
+    crash before bank put bank/a    after all that the service does before a write
+    down at app-2 step 3            during a step
+
+The point of a step names a replica.
 """
 
 from __future__ import annotations
@@ -24,6 +27,8 @@ WRITES: Final = frozenset(
     {"put", "delete", "txn", "compact", "grant", "revoke"}
     | {"lock", "unlock", "campaign", "proclaim", "resign"}
 )
+CHANGES: Final = frozenset({"put", "delete", "txn"})
+"""Writes of the user's data. The service may have changed a file or another system just before."""
 OF_READS: Final[tuple[Fault, ...]] = ("crash", "reject", "delay", "pause")
 """A lost response to a read is the same as a rejection."""
 BY_VERB: Final[Mapping[str, tuple[Fault, ...]]] = {
@@ -33,7 +38,7 @@ BY_VERB: Final[Mapping[str, tuple[Fault, ...]]] = {
     STEP: ("pause", "down"),
 }
 NAME: Final = re.compile(
-    r"(?:(?P<fault>\S+) at )?(?P<service>\S+) (?!at\b)(?P<verb>\S+)"
+    r"(?:(?P<fault>\S+) (?P<place>at|before) )?(?P<service>\S+) (?!at\b|before\b)(?P<verb>\S+)"
     r"(?: (?P<key>[^#\s]\S*))?(?: #(?P<number>[1-9][0-9]{0,8}))?"
 )
 NUMBER: Final = re.compile("[1-9][0-9]{0,3}")
@@ -45,6 +50,7 @@ CONDITIONS: Final[Mapping[Fault, str]] = {
     "gap": "the history is compacted before {owned}",
     "pause": "{service} is paused past its lease after {its}",
 }
+BEFORE: Final = "{service} crashes before {its} reaches etcd"
 AT_EVENT: Final[Mapping[Fault, str]] = {
     "crash": "{service} crashes before it gets {the}",
     "delay": "{the} reaches {service} late",
@@ -64,7 +70,7 @@ class Trial(NamedTuple):
     point: Point
 
     def __str__(self) -> str:
-        return f"{self.fault} at {self.point}"
+        return f"{self.fault} {'before' if self.point.before else 'at'} {self.point}"
 
     @property
     def step(self) -> int:
@@ -82,7 +88,7 @@ class Trial(NamedTuple):
         )
         noun = f"{place}{point.verb}" + f" of {point.key}" * bool(point.key)
         sentences = AT_EVENT if point.verb == EVENT else CONDITIONS
-        return sentences[self.fault].format(
+        return (BEFORE if point.before else sentences[self.fault]).format(
             service=replica, its=f"its {noun}", owned=f"{replica}'s {noun}", the=f"the {noun}"
         )
 
@@ -126,8 +132,14 @@ def read_name(text: str) -> tuple[Fault | None, Point]:
             f"{text!r} is not a run such as 'crash at app put jobs/1 #2'",
             hint="conclave explore --list prints the names",
         )
-    point = Point(found["service"], found["verb"], key, int(found["number"] or 1))
+    before = found["place"] == "before"
+    point = Point(found["service"], found["verb"], key, int(found["number"] or 1), before)
     fault = read_fault(found["fault"]) if found["fault"] else None
+    if before and (fault != "crash" or point.verb not in CHANGES):
+        raise BadRequest(
+            "only a crash can strike before a point, and only before a put, a delete or a txn",
+            hint=f"write '{fault} at {point}'",
+        )
     if fault is not None and fault not in faults_at(point.verb):
         raise BadRequest(
             f"the fault {fault} cannot strike at {point}",

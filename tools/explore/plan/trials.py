@@ -8,11 +8,23 @@ from dataclasses import dataclass
 from hashlib import sha256
 from typing import Final
 
+from msgspec.structs import replace
+
 from conclave.cluster.model.point import Point
 from conclave.cluster.model.trace import FROM_NOW
+from conclave.tools.drill.plan.step import Command
 from conclave.tools.explore.plan.points import SeenPoint
 from conclave.tools.explore.plan.scenario import Scenario, is_action
-from conclave.tools.explore.plan.trial import FAULTS, STEP, WATCH, WRITES, Fault, Trial, faults_at
+from conclave.tools.explore.plan.trial import (
+    CHANGES,
+    FAULTS,
+    STEP,
+    WATCH,
+    WRITES,
+    Fault,
+    Trial,
+    faults_at,
+)
 from conclave.tools.explore.result import RunResult
 
 PAUSE_TTL_S: Final = 30
@@ -42,15 +54,16 @@ def choose_trials(
     scenario: Scenario, clean: RunResult, points: Sequence[SeenPoint], choice: Choice
 ) -> list[Trial]:
     """Return the trials in the order of their runs."""
-    if choice.only:
-        found = [
-            trial
-            for fault, point in choice.only
-            for trial in ([Trial(fault, point)] if fault else _at(point, scenario, clean, points))
-        ]
-    else:
-        found = [trial for seen in points for trial in _at_request(seen, clean, choice.pause_ttl_s)]
-        found = _most_different_first([*found, *_at_steps(scenario, clean, choice.pause_ttl_s)])
+    found = [
+        *_at_requests(scenario, clean, points, choice.pause_ttl_s),
+        *_at_steps(scenario, clean, choice.pause_ttl_s),
+    ]
+    named = [
+        trial
+        for fault, point in choice.only
+        for trial in ([Trial(fault, point)] if fault else _at(point, found))
+    ]
+    found = named or _most_different_first(found)
     wanted = (each for each in found if each.fault in (choice.faults or FAULTS))
     return [each for each in dict.fromkeys(wanted) if _in_shard(each, *choice.shard)]
 
@@ -66,38 +79,38 @@ def lease_ttls(run: RunResult, replica: str, time_ms: float) -> list[int]:
     return list(ttls.values())
 
 
-def _at(
-    point: Point, scenario: Scenario, clean: RunResult, points: Sequence[SeenPoint]
-) -> list[Trial]:
+def _at(point: Point, planned: Sequence[Trial]) -> list[Trial]:
     """The trials of one point. It may be one that a whole search leaves out."""
-    planned = [trial for seen in points for trial in _at_request(seen, clean, PAUSE_TTL_S)]
-    planned += _at_steps(scenario, clean, PAUSE_TTL_S)
-    usual = [Trial(fault, point) for fault in faults_at(point.verb) if fault != "pause"]
-    return [each for each in planned if each.point == point] or usual
+    own = [each for each in planned if replace(each.point, before=False) == point]
+    return own or [Trial(fault, point) for fault in faults_at(point.verb) if fault != "pause"]
 
 
-def _at_request(seen: SeenPoint, clean: RunResult, ttl_max_s: int) -> Iterator[Trial]:
-    record = seen.record
-    ttls = lease_ttls(clean, record.service, record.time_ms)
-    impossible = {
-        "lost": record.outcome != "ok",
-        "gap": record.verb == WATCH and FROM_NOW in record.request,
-        # Only a service that is ready can be paused.
-        "pause": not clean.step_at(record.time_ms) or all(ttl > ttl_max_s for ttl in ttls),
-    }
-    return (Trial(it, seen.point) for it in faults_at(record.verb) if not impossible.get(it))
+def _at_requests(
+    scenario: Scenario, clean: RunResult, points: Sequence[SeenPoint], ttl_max_s: int
+) -> Iterator[Trial]:
+    for point, record in points:
+        ttls = lease_ttls(clean, record.service, record.time_ms)
+        number = clean.step_at(record.time_ms)
+        # A service cannot be paused while it starts or stops.
+        may_pause = number and not isinstance(scenario.drill.steps[number - 1], Command)
+        impossible = {
+            "lost": record.outcome != "ok",
+            "gap": record.verb == WATCH and FROM_NOW in record.request,
+            "pause": not may_pause or all(ttl > ttl_max_s for ttl in ttls),
+        }
+        yield from (Trial(it, point) for it in faults_at(record.verb) if not impossible.get(it))
+        if record.verb in CHANGES:
+            yield Trial("crash", replace(point, before=True))
 
 
 def _at_steps(scenario: Scenario, clean: RunResult, ttl_max_s: int) -> Iterator[Trial]:
     """Each replica is down during each action, and paused at these and at the first step."""
-    ends_ms = [*(each.time_ms for each in clean.steps[1:]), clean.ended_ms]
-    steps = zip(scenario.drill.steps, clean.steps, ends_ms, strict=True)
-    for number, (step, begin, end_ms) in enumerate(steps, 1):
+    for number, (step, begin) in enumerate(zip(scenario.drill.steps, clean.steps, strict=True), 1):
         for replica in sorted(begin.running):
             point = Point(replica, STEP, str(number))
             if is_action(step):
                 yield Trial("down", point)
-            ttls = lease_ttls(clean, replica, begin.time_ms if number > 1 else end_ms)
+            ttls = lease_ttls(clean, replica, begin.time_ms)
             if (is_action(step) or number == 1) and any(ttl <= ttl_max_s for ttl in ttls):
                 yield Trial("pause", point)
 
@@ -108,10 +121,12 @@ def _most_different_first(trials: Sequence[Trial]) -> list[Trial]:
     seen, ranks = Counter[object](), dict[Trial, tuple[int, ...]]()
     for trial in trials:
         point = trial.point
-        of_verb = trial.fault, point.service, point.verb
+        of_verb = trial.fault, point.service, point.verb, point.before
         of_key = *of_verb, point.key
         is_read = point.verb not in WRITES
-        ranks[trial] = seen[of_key], seen[of_verb], is_read, FAULTS.index(trial.fault)
+        # A crash before a write is often the same as one after the request before.
+        rank = seen[of_key] + point.before
+        ranks[trial] = rank, seen[of_verb], is_read, FAULTS.index(trial.fault)
         seen.update([of_verb, of_key])
     return sorted(trials, key=ranks.__getitem__)
 

@@ -77,7 +77,7 @@ class FaultInjector:
             self._client.set_trap(
                 point.service,
                 point.verb,
-                fault,
+                "delay" if point.before else fault,  # holds the request, which is never released
                 key=point.key,
                 occurrence=point.occurrence,
                 reject_ms=1e3 * self._duration_s(),

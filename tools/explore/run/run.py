@@ -140,7 +140,7 @@ class Run:
             except Failed:
                 # Two leaders, or an exit, are the cause of what fails after them.
                 self._leaders.check_two()
-                self._services.check_exits(list(self._client.events()))
+                self._services.check_exits()
                 raise
         except Failed as failure:
             return failure.symptom
@@ -203,9 +203,8 @@ class Run:
             result.final_checks = self._lasting_checks()
         self._await_leaders()
         self._leaders.check_silence()
-        events = list(self._client.events())
-        result.exited = self._services.check_exits(events)
-        if any(each["type"] == "proxy.exited" for each in events):
+        self._services.check_exits()
+        if any(each["type"] == "proxy.exited" for each in self._client.events()):
             raise Failed("unknown", "the proxy exited")
 
     def _lasting_checks(self) -> tuple[int, ...]:
@@ -231,7 +230,7 @@ class Run:
     def _collect(self) -> None:
         """Add the trace, and after a failure a log."""
         result, owners = self._result, self._scenario.owners
-        result.records = self._trace.records()
+        result.records, result.exits = self._trace.records(), self._services.exits()
         result.marks = marks_of(self._client.events(), owners)
         result.marks += (
             Mark(begin.time_ms, ": ".join(filter(None, (self._scenario.title_of(number), text))))

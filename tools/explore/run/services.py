@@ -7,7 +7,7 @@ exits after the fault is restarted, as an init system would do, unless its plan 
 from __future__ import annotations
 
 import time
-from collections.abc import Collection, Mapping
+from collections.abc import Mapping
 from contextlib import suppress
 from math import inf
 from pathlib import Path
@@ -18,16 +18,16 @@ from msgspec.structs import replace
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.host.log_file import last_lines
 from conclave.cluster.management.params import MILLISECONDS_MAX
-from conclave.cluster.model.document import Event, Exit, ServiceDocument, exit_reason, service_rows
+from conclave.cluster.model.document import Exit, ServiceDocument, exit_reason, service_rows
 from conclave.cluster.model.errors import WaitTimeout
 from conclave.cluster.model.service_settings import ServiceSettings
-from conclave.cluster.model.state import RestartPolicy
 from conclave.tools.drill.judge.service import is_death
 from conclave.tools.drill.plan.service import ReadyPlan, service_order, settings_of
 from conclave.tools.explore.plan.scenario import Scenario, given_timeout_ms, replicas_of
-from conclave.tools.explore.result import Failed, RunResult
+from conclave.tools.explore.result import Failed, OwnExit, RunResult
 from conclave.tools.explore.run.patience import Patience
 from conclave.tools.explore.run.trace import RunTrace
+from conclave.tools.view.trace_marks import time_ms_of
 
 TURN_S: Final = 5.0
 """The next replica starts after this time in any case: replicas may wait for each other."""
@@ -137,13 +137,17 @@ class Services:
             return True
         return False
 
-    def check_exits(self, events: Collection[Event]) -> tuple[str, ...]:
-        """Return the replicas that have exited by themselves, and have no restart policy."""
-        deaths = [] if self._is_job else [each for each in events if is_death(each)]
-        for death in deaths:
+    def check_exits(self) -> None:
+        """Check that each replica that has exited by itself may do so."""
+        for death in [] if self._is_job else filter(is_death, self._client.events()):
             self._check_exit(death["node"], cast(Exit, death))
-        unasked = (each["node"] for each in deaths if self._policy_of(each["node"]) is None)
-        return tuple(dict.fromkeys(unasked))
+
+    def exits(self) -> list[OwnExit]:
+        """Return the exits that neither the fault nor a step has ordered."""
+        return [
+            OwnExit(time_ms_of(each), each["node"], exit_reason(cast(Exit, each)))
+            for each in filter(is_death, self._client.events())
+        ]
 
     def log_of(self, replica: str) -> list[str]:
         """Return the end of a replica's log."""
@@ -171,11 +175,8 @@ class Services:
             if row["state"] == "failed" and patience.over.is_set():
                 self.start(replica)  # its restarts were used up during the fault
 
-    def _policy_of(self, replica: str) -> RestartPolicy | None:
-        return self._plans[self._owners[replica]].restart
-
     def _check_exit(self, replica: str, ended: Exit) -> None:
-        policy = self._policy_of(replica)
+        policy = self._plans[self._owners[replica]].restart
         if policy == "never" and ended["code"] != 0:
             raise Failed("exits", f"{self._owners[replica]} exits", self._exit_line(replica, ended))
         if policy is None and not self._patience.struck.is_set():

@@ -89,7 +89,7 @@ def report_lines(report: SearchReport, paint: Paint = PLAIN) -> list[str]:
 
 def _excerpt_lines(excerpt: Sequence[ExcerptLine], paint: Paint) -> Iterator[str]:
     sent = [each for each in excerpt if each.role != "never"]
-    first = 0 if len({each.replica for each in sent}) > 1 else 1
+    first = 0 if len({each.replica for each in sent} - {""}) > 1 else 1
     cells = [[printable(it) for it in (e.replica, e.verb, e.key, e.text)][first:] for e in sent]
     rows = iter(columns(cells))
     for each in excerpt:

@@ -111,14 +111,14 @@ def test_few_keys_with_escaped_signs_are_not_numbered():
     assert names(puts(keys)) == [f"app put {escaped(key)}" for key in keys]
 
 
-def test_heartbeats_are_points_as_far_as_all_runs_have_them():
+def test_points_of_heartbeats_do_not_depend_on_the_length_of_a_run():
     def beating(count):
         beats = (record(10 * each, "keep-alive", request="lease 1a") for each in range(count))
         return run_of(beats, steps_ms=(0, 35, 55))
 
     found = names(beating(12), beating(9), beating(10))
 
-    assert found == ["app keep-alive", "app keep-alive #2", "app keep-alive #9"]
+    assert found == ["app keep-alive", "app keep-alive #2"]
 
 
 @pytest.mark.parametrize(

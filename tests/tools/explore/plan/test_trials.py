@@ -52,6 +52,12 @@ def test_pause_needs_a_living_lease():
     assert {*names(records, faults=["pause"])} == {"pause at app put a", "pause at app step 1"}
 
 
+def test_replica_is_not_paused_at_a_step_before_it_has_a_lease():
+    records = [record(11, "grant", lease="1a", ttl_s=3), record(12, "put", "a")]
+
+    assert names(records, faults=["pause"]) == ["pause at app put a"]
+
+
 def test_pause_past_a_long_lease_has_to_be_named():
     records = [grant(PAUSE_TTL_S + 1), *WRITES]
 
@@ -66,8 +72,11 @@ def test_most_different_runs_come_first():
         "crash at app range a",
         "crash at app put b",
         "lost at app put b",
+        "crash before app put a",
         "crash at app put a #2",
         "lost at app put a #2",
+        "crash before app put b",
+        "crash before app put a #2",
     ]
 
 
