@@ -36,7 +36,6 @@ from conclave.tools.explore.run.workspace import open_workspace
 from conclave.tools.explore.search import Search
 from conclave.tools.explore.view.text import finding_lines, summary_lines
 from conclave.tools.service_declaration import plan_of
-from conclave.tools.view.table import printable
 
 Words: TypeAlias = str | Sequence[str | os.PathLike[str]]
 Use: TypeAlias = Callable[[Cluster, ServiceHandle], object]
@@ -44,12 +43,11 @@ READY_S: Final = 30.0
 
 
 class SearchFailed(AssertionError):
-    """A search has a finding, or is inconclusive. The first line of its text says which."""
+    """A search has a finding, or is inconclusive."""
 
     def __init__(self, report: SearchReport) -> None:
         findings = (line for each in report.findings for line in finding_lines(each))
-        first = [] if report.findings else [f"inconclusive: {printable(report.reason)}"]
-        super().__init__("\n".join([*first, *findings, *summary_lines(report)]))
+        super().__init__("\n".join([*findings, *summary_lines(report)]))
         self.report = report
 
 

@@ -103,7 +103,7 @@ def test_argument_that_cannot_work_is_refused(call, message):
 
 
 def test_inconclusive_search_fails_the_test():
-    with pytest.raises(AssertionError, match=r"^inconclusive: clean run 1") as failure:
+    with pytest.raises(AssertionError, match=r"INCONCLUSIVE  clean run 1") as failure:
         require_pass(inconclusive())
 
     assert "connection refused" in str(failure.value)
