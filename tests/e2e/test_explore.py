@@ -288,7 +288,7 @@ def test_program_that_exits_has_to_succeed_in_its_second_run(home):
 
 
 def test_server_that_reports_its_errors_passes_its_scenario(home):
-    scenario = ask("put:a,get:a")
+    scenario = ask("put:a,get:a").replace("APP_PORT", "PORT")
 
     code, out, err = explore(
         home, "--faults=crash,lost", "--scenario", scenario, "--", *WORDS, "--serve", "{port}"
