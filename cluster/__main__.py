@@ -41,11 +41,12 @@ ETCD_MODULES = (
     "conclave.cluster.engine.child_main",
     "conclave.cluster.traffic.relay",
 )
+PROXY_MODULE = "conclave.cluster.traffic.proxy"
 OUTSIDE_MODULES = (
     *CHILD_MODULES,
     "conclave.cluster.process.attendant",
     "conclave.cluster.traffic.child_main",
-    "conclave.cluster.traffic.proxy",
+    PROXY_MODULE,
 )
 """Modules that the zygote loads for a target, an etcd that others run."""
 SUPERVISOR_MODULES = (
@@ -92,7 +93,7 @@ def main(arguments: list[str]) -> None:
     first = True
     while request := receive(channel, owner):
         if not first:
-            failure = failure or load((*NODE_MODULES, *SUPERVISOR_MODULES))
+            failure = failure or load((*NODE_MODULES, *SUPERVISOR_MODULES, PROXY_MODULE))
         first = False
         if os.fork() == 0:
             supervise(request, failure)

@@ -8,12 +8,8 @@ from typing import Final, Literal
 
 from conclave.cluster.model.point import escaped
 from conclave.cluster.model.trace import (
-    CONNECT,
     CUT,
-    DISCONNECT,
     EVENT,
-    KEEP_ALIVE,
-    PROGRESS,
     Record,
 )
 from conclave.tools.drill.run.secret import program_variables, trace_variables
@@ -22,7 +18,7 @@ from conclave.tools.explore.plan.points import occurrences
 from conclave.tools.explore.plan.scenario import Scenario
 from conclave.tools.explore.plan.trial import CHANGES, STEP, WRITES, Fault, Trial
 from conclave.tools.explore.report import ExcerptLine, Finding, Trace, TraceMark
-from conclave.tools.explore.result import RunResult, Strike, Symptom
+from conclave.tools.explore.result import ROUTINE, RunResult, Strike, Symptom
 from conclave.tools.view.trace_view import Repeated, folded, summary
 
 LINES_BEFORE: Final = 3
@@ -30,7 +26,6 @@ LINES_AFTER: Final = 5
 NEVER_MAX: Final = 3
 TRACE_BEFORE: Final = 200
 TRACE_AFTER: Final = 300
-ROUTINE: Final = frozenset({CONNECT, DISCONNECT, KEEP_ALIVE, PROGRESS})
 EXITS: Final = "exits"
 UNSENT: Final = "killed before etcd got it"
 EFFECTS: Final[Mapping[Fault, str]] = {

@@ -4,12 +4,16 @@ from __future__ import annotations
 
 import re
 from bisect import bisect_right
+from collections.abc import Iterable
 from dataclasses import dataclass, field
-from typing import Literal, NamedTuple, TypeAlias
+from itertools import takewhile
+from typing import Final, Literal, NamedTuple, TypeAlias
 
-from conclave.cluster.model.trace import Record
+from conclave.cluster.model.trace import CONNECT, DISCONNECT, KEEP_ALIVE, PROGRESS, Record
 from conclave.tools.view.trace_marks import Mark
 
+ROUTINE: Final = frozenset({CONNECT, DISCONNECT, KEEP_ALIVE, PROGRESS})
+"""Verbs of records that come with time, and say little about what a program does."""
 SymptomKind: TypeAlias = Literal[
     "fails", "hangs", "exits", "not-ready", "two-leaders", "no-leader", "unknown"
 ]
@@ -100,10 +104,16 @@ class RunResult:
         is_known = 0 < number < len(times)
         return max(0.0, times[number] - times[number - 1]) / 1e3 if is_known else 0.0
 
-    def sends_at_start(self, replica: str) -> bool:
-        """Whether a replica has sent a request before the first step."""
-        first = next((each for each in self.records if each.service == replica), None)
-        return first is not None and not self.step_at(first.time_ms)
+    def sent_at_start(self, replica: str) -> int:
+        """Return how many requests a replica has sent before the first step."""
+        return count_requests(
+            takewhile(lambda it: not self.step_at(it.time_ms), self.records), replica
+        )
+
+
+def count_requests(records: Iterable[Record], replica: str) -> int:
+    """Return the number of a replica's records, without connections and keep-alives."""
+    return sum(each.service == replica and each.verb not in ROUTINE for each in records)
 
 
 def without_numbers(text: str) -> str:

@@ -41,7 +41,7 @@ WAITS_S: Final = 0.25
 """After this time without a response, a blocking request is taken to wait in the member."""
 HOLD_S: Final = 60.0
 HELD_MAX: Final = 10_000
-"""A call goes on by itself after that time, or when this many messages wait."""
+"""A call is released after that time. It goes on without its fault if this many messages wait."""
 
 
 class Trapper:
@@ -204,7 +204,7 @@ class Hold(Stage):
 
     def _spring(self, trap: Trap, key: str) -> None:
         self._fault = trap.fault
-        self._limit = self._later(HOLD_S, self.go_on)
+        self._limit = self._later(HOLD_S, self.release)
         self._trapper.holds(self, self._call.origin.tap.name, key)
 
     def _pass(self, waiting: list[Callable[[], None]] | None, act: Callable[[], None]) -> None:

@@ -500,11 +500,11 @@ def test_trap_that_is_released_early_holds_nothing(proxy, service):
     assert (put(service), proxy.reports) == (None, [])
 
 
-def test_call_goes_on_if_no_release_comes(proxy, service, monkeypatch):
+def test_call_is_released_if_no_release_comes(proxy, service, monkeypatch):
     monkeypatch.setattr(trap, "HOLD_S", 0.05)
     proxy.set_trap("lost", "put", "k")
 
-    assert (put(service), held(proxy)) == (None, "k")
+    assert (put(service).text, held(proxy)) == ("etcdserver: request timed out", "k")
     proxy.release_trap()
 
 

@@ -77,10 +77,10 @@ class FaultInjector:
             self._client.set_trap(
                 point.service,
                 point.verb,
-                "delay" if point.before else fault,  # holds the request, which is never released
+                "reject" if point.before else fault,  # so that etcd never gets the request
                 key=point.key,
                 occurrence=point.occurrence,
-                reject_ms=1e3 * self._duration_s(),
+                reject_ms=1e3 * self._duration_s() * (fault == "reject"),
             )
             self._spawn(self._await_trap)
 

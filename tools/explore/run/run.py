@@ -11,7 +11,7 @@ import time
 from contextlib import closing, suppress
 from dataclasses import dataclass, replace
 from functools import partial
-from itertools import count
+from itertools import count, dropwhile
 from typing import Final
 
 from msgspec import structs
@@ -231,7 +231,8 @@ class Run:
         """Add the trace, and after a failure a log."""
         result, owners = self._result, self._scenario.owners
         result.records, result.exits = self._trace.records(), self._services.exits()
-        result.marks = marks_of(self._client.events(), owners)
+        events = dropwhile(lambda it: it["type"] != "service.starting", self._client.events())
+        result.marks = marks_of(events, owners)
         result.marks += (
             Mark(begin.time_ms, ": ".join(filter(None, (self._scenario.title_of(number), text))))
             for (number, begin), text in zip(

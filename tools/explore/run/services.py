@@ -94,9 +94,9 @@ class Services:
                 self._await_ready(replica, TURN_S if plan.replicas > 1 else inf)
                 if clean is None:
                     is_unsure = plan.ready is None or replica in self._elected
-                    self._trace.settle(replica, TURN_S if is_unsure else FIRST_REQUEST_S)
-                elif clean.sends_at_start(replica):
-                    self._trace.settle(replica, TURN_S)
+                    self._trace.await_start(replica, TURN_S if is_unsure else FIRST_REQUEST_S)
+                elif usual := clean.sent_at_start(replica):
+                    self._trace.await_start(replica, TURN_S, usual)
             self.await_ready()
 
     def await_ready(self) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from collections.abc import Callable, Sequence
 from contextlib import ExitStack
 from pathlib import Path
 from threading import Lock
@@ -11,11 +12,12 @@ from typing import Final
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.host.trace_file import TraceReader, settled
 from conclave.cluster.model.trace import Record
+from conclave.tools.explore.result import count_requests
 
 QUIET_S: Final = 0.1
 SETTLE_S: Final = 1.0
 """A service that keeps sending new requests counts as settled after this time."""
-POLL_S: Final = 0.025
+POLL_S: Final = 0.02
 RECORDS_MAX: Final = 500_000
 
 
@@ -45,18 +47,27 @@ class RunTrace:
             del self._records[RECORDS_MAX:]
             return settled(self._records)
 
-    def settle(self, first_of: str = "", first_s: float = 0.0) -> None:
-        """Wait until the services only repeat earlier requests, as polls and keep-alives do.
+    def await_start(self, replica: str, first_s: float, usual: int | None = None) -> None:
+        """Wait until a replica has sent the requests of its start.
 
         Args:
-            first_of: before that, wait up to `first_s` for a request of this replica.
+            first_s: the time limit for the first one.
+            usual: how many it has sent in a clean run; None = unknown.
         """
+
+        def count(records: Sequence[Record]) -> int:
+            return count_requests(records, replica)
+
         end_s = time.monotonic() + first_s
-        while time.monotonic() < end_s and all(it.service != first_of for it in self.records()):
+        while time.monotonic() < end_s and not count(self.records()):
             time.sleep(POLL_S)
+        self.settle(lambda records: usual is not None and count(records) >= usual)
+
+    def settle(self, is_done: Callable[[Sequence[Record]], bool] = lambda _: False) -> None:
+        """Wait until the services only repeat earlier requests, as polls and keep-alives do."""
         known, since_s, end_s = -1, 0.0, time.monotonic() + SETTLE_S
-        while (now_s := time.monotonic()) < end_s:
-            kinds = len({(it.service, it.verb, it.key, it.request) for it in self.records()})
+        while (now_s := time.monotonic()) < end_s and not is_done(records := self.records()):
+            kinds = len({(each.service, each.verb, each.key, each.request) for each in records})
             if kinds != known:
                 known, since_s = kinds, now_s
             elif now_s - since_s >= QUIET_S:
