@@ -193,6 +193,20 @@ def test_service_is_down_during_one_step(perform):
 # Symptoms.
 
 
+def test_stop_does_not_hide_a_paused_leader_that_never_steps_down(perform):
+    second_leads = "! curl -fsS --noproxy '*' 127.0.0.1:{port}/get:mine-1"
+    leads = {
+        "command": f"test {{replica}} = 1 || {second_leads}",
+        "every": "300ms",
+        "timeout": LONG,
+    }
+    app = server("lease:mine-{replica}", replicas=2, leads=leads)
+
+    run = perform("pause at app-1 step 1", app, {"stop": "app.leader"})
+
+    assert run.symptom.kind == "two-leaders"
+
+
 def test_step_that_hangs_fails_its_run(perform):
     hanging = {"exec": {"command": "sleep 600", "timeout": "100ms", "allow_failure": True}}
 

@@ -18,14 +18,16 @@ from conclave.tools.explore.plan.points import occurrences
 from conclave.tools.explore.plan.scenario import Scenario
 from conclave.tools.explore.plan.trial import CHANGES, STEP, WRITES, Fault, Trial
 from conclave.tools.explore.report import ExcerptLine, Finding, Trace, TraceMark
-from conclave.tools.explore.result import ROUTINE, RunResult, Strike, Symptom
+from conclave.tools.explore.result import ROUTINE, RunResult, Strike, Symptom, without_numbers
 from conclave.tools.view.trace_view import Repeated, folded, summary
 
 LINES_BEFORE: Final = 3
 LINES_AFTER: Final = 5
 NEVER_MAX: Final = 3
+KINDS_MAX: Final = 6
 TRACE_BEFORE: Final = 200
 TRACE_AFTER: Final = 300
+STARTS: Final = "starts"
 EXITS: Final = "exits"
 UNSENT: Final = "killed before etcd got it"
 EFFECTS: Final[Mapping[Fault, str]] = {
@@ -132,30 +134,30 @@ class Explanation:
         )
 
     def _later(self, records: Sequence[Record]) -> Iterator[ExcerptLine]:
-        """The next requests, then each replica's first exit and first write. `CUT` is a gap."""
+        """The next requests, and then only new kinds of exits and writes. `CUT` is a gap."""
         # Errors are not folded: the requests between them would seem to have succeeded.
         rows = folded((each for each in records if each.outcome == "ok"), polls=True)
         rows += (Repeated.once(each) for each in records if each.outcome != "ok")
         timed = [(row.first.time_ms, self._line("after", row)) for row in rows]
-        timed += (
-            (
-                at_ms,
-                ExcerptLine(role="after", replica=name, verb=EXITS, key="", text=self._hide(why)),
-            )
-            for at_ms, name, why in self._run.exits
-            if at_ms > self._strike.time_ms
-        )
-        seen, is_cut = set[tuple[str, bool]](), False
+        timed += (each for each in self._starts_and_exits() if each[0] > self._strike.time_ms)
+        seen, is_cut = set[str](), False
         for place, (_, line) in enumerate(sorted(timed, key=itemgetter(0))):
-            kind = line.replica, line.verb == EXITS
-            is_first = line.verb in {*CHANGES, EXITS} and kind not in seen
-            seen |= {kind} if is_first else set()
-            if place < LINES_AFTER or is_first:
+            kind = line.replica + without_numbers(f" {line.verb} {line.key} {line.text}")
+            is_new = line.verb in {*CHANGES, EXITS} and kind not in seen and len(seen) < KINDS_MAX
+            seen |= {kind} if is_new else set()
+            if place < LINES_AFTER or is_new:
                 is_cut = False
                 yield line
             elif not is_cut:
                 is_cut = True
                 yield ExcerptLine(role="after", replica="", verb=CUT, key="")
+
+    def _starts_and_exits(self) -> Iterator[tuple[float, ExcerptLine]]:
+        for at_ms, name in self._run.starts:
+            yield at_ms, ExcerptLine(role="after", replica=name, verb=STARTS, key="")
+        for at_ms, name, reason in self._run.exits:
+            text = self._hide(reason)
+            yield at_ms, ExcerptLine(role="after", replica=name, verb=EXITS, key="", text=text)
 
     def _key(self, key: str) -> str:
         """A key as in the name of a point, so that binary keys stay distinct."""

@@ -68,8 +68,8 @@ class ExcerptLine(msgspec.Struct, frozen=True, kw_only=True):
     """A request near the fault."""
 
     role: Literal["before", "point", "never", "after"]
-    """`never`: the replica sends it next in a clean run, and was killed before. The verb `exits` is
-    an exit of the replica, and `…` stands for lines that are left out."""
+    """`never`: the replica sends it next in a clean run, and was killed before. The verbs `starts`
+    and `exits` are not requests, and `…` stands for lines that are left out."""
     replica: str
     verb: str
     key: str

@@ -90,6 +90,8 @@ class RunResult:
     """The longest time that a step or a service took to recover after the fault."""
     repeated: dict[int, str] = field(default_factory=dict)
     """Steps that failed after the fault and were repeated, each with its first error."""
+    starts: list[tuple[float, str]] = field(default_factory=list)
+    """When each process of a replica was started."""
     exits: list[OwnExit] = field(default_factory=list)
     log: tuple[str, ...] = ()
     """After a failure: the end of the log of the replica that it concerns."""

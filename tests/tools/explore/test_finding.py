@@ -69,7 +69,7 @@ def test_crash_before_a_write_says_that_it_was_not_applied():
 
 def test_excerpt_reaches_the_next_exit_and_the_next_write():
     reads = [record(13 + each / 10, "range", f"k{each}") for each in range(9)]
-    records = [FIRST, *reads, record(16, "put", "a\0"), record(17, "put", "b")]
+    records = [FIRST, *reads, record(16, "put", "a\0"), record(17, "put", "a\0")]
 
     finding = finding_of("lost at app put bank/a", records, exits=[OwnExit(15, "app", "signal 6")])
 

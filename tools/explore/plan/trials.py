@@ -20,7 +20,6 @@ from conclave.tools.explore.plan.trial import (
     FAULTS,
     STEP,
     WATCH,
-    WRITES,
     Fault,
     Trial,
     faults_at,
@@ -116,18 +115,17 @@ def _at_steps(scenario: Scenario, clean: RunResult, ttl_max_s: int) -> Iterator[
 
 
 def _most_different_first(trials: Sequence[Trial]) -> list[Trial]:
-    """Each fault comes once for each verb, then once for each key, then for the other occurrences.
-    Writes come before reads, because more bugs need a fault there."""
+    """The faults take turns. Each comes once for each verb, then once for each key, then for the
+    other occurrences. Writes and steps come before reads, because more bugs need a fault there."""
     seen, ranks = Counter[object](), dict[Trial, tuple[int, ...]]()
-    for trial in trials:
-        point = trial.point
-        of_verb = trial.fault, point.service, point.verb, point.before
+    for trial in sorted(trials, key=lambda each: each.point.verb not in {*CHANGES, STEP}):
+        fault, point = trial
+        of_verb = fault, point.service, point.verb, point.before
         of_key = *of_verb, point.key
-        is_read = point.verb not in WRITES
         # A crash before a write is often the same as one after the request before.
-        rank = seen[of_key] + point.before
-        ranks[trial] = rank, seen[of_verb], is_read, FAULTS.index(trial.fault)
-        seen.update([of_verb, of_key])
+        tier = seen[of_key] + point.before, seen[of_verb]
+        ranks[trial] = *tier, seen[fault, tier], FAULTS.index(fault)
+        seen.update([of_verb, of_key, (fault, tier)])
     return sorted(trials, key=ranks.__getitem__)
 
 

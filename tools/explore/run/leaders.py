@@ -48,7 +48,12 @@ class Leaders:
     def await_one(self) -> None:
         """Wait until each service has exactly one leader, or no running replica."""
         for name, plan in self._plans.items():
-            self._await_one(name, plan)
+            self._await_one(name, plan, may_be_none=False)
+
+    def await_no_rivals(self) -> None:
+        """Wait until no service has two leaders, not even one that is still excused."""
+        for name, plan in self._plans.items():
+            self._await_one(name, plan, may_be_none=True)
 
     def check_two(self) -> None:
         """Check that no service has had two leaders for longer than its budget allows."""
@@ -65,7 +70,7 @@ class Leaders:
                     f"the check 'leads' of {silent} timed out while another replica led",
                 )
 
-    def _await_one(self, name: str, plan: ServicePlan) -> None:
+    def _await_one(self, name: str, plan: ServicePlan, *, may_be_none: bool) -> None:
         patience, began_s = self._patience, time.monotonic()
         given_ms = plan.budget.no_leader_max_ms
         limit_s = patience.usual_s + patience.ttl_s if given_ms is None else given_ms / 1e3
@@ -79,11 +84,12 @@ class Leaders:
             leaders, now_s = row.get("leaders", []), time.monotonic()
             if all(each["state"] == "stopped" for each in replica_rows(row, status)):
                 return
-            since_s = (since_s or now_s) if len(leaders) == 1 else None
+            is_right = len(leaders) == 1 or (may_be_none and not leaders)
+            since_s = (since_s or now_s) if is_right else None
             if since_s is not None and now_s - since_s >= steady_s:
                 return
             waited_s = patience.waited_s(began_s)
-            if not leaders and waited_s > limit_s:
+            if not (leaders or may_be_none) and waited_s > limit_s:
                 text = f"no replica of {name} leads"
                 raise Failed("no-leader", text, f"there was no leader for {limit_s:g} s")
             if (

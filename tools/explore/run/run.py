@@ -18,7 +18,7 @@ from msgspec import structs
 
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.model.errors import ClusterError
-from conclave.tools.drill.plan.step import Expect, Sleep
+from conclave.tools.drill.plan.step import Expect, Restart, Sleep, Stop
 from conclave.tools.drill.plan.validate import validate_new_cluster
 from conclave.tools.drill.run.cluster import cluster_config, own_cluster
 from conclave.tools.explore.plan.scenario import (
@@ -169,6 +169,8 @@ class Run:
                 fault.before_step(number)
                 if not is_action(step):
                     self._steps.await_recovery(of_any_fault=False)
+            if self._patience.struck.is_set() and isinstance(step, Stop | Restart):
+                self._leaders.await_no_rivals()  # the step could end one of two leaders
             self._steps.perform(step, number)
         self._idle_after(len(result.steps))
         if fault is None or self._has_struck(LINGER_S):
@@ -230,7 +232,8 @@ class Run:
     def _collect(self) -> None:
         """Add the trace, and after a failure a log."""
         result, owners = self._result, self._scenario.owners
-        result.records, result.exits = self._trace.records(), self._services.exits()
+        result.records = self._trace.records()
+        result.starts, result.exits = self._services.starts(), self._services.exits()
         events = dropwhile(lambda it: it["type"] != "service.starting", self._client.events())
         result.marks = marks_of(events, owners)
         result.marks += (

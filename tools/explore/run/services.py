@@ -142,6 +142,11 @@ class Services:
         for death in [] if self._is_job else filter(is_death, self._client.events()):
             self._check_exit(death["node"], cast(Exit, death))
 
+    def starts(self) -> list[tuple[float, str]]:
+        """Return the time and the replica of each start."""
+        events = (each for each in self._client.events() if each["type"] == "service.spawned")
+        return [(time_ms_of(each), each["node"]) for each in events]
+
     def exits(self) -> list[OwnExit]:
         """Return the exits that neither the fault nor a step has ordered."""
         return [
