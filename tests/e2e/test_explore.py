@@ -197,8 +197,8 @@ def test_stop_does_not_hide_a_paused_leader_that_never_steps_down(perform):
     second_leads = "! curl -fsS --noproxy '*' 127.0.0.1:{port}/get:mine-1"
     leads = {
         "command": f"test {{replica}} = 1 || {second_leads}",
-        "every": "300ms",
-        "timeout": LONG,
+        "every": "500ms",
+        "timeout": "10s",
     }
     app = server("lease:mine-{replica}", replicas=2, leads=leads)
 
