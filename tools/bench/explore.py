@@ -3,8 +3,9 @@
     python -m conclave.tools.bench.explore [--rounds 20] [--json]
 
 A run is measured as a whole: a new cluster, the proxy, the program's start, one step, the checks,
-and the clean-up. Nothing is subtracted. The program and its step take a few milliseconds, and the
-faults have no wait. A missed target is marked, and does not change the exit code.
+and the clean-up. conclave's *own share* leaves out the fault's duration, and the time from each
+start of the program to its first request. A missed target is marked, and does not change the exit
+code.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ import time
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 import msgspec
 
@@ -53,21 +54,46 @@ class Result(msgspec.Struct, frozen=True, kw_only=True):
     runs: int
     p50_ms: float
     p90_ms: float
+    own_p50_ms: float
     met: bool | None = None
-    """Whether the median is at most `RUN_MS_MAX`; None = it has no target."""
+    """Whether the median of the own share is at most `RUN_MS_MAX`; None = it has no target."""
 
     def line(self) -> str:
         """Return the result as text."""
-        verdict = f"{'met' if self.met else 'MISSED'}: p50 at most {RUN_MS_MAX:g} ms"
+        verdict = f"{'met' if self.met else 'MISSED'}: at most {RUN_MS_MAX:g} ms"
         times = f"{self.runs:>4} {self.p50_ms:>7,.0f} ms {self.p90_ms:>7,.0f} ms"
+        times += f" {self.own_p50_ms:>11,.0f} ms"
         return f"{self.title:<28} {times}  {verdict * (self.met is not None)}".rstrip()
 
 
-def result_of(title: str, times_s: Sequence[float], *, has_target: bool = True) -> Result:
+class Timed(NamedTuple):
+    """The wall time of a run, and conclave's own share of it."""
+
+    whole_s: float
+    own_s: float
+
+
+def result_of(title: str, times: Sequence[Timed], *, has_target: bool = True) -> Result:
     """Return the result of some runs."""
-    p50_ms, p90_ms = (percentile_ms(sorted(times_s), share) for share in (0.5, 0.9))
-    met = p50_ms <= RUN_MS_MAX if has_target else None
-    return Result(title=title, runs=len(times_s), p50_ms=p50_ms, p90_ms=p90_ms, met=met)
+    whole_s, own_s = map(sorted, zip(*times, strict=True))
+    own_ms = percentile_ms(own_s, 0.5)
+    return Result(
+        title=title,
+        runs=len(times),
+        p50_ms=percentile_ms(whole_s, 0.5),
+        p90_ms=percentile_ms(whole_s, 0.9),
+        own_p50_ms=own_ms,
+        met=own_ms <= RUN_MS_MAX if has_target else None,
+    )
+
+
+def others_s(run: RunResult) -> float:
+    """Return the time of a run that belongs to its fault, and to the starts of its program."""
+    starts_ms = (
+        next((each.time_ms - at_ms for each in run.records if each.time_ms > at_ms), 0.0)
+        for at_ms, _ in run.starts
+    )
+    return sum(starts_ms) / 1e3 + (run.strike.lasted_s if run.strike else 0.0)
 
 
 def use_program(client: ClusterClient) -> None:
@@ -78,8 +104,8 @@ def use_program(client: ClusterClient) -> None:
         program.recv(1)
 
 
-def timed(runs: Runs, order: RunOrder) -> tuple[RunResult, float]:
-    """Perform a run, and return it with its wall time in seconds.
+def timed(runs: Runs, order: RunOrder) -> tuple[RunResult, Timed]:
+    """Perform a run, and return it with its times.
 
     Raises:
         BenchFailed: it has failed, or its fault has not struck.
@@ -91,7 +117,7 @@ def timed(runs: Runs, order: RunOrder) -> tuple[RunResult, float]:
         raise BenchFailed("\n".join([run.symptom.text, *run.symptom.detail]))
     if order.trial is not None and run.strike is None:
         raise BenchFailed(f"the fault did not strike: {order.trial}")
-    return run, took_s
+    return run, Timed(took_s, took_s - others_s(run))
 
 
 def measure_runs(rounds: int) -> list[Result]:
@@ -103,15 +129,15 @@ def measure_runs(rounds: int) -> list[Result]:
     program = Path(__file__).with_name("explored_program.py")
     plan = ServicePlan(run=shlex.join([sys.executable, "-I", "-S", str(program), PORT]))
     scenario = from_program(plan, {"the step": Function(act=use_program)}, {})
-    times_s: dict[str, list[float]] = {title: [] for title in TRIALS}
+    times: dict[str, list[Timed]] = {title: [] for title in TRIALS}
     with open_workspace() as workspace:
         runs = Runs(scenario, workspace)
-        clean, first_s = timed(runs, RunOrder())
+        clean, first_time = timed(runs, RunOrder())
         for _ in range(rounds):
             for title, trial in TRIALS.items():
-                times_s[title].append(timed(runs, RunOrder(clean=clean, trial=trial))[1])
-    first = result_of("first run of a search", [first_s], has_target=False)
-    return [first, *(result_of(*each) for each in times_s.items())]
+                times[title].append(timed(runs, RunOrder(clean=clean, trial=trial))[1])
+    first = result_of("first run of a search", [first_time], has_target=False)
+    return [first, *(result_of(*each) for each in times.items())]
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
@@ -134,7 +160,9 @@ def main(arguments: Sequence[str] | None = None) -> int:
     if options.json:
         print(msgspec.json.encode({"schema": SCHEMA, "rows": results}).decode())
     else:
-        print(f"{'conclave explore':<28} {'runs':>4} {'p50':>10} {'p90':>10}")
+        print(
+            f"{'conclave explore':<28} {'runs':>4} {'p50':>10} {'p90':>10} {'own share, p50':>14}"
+        )
         print("\n".join(result.line() for result in results))
     return 0
 

@@ -8,14 +8,14 @@ import sys
 
 import pytest
 
-from conclave.tools.bench.explore import TRIALS, result_of
+from conclave.tools.bench.explore import TRIALS, Timed, result_of
 from tests.support.conclave_process import DEADLINE_S, ConclaveHome
 
 
 def test_result_marks_a_median_above_the_target():
-    line = result_of("clean run", [0.1, 0.6, 0.6, 0.6, 0.6]).line()
+    line = result_of("clean run", [Timed(0.1, 0.1), *[Timed(0.7, 0.6)] * 4]).line()
 
-    assert " ".join(line.split()) == "clean run 5 600 ms 600 ms MISSED: p50 at most 500 ms"
+    assert " ".join(line.split()) == "clean run 5 700 ms 700 ms 600 ms MISSED: at most 500 ms"
 
 
 @pytest.mark.e2e

@@ -72,4 +72,4 @@ class RunTrace:
                 known, since_s = kinds, now_s
             elif now_s - since_s >= QUIET_S:
                 return
-            time.sleep(POLL_S)
+            time.sleep(min(POLL_S, max(0.0, since_s + QUIET_S - time.monotonic())))
