@@ -9,7 +9,6 @@ import json
 import shutil
 import subprocess
 import sys
-from collections import Counter
 from pathlib import Path
 
 import pytest
@@ -22,7 +21,7 @@ pytestmark = pytest.mark.e2e
 ROOT = Path(__file__).parents[2]
 EXPLORED = ROOT / "tests" / "support" / "explored"
 ELECTION, MUTEX, PATRONI = (EXPLORED / f"{name}.yaml" for name in ("election", "mutex", "patroni"))
-BANK = ROOT / "docs" / "guide" / "examples" / "bank" / "bank.yaml"
+MIGRATION = EXPLORED / "migration.sh"
 
 SHORT = "5s"
 """Each run with a bug waits this long. A clean run needs one request in that time."""
@@ -54,8 +53,9 @@ def explore(tmp_path):
 
     def run(file, only="", **variables):
         options = ("--only", only) if only else ()
+        words = [file.name] if file.suffix == ".yaml" else ["--", f"./{file.name}"]
         done = subprocess.run(
-            home.command("explore", file.name, "--json", *options),
+            home.command("explore", "--json", *options, *words),
             env=home.environment | {"PATH": path, "LIMIT": LONG} | variables,
             cwd=file.parent,
             capture_output=True,
@@ -137,15 +137,11 @@ def test_patroni_4_0_7_reads_again_after_a_compaction(explore):
     assert_passed(explore(PATRONI, WATCH_IS_COMPACTED, PATRONI="4.0.7"))
 
 
-def test_whole_search_finds_that_the_bank_loses_money(explore):
-    report = explore(BANK)
+def test_whole_search_finds_a_migration_that_is_marked_as_done_too_early(explore):
+    report = explore(MIGRATION)
 
-    finding = only_finding(report)
-    assert finding["run"] == "crash at bank put bank/a"
-    assert set(finding["also"]) == {
-        "lost at bank put bank/a",
-        "reject at bank put bank/b",
-        "crash before bank put bank/b",
+    assert only_finding(report)["title"].startswith("the second run fails if app crashes before")
+    assert {run["name"]: run["outcome"] for run in report["runs"]} == {
+        "crash before app put schema": "failed",
+        **{f"{each} at app put schema": "passed" for each in ("crash", "lost", "reject", "delay")},
     }
-    assert report["points"] == 4
-    assert Counter(run["outcome"] for run in report["runs"]) == {"failed": 4, "passed": 13}
