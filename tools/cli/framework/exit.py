@@ -44,8 +44,10 @@ MEANINGS: Mapping[Exit, str] = {
     "`conclave health`: unavailable",
     Exit.CONFLICT: "the state of the cluster does not allow the command",
     Exit.BUDGET: "a drill exceeded its budget",
-    Exit.VIOLATED: "a drill or check found lost, repeated or stale data",
-    Exit.VOID: "a drill or check is void: it shows nothing about the cluster",
+    Exit.VIOLATED: "a drill or check found lost, repeated or stale data; "
+    "`conclave explore` has a finding",
+    Exit.VOID: "a drill or check is void: it shows nothing about the cluster; "
+    "`conclave explore` is inconclusive",
     Exit.ABORTED: "a drill was aborted, and its faults were ended",
     Exit.NO_PROGRAM: "`conclave run`: the file is not executable",
     Exit.NOT_FOUND: "`conclave run`: there is no such program",
