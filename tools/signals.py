@@ -3,7 +3,12 @@
 from __future__ import annotations
 
 import signal
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from threading import current_thread, main_thread
 from types import FrameType
+
+ENDING = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
 
 class Terminated(SystemExit):
@@ -33,9 +38,29 @@ def take_signals() -> None:
 
 def leave_signals() -> None:
     """Let signals end the process at once. For the time after the last `finally` clause."""
-    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+    for number in ENDING:
         if signal.getsignal(number) is not signal.SIG_IGN:
             signal.signal(number, signal.SIG_DFL)
+
+
+@contextmanager
+def held_signals() -> Iterator[None]:
+    """Let SIGINT, SIGTERM and SIGHUP raise their exception only at the end of the block, so that it
+    can start a process and arrange its end. A signal mask would be inherited by that process."""
+    arrived = list[int]()
+
+    def raise_arrived() -> None:
+        for number in arrived:
+            signal.raise_signal(number)
+
+    with ExitStack() as exits:
+        exits.callback(raise_arrived)
+        # Only the main thread runs handlers.
+        for number in ENDING if current_thread() is main_thread() else ():
+            if callable(handler := signal.getsignal(number)):
+                exits.callback(signal.signal, number, handler)
+                signal.signal(number, lambda number, _: arrived.append(number))
+        yield
 
 
 def _terminate(number: int, _: FrameType | None) -> None:

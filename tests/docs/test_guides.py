@@ -25,8 +25,8 @@ PAGES = [
     for page in (ROOT / "README.md", *sorted(ROOT.glob("docs/guide/*.md")))
     if page.stem not in OWN_TESTS and any(typed_commands(page.read_text()))
 ]
-ALONE = {"drills", "services"}
-"""Their drills run with full load, or show the outages of a service."""
+ALONE = {"drills", "explore", "services"}
+"""Their drills run with full load or show the outages of a service, or they have a whole search."""
 PAGE_NEEDS = {"kubernetes": "kube-apiserver", "kubernetes-drills": "kube-controller-manager"}
 
 

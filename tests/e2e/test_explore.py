@@ -309,7 +309,7 @@ def test_server_that_reports_its_errors_passes_its_scenario(home):
     )
 
     assert code == 0, out + err
-    assert "3 runs: 0 failed, 3 passed, 0 flaky, 0 not reached" in out
+    assert "4 runs: 0 failed, 4 passed, 0 flaky, 0 not reached" in out
 
 
 def test_search_keeps_its_runs_apart_and_leaves_neither_secrets_nor_files(home):

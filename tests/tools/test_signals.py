@@ -1,9 +1,12 @@
 """SIGTERM ends a program wherever it is."""
 
+import signal
 import subprocess
 import sys
 
 import pytest
+
+from conclave.tools.signals import held_signals
 
 PROGRAM = """
 import asyncio, signal, uvloop
@@ -25,3 +28,22 @@ def test_sigterm_in_a_callback_of_an_event_loop_ends_the_program(library):
     ran = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True)
 
     assert (ran.returncode, ran.stderr) == (143, "")
+
+
+def test_held_signal_interrupts_only_after_the_block():
+    done = []
+
+    def work():
+        with held_signals():
+            signal.raise_signal(signal.SIGINT)
+            done.append("block")
+        done.append("more")
+
+    before = signal.signal(signal.SIGINT, signal.default_int_handler)
+    try:
+        with pytest.raises(KeyboardInterrupt):
+            work()
+    finally:
+        signal.signal(signal.SIGINT, before)
+
+    assert done == ["block"]

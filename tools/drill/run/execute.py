@@ -7,7 +7,7 @@ import signal
 import subprocess
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from itertools import repeat
 from typing import Final
 
@@ -17,6 +17,7 @@ from conclave.tools.drill.errors import ExecFailed, ExecKilled
 from conclave.tools.drill.plan.step import Shell
 from conclave.tools.drill.plan.variable import for_shell, variables_in
 from conclave.tools.shell_command import shell_command
+from conclave.tools.signals import held_signals
 
 POLL_S: Final = 0.1
 CHUNK_BYTES: Final = 1 << 20
@@ -53,33 +54,17 @@ def execute(
         ExecFailed: it could not be started, or its exit code was not 0.
         ExecKilled: it took too long, or `stopped` returned True.
     """
-    began_s = time.monotonic()
-    try:
-        process = subprocess.Popen(
-            command,
-            env=environment,
-            stdin=subprocess.DEVNULL,
-            stdout=subprocess.PIPE,
-            stderr=subprocess.STDOUT,
-            start_new_session=True,
-        )
-    except OSError as error:
-        raise ExecFailed(f"cannot run {command[0]}: {error.strerror}") from error
-    deadline_s = began_s + timeout_s
-    output = b""
-    try:
+    began_s, output = time.monotonic(), b""
+    with ExitStack() as exits:
+        with held_signals():
+            process = _start(command, environment)
+            exits.callback(_end, process)
         assert process.stdout is not None
         pipe = process.stdout.fileno()
-        while process.poll() is None and time.monotonic() < deadline_s and not stopped():
+        while process.poll() is None and time.monotonic() < began_s + timeout_s and not stopped():
             output = _read(process, pipe, output, POLL_S)
         output = _read(process, pipe, output, 0)  # one read returns all that is left in the pipe
         code = process.poll()
-    finally:
-        with suppress(ProcessLookupError):
-            os.killpg(process.pid, signal.SIGKILL)
-        process.wait()
-        if process.stdout is not None:
-            process.stdout.close()
     if len(output) == OUTPUT_BYTES:  # the first line is cut, perhaps within a secret
         output = output.partition(b"\n")[2] or output
     text = "\n".join(plain_lines(output.decode(errors="replace"))).strip()
@@ -90,6 +75,28 @@ def execute(
     if code:
         raise ExecFailed(f"exit code {code}{end}" if code > 0 else f"signal {-code} ended it{end}")
     return text.rpartition("\n")[2]
+
+
+def _start(command: Sequence[str], environment: Mapping[str, str]) -> subprocess.Popen[bytes]:
+    try:
+        return subprocess.Popen(
+            command,
+            env=environment,
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            start_new_session=True,
+        )
+    except OSError as error:
+        raise ExecFailed(f"cannot run {command[0]}: {error.strerror}") from error
+
+
+def _end(process: subprocess.Popen[bytes]) -> None:
+    with suppress(ProcessLookupError):
+        os.killpg(process.pid, signal.SIGKILL)
+    process.wait()
+    if process.stdout is not None:
+        process.stdout.close()
 
 
 def _read(process: subprocess.Popen[bytes], pipe: int, output: bytes, wait_s: float) -> bytes:
