@@ -61,6 +61,7 @@ def test_cluster_is_there():
 VERDICT = re.compile(r"\S+\s+(✓ PASSED|✗ OVER BUDGET|\? VOID)")
 CODES = {
     "VIOLATED": Exit.VIOLATED,
+    "(1 finding)": Exit.VIOLATED,
     "ABORTED": Exit.ABORTED,
     "OVER BUDGET": Exit.BUDGET,
     "FOUND": Exit.BUDGET,

@@ -20,7 +20,7 @@ from conclave.tools.reference.management_socket import EVENTS, ROUTES, keys_of
 from tests.support.cluster_daemon import Daemon
 
 TIMEOUT_S = 30.0
-SERVICE = {"name": "sleeper", "run": ["sleep", "1000"], "directory": "/tmp"}
+SERVICE = {"name": "sleeper", "run": ["sleep", "1000"], "directory": "/tmp", "trace": True}
 CALLS: list[tuple[str, dict[str, Any]]] = [
     ("ping", {}),
     ("status", {}),
@@ -54,6 +54,8 @@ CALLS: list[tuple[str, dict[str, Any]]] = [
     ("service.answers", {"name": "sleeper"}),
     ("service.record", {"name": "sleeper", "for_ms": 0}),
     ("service.promises", {"name": "sleeper"}),
+    ("trap.set", {"service": "sleeper", "verb": "put", "fault": "delay"}),
+    ("trap.release", {}),
     ("service.rm", {"name": "sleeper"}),
     ("trace.open", {"name": "shell"}),
     ("traces", {}),
