@@ -7,7 +7,15 @@ from typing import Any, Literal, get_args, get_origin
 
 import msgspec
 
-from conclave.tools.drill.plan.drill import Abort, Budget, ClusterPlan, Drill, Steady, Workload
+from conclave.tools.drill.plan.drill import (
+    Abort,
+    Budget,
+    ClusterPlan,
+    Drill,
+    KubernetesPlan,
+    Steady,
+    Workload,
+)
 from conclave.tools.drill.plan.file import STEP_LISTS
 from conclave.tools.drill.plan.notation import (
     PLAIN,
@@ -32,6 +40,7 @@ SECTIONS: dict[str, type[msgspec.Struct]] = {
     "budget": Budget,
     "abort": Abort,
     "cluster": ClusterPlan,
+    "kubernetes": KubernetesPlan,
     "services": ServicePlan,
     "ready of a service": ReadyPlan,
     "probe and leads of a service": ProbePlan,

@@ -109,6 +109,21 @@ class ClusterPlan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     """Options of `conclave up`, such as `{election-timeout: 300ms}`."""
 
 
+class KubernetesPlan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """A Kubernetes control plane. `kubernetes: true` chooses all defaults.
+
+    It is ready before `setup`. Its parts are the services `apiserver`, `controller-manager`,
+    `scheduler` and `fake`. If the cluster has a control plane already, the drill uses that one.
+    """
+
+    nodes: int = 1
+    """Number of fake nodes: `fake-1`, `fake-2` and so on."""
+    flags: tuple[str, ...] = ()
+    """More flags for kube-apiserver, such as `--feature-gates=…`."""
+    bin: str = ""
+    """The directory with the programs of Kubernetes. Default: where `conclave kube up` looks."""
+
+
 class Drill(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """A drill. `steps` is the only key that it needs."""
 
@@ -118,6 +133,8 @@ class Drill(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     """What the drill shows, in one sentence."""
     cluster: ClusterPlan | None = None
     """Run the drill on a new cluster. Default: the running cluster."""
+    kubernetes: KubernetesPlan | None = None
+    """`true` gives the drill a Kubernetes control plane. Services and steps get its KUBECONFIG."""
     seed: int = 0
     """Seed of all random choices; 0 = a new one for each run."""
     workload: Workload = Workload()
@@ -139,7 +156,11 @@ class Drill(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     """The check `fresh` waits with its next value until all replicas have shown the last one, for
     this long at most. So a lost event stays visible as stale data."""
     recovery_ms: float = RECOVERY_MS
-    """After the last step, services have this long to recover, unless their budget allows more."""
+    """After the last step, services have this long to recover, unless their budget allows more.
+    In a search on Kubernetes, objects have this long to become what they were in the clean runs."""
+    ignore: tuple[str, ...] = ()
+    """Objects and fields that a search on Kubernetes does not compare, such as
+    `Secret default/db data.password`. Only `conclave explore` uses this key."""
     budget: Budget = Budget()
     """What the drill may cost."""
     abort: Abort = Abort()

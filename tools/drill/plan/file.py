@@ -23,7 +23,7 @@ import yaml
 
 from conclave.cluster.model.file_mistake import FileKind, Problem, real_cause
 from conclave.tools.drill.errors import BadDrill
-from conclave.tools.drill.plan.drill import Drill
+from conclave.tools.drill.plan.drill import Drill, KubernetesPlan
 from conclave.tools.drill.plan.notation import (
     DURATION,
     fields_of,
@@ -48,6 +48,7 @@ from conclave.tools.drill.plan.step import (
 )
 from conclave.tools.drill.plan.variable import as_written
 from conclave.tools.drill.plan.yaml_value import YamlValue, open_tree
+from conclave.tools.kube.control_plane.part import FAKE_NODES_MAX
 from conclave.transport.text_file import BadText, read_text
 
 SCHEMA: Final = "conclave/drill.v1"
@@ -55,6 +56,8 @@ CONDITIONS: Final = frozenset({"healthy", "ready", "leader", "no-leader", "conve
 """Conditions that may stand as a key: `wait: {converged: true}`."""
 REPEAT_MAX: Final = 100_000
 STEP_LISTS: Final = frozenset({"setup", "steps", "always"})
+FAKE_NODES_KEYS: Final = ("fake_nodes", "fake-nodes")
+"""The spellings of `Cluster.kube` and `conclave kube up` for the key `nodes` of `kubernetes`."""
 EXAMPLES: Final = {
     FileKind.DRILL: "conclave drill show leader-kill prints an example",
     FileKind.TARGET: "conclave target check --help shows an example",
@@ -139,8 +142,7 @@ def read_drill(text: str, file: str, variables: Mapping[str, str]) -> Drill:
     for key, inner in items.items():
         if key not in known:
             raise inner.unknown("key", key, [*known, "schema"])
-        read = read_steps if key in STEP_LISTS else _reader(known[key])
-        values[known[key].name] = _setup(inner) if key == "setup" else read(inner)
+        values[known[key].name] = _reader(key, known[key])(inner)
     for name in ("name", "title"):  # which only reports show
         values[name] = as_written(values.get(name, ""))
     if "/" in values["name"] or values["name"].startswith("."):
@@ -152,8 +154,34 @@ def read_drill(text: str, file: str, variables: Mapping[str, str]) -> Drill:
     return Drill(**values)
 
 
-def _reader(field: msgspec.structs.FieldInfo) -> Callable[[YamlValue], Any]:
-    return lambda source: read_field(field, source)
+def _reader(key: str, field: msgspec.structs.FieldInfo) -> Callable[[YamlValue], Any]:
+    special: dict[str, Callable[[YamlValue], Any]] = {"setup": _setup, "kubernetes": _kubernetes}
+    return special.get(key, read_steps if key in STEP_LISTS else partial(read_field, field))
+
+
+def _kubernetes(source: YamlValue) -> KubernetesPlan | None:
+    """Read `true`, `false`, a number of nodes, or a mapping."""
+    if source.is_list or (source.is_scalar and not source.is_empty):
+        text = "" if source.is_list else source.text().lower()
+        if text in ("true", "false"):
+            return KubernetesPlan() if text == "true" else None
+        if not text.isdecimal():
+            raise source.wrong("expected true, false, or keys such as {nodes: 3}")
+        items = {"nodes": source}
+    else:
+        items = source.items()
+    known = fields_of(KubernetesPlan)
+    values: dict[str, Any] = {}
+    for key, inner in items.items():
+        name = "nodes" if key in FAKE_NODES_KEYS else key
+        if name not in known:
+            raise inner.unknown("key", key, known)
+        if name in values:
+            raise inner.wrong("the number of nodes is given twice")
+        values[name] = read_field(known[name], inner)
+        if name == "nodes" and values[name] > FAKE_NODES_MAX:
+            raise inner.wrong(f"a control plane has at most {FAKE_NODES_MAX} fake nodes")
+    return KubernetesPlan(**values)
 
 
 def read_steps(source: YamlValue) -> tuple[Step, ...]:
@@ -315,6 +343,8 @@ def drill_document(drill: Drill) -> dict[str, Any]:
     """Return the drill as the keys and values of its file."""
     steps = {name: write_steps(getattr(drill, name)) for name in STEP_LISTS}
     written = write_struct(Drill, drill)
+    if drill.kubernetes == KubernetesPlan():
+        written["kubernetes"] = True
     return {"schema": SCHEMA} | {key: steps.get(key, value) for key, value in written.items()}
 
 

@@ -18,7 +18,7 @@ from typing import Any, Literal, get_args, get_origin
 import msgspec
 
 from conclave.tools.drill.plan.drill import Drill
-from conclave.tools.drill.plan.file import SCHEMA, STEP_LISTS
+from conclave.tools.drill.plan.file import FAKE_NODES_KEYS, SCHEMA, STEP_LISTS
 from conclave.tools.drill.plan.notation import PLAIN, fields_of, plain_type, quantity_of
 from conclave.tools.drill.plan.step import STEP_TYPES, Step
 
@@ -36,6 +36,9 @@ def drill_schema() -> Schema:
     fields |= dict.fromkeys(STEP_LISTS, STEPS) | {"schema": {"const": SCHEMA}}
     setup_item = {"anyOf": [TEXT, STEP]}
     fields["setup"] = {"anyOf": [setup_item, {"type": "array", "items": setup_item}]}
+    plane = fields["kubernetes"]
+    plane["properties"] |= dict.fromkeys(FAKE_NODES_KEYS, plane["properties"]["nodes"])
+    fields["kubernetes"] = {"anyOf": [{"type": ["boolean", "integer"]}, plane]}
     return {
         "$schema": "https://json-schema.org/draft/2020-12/schema",
         "title": "A drill of conclave",
