@@ -1,0 +1,10 @@
+# KOPF is a version of kopf, and HANDLERS is generated_name.py or fixed_name.py.
+kubernetes: true
+setup: [kubectl apply -f crd.yaml, kubectl wait --for=condition=Established -f crd.yaml]
+services:
+  operator:
+    run: ../../../../.cache/kopf-${KOPF}/bin/kopf run --all-namespaces ${HANDLERS}
+steps:
+  - exec: kubectl create -f database.yaml
+  - exec: kubectl patch database mine --type merge -p '{"spec":{"size":2}}'
+  - exec: kubectl delete database mine

@@ -1,0 +1,10 @@
+# The ConfigMap and the status follow the database.
+kubernetes: true
+setup: [kubectl apply -f crd.yaml, kubectl wait --for=condition=Established -f crd.yaml]
+services:
+  operator:
+    run: ../../../../.cache/kopf-1.42.2/bin/python states.py
+steps:
+  - exec: kubectl create -f database.yaml
+  - exec: kubectl patch database mine --type merge -p '{"spec":{"size":2}}'
+  - exec: kubectl delete database mine
