@@ -42,10 +42,11 @@ REASONS = {status.value: status.phrase for status in HTTPStatus} | {
 
 
 class Limits(msgspec.Struct, frozen=True, kw_only=True):
-    """Limits of one connection, in bytes."""
+    """Limits of one connection."""
 
     body_bytes_max: int = 1 << 20
     head_bytes_max: int = 16 * 1024
+    query_fields_max: int = 64
 
     @property
     def request_bytes_max(self) -> int:
@@ -64,6 +65,8 @@ class Request(msgspec.Struct, frozen=True):
     headers: Mapping[str, str]
     """By lower-case name. Values of a repeated header are joined by a comma."""
     body: bytes
+    header_lines: Sequence[tuple[bytes, bytes]] = ()
+    """The headers as they were sent, with lower-case names."""
 
 
 class Responder:
@@ -313,7 +316,7 @@ class Http1Protocol(asyncio.Protocol):
             return
         self._responder = responder = Responder(self)
         try:
-            request = _parse_request(head, bytes(self._body))
+            request = _parse_request(head, bytes(self._body), self._limits)
         except ValueError:
             self._refuse(400, "malformed request target")
             return
@@ -460,7 +463,7 @@ def _encode(headers: Headers) -> list[tuple[bytes, bytes]]:
     return [(name.encode("latin-1"), value.encode("latin-1")) for name, value in headers]
 
 
-def _parse_request(head: h11.Request, body: bytes) -> Request:
+def _parse_request(head: h11.Request, body: bytes, limits: Limits) -> Request:
     """Interpret the head of a request.
 
     Raises:
@@ -476,7 +479,8 @@ def _parse_request(head: h11.Request, body: bytes) -> Request:
         head.method.decode("latin-1"),
         target,
         unquote(path),
-        parse_qs(query, keep_blank_values=True, max_num_fields=64),
+        parse_qs(query, keep_blank_values=True, max_num_fields=limits.query_fields_max),
         headers,
         body,
+        head.headers,
     )

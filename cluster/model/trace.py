@@ -24,6 +24,14 @@ Outcome: TypeAlias = Literal["ok", "error", "pending", "cancelled", "broken"]
     broken      the member's side ended the connection first
 """
 
+KUBERNETES: Final = "kubernetes"
+"""The protocol of requests to kube-apiserver."""
+APISERVER: Final = "apiserver"
+"""Their member."""
+KUBERNETES_WRITES: Final = frozenset({"create", "update", "patch", "delete", "deletecollection"})
+HTTP: Final = "http"
+"""A request for a page such as `/version`, or for an upgrade of the connection."""
+WATCH: Final = "watch"
 KEEP_ALIVE: Final = "keep-alive"
 EVENT: Final = "event"
 """A change that a watch has delivered."""
@@ -36,7 +44,7 @@ DISCONNECT: Final = "disconnect"
 DROPPED: Final = "dropped"
 """The trace lacks records here."""
 FROM_NOW: Final = "from now"
-"""In the request of a watch that has no start revision."""
+"""In the request of a watch that has no start revision, or no resourceVersion to resume from."""
 CUT: Final = "…"
 """Follows a value or a key that is cut short."""
 
@@ -49,11 +57,13 @@ class Record(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, gc=F
     service: str
     member: str
     verb: str
-    """`range`, `put`, `delete`, `txn`, `grant`, `keep-alive`, `watch`, `lock` and so on. No request
-    are `event`, `progress`, `end` (of a stream), `connect`, `disconnect` and `dropped`."""
+    """`range`, `put`, `delete`, `txn`, `grant`, `keep-alive`, `watch`, `lock` and so on. Kubernetes
+    has `get`, `list`, `watch`, `create`, `update`, `patch`, `delete` and `deletecollection`. No
+    request are `event`, `progress`, `end` (of a stream), `connect`, `disconnect` and `dropped`."""
     key: str
     """The key, or the name of a lock or an election; "" = there is none. Bytes that are not UTF-8
-    are written as `\\xff`."""
+    are written as `\\xff`. Kubernetes has `RESOURCE/NAMESPACE/NAME/SUBRESOURCE`, without the parts
+    that a request lacks."""
     outcome: Outcome
     """`ok`, `error`, `pending` (no response yet), `cancelled` (by the service), or `broken` (the
     connection to the member ended)."""
@@ -64,7 +74,7 @@ class Record(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, gc=F
     took_ms: float | None = None
     """The time until the outcome."""
     revision: int = 0
-    """The revision in the response, or that of an event."""
+    """The revision in the response, or that of an event. Kubernetes calls it resourceVersion."""
     lease: str = ""
     """The lease that the request or its response names, in hex."""
     ttl_s: int = 0
@@ -72,7 +82,7 @@ class Record(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, gc=F
     injected: str = ""
     """The error was injected: by `link --answer` with this value, or by this fault of `explore`."""
     protocol: str = ""
-    """`grpc` or `http`."""
+    """`grpc` or `http` for etcd, or `kubernetes`."""
     connection: int = 0
     """Records of the same connection have the same number."""
     id: int = 0

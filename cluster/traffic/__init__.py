@@ -1,14 +1,17 @@
 """Processes that carry the connections of others: the proxy, and the relay.
 
-    service ──► proxy: record → permit → inject → forward ──► a member
+    service ──► proxy: record → permit → inject → forward ──► a member, or kube-apiserver
 
 The *proxy* understands each request. It carries the traced services of a cluster, and all programs
 of a target. The *relay* sees only bytes, and applies link faults for real etcds.
 
     taps, proxy_process      the supervisor's side: the ports, and the proxy's process
+    control_plane            the supervisor's side: where the API server is
     plan                     what the supervisor tells the proxy
     proxy, connection        the process with its ports; one connection through it
     etcd_grpc, etcd_json     turn bytes into calls, and back
-    call, chain/             a call is the same in both protocols; the stages that it passes
+    kube_api, kubernetes/    the same for Kubernetes' API
+    http_connection          the part of HTTP/1.1 that etcd_json and kube_api share
+    call, chain/             a call is the same in all protocols; the stages that it passes
     relay, relay_connection  the relay
 """

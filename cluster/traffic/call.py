@@ -1,4 +1,4 @@
-"""A call of etcd's API on its way through the proxy, the same for gRPC and the JSON gateway.
+"""A call on its way through the proxy, the same for gRPC, the JSON gateway and Kubernetes' API.
 
               request, half_close, cancel ──►
     service's end ◄──► stage ◄──► stage ◄──► member's end
@@ -70,15 +70,15 @@ class Message:
         self._content: Any = None
 
     @classmethod
-    def of(cls, content: Any) -> Message:
-        """Return a new message with this protobuf message as its content."""
-        message = cls(None)
+    def of(cls, content: Any, wire: bytes | None = None) -> Message:
+        """Return a new message with this content, or one that is decoded already."""
+        message = cls(wire)
         message._content = content
         return message
 
     @property
     def content(self) -> Any:
-        """The protobuf message; None = it is malformed, too large to decode, or of unknown type."""
+        """The decoded message; None = it is malformed, too large to decode, or of unknown type."""
         if self._decode is not None and self.wire is not None:
             decode, self._decode = self._decode, None
             with suppress(DecodeError, BadRequest):
@@ -98,7 +98,7 @@ class Origin:
     member: Member
     number: int
     protocol: str = ""
-    """`grpc` or `http`."""
+    """`grpc`, `http` or `kubernetes`."""
     user: str = ""
     """The common name in the service's certificate."""
 

@@ -4,7 +4,7 @@
 
 The member comes before the service's handshake, so a paused member hangs at the same step as
 without the proxy. While one side does not read, nothing is read from the other. Both sockets end
-together.
+together, except when the proxy itself ends a response of the API server (`redial`).
 """
 
 from __future__ import annotations
@@ -16,33 +16,54 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Any, Final, cast
 
-from conclave.cluster.model.trace import CONNECT, DISCONNECT, Outcome
+from conclave.cluster.model.trace import CONNECT, DISCONNECT, KUBERNETES, Outcome
 from conclave.cluster.traffic.call import Origin
 from conclave.cluster.traffic.chain.stages import Chain
 from conclave.cluster.traffic.chain.traces import Exchange, now_ms
 from conclave.cluster.traffic.etcd_grpc import FROM_MEMBER, GrpcConnection
 from conclave.cluster.traffic.etcd_json import JsonConnection
+from conclave.cluster.traffic.kube_api import KubeConnection
+from conclave.cluster.traffic.plan import Member, PlaneTls
 from conclave.node.client.connection import Address, describe_error
 from conclave.transport.grpc import GrpcClient
 from conclave.transport.guest_network import is_on_this_machine, is_program_here
 from conclave.transport.sniff import protocol_of
 from conclave.transport.tls import ClientFiles
 from conclave.transport.tls.connection import TlsConnection
-from conclave.transport.tls.context import BadCertificate, client_context, common_name_of
+from conclave.transport.tls.context import (
+    BadCertificate,
+    client_context,
+    common_name_of,
+    server_context,
+)
 
 IP_BIND_ADDRESS_NO_PORT: Final = 24
 """ip(7). The kernel then chooses the port at the connect, and can use those of closed sockets."""
 HELLO_BYTES_MAX: Final = 64 << 10
 DAY_S: Final = 86_400.0
-ALPN: Final = {"grpc": "h2", "http": "http/1.1"}
+ALPN: Final = {"grpc": "h2", "http": "http/1.1", KUBERNETES: "http/1.1"}
 
 
 class Contexts:
     """The TLS contexts of the proxy."""
 
     def __init__(self, server: ssl.SSLContext | None) -> None:
-        self.server = server
+        self._server = server
+        self._planes: dict[PlaneTls, ssl.SSLContext] = {}
         self._clients: dict[object, ssl.SSLContext] = {}
+
+    def server(self, member: Member) -> ssl.SSLContext | None:
+        """Return the context with which the proxy accepts a connection; None = it has no TLS.
+
+        Raises:
+            BadCertificate: a file of the control plane cannot be used.
+        """
+        if (plane := member.plane) is None:
+            return self._server
+        if plane not in self._planes:
+            self._planes = {plane: server_context(plane.server)}
+            self._planes[plane].set_alpn_protocols([ALPN[KUBERNETES]])
+        return self._planes[plane]
 
     def client(self, origin: Origin) -> ssl.SSLContext:
         """Return the context for a connection to the member. etcd expects the protocol that the
@@ -51,9 +72,11 @@ class Contexts:
         Raises:
             BadCertificate: a file cannot be used.
         """
-        key = origin.tap.tls, origin.protocol
+        plane = origin.member.plane
+        key = plane or origin.tap.tls, origin.protocol
         if key not in self._clients:
-            self._clients[key] = client_context(origin.tap.tls or ClientFiles())
+            files = plane.client if plane else origin.tap.tls
+            self._clients[key] = client_context(files or ClientFiles())
             self._clients[key].set_alpn_protocols([ALPN[origin.protocol]])
         return self._clients[key]
 
@@ -62,16 +85,18 @@ class Connection(asyncio.Protocol):
     """The service's socket. It also schedules its own TLS handshake (`HandshakeScheduler`).
 
     Args:
-        on_refused: called if the member refuses the connection.
+        doubt: called if the member may have stopped listening.
     """
 
     def __init__(
-        self, origin: Origin, chain: Chain, contexts: Contexts, on_refused: Callable[[], None]
+        self, origin: Origin, chain: Chain, contexts: Contexts, doubt: Callable[[], None]
     ) -> None:
         self._origin = origin
         self._chain = chain
         self._contexts = contexts
-        self._on_refused = on_refused
+        self._tls = None if origin.member.plane else contexts.server(origin.member)
+        """For the service's handshake. That of a control plane is loaded with the dialling."""
+        self._doubt = doubt
         self._first = b""
         self._dialling: asyncio.Task[None] | None = None
         self._opening: Exchange | None = None
@@ -81,7 +106,8 @@ class Connection(asyncio.Protocol):
         self._is_guest = False
         """The service runs in a container."""
         self._member: asyncio.Transport | None = None
-        self._calls: GrpcConnection | JsonConnection | None = None
+        self._member_paused = False
+        self._calls: GrpcConnection | JsonConnection | KubeConnection | None = None
         self._above = asyncio.Protocol()
         """Gets the service's bytes: `_calls`, or TLS in front of it."""
 
@@ -112,7 +138,7 @@ class Connection(asyncio.Protocol):
 
     def eof_received(self) -> bool | None:
         """A client of HTTP may close its sending side, and still wait for the response."""
-        if self._calls is None and self._dialling is not None and self._contexts.server is None:
+        if self._calls is None and self._dialling is not None and self._tls is None:
             self._dialling.add_done_callback(self._pass_eof_on)
             return True
         return self._above.eof_received()
@@ -144,8 +170,10 @@ class Connection(asyncio.Protocol):
             self._service.close()
 
     def _protocol(self) -> str:
-        """Return `grpc` or `http`; "" = more bytes are needed."""
-        kind, context = protocol_of(self._first), self._contexts.server
+        """Return `Origin.protocol`; "" = more bytes are needed."""
+        if self._origin.member.plane:
+            return KUBERNETES
+        kind, context = protocol_of(self._first), self._tls
         if kind == "tls" and context is not None and len(self._first) <= HELLO_BYTES_MAX:
             return _protocol_in_hello(context, self._first)
         return {"unknown-yet": "", "http2": "grpc"}.get(kind, "http")
@@ -153,16 +181,19 @@ class Connection(asyncio.Protocol):
     # The member's socket.
 
     async def _dial(self) -> None:
-        address = Address.parse(self._origin.member.endpoint)
-        if protocol_of(self._first) == "tls" and self._contexts.server is None:
-            self._fail("the service uses TLS, and the cluster does not")
-            return
+        origin, address = self._origin, Address.parse(self._origin.member.endpoint)
         try:
-            context = self._contexts.client(self._origin) if address.secure else None
-            await _connect(MemberSocket(self), address, self._origin.tap.source, context)
+            self._tls = self._contexts.server(origin.member)
+            if protocol_of(self._first) == "tls" and self._tls is None:
+                self._fail("the service uses TLS, and the cluster does not")
+                return
+            context = self._contexts.client(origin) if address.secure else None
+            source = "" if origin.member.plane else origin.tap.source
+            self._socket = MemberSocket(self)
+            await _connect(self._socket, address, source, context)
         except ConnectionRefusedError:
             self._fail(f"{self._origin.member.name} refused the connection")
-            self._on_refused()
+            self._doubt()
         except OSError as error:
             self._fail(describe_error(error) or f"{self._origin.member.name} closed the connection")
         except BadCertificate as error:
@@ -174,12 +205,18 @@ class Connection(asyncio.Protocol):
 
     def member_connected(self, member: asyncio.Transport) -> None:
         """Begin to read the service's bytes."""
-        origin, chain, context = self._origin, self._chain, self._contexts.server
+        origin, chain, context = self._origin, self._chain, self._tls
         address, self._member = Address.parse(origin.member.endpoint), member
         if self._service.is_closing():
             member.close()
             return
-        if origin.protocol == "grpc":
+        if isinstance(self._calls, KubeConnection):
+            self._calls.member_replaced(member)
+            self._regulate()
+            return
+        if origin.protocol == KUBERNETES:
+            self._calls = KubeConnection(origin, chain, member, str(address), self)
+        elif origin.protocol == "grpc":
             client = GrpcClient(str(address), secure=address.secure, limits=FROM_MEMBER)
             self._calls = GrpcConnection(origin, chain, member, client)
         else:
@@ -201,6 +238,8 @@ class Connection(asyncio.Protocol):
     def member_lost(self) -> None:
         """End the calls, and the service's socket."""
         name = self._origin.member.name
+        if self._origin.member.plane and not self._service.is_closing():
+            self._doubt()  # the plan does not say when the API server exits
         self._record_opening("error", f"{name} closed the connection")
         self._record_end("broken", f"by {name}")
         if self._calls is not None:
@@ -211,8 +250,22 @@ class Connection(asyncio.Protocol):
         self._member_reads = reads
         self._regulate()
 
+    def pause_member(self, paused: bool, /) -> None:
+        """Stop or resume reading from the member, for a stage that holds its response."""
+        self._member_paused = paused
+        self._regulate()
+
+    def redial(self) -> None:
+        """Close the member's socket unnoticed by the service, and connect again."""
+        if self._service.is_closing() or self._member is None:
+            return
+        self._socket.detach()
+        self._member.abort()
+        self._member, self._member_reads, self._member_paused = None, True, False
+        self._dialling = asyncio.create_task(self._dial())
+
     def _regulate(self) -> None:
-        _read_from(self._member, wanted=self._service_reads)
+        _read_from(self._member, wanted=self._service_reads and not self._member_paused)
         _read_from(self._service, wanted=self._service_reads and self._member_reads)
 
     # The handshake with the service.
@@ -250,22 +303,32 @@ class MemberSocket(asyncio.Protocol):
     """The member's socket. It tells its `Connection` what happens."""
 
     def __init__(self, connection: Connection) -> None:
-        self._connection = connection
+        self._connection: Connection | None = connection
+
+    def detach(self) -> None:
+        """Tell nothing more."""
+        self._connection = None
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self._connection.member_connected(cast(asyncio.Transport, transport))
+        if self._connection is not None:
+            self._connection.member_connected(cast(asyncio.Transport, transport))
 
     def data_received(self, data: bytes) -> None:
-        self._connection.member_sent(data)
+        if self._connection is not None:
+            self._connection.member_sent(data)
 
     def connection_lost(self, exc: Exception | None) -> None:
-        self._connection.member_lost()
+        connection, self._connection = self._connection, None
+        if connection is not None:
+            connection.member_lost()
 
     def pause_writing(self) -> None:
-        self._connection.member_reads(reads=False)
+        if self._connection is not None:
+            self._connection.member_reads(reads=False)
 
     def resume_writing(self) -> None:
-        self._connection.member_reads(reads=True)
+        if self._connection is not None:
+            self._connection.member_reads(reads=True)
 
 
 async def _connect(

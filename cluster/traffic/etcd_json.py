@@ -1,8 +1,8 @@
-"""The proxy's HTTP/1.1 side: turns requests of the JSON gateway, and of pages, into calls.
+"""The proxy's side for etcd's HTTP/1.1: turns requests of the gateway, and of pages, into calls.
 
-One request is open at a time. The member gets the bytes that the service has sent, and the service
-those of the member, unless a stage has replaced a message. A target gets only what the stages have
-seen: its requests are encoded again, and other paths than the API and `PAGES` are refused.
+The member gets the bytes that the service has sent, and the service those of the member, unless a
+stage has replaced a message. A target gets only what the stages have seen: its requests are encoded
+again, and other paths than the API and `PAGES` are refused.
 """
 
 from __future__ import annotations
@@ -14,11 +14,11 @@ from contextlib import suppress
 from functools import partial
 from typing import Any, Final
 
-import h11
 import msgspec
 
 from conclave.cluster.traffic.call import BROKEN, METHODS, Call, Message, Method, Origin, Stage
 from conclave.cluster.traffic.chain.stages import Chain
+from conclave.cluster.traffic.http_connection import OF_CONNECTION, HttpConnection, Receiver
 from conclave.node.api.errors import GrpcError
 from conclave.node.api.gateway import NOT_FOUND, OLD_PREFIX, PREFIX
 from conclave.node.api.http import HEAD_BYTES_MAX
@@ -26,16 +26,12 @@ from conclave.node.api.json_message import BadRequest, documents, encode, fill
 from conclave.node.api.json_response import error_line, refuse, refuse_stream
 from conclave.node.api.route import ROUTES
 from conclave.transport.grpc import Status
-from conclave.transport.http1 import Http1Protocol, Limits, Request, Responder
+from conclave.transport.http1 import Headers, Limits, Request, Responder
 
 PAGES: Final = frozenset({"health", "livez", "readyz", "metrics", "version"})
 """The first segments of the read-only paths."""
 FOR_TARGET: Final = ("accept", "authorization", "content-type", "grpc-")
 """Prefixes of the names of the headers that a target gets."""
-OF_CONNECTION: Final = frozenset(
-    {"connection", "expect", "keep-alive", "transfer-encoding", "trailer"}
-)
-"""Headers that the proxy does not pass on."""
 LIMITS: Final = Limits(body_bytes_max=64 << 20, head_bytes_max=HEAD_BYTES_MAX)
 DECODED_BYTES_MAX: Final = 256 << 10
 """A larger response is passed on without a look, which would take more than 20 ms."""
@@ -44,7 +40,7 @@ LINE_BYTES_MAX: Final = 256 << 20
 """Up to this size, a message of a stream stays one chunk: etcd3gw parses each chunk as JSON."""
 
 
-class JsonConnection(Http1Protocol):
+class JsonConnection(HttpConnection):
     """The connection of a service, with its own connection to the member.
 
     Args:
@@ -55,78 +51,27 @@ class JsonConnection(Http1Protocol):
     def __init__(
         self, origin: Origin, chain: Chain, member: asyncio.Transport, host: str, *, api_only: bool
     ) -> None:
-        super().__init__(self._on_request, LIMITS)
+        super().__init__(self._on_request, LIMITS, member, host)
         self._origin = origin
         self._chain = chain
-        self._member = member
-        self._host = host
         self._api_only = api_only
-        self._client = h11.Connection(h11.CLIENT, max_incomplete_event_size=HEAD_BYTES_MAX)
-        self._call: MemberEnd | None = None
         self._asked_at = 0.0
-        self._tunnel = False
-        """The connection has become a WebSocket, whose bytes pass unread."""
-
-    def data_received(self, data: bytes) -> None:
-        """Read requests."""
-        if self._tunnel:
-            _write(self._member, data)
-        else:
-            super().data_received(data)
 
     def eof_received(self) -> bool:
         """A client such as `nc` closes its sending side at once, and gets a short response, as from
         a member. A client that closes it later has stopped waiting."""
-        waits = time.monotonic() - self._asked_at < HALF_CLOSE_S and not self._tunnel
-        return waits and super().eof_received()
+        return time.monotonic() - self._asked_at < HALF_CLOSE_S and super().eof_received()
 
-    def member_sent(self, data: bytes) -> None:
-        """Read the response. b"" = the member has closed the connection."""
-        if self._tunnel:
-            _write(self._transport, data)
-            return
-        self._client.receive_data(data)
-        try:
-            while self._call is not None:
-                event = self._client.next_event()
-                if event is h11.NEED_DATA or isinstance(event, h11.ConnectionClosed):
-                    return
-                self._on_event(self._call, event)
-        except h11.RemoteProtocolError:
-            self._member.close()
-
-    def member_lost(self, reason: str) -> None:
-        """Close the connection. That also ends a response that has no length."""
-        self.member_sent(b"")
-        if self._call is not None and not self._tunnel:
-            self._call.outer.end(BROKEN, reason)
-        self._transport.close()
-
-    def send(self, call: MemberEnd, request: Request, body: bytes) -> None:
-        """Send a request to the member."""
+    def headers_for_member(self, request: Request) -> Headers:
+        """Return the headers of a request that the member gets."""
         headers = {
             name: text for name, text in request.headers.items() if name not in OF_CONNECTION
         }
         if self._chain.guard is not None:
             headers = {name: text for name, text in headers.items() if name.startswith(FOR_TARGET)}
-        headers.setdefault("host", self._host)
-        if body or "content-length" in request.headers:
-            headers["content-length"] = str(len(body))
-        if headers.get("upgrade", "").lower() == "websocket" and not self._api_only:
-            self._tunnel, headers["connection"] = True, "Upgrade"
-        else:
+        if self._api_only or headers.get("upgrade", "").lower() != "websocket":
             headers.pop("upgrade", None)
-        pairs = [(name.encode(), text.encode("latin-1")) for name, text in headers.items()]
-        head = h11.Request(method=request.method, target=request.target, headers=pairs)
-        events = (head, h11.Data(data=body), h11.EndOfMessage())
-        self._call = call
-        _write(self._member, b"".join(self._client.send(event) or b"" for event in events))
-
-    def abandon(self, call: MemberEnd) -> None:
-        """End a call before its response is complete. HTTP/1.1 can only close the connection."""
-        if self._call is call:
-            self._call = None
-            self._member.close()
+        return list(headers.items())
 
     def _on_request(self, request: Request, responder: Responder) -> None:
         route = ROUTES.get(request.path.removeprefix(PREFIX).removeprefix(OLD_PREFIX))
@@ -158,20 +103,6 @@ class JsonConnection(Http1Protocol):
                 service.request(message)
         if responder.connected:
             service.half_close()
-
-    def _on_event(self, call: MemberEnd, event: object) -> None:
-        match event:
-            case h11.Response():
-                call.take_head(event)
-            case h11.Data():
-                call.take_data(bytes(event.data))
-            case h11.EndOfMessage():
-                self._call = None
-                if self._client.states == {h11.CLIENT: h11.DONE, h11.SERVER: h11.DONE}:
-                    self._client.start_next_cycle()
-                else:
-                    self.finish()
-                call.take_end()
 
 
 class ServiceEnd(Stage):
@@ -223,7 +154,7 @@ class ServiceEnd(Stage):
             self._responder.write(data)
 
 
-class MemberEnd(Stage):
+class MemberEnd(Receiver):
     """The last stage of a call: sends the request, and splits the response into messages.
 
     Args:
@@ -239,7 +170,7 @@ class MemberEnd(Stage):
         self._sent = list(sent)
         self._messages: list[Message] = []
         self.status = 0
-        self.headers: list[tuple[str, str]] = []
+        self.headers: Headers = ()
         self.rest = bytearray()
         """Bytes of the response that are no message yet. In the end, they are its error."""
         self.in_pieces = method.response_type is None
@@ -256,17 +187,16 @@ class MemberEnd(Stage):
         body = self._request.body
         if self._messages != self._sent:
             body = b"\n".join(message.encoded(encode) for message in self._messages)
-        self._connection.send(self, self._request, body)
+        headers = self._connection.headers_for_member(self._request)
+        self._connection.send(self, self._request, headers, body)
 
     def cancel(self) -> None:
         """Cancel the call at the member."""
         self._connection.abandon(self)
 
-    def take_head(self, head: h11.Response) -> None:
-        """Keep the status and the headers. The proxy writes its own date."""
-        self.status = head.status_code
-        pairs = ((name.decode(), text.decode("latin-1")) for name, text in head.headers.raw_items())
-        self.headers = [row for row in pairs if row[0].lower() not in {*OF_CONNECTION, "date"}]
+    def take_head(self, status: int, headers: Headers) -> None:
+        """Keep the status and the headers."""
+        self.status, self.headers = status, headers
 
     def take_data(self, data: bytes) -> None:
         """Pass on the messages that are complete."""
@@ -298,11 +228,6 @@ class MemberEnd(Stage):
         self.outer.response(
             Message(wire, partial(_response_in, self._method) if readable else None)
         )
-
-
-def _write(transport: asyncio.Transport, data: bytes) -> None:
-    if not transport.is_closing():
-        transport.write(data)
 
 
 def _requests_in(body: bytes, method: Method) -> list[Message]:

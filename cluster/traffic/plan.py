@@ -21,8 +21,18 @@ from conclave.cluster.model.point import Trap
 from conclave.transport.tls import ClientFiles, ServerFiles
 
 
+class PlaneTls(msgspec.Struct, frozen=True, kw_only=True):
+    """The TLS files of a Kubernetes control plane."""
+
+    server: ServerFiles
+    client: ClientFiles
+    """Only the CA. The proxy has no identity at the API server."""
+    made_ns: int = 0
+    """Differs after the files were made again."""
+
+
 class Member(msgspec.Struct, frozen=True, kw_only=True):
-    """A member to which the proxy forwards."""
+    """A member to which the proxy forwards, or the API server."""
 
     name: str
     id: int
@@ -30,6 +40,8 @@ class Member(msgspec.Struct, frozen=True, kw_only=True):
     state: Literal["down", "unsure", "up"] = "up"
     """The proxy refuses connections as long as the member does. With `unsure`, it finds that out by
     itself."""
+    plane: PlaneTls | None = None
+    """Set for the API server."""
 
 
 class Tap(msgspec.Struct, frozen=True, kw_only=True):

@@ -4,6 +4,9 @@ A tap is the proxy's ports for one service, one for each member. A traced servic
 does a name that a user has opened (`trace.open`). All other programs of a target share one that
 records nothing. A cluster without taps has no proxy.
 
+If the cluster has a Kubernetes control plane, a tap has one more port for the API server, and a
+kubeconfig that names it. The port stays the same when the API server moves.
+
 A container keeps its endpoints when the cluster stops. So the ports of its tap are stored.
 """
 
@@ -28,6 +31,7 @@ from conclave.cluster.model.errors import BadRequest, ClusterError, Conflict, Po
 from conclave.cluster.model.names import NAME
 from conclave.cluster.model.point import Trap
 from conclave.cluster.model.state import State
+from conclave.cluster.model.trace import APISERVER
 from conclave.cluster.process.forker import Fork
 from conclave.cluster.resources.ports import Reservation, reserve
 from conclave.cluster.settings.config import ClusterPaths
@@ -36,6 +40,7 @@ from conclave.cluster.settings.tls import ClusterTls, Credentials, prepare
 from conclave.cluster.settings.variables import etcdctl_variables
 from conclave.cluster.supervisor.supervisor import Supervisor
 from conclave.cluster.supervisor.table import Node
+from conclave.cluster.traffic.control_plane import ControlPlane
 from conclave.cluster.traffic.plan import Member, Order, Plan, Tap
 from conclave.cluster.traffic.proxy_process import ProxyProcess
 from conclave.transport.shared_memory.document import DOCUMENT_BYTES_MAX
@@ -82,6 +87,8 @@ class OpenTap:
     user: str = ""
     ports: dict[str, Reservation] = field(default_factory=dict)
     """By the member's name."""
+    kubeconfig: Path | None = None
+    """Set if it has a port for the API server."""
 
 
 class Taps:
@@ -102,6 +109,7 @@ class Taps:
         self._supervisor = supervisor
         self._engine = engine
         self._data = paths.for_members().data
+        self._plane = ControlPlane(self._data)
         self._reach = reach
         self._member_files = credentials.client if credentials else None
         if credentials and engine.permission:
@@ -162,6 +170,7 @@ class Taps:
             for directory in reversed(self.path(name).parents[:2]):
                 inner_folder(directory)
             self._reserve(tap)
+            self._lead_to_api_server(name, tap)
             self._taps[name] = tap
             if for_containers:
                 self._store()
@@ -179,9 +188,11 @@ class Taps:
         await self.flush()
         for port in tap.ports.values():
             port.close()
-        if tap.for_containers:
-            with suppress(OSError):
+        with suppress(OSError):
+            if tap.for_containers:
                 self._store()
+            if tap.kubeconfig and name not in self._taps:
+                tap.kubeconfig.unlink()
 
     async def set_trap(self, trap: Trap) -> None:
         """Replace the trap. Returns when the proxy has it.
@@ -212,7 +223,10 @@ class Taps:
     def variables(self, name: str = SHARED, *, in_container: bool = False) -> dict[str, str]:
         """The environment variables with which a service, or any program, finds the members."""
         endpoints = ",".join(self._endpoints(name, in_container=in_container).values())
-        return {**etcdctl_variables([endpoints], self._tls), "CONCLAVE_ENDPOINTS": endpoints}
+        found = {**etcdctl_variables([endpoints], self._tls), "CONCLAVE_ENDPOINTS": endpoints}
+        if (tap := self._taps.get(name)) and tap.kubeconfig:
+            found["KUBECONFIG"] = str(tap.kubeconfig)
+        return found
 
     def for_programs(self, status: StatusDocument) -> StatusDocument:
         """Return a status that has the proxy's endpoints, if the cluster is a target."""
@@ -276,6 +290,17 @@ class Taps:
                 free.close()
                 tap.ports[name] = reserve(HOST, free.ports, addresses)
 
+    def _lead_to_api_server(self, name: str, tap: OpenTap) -> None:
+        """Give a tap its port for the API server, and write its kubeconfig."""
+        is_taken = name == APISERVER or APISERVER in self._supervisor.nodes.names
+        if is_taken or tap.for_containers or self._engine.permission or not self._plane.exists:
+            return
+        if APISERVER not in tap.ports:
+            tap.ports[APISERVER] = reserve(HOST, [0])
+        path = self.path(name).with_name("kubeconfig")
+        self._plane.write_kubeconfig(path, tap.ports[APISERVER].ports[0])
+        tap.kubeconfig = path
+
     def _addresses(self, tap: OpenTap) -> tuple[str, ...]:
         return self._reach.addresses if tap.for_containers else (HOST,)
 
@@ -283,7 +308,7 @@ class Taps:
         for tap in self._taps.values():
             with suppress(OSError, ClusterError):  # the next plan tries again
                 self._reserve(tap)
-        members = (
+        members = [
             Member(
                 name=node.name,
                 id=node.member_id,
@@ -291,7 +316,9 @@ class Taps:
                 state="up" if self._engine.relays_services else STATES.get(node.state, "down"),
             )
             for node in self._supervisor.nodes
-        )
+        ]
+        if any(tap.kubeconfig for tap in self._taps.values()):
+            members += filter(None, [self._plane.api_server()])
         taps = (self._planned(name, tap) for name, tap in self._taps.items())
         objection = self._engine.danger()
         return Plan(members=tuple(members), taps=tuple(taps), objection=objection, trap=self.trap)

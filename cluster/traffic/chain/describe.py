@@ -12,7 +12,7 @@ from collections.abc import Callable, Mapping, Sequence
 from functools import lru_cache
 from typing import Any, Final, NamedTuple
 
-from conclave.cluster.model.trace import CUT, FROM_NOW, KEEP_ALIVE
+from conclave.cluster.model.trace import CUT, FROM_NOW, HTTP, KEEP_ALIVE
 from conclave.node.machine.interval import prefix_end
 from conclave.node.proto import kv, rpc
 
@@ -64,7 +64,7 @@ class Words(NamedTuple):
 def verb_of(method: str) -> str:
     """Return the verb of a method, or `http` for a page."""
     if method.startswith("/"):
-        return "http"
+        return HTTP
     name = method.rpartition("/")[2][:VALUE_BYTES_MAX]
     return VERBS.get(method) or re.sub("(?<=[a-z])(?=[A-Z])", "-", name).lower()
 

@@ -39,6 +39,8 @@ OWN_ERRORS: Final = ("etcdserver: ", "auth: ", "conclave: ")
 UNWATCH: Final = "unwatch"
 WATCH: Final = "Watch/Watch"
 OBSERVE: Final = "Election/Observe"
+NOT_SENT: Final = "the member did not get the request"
+WAS_LOST: Final = "the lost response was: "
 
 
 def recording(call: Call, traces: Traces) -> Stage:
@@ -139,8 +141,8 @@ class Recording(Stage):
     def _effect(self, sent: Sent) -> str:
         """What the member has done with a request whose error was injected."""
         if self._call.lost is None:
-            return "the member did not get the request"
-        return f"the lost response was: {self._read(sent, self._call.lost).text}"
+            return NOT_SENT
+        return WAS_LOST + self._read(sent, self._call.lost).text
 
     def _responded(self, sent: Sent, at_ms: float, response: Message) -> None:
         words = self._read(sent, response)

@@ -5,12 +5,16 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from conclave.cluster.traffic.call import Call, Stage, join
+from conclave.cluster.traffic.chain.etcd_trap import EtcdHold
 from conclave.cluster.traffic.chain.inject import Injector
+from conclave.cluster.traffic.chain.kube_record import KubeRecording
+from conclave.cluster.traffic.chain.kube_trap import KubeHold
 from conclave.cluster.traffic.chain.permit import Guard, KeepUser, Permit, borrows_user
 from conclave.cluster.traffic.chain.record import recording
 from conclave.cluster.traffic.chain.redirect import MEMBER_LIST, Redirect
 from conclave.cluster.traffic.chain.traces import Traces
 from conclave.cluster.traffic.chain.trap import Trapper
+from conclave.cluster.traffic.kubernetes.call import KubeCall
 from conclave.cluster.traffic.plan import Plan
 
 
@@ -33,9 +37,12 @@ class Chain:
 
     def begin(self, call: Call, service: Stage, member: Stage) -> None:
         """Put the stages between the two ends of a call."""
-        join([service, *self._stages(call), member])
+        if isinstance(call, KubeCall):
+            join([service, KubeRecording(call, self.traces), KubeHold(call, self.trapper), member])
+        else:
+            join([service, *self._etcd_stages(call), member])
 
-    def _stages(self, call: Call) -> Iterator[Stage]:
+    def _etcd_stages(self, call: Call) -> Iterator[Stage]:
         if call.origin.tap.trace_path:
             yield recording(call, self.traces)
         if self.guard is not None:
@@ -43,7 +50,10 @@ class Chain:
         elif borrows_user(call):
             yield KeepUser(call)
         else:
-            yield from filter(None, (self.trapper.stage_for(call), self._injector.stage_for(call)))
+            if self.trapper.concerns(call.origin.tap.name):
+                yield EtcdHold(call, self.trapper)
+            if stage := self._injector.stage_for(call):
+                yield stage
         if call.method.name == MEMBER_LIST:
             yield Redirect(self._urls(call), hide_others=self.guard is not None)
 
@@ -53,5 +63,5 @@ class Chain:
             member.id: f"{self._scheme}://{tap.host}:{tap.ports[member.name]}"
             for tap in self.plan.taps
             for member in self.plan.members
-            if tap.name == call.origin.tap.name and member.name in tap.ports
+            if tap.name == call.origin.tap.name and member.name in tap.ports and not member.plane
         }

@@ -8,14 +8,17 @@ the trap. So the explorer knows of a fault before the service can notice it.
     lost           the response                   the service gets a timeout
     reject         the request                    it fails, and so do its retries for a time
     delay          the request, or the event      it is passed on
-    gap            the creation of a watch        it is passed on
+    gap            the creation of a watch        etcd gets it. On Kubernetes, its version expires
                    the event                      the stream ends: no event is dropped from it
+
+`etcd_trap` and `kube_trap` have the keys and the errors of each API.
 """
 
 from __future__ import annotations
 
 import asyncio
 import time
+from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable
 from functools import partial
 from typing import Final
@@ -23,20 +26,11 @@ from typing import Final
 from conclave.cluster.model.point import Trap
 from conclave.cluster.model.trace import EVENT
 from conclave.cluster.traffic.call import BROKEN, Call, Message, Stage
-from conclave.cluster.traffic.chain.describe import (
-    describe_request,
-    describe_watch,
-    key_text,
-    verb_of,
-)
-from conclave.cluster.traffic.chain.record import EVENTS_MAX, OBSERVE, WATCH
+from conclave.cluster.traffic.chain.expiry import Expiry
 from conclave.cluster.traffic.chain.traces import now_ms
-from conclave.node.api.errors import STOPPED, GrpcError
-from conclave.node.api.wrong_answers import ERRORS
 
 AFTER_EFFECT: Final = frozenset({"crash", "pause", "lost"})
 """Faults that strike when the member has applied the request."""
-BLOCKING: Final = frozenset({"Lock/Lock", "Election/Campaign"})
 WAITS_S: Final = 0.25
 """After this time without a response, a blocking request is taken to wait in the member."""
 HOLD_S: Final = 60.0
@@ -55,6 +49,8 @@ class Trapper:
         self._struck = ""
         """The replica whose call was held."""
         self._rejects_until_s = 0.0
+        self.expired: dict[object, Expiry] = {}
+        """What a `gap` on Kubernetes has left behind, by replica and resource."""
 
     def update(self, trap: Trap | None) -> None:
         """Follow a new plan. A trap that is released before its point is reached never holds."""
@@ -63,6 +59,7 @@ class Trapper:
         holder = self._holder
         if is_other:
             self._seen, self._struck, self._rejects_until_s, self._holder = 0, "", 0.0, None
+            self.expired.clear()
             if holder is not None:
                 holder.go_on()
         elif holder is not None and trap is not None and trap.released:
@@ -71,14 +68,13 @@ class Trapper:
                 self._rejects_until_s = time.monotonic() + trap.reject_ms / 1e3
             holder.release()
 
-    def stage_for(self, call: Call) -> Stage | None:
-        """Return the stage of a call that may reach the point."""
-        concerned = self.trap is not None and call.origin.tap.name in self.trap.replicas
-        return Hold(call, self) if concerned else None
+    def concerns(self, replica: str) -> bool:
+        """Whether the calls of a replica may reach the point."""
+        return self.trap is not None and replica in self.trap.replicas
 
-    def reached(self, verb: str, keys: Iterable[str]) -> tuple[Trap, str] | None:
+    def reached(self, replica: str, verb: str, keys: Iterable[str]) -> tuple[Trap, str] | None:
         """Count a request, or the events of a response. At the point, return its trap and key."""
-        trap = self.trap
+        trap = self.trap if self.concerns(replica) else None
         if trap is not None and not trap.released and self._seen < trap.point.occurrence:
             for key in keys:
                 self._seen += trap.point.fits(verb, key)
@@ -98,12 +94,18 @@ class Trapper:
         self._report("held", service=replica, key=key, time_ms=now_ms())
 
 
-class Hold(Stage):
-    """Counts the messages of one call. While it holds one, the later ones wait behind it."""
+class Hold(Stage, ABC):
+    """Counts the messages of one call. While it holds one, the later ones wait behind it.
 
-    def __init__(self, call: Call, trapper: Trapper) -> None:
+    Args:
+        blocks: the response may wait for another client.
+    """
+
+    def __init__(self, call: Call, trapper: Trapper, verb: str, *, blocks: bool = False) -> None:
         self._call = call
-        self._method = call.method.name
+        self._replica = call.origin.tap.name
+        self._verb = verb
+        self._blocks = blocks
         self._trapper = trapper
         self._due: tuple[Trap, str] | None = None
         """The point was reached, and the next response is held."""
@@ -121,15 +123,14 @@ class Hold(Stage):
 
     def request(self, message: Message) -> None:
         """Count the request, and hold it if it is the point."""
-        verb, key = verb_of(self._method), self._key_of(message)
-        if key is not None:
+        if (key := self._key_of(message)) is not None:
             self._key = key
-            if self._trapper.rejects(self._call.origin.tap.name, verb, key):
-                self._reject()
+            if self._trapper.rejects(self._replica, self._verb, key):
+                self._reject(again=True)
                 return
-            if reached := self._trapper.reached(verb, [key]):
+            if reached := self._trapper.reached(self._replica, self._verb, [key]):
                 self._reach_request(*reached)
-        self._pass(self._inward, partial(self.inner.request, message))
+        self._pass(self._inward, partial(self._send, message))
 
     def half_close(self) -> None:
         """It must not overtake a held request."""
@@ -143,7 +144,8 @@ class Hold(Stage):
     def response(self, message: Message) -> None:
         """Hold the response to the point's request, or an event that is the point."""
         self._responses += 1
-        if reached := self._take_due() or self._trapper.reached(EVENT, self._events_in(message)):
+        events = self._events_in(message)
+        if reached := self._take_due() or self._trapper.reached(self._replica, EVENT, events):
             self._response = message
             self._hold_responses(*reached)
         self._pass(self._outward, partial(self.outer.response, message))
@@ -161,12 +163,11 @@ class Hold(Stage):
         if self._ended or (self._inward is None and self._outward is None):
             return
         if self._fault == "reject" and self._inward is not None:
-            self._reject()
-        elif self._fault == "lost" and self._call.method.unary:
-            self._call.lost = self._response
-            self._fail("lost", ERRORS["lost"])
-        elif self._fault == "gap" and self._outward is not None:
-            self._fail("gap", STOPPED)
+            self._reject(again=False)
+        elif self._fault == "lost":
+            self._lose()
+        elif self._fault == "gap":
+            self._cut()
         self.go_on()
 
     def go_on(self) -> None:
@@ -186,7 +187,7 @@ class Hold(Stage):
             self._spring(trap, key)
             return
         self._due = trap, key
-        if self._method in BLOCKING and trap.fault != "lost":
+        if self._blocks and trap.fault != "lost":
             self._later(WAITS_S, self._spring_while_waiting)
 
     def _spring_while_waiting(self) -> None:
@@ -205,7 +206,7 @@ class Hold(Stage):
     def _spring(self, trap: Trap, key: str) -> None:
         self._fault = trap.fault
         self._limit = self._later(HOLD_S, self.release)
-        self._trapper.holds(self, self._call.origin.tap.name, key)
+        self._trapper.holds(self, self._replica, key)
 
     def _pass(self, waiting: list[Callable[[], None]] | None, act: Callable[[], None]) -> None:
         if self._ended:
@@ -221,29 +222,30 @@ class Hold(Stage):
         self._ended = True
         self.outer.end(status, text)
 
-    def _reject(self) -> None:
-        """etcd ends a stream with `no leader` only if its client has asked for that."""
-        self._fail("reject", ERRORS["no-leader"] if self._call.method.unary else STOPPED)
+    def _send(self, message: Message) -> None:
+        self.inner.request(message)
 
-    def _fail(self, fault: str, error: GrpcError) -> None:
+    def _fail(self, fault: str, status: int, text: str) -> None:
         if not self._ended:
             self._ended, self._call.injected = True, fault
-            self.refuse(error.status, error.text)
+            self.refuse(status, text)
 
+    @abstractmethod
     def _key_of(self, message: Message) -> str | None:
         """The key of a request as in its record; None = it is not a point."""
-        if (request := message.content) is None:
-            return ""
-        if self._method != WATCH:
-            return key_text(describe_request(self._method, request).key)
-        creates = request.HasField("create_request")
-        return key_text(describe_watch(request.create_request).key) if creates else None
 
+    @abstractmethod
     def _events_in(self, message: Message) -> Iterable[str]:
         """Yield the keys of the events that the trace has for a response."""
-        if self._method == OBSERVE and self._responses > 1:
-            yield self._key
-        elif self._method == WATCH and message.content is None:
-            yield ""
-        elif self._method == WATCH:
-            yield from (key_text(each.kv.key) for each in message.content.events[:EVENTS_MAX])
+
+    @abstractmethod
+    def _reject(self, *, again: bool) -> None:
+        """Fail the request. `again`: it repeats the one that was rejected."""
+
+    @abstractmethod
+    def _lose(self) -> None:
+        """Replace the held response by a timeout."""
+
+    @abstractmethod
+    def _cut(self) -> None:
+        """Give the held watch, or the watch of the held event, the effect of `gap`."""

@@ -1,0 +1,58 @@
+"""The effects of a trap on a call of etcd's API."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Final
+
+from conclave.cluster.traffic.call import Call, Message
+from conclave.cluster.traffic.chain.describe import (
+    describe_request,
+    describe_watch,
+    key_text,
+    verb_of,
+)
+from conclave.cluster.traffic.chain.record import EVENTS_MAX, OBSERVE, WATCH
+from conclave.cluster.traffic.chain.trap import Hold, Trapper
+from conclave.node.api.errors import STOPPED
+from conclave.node.api.wrong_answers import ERRORS
+
+BLOCKING: Final = frozenset({"Lock/Lock", "Election/Campaign"})
+
+
+class EtcdHold(Hold):
+    """The trap's stage of one call to a member."""
+
+    def __init__(self, call: Call, trapper: Trapper) -> None:
+        self._method = call.method.name
+        super().__init__(call, trapper, verb_of(self._method), blocks=self._method in BLOCKING)
+
+    def _key_of(self, message: Message) -> str | None:
+        if (request := message.content) is None:
+            return ""
+        if self._method != WATCH:
+            return key_text(describe_request(self._method, request).key)
+        creates = request.HasField("create_request")
+        return key_text(describe_watch(request.create_request).key) if creates else None
+
+    def _events_in(self, message: Message) -> Iterable[str]:
+        if self._method == OBSERVE and self._responses > 1:
+            yield self._key
+        elif self._method == WATCH and message.content is None:
+            yield ""
+        elif self._method == WATCH:
+            yield from (key_text(each.kv.key) for each in message.content.events[:EVENTS_MAX])
+
+    def _reject(self, *, again: bool) -> None:
+        """etcd ends a stream with `no leader` only if its client has asked for that."""
+        error = ERRORS["no-leader"] if self._call.method.unary else STOPPED
+        self._fail("reject", error.status, error.text)
+
+    def _lose(self) -> None:
+        if self._call.method.unary:
+            self._call.lost = self._response
+            self._fail("lost", ERRORS["lost"].status, ERRORS["lost"].text)
+
+    def _cut(self) -> None:
+        if self._outward is not None:
+            self._fail("gap", STOPPED.status, STOPPED.text)

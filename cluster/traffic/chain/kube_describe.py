@@ -1,0 +1,117 @@
+"""Puts the requests and responses of Kubernetes' API into the words of a trace. Pure.
+
+    patch  databases/default/mine  merge {"spec":{"size":2}}  →  version 412
+
+Headers never appear. Of a Secret, neither a patch appears nor an error that may quote it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from conclave.cluster.model.trace import CUT, FROM_NOW, HTTP, WATCH
+from conclave.cluster.traffic.chain.describe import key_text, short_text
+from conclave.cluster.traffic.kubernetes.objects import Event, Summary, encoding_of, read_body
+from conclave.cluster.traffic.kubernetes.request import ApiRequest
+from conclave.cluster.traffic.kubernetes.status import Response
+from conclave.transport.http1 import REASONS
+
+PATCH_BYTES_MAX: Final = 96
+PATCH_TYPES: Final = {
+    "application/json-patch+json": "json",
+    "application/merge-patch+json": "merge",
+    "application/strategic-merge-patch+json": "strategic",
+    "application/apply-patch+yaml": "apply",
+    "application/apply-patch+cbor": "apply",
+}
+CONFIDENTIAL: Final = frozenset({"secrets", "tokenreviews", "token"})
+"""Resources and subresources whose bodies have credentials."""
+NEVER_QUOTE: Final = frozenset({"NotFound", "AlreadyExists", "Conflict", "Expired", "Timeout"})
+"""Reasons whose messages have names and versions, but no values."""
+HIDDEN: Final = "(the message may quote a secret)"
+
+
+def describe_key(key: str) -> str:
+    """Return a key as a trace has it."""
+    return key_text(key.encode(errors="replace"))
+
+
+def describe_request(request: ApiRequest) -> str:
+    """Return the words of a request, without its key."""
+    return short_text(", ".join(filter(None, _request_words(request))))
+
+
+def describe_response(request: ApiRequest, found: Summary) -> str:
+    """Return the words of a response that is not an error."""
+    words = [_version(found)]
+    if found.items is not None:
+        items = f"{found.items} item{'s' * (found.items != 1)}"
+        words = [items, "more follow" * found.continues, *words]
+    elif request.verb == "create" and not request.subresource:
+        words.insert(0, f"created {found.name}".strip())
+    elif request.verb == "delete":
+        words.insert(0, "terminating" if found.deleting else "deleted")
+    return short_text(", ".join(filter(None, words)))
+
+
+def describe_event(event: Event) -> str:
+    """Return the words of a change that a watch has delivered."""
+    terminating = event.object.deleting and event.type != "DELETED"
+    words = (event.type.lower(), "terminating" * terminating, _version(event.object))
+    return ", ".join(filter(None, words))
+
+
+def describe_error(request: ApiRequest, response: Response, *, injected: bool = False) -> str:
+    """Return `404 NotFound: …` for a response with a Status, or with plain text."""
+    media_type = response.header("content-type")
+    gzipped = response.header("content-encoding") == "gzip"
+    found = read_body(encoding_of(media_type), response.body, gzipped=gzipped) or Summary()
+    if media_type.startswith("text/plain") and not found.message:
+        found = Summary(message=response.body.decode(errors="replace").strip())
+    return describe_status(request, found._replace(code=response.status), injected=injected)
+
+
+def describe_status(request: ApiRequest, status: Summary, *, injected: bool = False) -> str:
+    """Return the words of a Status. One without a reason gets that of its code."""
+    reason = status.reason or REASONS.get(status.code, "Unknown").replace(" ", "")
+    may_quote = _is_confidential(request) and not injected and status.reason not in NEVER_QUOTE
+    return short_text(f"{status.code} {reason}: {HIDDEN if may_quote else status.message}".strip())
+
+
+def _request_words(request: ApiRequest) -> Iterator[str]:
+    if request.verb == HTTP:
+        yield request.http.method
+        yield f"upgrade to {to}" if (to := request.http.headers.get("upgrade")) else ""
+        return
+    yield "dry run" * ("dryRun" in request.http.query)
+    yield request.option("labelSelector")
+    yield request.option("fieldSelector")
+    if request.verb == WATCH:
+        yield f"from version {request.version}" if request.resumes else FROM_NOW
+        yield "with initial events" * request.has("sendInitialEvents")
+    elif request.verb == "update":
+        yield f"if version {sent}" if (sent := request.read_body().version) else ""
+    elif request.verb == "patch":
+        yield _patch_words(request)
+    else:
+        yield f"version {named}" if (named := request.option("resourceVersion")) else ""
+        yield f"limit {limit}" if (limit := request.option("limit")) else ""
+        yield "next page" * bool(request.option("continue"))
+
+
+def _patch_words(request: ApiRequest) -> str:
+    media_type, body = request.http.headers.get("content-type", ""), request.http.body
+    kind = PATCH_TYPES.get(media_type.partition(";")[0].strip(), "")
+    text = " ".join(body[:PATCH_BYTES_MAX].decode(errors="ignore").split())
+    if _is_confidential(request) or not text.isprintable():
+        return f"{kind} ({len(body)} bytes)".strip()
+    return f"{kind} {text}{CUT * (len(body) > PATCH_BYTES_MAX)}".strip()
+
+
+def _is_confidential(request: ApiRequest) -> bool:
+    return not CONFIDENTIAL.isdisjoint((request.resource, request.subresource))
+
+
+def _version(found: Summary) -> str:
+    return f"version {found.version}" if found.version else ""

@@ -1,0 +1,126 @@
+"""The stage that writes the trace of a call to the API server.
+
+    most calls         one record, at the end of the response
+    watches            one at the head of the response, one for each event, and `end`
+    logs and proxies   one at the head of the response
+
+Each method first passes its message on. The words are found in the next turn of the event loop.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Any
+
+from conclave.cluster.model.trace import END, EVENT, HTTP, WATCH, Outcome
+from conclave.cluster.traffic.call import BROKEN, Message, Stage
+from conclave.cluster.traffic.chain.kube_describe import (
+    describe_event,
+    describe_key,
+    describe_request,
+    describe_response,
+    describe_status,
+)
+from conclave.cluster.traffic.chain.record import NOT_SENT, WAS_LOST
+from conclave.cluster.traffic.chain.traces import Exchange, Traces, now_ms
+from conclave.cluster.traffic.kubernetes.call import SUCCESS, KubeCall
+from conclave.cluster.traffic.kubernetes.objects import ERROR, Event, Summary
+from conclave.transport.http1 import REASONS
+
+
+class KubeRecording(Stage):
+    """Records one request, and what its watch delivers."""
+
+    def __init__(self, call: KubeCall, traces: Traces) -> None:
+        self._call = call
+        self._request = call.request
+        self._traces = traces
+        self._later = asyncio.get_running_loop().call_soon
+        self._exchange: Exchange | None = None
+        """The request, until it is recorded."""
+        self._found: Summary | None = None
+        self._bytes = 0
+        self._watch_error = ""
+        """The words of an ERROR event."""
+
+    def request(self, message: Message) -> None:
+        """Note the request."""
+        self._exchange = self._traces.begin(self._call.origin, self._fields)
+        self.inner.request(message)
+
+    def cancel(self) -> None:
+        """Record that the service stopped waiting."""
+        self.inner.cancel()
+        self._later(self._on_end, now_ms(), "cancelled", "")
+
+    def response(self, message: Message) -> None:
+        """Record the head of a stream, or an event."""
+        self.outer.response(message)
+        self._later(self._on_response, now_ms(), message)
+
+    def end(self, status: int, text: str) -> None:
+        """Record the outcome."""
+        self.outer.end(status, text)
+        outcome: Outcome = "ok" if status == SUCCESS else "broken" if status == BROKEN else "error"
+        self._later(self._on_end, now_ms(), outcome, text)
+
+    def _fields(self) -> dict[str, Any]:
+        request = self._request
+        key = describe_key(request.key)
+        return {"verb": request.verb, "key": key, "request": describe_request(request)}
+
+    def _on_response(self, at_ms: float, message: Message) -> None:
+        content = message.content
+        if not self._request.is_stream:
+            self._found = content
+            self._bytes += len(message.wire or b"")
+        elif self._exchange is not None:
+            self._finish(at_ms, "ok", response="started")
+        elif isinstance(content, Event) and content.type == ERROR:
+            self._watch_error = describe_status(self._request, content.object)
+        elif isinstance(content, Event):
+            key, version = (
+                describe_key(self._request.key_of(content.object)),
+                content.object.version,
+            )
+            self._add(at_ms, "ok", EVENT, key, response=describe_event(content), revision=version)
+
+    def _on_end(self, at_ms: float, outcome: Outcome, error: str) -> None:
+        injected = self._call.injected
+        if self._exchange is None:
+            if self._request.verb == WATCH:
+                self._end_watch(at_ms, outcome, error)
+        elif outcome == "ok":
+            version = self._found.version if self._found else 0
+            self._finish(at_ms, outcome, response=self._words(self._found), revision=version)
+        elif injected:
+            lost = self._call.lost
+            effect = NOT_SENT if lost is None else WAS_LOST + self._words(lost.content)
+            self._finish(
+                at_ms, outcome, response=f"{error} (injected; {effect})", injected=injected
+            )
+        else:
+            self._finish(at_ms, outcome, response=error)
+
+    def _end_watch(self, at_ms: float, outcome: Outcome, error: str) -> None:
+        injected = self._call.injected
+        if self._watch_error:
+            outcome, error = "error", self._watch_error + " (injected)" * bool(injected)
+        key = describe_key(self._request.key)
+        self._add(at_ms, outcome, END, key, request=WATCH, response=error, injected=injected)
+
+    def _words(self, found: Summary | None) -> str:
+        if found is not None:
+            return describe_response(self._request, found)
+        if self._request.verb == HTTP and not self._call.injected:
+            status = self._call.response.status
+            return f"{status} {REASONS.get(status, '')}".strip()
+        return f"({self._bytes} bytes, not decoded)" if self._bytes else "(not decoded)"
+
+    def _finish(self, at_ms: float, outcome: Outcome, **fields: Any) -> None:
+        exchange, self._exchange = self._exchange, None
+        if exchange is not None:
+            self._traces.end(exchange, at_ms, outcome, **fields)
+
+    def _add(self, at_ms: float, outcome: Outcome, verb: str, key: str, **fields: Any) -> None:
+        self._traces.add(self._call.origin, at_ms, outcome, verb=verb, key=key, **fields)

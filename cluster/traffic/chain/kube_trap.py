@@ -1,0 +1,120 @@
+"""The effects of a trap on a call to the API server.
+
+lost     the service gets 504 Timeout
+reject   the request gets 429, and its retries get 500: client-go repeats a 429 unnoticed
+gap      the watch gets an ERROR event with 410 Expired, and ends. The version stays expired
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from functools import partial
+from typing import Final
+
+from conclave.cluster.model.trace import WATCH
+from conclave.cluster.traffic.call import Message
+from conclave.cluster.traffic.chain.expiry import Expiry
+from conclave.cluster.traffic.chain.kube_describe import describe_error, describe_key
+from conclave.cluster.traffic.chain.trap import Hold, Trapper
+from conclave.cluster.traffic.kubernetes.call import SUCCESS, KubeCall
+from conclave.cluster.traffic.kubernetes.objects import CHANGES, Event, encoding_of, read_event
+from conclave.cluster.traffic.kubernetes.request import LIST
+from conclave.cluster.traffic.kubernetes.status import (
+    INTERNAL_ERROR,
+    TIMEOUT,
+    TOO_MANY_REQUESTS,
+    Response,
+    expired_event,
+    failure,
+    watch_head,
+)
+
+HELD_BYTES_MAX: Final = 1 << 20
+"""While more of a response is held, the proxy does not read from the API server."""
+
+
+class KubeHold(Hold):
+    """The trap's stage of one call to the API server."""
+
+    _call: KubeCall
+
+    def __init__(self, call: KubeCall, trapper: Trapper) -> None:
+        super().__init__(call, trapper, call.request.verb)
+        self._request = request = call.request
+        # A tap that is opened again has another source, so a new service inherits nothing.
+        self._subject = call.origin.tap.source, request.group, request.resource
+        self._newest = request.version
+        """The newest version that the service knows from this watch."""
+        self._held_bytes = 0
+
+    def response(self, message: Message) -> None:
+        """Note what the service learns, and limit what is held."""
+        request, expiry = self._request, self._trapper.expired.get(self._subject)
+        if expiry and request.verb in (LIST, WATCH) and not (request.resumes or self._responses):
+            is_new = message.content is not None and not request.option("continue")
+            expiry.listed(message.content.version if is_new else 0)
+        super().response(message)
+        if self._outward is not None:
+            self._held_bytes += len(message.wire or b"")
+            self._call.pause(self._held_bytes > HELD_BYTES_MAX)
+        elif request.verb == WATCH and message.content is not None:
+            self._newest = max(self._newest, message.content.object.version)
+
+    def go_on(self) -> None:
+        """Also read from the API server again."""
+        if self._held_bytes:
+            self._held_bytes = 0
+            self._call.pause(False)
+        super().go_on()
+
+    def _send(self, message: Message) -> None:
+        expiry = self._trapper.expired.get(self._subject)
+        if expiry and self._request.resumes and self._request.version < expiry.oldest:
+            self._expire(expiry)
+        else:
+            super()._send(message)
+
+    def _key_of(self, message: Message) -> str:
+        return describe_key(self._request.key)
+
+    def _events_in(self, message: Message) -> Iterable[str]:
+        if self._request.verb == WATCH and (event := message.content) and event.type in CHANGES:
+            yield describe_key(self._request.key_of(event.object))
+
+    def _reject(self, *, again: bool) -> None:
+        response = failure(self._request.accepted, INTERNAL_ERROR) if again else TOO_MANY_REQUESTS
+        self._respond("reject", response)
+
+    def _lose(self) -> None:
+        if self._request.verb != WATCH:
+            self._call.lost = self._response
+            self._respond("lost", failure(self._request.accepted, TIMEOUT))
+
+    def _cut(self) -> None:
+        """The initial events of a watch have old versions, in any order. So the service may know a
+        newer version than that of the dropped event, and must not resume from there either."""
+        event = self._response.content if self._response else None
+        if isinstance(event, Event):
+            expiry = Expiry(below=event.object.version, through=self._newest)
+        elif self._request.resumes:
+            expiry = Expiry(through=self._request.version)
+        else:
+            return
+        self._trapper.expired[self._subject] = expiry
+        self._expire(expiry)
+
+    def _respond(self, fault: str, response: Response) -> None:
+        self._call.response = response
+        self._fail(fault, response.status, describe_error(self._request, response, injected=True))
+
+    def _expire(self, expiry: Expiry) -> None:
+        call = self._call
+        self._ended, call.injected = True, "gap"
+        self.inner.cancel()
+        if not self._responses:
+            call.response, call.in_pieces = watch_head(self._request.accepted), True
+            self.outer.response(Message(b""))
+        encoding = encoding_of(call.response.header("content-type"))
+        frame = expired_event(encoding, self._newest, expiry.oldest)
+        self.outer.response(Message(frame, partial(read_event, encoding)))
+        self.outer.end(SUCCESS, "")

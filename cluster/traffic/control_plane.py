@@ -1,0 +1,73 @@
+"""Finds the API server of a cluster in the files of its control plane, for the supervisor.
+
+`tools.kube.control_plane.files` describes these files.
+"""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+from typing import Final
+
+from conclave.cluster.host.ownership import open_new, read_own
+from conclave.cluster.model.errors import Conflict
+from conclave.cluster.model.trace import APISERVER
+from conclave.cluster.settings.variables import KUBE_FOLDER, PROGRAMS_KUBECONFIG
+from conclave.cluster.traffic.plan import Member, PlaneTls
+from conclave.transport.tls import ClientFiles, ServerFiles
+
+HOST: Final = "127.0.0.1"
+PORTS: Final = range(1, 1 << 16)
+
+
+class ControlPlane:
+    """The files may appear and change at any time. `data` is the cluster's data directory."""
+
+    def __init__(self, data: Path) -> None:
+        self._folder = data / KUBE_FOLDER
+        self._kubeconfig = self._folder / PROGRAMS_KUBECONFIG
+
+    @property
+    def exists(self) -> bool:
+        """Whether an API server has started, or is announced."""
+        return os.path.exists(self._kubeconfig)
+
+    def api_server(self) -> Member | None:
+        """Return the API server at its last port; None = there is none."""
+        folder = self._folder
+        try:
+            port, made_ns = (
+                int((folder / "port").read_bytes()),
+                (folder / "ca.crt").stat().st_mtime_ns,
+            )
+        except (OSError, ValueError):
+            return None
+        tls = PlaneTls(
+            server=ServerFiles(cert_file=f"{folder}/server.crt", key_file=f"{folder}/server.key"),
+            client=ClientFiles(cacert=f"{folder}/ca.crt"),
+            made_ns=made_ns,
+        )
+        endpoint = f"https://{HOST}:{port}"
+        member = Member(name=APISERVER, id=0, endpoint=endpoint, state="unsure", plane=tls)
+        return member if port in PORTS else None
+
+    def write_kubeconfig(self, path: Path, port: int) -> None:
+        """Write a private copy of the programs' kubeconfig that names another port.
+
+        Raises:
+            Conflict: the original is not a kubeconfig.
+            OSError: it cannot be read, or the copy cannot be written.
+        """
+        import yaml  # most clusters have no control plane
+
+        try:
+            document = yaml.safe_load(read_own(self._kubeconfig))
+            for entry in document["clusters"]:
+                entry["cluster"]["server"] = f"https://{HOST}:{port}"
+        except (yaml.YAMLError, LookupError, TypeError, ValueError) as error:
+            text = f"{self._kubeconfig} is not a valid kubeconfig"
+            raise Conflict(text, hint=f"conclave restart {APISERVER}") from error
+        unfinished = path.with_name(f"{path.name}.new")
+        with open(open_new(unfinished), "w", encoding="utf-8") as file:
+            yaml.safe_dump(document, file, sort_keys=False)
+        os.replace(unfinished, path)

@@ -1,0 +1,36 @@
+"""A call of Kubernetes' API on its way through the stages (`cluster.traffic.call`).
+
+    response   messages                                            end
+    an object  one, with a `Summary`                               0
+    a watch    an empty one for the head, then one for each frame  0
+    a stream   an empty one for the head, then the pieces          0
+    an error   none                                                its HTTP status
+
+A frame has an `Event`, unless it is a bookmark, an initial event, or unreadable. A body that is too
+large to read is a stream.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from typing import Final
+
+from conclave.cluster.traffic.call import Call
+from conclave.cluster.traffic.kubernetes.request import ApiRequest
+from conclave.cluster.traffic.kubernetes.status import Response
+
+SUCCESS: Final = 0
+
+
+@dataclass(slots=True, kw_only=True)
+class KubeCall(Call):
+    """What the stages know about one request to the API server."""
+
+    request: ApiRequest
+    pause: Callable[[bool], None]
+    """Stops or resumes reading from the API server."""
+    response: Response = field(default_factory=Response)
+    """Set before the first message of the response, and before an error."""
+    in_pieces: bool = False
+    """The messages are parts of the body, and leave as they arrive."""

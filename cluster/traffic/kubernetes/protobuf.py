@@ -1,0 +1,107 @@
+"""Reads and writes protobuf messages by their field numbers, without Kubernetes' schemas.
+
+Source: k8s.io/apimachinery, pkg/runtime/serializer/protobuf and pkg/runtime/generated.proto.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from typing import Final
+
+MAGIC: Final = b"k8s\0"
+"""Precedes the envelope (`runtime.Unknown`), which has the kind of an object and its message."""
+VARINT: Final = 0
+BYTES: Final = 2
+FIXED_SIZES: Final = {1: 8, 5: 4}
+"""By wire type."""
+
+
+class Fields:
+    """The fields of one message. A field that is missing is empty, or 0.
+
+    Raises:
+        ValueError: the message is malformed.
+    """
+
+    def __init__(self, wire: bytes | memoryview) -> None:
+        self._numbers: dict[int, int] = {}
+        self._parts: defaultdict[int, list[memoryview]] = defaultdict(list)
+        view, place = memoryview(wire), 0
+        while place < len(view):
+            tag, place = _read_varint(view, place)
+            number, wire_type = divmod(tag, 8)
+            if wire_type == VARINT:
+                self._numbers[number], place = _read_varint(view, place)
+            elif wire_type == BYTES:
+                size, place = _read_varint(view, place)
+                self._parts[number].append(view[place : place + size])
+                place += size
+            elif wire_type in FIXED_SIZES:
+                place += FIXED_SIZES[wire_type]
+            else:
+                raise ValueError(f"unknown wire type {wire_type}")
+        if place > len(view):
+            raise ValueError("the last field is incomplete")
+
+    def number(self, field: int) -> int:
+        """Return an integer."""
+        return self._numbers.get(field, 0)
+
+    def count(self, field: int) -> int:
+        """Return the length of a list of messages."""
+        return len(self._parts[field])
+
+    def raw(self, field: int) -> memoryview:
+        """Return bytes."""
+        return self._parts[field][-1] if self._parts[field] else memoryview(b"")
+
+    def text(self, field: int) -> str:
+        """Return a string."""
+        return str(self.raw(field), errors="replace")
+
+    def message(self, field: int) -> Fields:
+        """Return a nested message."""
+        return Fields(self.raw(field))
+
+
+def unwrap(wire: bytes | memoryview) -> tuple[str, Fields]:
+    """Return the kind and the message of an object in its envelope.
+
+    Raises:
+        ValueError: it is malformed.
+    """
+    if wire[: len(MAGIC)] != MAGIC:
+        raise ValueError("the envelope is missing")
+    envelope = Fields(memoryview(wire)[len(MAGIC) :])
+    return envelope.message(1).text(2), envelope.message(2)
+
+
+def wrap(api_version: str, kind: str, message: bytes) -> bytes:
+    """Return an object in its envelope."""
+    return MAGIC + encode({1: encode({1: api_version, 2: kind}), 2: message, 3: "", 4: ""})
+
+
+def encode(fields: dict[int, int | str | bytes]) -> bytes:
+    """Return a message with these fields, by their numbers."""
+    wire = b""
+    for number, value in fields.items():
+        if isinstance(value, int):
+            wire += _varint(8 * number + VARINT) + _varint(value)
+        else:
+            content = value.encode() if isinstance(value, str) else value
+            wire += _varint(8 * number + BYTES) + _varint(len(content)) + content
+    return wire
+
+
+def _read_varint(view: memoryview, start: int) -> tuple[int, int]:
+    """Return a number, and the place after it."""
+    value = 0
+    for index, byte in enumerate(view[start : start + 10]):
+        value |= (byte & 0x7F) << 7 * index
+        if byte < 0x80:
+            return value, start + index + 1
+    raise ValueError("a number is incomplete")
+
+
+def _varint(value: int) -> bytes:
+    return bytes([value]) if value < 0x80 else bytes([value & 0x7F | 0x80]) + _varint(value >> 7)

@@ -1,0 +1,127 @@
+"""Finds the verb and the key of a request to the API server.
+
+    PATCH /api/v1/namespaces/default/pods/web/status  →  patch pods/default/web/status
+
+Source: k8s.io/apiserver, pkg/endpoints/request/requestinfo.go.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Final
+
+from conclave.cluster.model.trace import HTTP, WATCH
+from conclave.cluster.traffic.kubernetes.objects import (
+    JSON,
+    Summary,
+    encoding_of,
+    read_body,
+    version_of,
+)
+from conclave.transport.http1 import Request
+
+LIST: Final = "list"
+VERBS: Final = {
+    "GET": ("get", LIST),
+    "HEAD": ("get", LIST),
+    "POST": ("create", "create"),
+    "PUT": ("update", "update"),
+    "PATCH": ("patch", "patch"),
+    "DELETE": ("delete", "deletecollection"),
+}
+"""By method: the verb for an object, and that for a collection."""
+PREFIX_SEGMENTS: Final = {"api": 2, "apis": 3}
+"""`/api/VERSION` and `/apis/GROUP/VERSION`."""
+OF_NAMESPACE: Final = frozenset({"status", "finalize"})
+"""Subresources of a namespace. Other names in their place are resources in the namespace."""
+STREAMS: Final = frozenset({"log", "proxy"})
+"""Subresources whose response may never end."""
+
+
+@dataclass(slots=True)
+class ApiRequest:
+    """A request, as the API server understands it."""
+
+    http: Request
+    verb: str = HTTP
+    group: str = ""
+    resource: str = ""
+    namespace: str = ""
+    name: str = ""
+    """From the path, or from the body of a create."""
+    subresource: str = ""
+
+    @property
+    def key(self) -> str:
+        """The key in its record."""
+        if self.verb == HTTP:
+            return self.http.path
+        return _joined(self.resource, self.namespace, self.name, self.subresource)
+
+    @property
+    def is_stream(self) -> bool:
+        """Whether the response may never end."""
+        return self.verb == WATCH or self.subresource in STREAMS
+
+    @property
+    def is_for_list(self) -> bool:
+        """Whether the response is a list."""
+        return self.verb in (LIST, "deletecollection")
+
+    @property
+    def accepted(self) -> str:
+        """The encoding that the client prefers."""
+        return encoding_of(self.http.headers.get("accept", "")) or JSON
+
+    @property
+    def version(self) -> int:
+        """The resourceVersion in the query; 0 = any."""
+        return version_of(self.option("resourceVersion"))
+
+    @property
+    def resumes(self) -> bool:
+        """Whether it is a watch that asks for the changes after a version, not for the state."""
+        return self.verb == WATCH and bool(self.version) and not self.has("sendInitialEvents")
+
+    def option(self, name: str) -> str:
+        """Return a parameter of the query."""
+        return self.http.query.get(name, [""])[0]
+
+    def has(self, flag: str) -> bool:
+        """Return a boolean parameter. Any value but these two means true."""
+        return flag in self.http.query and self.option(flag).lower() not in ("0", "false")
+
+    def key_of(self, changed: Summary) -> str:
+        """Return the key of an event of this watch."""
+        return _joined(self.resource, changed.namespace, changed.name) if changed.name else self.key
+
+    def read_body(self) -> Summary:
+        """Return the object that the request sends. It is empty if it is unreadable."""
+        encoding = encoding_of(self.http.headers.get("content-type", ""))
+        return read_body(encoding, self.http.body) or Summary()
+
+
+def understand(http: Request) -> ApiRequest:
+    """Return what a request asks for."""
+    request, segments = ApiRequest(http), http.path.strip("/").split("/")
+    start = PREFIX_SEGMENTS.get(segments[0], len(segments))
+    parts = segments[start:]
+    if watches := parts[:1] == [WATCH]:  # the deprecated form
+        del parts[0]
+    if not parts or http.method not in VERBS or "upgrade" in http.headers:
+        return request
+    if len(parts) > 2 and parts[0] == "namespaces" and parts[2] not in OF_NAMESPACE:
+        request.namespace, parts = parts[1], parts[2:]
+    request.group = "".join(segments[1 : start - 1])
+    request.resource, request.name, request.subresource = [*parts, "", ""][:3]
+    request.verb = VERBS[http.method][not request.name]
+    if watches or (request.verb == LIST and request.has(WATCH)):
+        request.verb = WATCH
+    elif request.verb == "create" and not request.name:
+        sent = request.read_body()
+        request.name = sent.name or sent.generate_name
+    return request
+
+
+def _joined(*parts: str) -> str:
+    return "/".join(filter(None, parts))
