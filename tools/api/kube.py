@@ -31,16 +31,19 @@ from conclave.cluster.model.errors import (
     WaitTimeout,
 )
 from conclave.cluster.settings.variables import PROGRAMS_KUBECONFIG, program_variables
-from conclave.tools.api.handle import Nodes
-from conclave.tools.api.kube_objects import OBJECTS, Objects
-from conclave.tools.api.kube_restore import CONTROLLER_MANAGER, Restorer
+from conclave.tools.api.handle import Duration, Nodes, seconds
+from conclave.tools.api.kube_objects import Objects
+from conclave.tools.api.kube_restore import Restorer
 from conclave.tools.api.kv import KeyValues
 from conclave.tools.kube.control_plane import plane
 from conclave.tools.kube.control_plane.files import PlaneFiles
 from conclave.tools.kube.control_plane.kubeconfig_file import server_url
-from conclave.tools.kube.control_plane.part import FAKE_NODES_MAX, Part
+from conclave.tools.kube.control_plane.part import CONTROLLER_MANAGER, FAKE_NODES_MAX, Part
 from conclave.tools.kube.control_plane.preset import preset
 from conclave.tools.kube.control_plane.programs import NoProgram, Program, find_all
+from conclave.tools.kube.rest.access import OBJECTS, Access
+from conclave.tools.kube.rest.kinds import Kinds
+from conclave.tools.kube.rest.look import Rest
 from conclave.tools.quantity import parse_duration
 
 C = TypeVar("C", bound=Nodes)
@@ -66,9 +69,11 @@ class KubeControlPlane(Generic[C]):
         """The names of the fake nodes, for `cluster.kill` and others."""
         self.saved: dict[str, Objects] = {}
         """The states of `save`, by name."""
-        if CONTROLLER_MANAGER in {part.name for part in parts}:
+        if CONTROLLER_MANAGER.name in {part.name for part in parts}:
             self._await_settled()
-        self._restorer = Restorer(cluster, self.kubeconfig.parent)
+        access = Access(cluster.client)
+        self._rest, self._kinds = Rest(access), Kinds(access)
+        self._restorer = Restorer(access, self._rest, self._kinds)
 
     def __enter__(self) -> Self:
         return self
@@ -100,9 +105,36 @@ class KubeControlPlane(Generic[C]):
         config.load_kube_config(str(self.kubeconfig), client_configuration=found)
         return found
 
+    def is_at_rest(self) -> bool:
+        """Look once, without a pause, for the state that `wait_at_rest` waits for. A single look
+        can miss an event that is on its way to a controller."""
+        return self._rest.is_reached()
+
+    def wait_at_rest(self, *, timeout: Duration = 60.0) -> Self:
+        """Wait until the objects no longer change, the API server has passed on all writes, and
+        Kubernetes' controllers, the scheduler and the fake nodes have no work. Events, leases and
+        retries after a back-off do not count. The queues of your own controller are not seen.
+
+        Raises:
+            WaitTimeout: with the objects that keep changing, or the part that has work.
+        """
+        self._rest.wait(seconds(timeout))
+        return self
+
+    def discover_kinds(self) -> Self:
+        """Wait until the garbage collector watches the kinds of all custom resource definitions,
+        and each has been listed once. A new kind costs a restart of the controller manager.
+        Otherwise, the call takes a few milliseconds.
+
+        Raises:
+            WaitTimeout: a kind is not served, or the controller manager does not start.
+        """
+        self._kinds.discover()
+        return self
+
     def save(self, name: str = "clean") -> Self:
-        """Remember all objects under a name, for `restore` of this object. Waits up to 20 s for the
-        controllers of Kubernetes to finish their work."""
+        """Remember all objects under a name, for `restore` of this object. First calls
+        `discover_kinds`, and waits up to 20 s for rest."""
         self.saved[name] = self._restorer.save()
         return self
 
@@ -153,8 +185,12 @@ def start_parts(
     bin_folder: str | None,
     flags: Sequence[str],
     trace: bool = False,
+    at_once: bool = False,
 ) -> list[plane.Started]:
     """Start the nodes that are down and the parts of a control plane, as `conclave kube up` does.
+
+    Args:
+        at_once: pods on fake nodes take no time, unless their annotations say so.
 
     Raises:
         NotRunning: the cluster does not run.
@@ -172,6 +208,7 @@ def start_parts(
             programs=_programs(folder, plane.running_folders(client)),
             arguments=flags,
             trace=trace,
+            at_once=at_once,
             fake_nodes=fake_nodes,
             node_timeout_ms=node_timeout_ms,
         )

@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+import json
+import re
 from collections.abc import Iterator, Mapping
 from typing import Final
+
+from conclave.tools.kube.rest.access import OBJECTS
 
 Objects = Mapping[bytes, bytes]
 Changes = dict[bytes, bytes | None]
 """New values by key; None = the key is deleted."""
 
-OBJECTS: Final = "/registry/"
 EVENTS: Final = b"/registry/events/"
 """Key prefix of Kubernetes events. They expire by etcd leases, so they are never written back."""
 ALIVE: Final = tuple(
@@ -32,6 +35,8 @@ controllers would replace a deleted pod, or garbage-collect a restored one. Othe
 KEYS_MAX: Final = 100
 BYTES_MAX: Final = 1 << 20
 """Limits of one transaction."""
+PROTOBUF_UID: Final = re.compile(rb"\x2a\x24([0-9a-f-]{36})")
+"""Field 5 of an object's metadata, with its length."""
 
 
 def changes_to(saved: Objects, found: Objects) -> Changes:
@@ -39,6 +44,23 @@ def changes_to(saved: Objects, found: Objects) -> Changes:
     changes: Changes = dict.fromkeys(found.keys() - saved.keys())
     changes |= {key: value for key, value in saved.items() if found.get(key) != value}
     return {key: value for key, value in changes.items() if not key.startswith((*ALIVE, EVENTS))}
+
+
+def has_deleted(saved: Objects, found: Objects) -> bool:
+    """Return whether a saved object is gone. Another one may have its name."""
+    return any(
+        key not in found or _uid(found[key]) != _uid(value)
+        for key, value in changes_to(saved, found).items()
+        if value is not None
+    )
+
+
+def _uid(value: bytes) -> object:
+    """The UID of a stored object; None = it is unreadable, as with encryption."""
+    try:
+        return json.loads(value)["metadata"]["uid"]
+    except (ValueError, LookupError, TypeError):
+        return found[1] if (found := PROTOBUF_UID.search(value)) else None
 
 
 def newer_events(saved: Objects, found: Objects) -> Changes:

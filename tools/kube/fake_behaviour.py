@@ -16,7 +16,7 @@ conclave/logs: some text        `kubectl logs` prints this
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from difflib import get_close_matches
 from typing import Any, Final
 
@@ -42,7 +42,8 @@ class Behaviour:
     init_exit_s: float = 1.0
     init_exit_code: int = 0
     exit_s: float | None = None
-    """None = `WORK_S`, or forever with the restart policy Always."""
+    """None = `work_s`, or forever with the restart policy Always."""
+    work_s: float = WORK_S
     exit_code: int = 0
     ready: bool | None = None
     """None = after the initial delay of the probe."""
@@ -50,6 +51,15 @@ class Behaviour:
     evict_s: float | None = None
     """None = never."""
     logs: str = ""
+    has_delays: bool = True
+    """Whether initial delays of probes and sleeps of hooks take their time."""
+
+    def delay_s(self, seconds: float) -> float:
+        """Return the time that such a delay or sleep takes."""
+        return seconds if self.has_delays else 0.0
+
+
+AT_ONCE: Final = Behaviour(init_exit_s=0.0, work_s=0.0, has_delays=False)
 
 
 def _seconds(text: str) -> float:
@@ -87,8 +97,11 @@ def annotations_of(thing: Document) -> Mapping[str, str]:
     return thing["metadata"].get("annotations") or {}
 
 
-def behaviour_of(pod: Document) -> Behaviour:
+def behaviour_of(pod: Document, *, at_once: bool = False) -> Behaviour:
     """Read the annotations of a pod. An empty one counts as absent.
+
+    Args:
+        at_once: only annotations make the pod take time.
 
     Raises:
         BadAnnotation: one of them cannot be read; with its name and a correct form.
@@ -100,7 +113,7 @@ def behaviour_of(pod: Document) -> Behaviour:
                 given[field] = read(text)
             except ValueError as error:
                 raise BadAnnotation(f"{PREFIX}{name}: {error}") from error
-    return Behaviour(**given)
+    return replace(AT_ONCE if at_once else Behaviour(), **given)
 
 
 def without_effect(pod: Document) -> Iterator[str]:

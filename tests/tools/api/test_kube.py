@@ -6,7 +6,6 @@ from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.model.errors import StartFailed
 from conclave.tools.api.kube import start_parts
 from conclave.tools.api.kube_objects import KEYS_MAX, batches, changes_to, newer_events
-from conclave.tools.api.kube_restore import has_work
 
 
 def test_restore_writes_what_differs_and_leaves_what_lives():
@@ -24,14 +23,6 @@ def test_newer_events_are_deleted_and_expired_ones_stay_away():
 
     assert changes_to(saved, found) == {}
     assert newer_events(saved, found) == {b"/registry/events/newer": None}
-
-
-def test_controllers_have_work_until_each_item_is_finished():
-    added = 'workqueue_adds_total{name="job"} 1e+06\nworkqueue_depth{name="job"} 0\n'
-    finished = 'workqueue_work_duration_seconds_count{name="job"} '
-
-    assert has_work(f"{added}{finished}999999\n")
-    assert not has_work(f"{added}{finished}1e+06\n")
 
 
 def test_owners_change_before_what_they_own():

@@ -39,6 +39,8 @@ def arguments_of(
     # Each part has one process. With leader election, a restarted one would wait 15 s for the lease
     # of the old one.
     common += [f"--kubeconfig={files.part_config(part.name)}", "--leader-elect=false"]
+    # `tools.kube.rest` reads /metrics without a token, to see whether the part has work.
+    common.append("--authorization-always-allow-paths=/healthz,/readyz,/livez,/metrics")
     return common + (_controller_manager(files) if part is CONTROLLER_MANAGER else [])
 
 
@@ -79,6 +81,4 @@ def _controller_manager(files: PlaneFiles) -> list[str]:
         f"--service-account-private-key-file={files.path('accounts.key')}",
         f"--cluster-signing-cert-file={files.path('ca.crt')}",
         f"--cluster-signing-key-file={files.path('ca.key')}",
-        # `kube_restore` reads /metrics without a token, to see whether the controllers have work.
-        "--authorization-always-allow-paths=/healthz,/readyz,/livez,/metrics",
     ]

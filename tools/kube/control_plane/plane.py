@@ -81,6 +81,8 @@ class Wanted:
     ready_timeout_ms: float = 120_000.0
     trace: bool = False
     """Record the requests of the API server. The other parts send none to etcd."""
+    at_once: bool = False
+    """Pods on fake nodes take no time, unless their annotations say so."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -248,6 +250,7 @@ def _services(
         options = ["--directory", str(files.folder.parent), "--nodes", str(wanted.fake_nodes)]
         options += ["--timeout", f"{timeout_s:g}"] if timeout_s else []
         options += [] if SCHEDULER in wanted.programs else ["--bind"]
+        options += ["--at-once"] if wanted.at_once else []
         settings = build_settings(
             FAKE_NODES,
             python_command(FAKE_NODES_MODULE, *options),

@@ -6,7 +6,7 @@ Each node renews its lease, so that Kubernetes considers it alive. Its pods go t
 cycle that a kubelet reports, and claims get volumes. So Deployments, StatefulSets, DaemonSets and
 Jobs settle, and etcd sees the load of a real cluster. No container runs.
 
-`heartbeat`, `kubelet`, `volumes` and `workloads` send the requests. `node`, `pod`, `pod_status`,
-`container`, `references`, `mistakes` and `placement` are pure: they turn objects into the next
-request.
+`heartbeat`, `kubelet`, `volumes`, `api_services` and `workloads` send the requests. `node`, `pod`,
+`pod_status`, `container`, `claim`, `references`, `mistakes` and `placement` are pure: they turn
+objects into the next request.
 """

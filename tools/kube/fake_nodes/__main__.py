@@ -21,13 +21,15 @@ from conclave.tools.kube.client import KubeClient
 from conclave.tools.kube.control_plane.address import own_server
 from conclave.tools.kube.control_plane.files import PlaneFiles
 from conclave.tools.kube.errors import KubeError
+from conclave.tools.kube.fake_nodes.api_services import ApiServices
 from conclave.tools.kube.fake_nodes.events import Events
 from conclave.tools.kube.fake_nodes.heartbeat import Heartbeats
 from conclave.tools.kube.fake_nodes.kubelet import Kubelet
 from conclave.tools.kube.fake_nodes.machines import Machines
 from conclave.tools.kube.fake_nodes.node import NODES, RENEW_S, node_names
 from conclave.tools.kube.fake_nodes.volumes import Volumes
-from conclave.tools.kube.fake_nodes.workloads import check_workloads
+from conclave.tools.kube.fake_nodes.work import Work
+from conclave.tools.kube.fake_nodes.workloads import workload_checks
 from conclave.tools.kube.informer import Backoff, Cache
 
 NODES_MAX: Final = 1_000
@@ -54,6 +56,7 @@ async def run(
     renew_s: float = RENEW_S,
     timeout_s: float = 0.0,
     port: int = 0,
+    at_once: bool = False,
 ) -> None:
     """Run fake nodes, forever.
 
@@ -61,27 +64,29 @@ async def run(
         timeout_s: a killed, paused or partitioned node is marked as lost after this time; 0 = leave
             that to Kubernetes.
         port: for commands of the supervisor; 0 = a free one.
+        at_once: pods take no time, unless their annotations say so.
     """
     log, names = Log(), node_names(count)
     machines, events = Machines(names, timeout_s), Events(client, log.failure)
+    work = Work(client)
     async with asyncio.TaskGroup() as group:
-        group.create_task(machines.serve(port))  # also before the API server answers
+        group.create_task(machines.serve(port, work.handle))  # also before the API server answers
         version = await _version(client, log)
         volumes = Volumes(client, events)
         await volumes.add_class()  # first: once the nodes are ready, users create claims
         print(f"{names[0]} to {names[-1]} serve Kubernetes {version}", flush=True)
         nodes = Cache(NODES, lambda name: kubelet.look_at_pods_of(name))
-        kubelet: Kubelet = Kubelet(client, nodes, machines, events, bind=bind)
+        kubelet: Kubelet = Kubelet(client, nodes, machines, events, bind=bind, at_once=at_once)
         heartbeats = Heartbeats(client, nodes, machines, events, version, renew_s)
         machines.listeners += [heartbeats.wake, kubelet.look_at_pods_of]
-        for work in (
+        apis = ApiServices(client, events)
+        for task in (
             nodes.run(client, log.failure),
             heartbeats.run(),
-            kubelet.run(),
-            volumes.run(),
-            check_workloads(client, events),
+            kubelet.run(work),
+            work.run(*volumes.reconcilers, *apis.reconcilers, *workload_checks(events)),
         ):
-            group.create_task(work)
+            group.create_task(task)
 
 
 async def _version(client: KubeClient, log: Log) -> str:
@@ -110,6 +115,9 @@ def main() -> int:
         "--bind",
         action="store_true",
         help="bind waiting pods to nodes; for use without a scheduler",
+    )
+    parser.add_argument(
+        "--at-once", action="store_true", help="pods take no time, unless an annotation sets one"
     )
     parser.add_argument(
         "--renew", type=float, default=RENEW_S, metavar="SECONDS", help="time between heartbeats"
@@ -141,6 +149,7 @@ def main() -> int:
                 renew_s=chosen.renew,
                 timeout_s=chosen.timeout,
                 port=int(chosen.port),
+                at_once=chosen.at_once,
             )
         )
     return 0

@@ -16,9 +16,12 @@ from conclave.tools.kube.fake_nodes.node import timestamp
 REMEMBERED_MAX: Final = 10_000
 MESSAGE_LENGTH_MAX: Final = 1_024
 API_VERSIONS: Final = {
-    **dict.fromkeys(("Node", "Pod", "PersistentVolume", "PersistentVolumeClaim"), "v1"),
+    **dict.fromkeys(
+        ("Namespace", "Node", "Pod", "PersistentVolume", "PersistentVolumeClaim"), "v1"
+    ),
     **dict.fromkeys(("Deployment", "StatefulSet", "DaemonSet"), "apps/v1"),
     **dict.fromkeys(("Job", "CronJob"), "batch/v1"),
+    "APIService": "apiregistration.k8s.io/v1",
 }
 """The API version of each kind of object that fake nodes read."""
 

@@ -29,8 +29,9 @@ from conclave.tools.kube.fake_nodes.pod import (
     next_action,
     warnings,
 )
-from conclave.tools.kube.fake_nodes.reconciler import Reconciler
+from conclave.tools.kube.fake_nodes.reconciler import Later, Reconciler
 from conclave.tools.kube.fake_nodes.references import Found
+from conclave.tools.kube.fake_nodes.work import Work
 from conclave.tools.kube.informer import Cache, key_of
 
 UNPLACED_POLL_S: Final = 1.0
@@ -44,23 +45,32 @@ class Kubelet:
         nodes: the nodes of the API server.
         machines: the fake nodes. The pods of a broken one are left alone until it is lost.
         bind: bind pods that wait for a node.
+        at_once: pods take no time, unless their annotations say so.
     """
 
     def __init__(
-        self, client: KubeClient, nodes: Cache, machines: Machines, events: Events, *, bind: bool
+        self,
+        client: KubeClient,
+        nodes: Cache,
+        machines: Machines,
+        events: Events,
+        *,
+        bind: bool,
+        at_once: bool = False,
     ) -> None:
         self._client = client
         self._nodes = nodes
         self._machines = machines
         self._events = events
         self._bind = bind
+        self._at_once = at_once
         self._pods = Reconciler("Pod", self._handle, events, self._note_address)
         self._addresses = Addresses()
 
-    async def run(self) -> None:
+    async def run(self, work: Work) -> None:
         """Handle pods, forever."""
         await self._nodes.listed.wait()
-        await self._pods.run(self._client)
+        await work.run(self._pods)
 
     def look_at_pods_of(self, node: str) -> None:
         """Handle the pods of a node again, because the node has changed."""
@@ -76,7 +86,7 @@ class Kubelet:
         elif address := pod.get("status", {}).get("podIP"):
             self._addresses.keep(key, address)
 
-    async def _handle(self, pod: Document) -> float | None:
+    async def _handle(self, pod: Document) -> Later | None:
         name = pod["spec"].get("nodeName", "")
         node = self._nodes.objects.get(name, {})
         if self._machines.works(name):
@@ -85,7 +95,9 @@ class Kubelet:
             for reason, message in warnings(pod, found):
                 await self._events.warn("Pod", pod, reason, message)
             now = datetime.now(UTC)
-            action = next_action(pod, address, now, found, node_is_ready=is_ready(node))
+            action = next_action(
+                pod, address, now, found, node_is_ready=is_ready(node), at_once=self._at_once
+            )
             return await self._send(pod, action)
         if self._machines.is_lost(name) and is_unreachable(node):
             # Kubernetes evicts no pod while all nodes are lost.
@@ -108,7 +120,7 @@ class Kubelet:
                     raise
         return found
 
-    async def _send(self, pod: Document, action: Action) -> float | None:
+    async def _send(self, pod: Document, action: Action) -> Later | None:
         """Send a request. It takes effect only on the version of the pod that it was made for."""
         same = {key: pod["metadata"][key] for key in ("uid", "resourceVersion")}
         match action:
@@ -120,16 +132,16 @@ class Kubelet:
                 await self._client.delete(_path(pod), gracePeriodSeconds=0, preconditions=same)
             case Evict():
                 await self._client.delete(_path(pod), preconditions=same)
-            case Look(at):
-                return (at - datetime.now(UTC)).total_seconds()
+            case Look(at, polls):
+                return Later((at - datetime.now(UTC)).total_seconds(), polls)
         return None
 
-    async def _place(self, pod: Document) -> float | None:
+    async def _place(self, pod: Document) -> Later | None:
         """Bind a pod to a node."""
         load = Counter(each["spec"].get("nodeName") for each in self._pods.cache.objects.values())
         node = choose_node(pod, self._nodes.objects.values(), load)
         if not node:
-            return UNPLACED_POLL_S
+            return Later(UNPLACED_POLL_S, polls=True)
         pod["spec"]["nodeName"] = node  # in the cache, so that the next placements count this pod
         binding = {
             "apiVersion": "v1",

@@ -19,7 +19,7 @@ from collections.abc import Callable, Iterable, Iterator
 from http import HTTPStatus
 from typing import Final
 
-from conclave.transport.http1 import Http1Protocol, Request, Responder
+from conclave.transport.http1 import Handle, Http1Protocol, Request, Responder
 
 HOST: Final = "127.0.0.1"
 BREAKS: Final = {"kill": "killed", "stop": "killed", "pause": "paused", "partition": "cut"}
@@ -111,14 +111,21 @@ class Machines:
             for name in names:
                 listener(name)
 
-    async def serve(self, port: int) -> None:
+    async def serve(self, port: int, tell_work: Handle) -> None:
         """Take commands from the supervisor, forever.
+
+        Args:
+            tell_work: responds to requests for /work.
 
         Raises:
             OSError: the port is taken.
         """
+
+        def route(request: Request, responder: Responder) -> None:
+            (tell_work if request.path == "/work" else self._handle)(request, responder)
+
         loop = asyncio.get_running_loop()
-        async with await loop.create_server(lambda: Http1Protocol(self._handle), HOST, port) as it:
+        async with await loop.create_server(lambda: Http1Protocol(route), HOST, port) as it:
             await it.serve_forever()
 
     def _handle(self, request: Request, responder: Responder) -> None:

@@ -17,7 +17,6 @@ from typing import Final
 
 from conclave.tools.kube.client import Document
 from conclave.tools.kube.fake_behaviour import (
-    WORK_S,
     BadAnnotation,
     Behaviour,
     behaviour_of,
@@ -89,6 +88,8 @@ class Look:
     """Handle the pod again at this time. Nothing is due before."""
 
     at: datetime
+    polls: bool = False
+    """True = the pod waits for a missing object."""
 
 
 Action = Report | Remove | Evict | Look | None
@@ -111,11 +112,11 @@ class Clock:
             return False
         return True
 
-    def look_in(self, seconds: float) -> None:
+    def look_in(self, seconds: float, *, polls: bool = False) -> None:
         """Ask that the pod is handled again after this time, at the latest."""
         at = self.now + timedelta(seconds=min(seconds, LOOK_S_MAX))
         if self.look is None or at < self.look.at:
-            self.look = Look(at)
+            self.look = Look(at, polls)
 
 
 def needs(pod: Document) -> set[Reference]:
@@ -131,7 +132,13 @@ def needs(pod: Document) -> set[Reference]:
 
 
 def next_action(
-    pod: Document, address: str, now: datetime, found: Found, *, node_is_ready: bool = True
+    pod: Document,
+    address: str,
+    now: datetime,
+    found: Found,
+    *,
+    node_is_ready: bool = True,
+    at_once: bool = False,
 ) -> Action:
     """Return what a working node does next with a pod.
 
@@ -140,13 +147,14 @@ def next_action(
         found: the objects of `needs(pod)` that exist.
         node_is_ready: whether Kubernetes considers the node ready. If not, it marks the node's pods
             as not ready, and that is not overwritten.
+        at_once: the pod takes no time, unless its annotations say so.
     """
     clock, deleted = Clock(now), pod["metadata"].get("deletionTimestamp")
     if _phase(pod) in TERMINAL:
         # Without a grace period, the object only waits for its finalizers.
         return Remove() if deleted and pod["metadata"].get("deletionGracePeriodSeconds") else None
     try:
-        behaviour, mistake = behaviour_of(pod), ""
+        behaviour, mistake = behaviour_of(pod, at_once=at_once), ""
     except BadAnnotation as error:
         behaviour, mistake = Behaviour(), str(error)
     if deleted:
@@ -237,7 +245,7 @@ class Steps:
         if any(each.has_run for each in containers):
             return True
         if first_missing(references.of_volumes(self.pod), self.found):
-            self.clock.look_in(MISSING_POLL_S)
+            self.clock.look_in(MISSING_POLL_S, polls=True)
             return False
         return self.clock.has_passed(self.since, self.behaviour.start_s)
 
@@ -267,7 +275,7 @@ class Steps:
         if mistake := mistakes.in_user(self.pod, container.spec):
             return container.wait(MISCONFIGURED, mistake)
         if missing := first_missing(references.of_environment(container.spec), self.found):
-            self.clock.look_in(MISSING_POLL_S)
+            self.clock.look_in(MISSING_POLL_S, polls=True)
             return container.wait(MISCONFIGURED, missing)
         return self._probe(container.start(self.clock.now))
 
@@ -289,7 +297,7 @@ class Steps:
         if container.role is not Role.APP:
             return None, 0
         if chosen.exit_s is None and container.policy != "Always":
-            return WORK_S, chosen.exit_code
+            return chosen.work_s, chosen.exit_code
         return chosen.exit_s, chosen.exit_code
 
     def _probe(self, container: Container) -> Container:
@@ -299,14 +307,18 @@ class Steps:
         started, ready = (
             chosen is True or self._passes(container, probe, since) for probe in PROBES
         )
-        started &= self.clock.has_passed(since, container.sleep_s("postStart"))
+        started &= self.clock.has_passed(
+            since, self.behaviour.delay_s(container.sleep_s("postStart"))
+        )
         fails = chosen is False and container.role is Role.APP
         return container.probed(started=started, ready=started and ready and not fails)
 
     def _passes(self, container: Container, probe: str, since: datetime) -> bool:
         if mistakes.in_probe(container.spec, probe):
             return False
-        return self.clock.has_passed(since, container.initial_delay_s(probe))
+        return self.clock.has_passed(
+            since, self.behaviour.delay_s(container.initial_delay_s(probe))
+        )
 
     def _restart(self, container: Container) -> Container:
         """Start a container again, at once or after a pause, if its restart policy says so."""
@@ -334,7 +346,8 @@ def _terminate(pod: Document, behaviour: Behaviour, clock: Clock) -> Action:
     """End the containers of a deleted pod: preStop, SIGTERM, and SIGKILL after the grace period."""
     grace_s = pod["metadata"].get("deletionGracePeriodSeconds", 0)
     running = [each for each in containers_of(pod) if each.running is not None]
-    stop_s = max((each.sleep_s("preStop") + behaviour.stop_s for each in running), default=0)
+    hooks_s = [behaviour.delay_s(each.sleep_s("preStop")) for each in running]
+    stop_s = max(hooks_s) + behaviour.stop_s if running else 0
     # `deletionTimestamp` is the end of the grace period.
     began = datetime.fromisoformat(pod["metadata"]["deletionTimestamp"]) - timedelta(0, grace_s)
     if not clock.has_passed(began, min(stop_s, grace_s)):

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
 from http import HTTPStatus
 from typing import Final
 from zlib import crc32
@@ -26,9 +27,21 @@ REJECTED: Final = frozenset(
     {HTTPStatus.BAD_REQUEST, HTTPStatus.FORBIDDEN, HTTPStatus.UNPROCESSABLE_ENTITY}
 )
 """Statuses with which validation or a webhook rejects a request."""
+SOON_S: Final = 5.0
+"""An object that is due within this time counts as work."""
 
-Handler = Callable[[Document], Awaitable[float | None]]
-"""Returns the seconds after which to handle the object again; None = only when it changes."""
+
+@dataclass(frozen=True, slots=True)
+class Later:
+    """Handle the object again after some time."""
+
+    seconds: float
+    polls: bool = False
+    """True = the object waits for something else than time, perhaps forever."""
+
+
+Handler = Callable[[Document], Awaitable[Later | None]]
+"""Returns when to handle the object again; None = only when it changes."""
 
 
 class Reconciler:
@@ -55,7 +68,10 @@ class Reconciler:
         self._queues = [asyncio.Queue[str]() for _ in range(WORKERS)]
         self._waiting: set[str] = set()
         """Keys in the queues. Each is there once, which bounds them by the number of objects."""
+        self._handling: set[str] = set()
         self._timers: dict[str, asyncio.TimerHandle] = {}
+        self._polled: set[str] = set()
+        """Keys of `_timers` that poll."""
         self._pauses_s: dict[str, float] = {}
         """The current backoff of each object whose last request has failed."""
 
@@ -72,6 +88,22 @@ class Reconciler:
             self._waiting.add(key)
             self._queues[crc32(key.encode()) % WORKERS].put_nowait(key)
 
+    async def poll(self) -> None:
+        """Handle all polled objects now."""
+        for key in self._polled:
+            self.look(key)
+        for queue in self._queues:
+            await queue.join()
+
+    def work(self) -> str:
+        """Return an object that is being handled, or is due soon; "" = none."""
+        if not self.cache.listed.is_set():
+            return f"their first list of {self._kind}s"
+        soon = asyncio.get_running_loop().time() + SOON_S
+        due = {key for key, timer in self._timers.items() if timer.when() < soon} - self._polled
+        keys = self._handling | self._waiting | due
+        return f"{self._kind} {min(keys)}" if keys else ""
+
     def _notice(self, key: str) -> None:
         self._on_change(key)
         self.look(key)
@@ -82,11 +114,17 @@ class Reconciler:
             self._waiting.discard(key)
             if timer := self._timers.pop(key, None):
                 timer.cancel()
-            delay_s = await self._attempt(key)
-            if delay_s is not None:
-                self._timers[key] = asyncio.get_running_loop().call_later(delay_s, self.look, key)
+            self._polled.discard(key)
+            self._handling.add(key)
+            if later := await self._attempt(key):
+                loop = asyncio.get_running_loop()
+                self._timers[key] = loop.call_later(later.seconds, self.look, key)
+                if later.polls:
+                    self._polled.add(key)
+            self._handling.discard(key)
+            queue.task_done()
 
-    async def _attempt(self, key: str) -> float | None:
+    async def _attempt(self, key: str) -> Later | None:
         thing, paused_s = self.cache.objects.get(key), self._pauses_s.pop(key, 0.0)
         if thing is None:
             return None
@@ -99,7 +137,7 @@ class Reconciler:
             elif status not in CHANGED_MEANWHILE:
                 self._events.on_failure(error)
             self._pauses_s[key] = min(max(2 * paused_s, PAUSE_S[0]), PAUSE_S[1])
-            return self._pauses_s[key]
+            return Later(self._pauses_s[key], polls=True)
         except Exception as error:
             await self._events.unreadable(self._kind, thing, error)
             return None

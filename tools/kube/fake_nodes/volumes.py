@@ -4,31 +4,37 @@ The volumes hold no data. The controller manager annotates a new claim with our 
 module creates the volume, and the controller manager binds the two. After the claim is deleted,
 the volume becomes Released, and this module deletes it if its reclaim policy is Delete.
 
+A claim that asks for more gets it at once, in its volume and in its status.
+
 The volumes name a CSI driver that does not exist. For one with a `hostPath`, the controller manager
 could delete that path on this machine.
 """
 
 from __future__ import annotations
 
-import asyncio
 from http import HTTPStatus
 from typing import Final
 
-from conclave.tools.kube.client import Document, KubeClient
+from conclave.tools.kube.client import MERGE, Document, KubeClient
 from conclave.tools.kube.errors import KubeError, Refused
-from conclave.tools.kube.fake_behaviour import annotations_of
+from conclave.tools.kube.fake_nodes.claim import (
+    IS_DEFAULT,
+    PROVISIONER,
+    asks_for_volume,
+    class_of,
+    is_default,
+    is_provisioned,
+    larger_request,
+    volume_for,
+)
 from conclave.tools.kube.fake_nodes.events import Events
 from conclave.tools.kube.fake_nodes.reconciler import REJECTED, Reconciler
 from conclave.tools.kube.informer import Backoff
 
 CLASSES: Final = "/apis/storage.k8s.io/v1/storageclasses"
 VOLUMES: Final = "/api/v1/persistentvolumes"
-PROVISIONER: Final = "fake.conclave"
 CLASS_NAME: Final = "standard"
 """As in kind and minikube."""
-IS_DEFAULT: Final = "storageclass.kubernetes.io/is-default-class"
-ASKS_FOR: Final = "volume.kubernetes.io/storage-provisioner"
-MADE_BY: Final = "pv.kubernetes.io/provisioned-by"
 
 
 class Volumes:
@@ -37,16 +43,17 @@ class Volumes:
     def __init__(self, client: KubeClient, events: Events) -> None:
         self._client = client
         self._events = events
+        self.reconcilers = (
+            Reconciler("PersistentVolumeClaim", self._serve, events),
+            Reconciler("PersistentVolume", self._reclaim, events),
+        )
 
     async def add_class(self) -> None:
         """Create the default storage class, unless there is one. Waits for the API server."""
         backoff = Backoff()
         while True:
             try:
-                classes = (await self._client.get(CLASSES))["items"] or ()
-                if not any(annotations_of(each).get(IS_DEFAULT) == "true" for each in classes):
-                    metadata = {"name": CLASS_NAME, "annotations": {IS_DEFAULT: "true"}}
-                    await self._create(CLASSES, {"metadata": metadata, "provisioner": PROVISIONER})
+                await self._add_class()
                 return
             except KubeError as error:
                 self._events.on_failure(error)
@@ -54,29 +61,56 @@ class Volumes:
                     return
                 await backoff.wait()
 
-    async def run(self) -> None:
-        """Create and delete volumes, forever."""
-        claims = Reconciler("PersistentVolumeClaim", self._provision, self._events)
-        volumes = Reconciler("PersistentVolume", self._reclaim, self._events)
-        await asyncio.gather(claims.run(self._client), volumes.run(self._client))
+    async def _add_class(self) -> None:
+        classes = (await self._client.get(CLASSES))["items"] or ()
+        expands = {"allowVolumeExpansion": True}
+        if not any(map(is_default, classes)):
+            metadata = {"name": CLASS_NAME, "annotations": {IS_DEFAULT[0]: "true"}}
+            new = {"metadata": metadata, "provisioner": PROVISIONER}
+            await self._create(CLASSES, new | expands)
+        for each in classes:  # the class of an earlier release
+            is_ours = (each["metadata"]["name"], each["provisioner"]) == (CLASS_NAME, PROVISIONER)
+            if is_ours and "allowVolumeExpansion" not in each:
+                await self._client.patch(f"{CLASSES}/{CLASS_NAME}", expands, MERGE)
+
+    async def _serve(self, claim: Document) -> None:
+        if claim["metadata"].get("deletionTimestamp"):
+            return
+        if asks_for_volume(claim):
+            await self._provision(claim)
+        elif claim.get("status", {}).get("phase") == "Bound":
+            await self._expand(claim)
+
+    async def _expand(self, claim: Document) -> None:
+        size = larger_request(claim, claim["status"])
+        if not size:
+            return
+        metadata, path = claim["metadata"], f"{VOLUMES}/{claim['spec']['volumeName']}"
+        volume = await self._client.get(path)
+        if not is_provisioned(volume):
+            return
+        if larger_request(claim, volume["spec"]):
+            volume = await self._client.patch(path, {"spec": {"capacity": {"storage": size}}})
+        same = {key: metadata[key] for key in ("uid", "resourceVersion")}
+        await self._client.patch(
+            f"/api/v1/namespaces/{metadata['namespace']}"
+            f"/persistentvolumeclaims/{metadata['name']}/status",
+            {"metadata": same, "status": {"capacity": volume["spec"]["capacity"]}},
+        )
 
     async def _provision(self, claim: Document) -> None:
-        spec, metadata = claim["spec"], claim["metadata"]
-        is_ours = annotations_of(claim).get(ASKS_FOR) == PROVISIONER
-        if not is_ours or spec.get("volumeName") or metadata.get("deletionTimestamp"):
-            return
-        if spec.get("selector"):
+        if claim["spec"].get("selector"):
             message = "a claim with a selector binds only to a volume that exists"
             await self._events.warn("PersistentVolumeClaim", claim, "ProvisioningFailed", message)
             return
-        storage_class = await self._client.get(f"{CLASSES}/{spec['storageClassName']}")
+        storage_class = await self._client.get(f"{CLASSES}/{class_of(claim)}")
         await self._create(VOLUMES, volume_for(claim, storage_class))
 
     async def _reclaim(self, volume: Document) -> None:
         metadata = volume["metadata"]
         if (
-            annotations_of(volume).get(MADE_BY) == PROVISIONER
-            and volume["status"].get("phase") == "Released"
+            is_provisioned(volume)
+            and volume.get("status", {}).get("phase") == "Released"
             and volume["spec"].get("persistentVolumeReclaimPolicy") == "Delete"
             and not metadata.get("deletionTimestamp")
         ):
@@ -90,22 +124,3 @@ class Volumes:
         except Refused as error:
             if error.status != HTTPStatus.CONFLICT:
                 raise
-
-
-def volume_for(claim: Document, storage_class: Document) -> Document:
-    """Return a new volume that is reserved for a claim."""
-    spec, metadata = claim["spec"], claim["metadata"]
-    name = f"pvc-{metadata['uid']}"
-    owner = {key: metadata[key] for key in ("namespace", "name", "uid")}
-    return {
-        "metadata": {"name": name, "annotations": {MADE_BY: PROVISIONER}},
-        "spec": {
-            "capacity": {"storage": spec["resources"]["requests"]["storage"]},
-            "accessModes": spec["accessModes"],
-            "volumeMode": spec.get("volumeMode"),
-            "storageClassName": spec["storageClassName"],
-            "persistentVolumeReclaimPolicy": storage_class.get("reclaimPolicy", "Delete"),
-            "claimRef": {"apiVersion": "v1", "kind": "PersistentVolumeClaim", **owner},
-            "csi": {"driver": PROVISIONER, "volumeHandle": name},
-        },
-    }

@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-import asyncio
 from functools import partial
 from typing import Final
 
-from conclave.tools.kube.client import Document, KubeClient
+from conclave.tools.kube.client import Document
 from conclave.tools.kube.fake_behaviour import outside_template
 from conclave.tools.kube.fake_nodes.container import MISREAD
 from conclave.tools.kube.fake_nodes.events import Events
@@ -15,13 +14,11 @@ from conclave.tools.kube.fake_nodes.reconciler import Reconciler
 KINDS: Final = ("Deployment", "StatefulSet", "DaemonSet", "Job", "CronJob")
 
 
-async def check_workloads(client: KubeClient, events: Events) -> None:
-    """Check each workload that changes, forever."""
+def workload_checks(events: Events) -> list[Reconciler]:
+    """Return the reconcilers that check each workload that changes."""
 
     async def check(kind: str, workload: Document) -> None:
         for message in outside_template(workload):
             await events.warn(kind, workload, MISREAD, message)
 
-    await asyncio.gather(
-        *(Reconciler(kind, partial(check, kind), events).run(client) for kind in KINDS)
-    )
+    return [Reconciler(kind, partial(check, kind), events) for kind in KINDS]

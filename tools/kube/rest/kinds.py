@@ -1,0 +1,185 @@
+"""Makes new kinds of objects usable at once.
+
+The garbage collector looks for new kinds only every 30 s, and at its start. After the deletion of
+a kind, it tries to watch it again with growing pauses. So the controller manager is restarted for
+each custom resource definition that is new, also if an earlier one had its name.
+
+The API server builds its cache of a kind at the first request, and responds with 429 meanwhile. So
+each kind is listed once.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
+from functools import partial
+from http import HTTPStatus
+from typing import Final
+
+from conclave.cluster.model.document import ServiceDocument
+from conclave.cluster.model.errors import WaitTimeout
+from conclave.tools.kube.client import Document
+from conclave.tools.kube.control_plane.part import APISERVER, CONTROLLER_MANAGER
+from conclave.tools.kube.errors import KubeError, Refused
+from conclave.tools.kube.fake_nodes.node import conditions_of
+from conclave.tools.kube.rest.access import OBJECTS, Access
+from conclave.tools.kube.rest.look import NAMES_ONLY, POLL_S, is_starting
+
+DEFINITION_KEYS: Final = f"{OBJECTS}apiextensions.k8s.io/"
+DEFINITIONS: Final = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
+DISCOVERY: Final = ",".join(
+    f"application/json;g=apidiscovery.k8s.io;v={version};as=APIGroupDiscoveryList"
+    for version in ("v2", "v2beta1")
+)
+"""Asks for all resources in one document, as the garbage collector does."""
+WAIT_S: Final = 120.0
+LIST_S: Final = 10.0
+"""Limit of the first lists. They never succeed while a conversion webhook is down."""
+STOP_MS: Final = 50
+
+
+@dataclass(frozen=True, slots=True)
+class Kind:
+    """One served version of a custom resource definition."""
+
+    path: str
+    uid: str
+    """Of the definition."""
+    generation: int
+
+
+class Kinds:
+    """Remembers the kinds that the controller manager found at its last restart by this object."""
+
+    def __init__(self, access: Access) -> None:
+        self._access = access
+        self._keys: dict[str, int] = {}
+        """The revisions of the definitions at the last `discover`."""
+        self._listed: set[Kind] = set()
+        self._watched: set[tuple[str, str]] = set()
+        """Path and UID."""
+
+    def discover(self) -> None:
+        """Return when all kinds have been listed, and the garbage collector watches them.
+
+        Raises:
+            WaitTimeout: the API server or the controller manager does not become ready.
+        """
+        keys = self._access.revisions(DEFINITION_KEYS)
+        if keys == self._keys:
+            return
+        found = self._prepare()
+        if found is None:
+            return
+        if not found <= self._watched and (manager := self._running(CONTROLLER_MANAGER.name)):
+            self._access.client.stop([manager["name"]], timeout_ms=STOP_MS)
+            self._start_controllers(found)
+        self._watched &= found
+        if found <= self._watched or CONTROLLER_MANAGER.name not in self._access.parts():
+            self._keys = keys
+
+    @contextmanager
+    def without_controllers(self) -> Iterator[None]:
+        """Stop the controller manager, if it has a process. The next one finds all kinds."""
+        if CONTROLLER_MANAGER.name not in self._access.parts():
+            yield
+            return
+        self._access.client.stop([CONTROLLER_MANAGER.name], timeout_ms=STOP_MS)
+        found = None
+        try:
+            yield
+            found = self._prepare()
+        finally:
+            self._start_controllers(found or set())
+
+    def _start_controllers(self, found: set[tuple[str, str]]) -> None:
+        self._watched, self._keys = set(), {}
+        self._access.client.start([CONTROLLER_MANAGER.name], wait=False)
+        if self._running(APISERVER.name):  # it does not become ready without one
+            _wait(self._controllers_wait_for, "conclave logs controller-manager")
+            self._access.client.wait(f"service {CONTROLLER_MANAGER.name}=running")
+            self._watched = found
+
+    def _controllers_wait_for(self) -> str:
+        manager = self._access.parts().get(CONTROLLER_MANAGER.name)
+        if manager and not is_starting(manager, self._access.page(manager, "/metrics")):
+            return ""
+        return "the controller manager has not started"
+
+    def _prepare(self) -> set[tuple[str, str]] | None:
+        """Wait until all kinds are served, list the new ones, and return the path and UID of each.
+        None = no API server runs."""
+        server = self._running(APISERVER.name)
+        if server is None:
+            return None
+        kinds: set[Kind] = set()
+        _wait(partial(self._read_kinds, server, kinds), "conclave kube kubectl get crds")
+        deadline, unlisted = time.monotonic() + LIST_S, kinds - self._listed
+        while unlisted := {each for each in unlisted if not self._list(server, each)}:
+            if time.monotonic() > deadline:
+                break
+            time.sleep(POLL_S)
+        self._listed = kinds
+        return {(each.path, each.uid) for each in kinds}
+
+    def _read_kinds(self, server: ServiceDocument, kinds: set[Kind]) -> str:
+        """Fill `kinds`; returns what the API server does not serve yet."""
+        definitions = self._access.document(server, DEFINITIONS)["items"] or ()
+        kinds.clear()
+        kinds.update(kind for each in definitions for kind in kinds_of(each))
+        if not kinds:
+            return ""
+        served = {*paths_in(self._access.document(server, "/apis", DISCOVERY))}
+        missing = sorted({each.path for each in kinds} - served)
+        return f"the API server does not serve {missing[0]}" if missing else ""
+
+    def _list(self, server: ServiceDocument, kind: Kind) -> bool:
+        """List a kind from the API server's cache; False = try again."""
+        with suppress(KubeError):
+            try:
+                self._access.page(server, f"{kind.path}?resourceVersion=0", NAMES_ONLY)
+            except Refused as error:
+                return error.status != HTTPStatus.TOO_MANY_REQUESTS
+            return True
+        return False
+
+    def _running(self, name: str) -> ServiceDocument | None:
+        part = self._access.parts().get(name)
+        return part if part and part["state"] != "paused" else None
+
+
+def kinds_of(definition: Document) -> Iterator[Kind]:
+    """Yield the kinds that a definition has, or will have in a moment."""
+    metadata, spec = definition["metadata"], definition["spec"]
+    status = {name: each["status"] for name, each in conditions_of(definition).items()}
+    is_refused = status.get("NamesAccepted") == "False" and status.get("Established") != "True"
+    if is_refused or metadata.get("deletionTimestamp"):
+        return
+    for version in spec["versions"]:
+        if version["served"]:
+            path = f"/apis/{spec['group']}/{version['name']}/{spec['names']['plural']}"
+            yield Kind(path, metadata["uid"], metadata["generation"])
+
+
+def paths_in(discovery: Document) -> Iterator[str]:
+    """Yield the path of each resource in the API server's aggregated discovery."""
+    for group in discovery.get("items") or ():
+        for version in group.get("versions") or ():
+            for each in version.get("resources") or ():
+                yield f"/apis/{group['metadata']['name']}/{version['version']}/{each['resource']}"
+
+
+def _wait(waits_for: Callable[[], str], hint: str) -> None:
+    deadline = time.monotonic() + WAIT_S
+    while True:
+        try:
+            reason = waits_for()
+        except KubeError as error:
+            reason = error.message
+        if not reason:
+            return
+        if time.monotonic() > deadline:
+            raise WaitTimeout(f"{reason} after {WAIT_S:g} s", hint=hint)
+        time.sleep(POLL_S)
