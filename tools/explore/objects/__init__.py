@@ -1,0 +1,9 @@
+"""Compares the objects of Kubernetes with those of clean runs. Pure.
+
+stored      one object as etcd has it, and whether it is compared
+fields      an object as paths and values, without the fields that always differ
+snapshot    all objects at one moment, with names for what is generated
+compare     the differences between two snapshots
+ignore      the user's masks
+expected    the snapshots of the clean runs, and the masks that they teach
+"""

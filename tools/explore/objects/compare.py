@@ -1,0 +1,93 @@
+"""Finds the differences between the objects of a run and those of a clean one."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from itertools import product
+from os.path import commonprefix
+from typing import Final, Literal
+
+import msgspec
+
+from conclave.cluster.model.trace import CUT
+from conclave.tools.explore.objects.fields import Fields
+from conclave.tools.explore.objects.snapshot import Objects
+
+SHOWN_MAX: Final = 80
+CONTEXT: Final = 24
+"""A long value is shown from this many characters before the place where it differs."""
+PAIRS_MAX: Final = 2_500
+"""More objects with one title are paired in the order of their fields."""
+
+
+class Difference(msgspec.Struct, frozen=True, order=True):
+    """An object, or one of its fields, is not as in the clean runs."""
+
+    kind: Literal["extra", "missing", "wrong"]
+    """`wrong`: a field has another value."""
+    object: str
+    """Such as `Secret default/db`. `*` stands for the random part of a name."""
+    field: str
+    """Such as `status.conditions[type=Ready].status`; "" = the whole object."""
+    found: str | None
+    """The field's value as JSON, or else the number of such objects; null = there is no field."""
+    clean: str | None
+    """The same in the first clean run."""
+
+    def __str__(self) -> str:
+        found, clean = shown([self.found, self.clean])
+        if self.field:
+            return f"{self.object}: {self.field} is {found}, and {clean} in the clean runs"
+        counts = f": there are {found}, and {clean} in the clean runs"
+        return f"{self.object} is {self.kind}" + counts * ({found, clean} != {"0", "1"})
+
+
+def shown(values: Sequence[str | None]) -> list[str]:
+    """Return values of one field for a reader. Long ones are cut around their first difference."""
+    texts = [each for each in values if each is not None]
+    is_long = len(set(texts)) > 1 and max(map(len, texts)) > SHOWN_MAX
+    begin = max(0, len(commonprefix(texts)) - CONTEXT) if is_long else 0
+    end = begin + SHOWN_MAX
+    return [
+        "absent" if it is None else CUT * bool(begin) + it[begin:end] + CUT * (len(it) > end)
+        for it in values
+    ]
+
+
+def differences(
+    found: Objects, clean: Objects, counts: Callable[[Difference], bool]
+) -> list[Difference]:
+    """Return the differences for which `counts` is true: extra objects, missing ones, fields."""
+    result = set[Difference]()
+    for title in found.keys() | clean.keys():
+        has, had = found.get(title, ()), clean.get(title, ())
+        if len(has) != len(had):
+            kind: Literal["extra", "missing"] = "extra" if len(has) > len(had) else "missing"
+            result.update(filter(counts, [Difference(kind, title, "", *_sizes(has, had))]))
+        result.update(_of_pairs(title, has, had, counts))
+    return sorted(result, key=lambda it: (it.kind, it.object, it.field, str(it)))
+
+
+def _sizes(has: Sequence[Fields], had: Sequence[Fields]) -> tuple[str, str]:
+    return str(len(has)), str(len(had))
+
+
+def _of_pairs(
+    title: str, has: Sequence[Fields], had: Sequence[Fields], counts: Callable[[Difference], bool]
+) -> Iterator[Difference]:
+    """Compare each object with the most similar one of the same title."""
+    has, had = (sorted(side, key=lambda it: sorted(it.items())) for side in (has, had))
+    places = range(len(has)), range(len(had))
+    pairs = product(*places) if len(has) * len(had) <= PAIRS_MAX else zip(*places, strict=False)
+    wrong = {(a, b): list(filter(counts, _of_fields(title, has[a], had[b]))) for a, b in pairs}
+    used, used_clean = set[int](), set[int]()
+    for own, other in sorted(wrong, key=lambda pair: len(wrong[pair])):
+        if own not in used and other not in used_clean:
+            used.add(own)
+            used_clean.add(other)
+            yield from wrong[own, other]
+
+
+def _of_fields(title: str, found: Fields, clean: Fields) -> Iterator[Difference]:
+    for path in {path for path, _ in found.items() ^ clean.items()}:
+        yield Difference("wrong", title, path, found.get(path), clean.get(path))

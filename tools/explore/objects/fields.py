@@ -1,0 +1,97 @@
+"""Turns an object into paths and values, and applies the *fixed masks*.
+
+    spec.replicas                            3
+    metadata.labels[example.com/tier]        "db"
+    status.conditions[type=Ready].status     "True"
+
+Items of a list are found by their `name` or `type`, and a list of plain values is sorted. So their
+order does not count. An empty list or mapping is the same as none.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from functools import lru_cache
+from hashlib import sha256
+from typing import Any, Final, TypeAlias
+
+Fields: TypeAlias = Mapping[str, str]
+"""Values as JSON, by their path."""
+
+WORD: Final = re.compile(r"[A-Za-z0-9_-]+")
+ITEM_KEYS: Final = ("name", "type")
+COUNTER: Final = re.compile(r"(?:resourceVersion|[gG]eneration)$")
+"""Keys, at any depth, whose values count writes."""
+OF_WORKLOADS: Final = (
+    "metadata.annotations[deployment.kubernetes.io/revision]",
+    "metadata.annotations[deprecated.daemonset.template.generation]",
+    "status.collisionCount",
+    "status.conditions",
+)
+MASKED: Final[Mapping[str, Sequence[str]]] = {
+    "": ("kind", "metadata.managedFields", "metadata.uid"),
+    "Deployment": OF_WORKLOADS,
+    "DaemonSet": OF_WORKLOADS,
+    "StatefulSet": OF_WORKLOADS,
+    "Job": ("status.uncountedTerminatedPods",),
+    "CronJob": ("status",),
+    "Node": ("status",),
+    "Pod": (
+        "spec.nodeName",
+        *(f"status.{key}" for key in ("hostIP", "hostIPs", "conditions")),
+        *(f"status.{key}Statuses" for key in ("container", "initContainer")),
+    ),
+    "PersistentVolumeClaim": ("metadata.annotations[volume.kubernetes.io/selected-node]",),
+}
+"""By kind; "" = all. These fields say where a pod runs, or by which way a state was reached."""
+RANDOM_PORTS: Final = frozenset({"nodePort", "healthCheckNodePort"})
+AS_DIGEST: Final = {"Secret": "data", "CustomResourceDefinition": "spec"}
+"""By kind. The values in this field are secret, or too large to show."""
+
+
+@lru_cache(maxsize=2_048)
+def fields_of(text: str) -> Fields:
+    """Return the fields of an object in JSON."""
+    document = json.loads(text)
+    kind = document["kind"]
+    if key := AS_DIGEST.get(kind):
+        document[key] = {name: _digest(it) for name, it in (document.get(key) or {}).items()}
+    masked = frozenset((*MASKED[""], *MASKED.get(kind, ())))
+    found = dict(_flat("", document, masked))
+    random = (it for it in found if kind == "Service" and it.rpartition(".")[2] in RANDOM_PORTS)
+    return found | dict.fromkeys(random, '"a port"')
+
+
+def _flat(path: str, value: Any, masked: frozenset[str]) -> Iterator[tuple[str, str]]:
+    if path in masked or value in (None, [], {}):
+        return
+    if isinstance(value, dict):
+        for key in (each for each in value if not COUNTER.search(each)):
+            step = "." * bool(path) + key if WORD.fullmatch(key) else f"[{key}]"
+            yield from _flat(path + step, value[key], masked)
+    elif not isinstance(value, list):
+        yield path, _json(value)
+    elif any(isinstance(each, dict | list) for each in value):
+        for label, item in zip(_labels(value), value, strict=True):
+            yield from _flat(f"{path}[{label}]", item, masked)
+    else:
+        yield path, f"[{', '.join(sorted(map(_json, value)))}]"
+
+
+def _labels(items: Sequence[Any]) -> list[str]:
+    for key in ITEM_KEYS:
+        if all(isinstance(each, dict) and key in each for each in items):
+            labels = [f"{key}={each[key]}" for each in items]
+            if len(set(labels)) == len(labels):
+                return labels
+    return [str(place) for place in range(len(items))]
+
+
+def _json(value: object) -> str:
+    return json.dumps(value, ensure_ascii=False, sort_keys=True)
+
+
+def _digest(value: object) -> str:
+    return f"sha256:{sha256(_json(value).encode(errors='replace')).hexdigest()[:8]}"

@@ -1,0 +1,104 @@
+"""All objects at one moment, with the same words in each run for what Kubernetes generates.
+
+    a generated name    mine-*
+    a UID               uid of Database default/mine
+    an IP address       address of Service default/db
+    a time              a time
+
+They are replaced wherever they stand, so a reference to the wrong object still differs.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections import Counter, defaultdict
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from functools import partial
+from typing import Final, NamedTuple, TypeAlias
+
+from conclave.cluster.model.point import ANY
+from conclave.tools.explore.objects.fields import Fields, fields_of
+from conclave.tools.explore.objects.stored import Stored, title_of
+
+UID_OR_ADDRESS: Final = re.compile(
+    r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}|(?<![0-9.])(?:[0-9]{1,3}\.){3}[0-9]{1,3}(?![0-9])"
+)
+TIME: Final = re.compile(
+    r"[0-9]{4}-[0-9]{2}-[0-9]{2}[T ][0-9]{2}:[0-9]{2}:[0-9]{2}(?:\.[0-9]+)?"
+    r"(?:Z| ?[+-][0-9]{2}:?[0-9]{2})?"
+)
+TOKEN_VOLUME: Final = re.compile(r"(?<=kube-api-access-)[a-z0-9]{5}")
+"""The volume that the API server adds to each pod."""
+Objects: TypeAlias = Mapping[str, Sequence[Fields]]
+"""By title. Objects with generated names may share one."""
+
+
+class RandomName(NamedTuple):
+    """Names that a program makes itself, and that differ between clean runs."""
+
+    kind: str
+    prefix: str
+    length: int
+
+
+class Snapshot(NamedTuple):
+    """The store at one moment of a run."""
+
+    present: Sequence[Stored] = ()
+    deleted: Sequence[Stored] = ()
+    """In this run. Other objects may still name them."""
+    created: Sequence[Stored] = ()
+    """In this run, whether or not they are present."""
+
+    def objects(self, random: Collection[RandomName] = ()) -> Objects:
+        """Return the objects that are compared."""
+        rename, found = self._renamer(random), defaultdict[str, list[Fields]](list)
+        titles = {
+            sign: f"{word} of {state}{rename(_title(each))}"
+            for state, group in (("deleted ", self.deleted), ("", self.present))
+            for each in group
+            for word, sign in (("uid", each.uid), ("address", each.address))
+            if sign
+        }
+
+        def plain(text: str, escape: Callable[[str], str] = str) -> str:
+            text = UID_OR_ADDRESS.sub(lambda it: escape(titles.get(it[0], it[0])), rename(text))
+            return TOKEN_VOLUME.sub(ANY, TIME.sub("a time", text))
+
+        for each in self.present:
+            if each.text:
+                found[plain(_title(each))].append(fields_of(plain(each.text, _in_json)))
+        return dict(found)
+
+    def creations(self, random: Collection[RandomName] = ()) -> Counter[str]:
+        """Return how often each compared object was created."""
+        rename = self._renamer(random)
+        titles = (rename(_title(each)) for each in self.created if each.text)
+        return Counter(UID_OR_ADDRESS.sub(ANY, each) for each in titles)
+
+    def _renamer(self, random: Collection[RandomName]) -> Callable[[str], str]:
+        prefixes = dict(_prefixes((*self.deleted, *self.present), random))
+        if not prefixes:
+            return str
+        longest_first = "|".join(map(re.escape, sorted(prefixes, key=len, reverse=True)))
+        pattern = re.compile(f"(?<![A-Za-z0-9])(?:{longest_first})(?![A-Za-z0-9])")
+        return partial(pattern.sub, lambda found: prefixes[found[0]] + ANY)
+
+
+def _prefixes(stored: Iterable[Stored], random: Collection[RandomName]) -> Iterable[Sequence[str]]:
+    """Yield each random name, with the part of it that is fixed."""
+    for each in stored:
+        if each.prefix:
+            yield each.name, each.prefix
+        for kind, prefix, length in sorted(random):
+            if (kind, length) == (each.kind, len(each.name)) and each.name.startswith(prefix):
+                yield each.name, prefix
+
+
+def _title(stored: Stored) -> str:
+    return title_of(stored.kind, stored.namespace, stored.name)
+
+
+def _in_json(text: str) -> str:
+    return json.dumps(text)[1:-1]

@@ -1,0 +1,73 @@
+"""Reads one object as the API server has stored it, and decides whether a search compares it."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from functools import lru_cache
+from typing import Any, Final, NamedTuple
+
+import msgspec
+
+NEVER_COMPARED: Final = frozenset({"Event", "Lease", "IPAddress", "RangeAllocation"})
+OF_KUBERNETES: Final = frozenset(
+    {"kube-apiserver", "kube-controller-manager", "kube-scheduler", "conclave"}
+)
+"""Field managers. The last one is that of the fake nodes."""
+PREFIX_MAX: Final = 58
+SUFFIX_LENGTH: Final = 5
+"""The API server cuts `generateName`, and adds this many random characters."""
+
+
+class Stored(NamedTuple):
+    """One object."""
+
+    kind: str
+    namespace: str
+    name: str
+    uid: str
+    prefix: str
+    """The part of a generated name that is not random; "" = the name is not generated."""
+    address: str
+    """The IP address that Kubernetes has given a service or a pod."""
+    text: str
+    """Its JSON; "" = it is not compared."""
+
+
+@lru_cache(maxsize=8_192)
+def read_stored(value: bytes) -> Stored | None:
+    """Return the object in a value of etcd; None = it has none."""
+    with suppress(ValueError, LookupError, TypeError, AttributeError, RecursionError):
+        document = msgspec.json.decode(value)
+        kind, metadata = document["kind"], document["metadata"]
+        name, prefix = metadata["name"], metadata.get("generateName", "")[:PREFIX_MAX]
+        is_generated = name.startswith(prefix) and len(name) == len(prefix) + SUFFIX_LENGTH
+        return Stored(
+            kind=kind,
+            namespace=metadata.get("namespace", ""),
+            name=name,
+            uid=metadata.get("uid", ""),
+            prefix=prefix * is_generated,
+            address=_address_of(kind, document),
+            text=value.decode() * _is_compared(kind, metadata),
+        )
+    return None
+
+
+def title_of(kind: str, namespace: str, name: str) -> str:
+    """Return `Secret default/db`, or `Node fake-1`."""
+    return f"{kind} {namespace}/{name}" if namespace else f"{kind} {name}"
+
+
+def _is_compared(kind: str, metadata: dict[str, Any]) -> bool:
+    """An object that only Kubernetes has written follows from its owner. The pods and claims of a
+    stateful set count nevertheless, because operators delete them."""
+    managers = {each.get("manager") for each in metadata.get("managedFields") or ()}
+    owners = {each["kind"] for each in metadata.get("ownerReferences") or ()}
+    is_stateful = kind == "PersistentVolumeClaim" or (kind == "Pod" and "StatefulSet" in owners)
+    by_others = not managers or not managers <= OF_KUBERNETES
+    return kind not in NEVER_COMPARED and (by_others or is_stateful)
+
+
+def _address_of(kind: str, document: dict[str, Any]) -> str:
+    part, key = {"Service": ("spec", "clusterIP"), "Pod": ("status", "podIP")}.get(kind, ("", ""))
+    return str(document.get(part, {}).get(key, ""))
