@@ -21,7 +21,8 @@ from conclave.tools.explore.plan.trial import Trial, read_name
 from conclave.tools.explore.plan.trials import Choice
 from conclave.tools.explore.result import RunResult, StepBegin
 from conclave.tools.explore.run.fault import FAULT_S
-from conclave.tools.explore.run.run import RunOrder, Runs
+from conclave.tools.explore.run.run import RunOrder
+from conclave.tools.explore.run.runs import Runs
 from conclave.tools.explore.run.workspace import open_workspace
 from conclave.tools.explore.search import CLEAN_RUNS, Search
 from tests.cluster.traffic.test_connection import wait_until

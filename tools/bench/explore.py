@@ -33,7 +33,8 @@ from conclave.tools.drill.plan.service import ServicePlan
 from conclave.tools.explore.plan.scenario import PROGRAM, Function, from_program
 from conclave.tools.explore.plan.trial import Trial
 from conclave.tools.explore.result import RunResult
-from conclave.tools.explore.run.run import RunOrder, Runs
+from conclave.tools.explore.run.run import RunOrder
+from conclave.tools.explore.run.runs import Runs
 from conclave.tools.explore.run.workspace import open_workspace
 
 SCHEMA: Final = "conclave/bench-explore.v1"

@@ -26,7 +26,7 @@ from conclave.tools.explore.run.workspace import open_workspace
 from conclave.tools.explore.search import Listener, Search
 from conclave.tools.explore.view.junit import junit_xml
 from conclave.tools.explore.view.page import html_page
-from conclave.tools.explore.view.text import counted, finding_lines, plan_line, summary_lines
+from conclave.tools.explore.view.text import counted, finding_lines, mask_lines, plan_line, summary_lines
 from conclave.tools.progress_bar import ProgressBar
 from conclave.tools.signals import Terminated
 from conclave.tools.view.table import printable
@@ -162,6 +162,8 @@ def publish(
     finally:
         if report.outcome == "listed":
             lines = [printable(row.name) for row in report.runs]
+            for line in mask_lines(report):
+                session.note(line)
         else:
             lines = summary_lines(report, session.out)
         if session.json or (in_text and lines):

@@ -16,6 +16,7 @@ from conclave.cluster.model.service_settings.command import shell_variables
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.drill.errors import BadDrill
 from conclave.tools.drill.library import NAMES
+from conclave.tools.drill.plan.drill import KubernetesPlan
 from conclave.tools.drill.plan.file import load_drill
 from conclave.tools.drill.plan.service import ReadyPlan, ServicePlan
 from conclave.tools.drill.plan.step import Exec, Expect, Step
@@ -55,6 +56,8 @@ def scenario_of(
         for name in (each for each in OF_CLUSTER if each in error.message):
             error.hint = f"write ${name} without braces: each run has a cluster of its own"
         raise
+    if options["kube"] and drill.kubernetes is None:
+        drill = msgspec.structs.replace(drill, kubernetes=KubernetesPlan())
     with naming_variables(drill):
         return from_drill(drill, settings)
 
@@ -63,7 +66,7 @@ def command_line(
     file: str | None, program: Sequence[str], options: Mapping[str, Any], *more: str
 ) -> str:
     """Return a command with the same scenario, and with more options."""
-    words = ["conclave", "explore", *filter(None, [file])]
+    words = ["conclave", "explore", *filter(None, [file]), *["--kube"] * options["kube"]]
     for key in ("engine", "etcd_path", *OF_PROGRAM):
         if (value := options[key]) is not None:
             option = key.removesuffix("_path").replace("_", "-")
@@ -100,16 +103,17 @@ def _of_program(
     setup = [Exec(command=options["setup"])] if options["setup"] else []
     check = Expect(command=options["expect"], **limit) if options["expect"] else None
     plan = ServicePlan(run=shlex.join(program))
+    kubernetes = KubernetesPlan() if options["kube"] else None
     if options["scenario"] is None:
         if options["ready"]:
             raise click.UsageError("--ready needs --scenario")
-        return from_job(plan, settings, setup=setup, check=check, timeout_ms=timeout_ms)
+        return from_job(plan, settings, setup=setup, check=check, timeout_ms=timeout_ms, kubernetes=kubernetes)
     if options["ready"]:
         ready = ReadyPlan(**check_keys(options["ready"]), timeout_ms=30_000.0)
         plan = msgspec.structs.replace(plan, ready=ready)
     steps: dict[str, Step] = {"the scenario": Exec(command=options["scenario"], **limit)}
     steps |= {} if check is None else {"the expectation": check}
-    return from_program(plan, steps, settings, setup=setup)
+    return from_program(plan, steps, settings, setup=setup, kubernetes=kubernetes)
 
 
 def _require_program(word: str) -> None:

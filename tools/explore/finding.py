@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from operator import itemgetter
-from typing import Final, Literal
+from typing import Final, Literal, TypeVar
+
+import msgspec
 
 from conclave.cluster.model.point import escaped
 from conclave.cluster.model.trace import (
@@ -12,24 +14,26 @@ from conclave.cluster.model.trace import (
     EVENT,
     Record,
 )
+from conclave.tools.drill.plan.variable import disguised
 from conclave.tools.drill.run.secret import program_variables, trace_variables
 from conclave.tools.drill.run.service_trace import hidden
 from conclave.tools.explore.plan.points import occurrences
 from conclave.tools.explore.plan.scenario import Scenario
 from conclave.tools.explore.plan.trial import CHANGES, STEP, WRITES, Fault, Trial
 from conclave.tools.explore.report import ExcerptLine, Finding, Trace, TraceMark
-from conclave.tools.explore.result import ROUTINE, RunResult, Strike, Symptom, without_numbers
+from conclave.tools.explore.result import RunResult, Strike, Symptom, is_routine, without_numbers
 from conclave.tools.view.trace_view import Repeated, folded, summary
 
 LINES_BEFORE: Final = 3
 LINES_AFTER: Final = 5
 NEVER_MAX: Final = 3
+DIFFERENCES_MAX: Final = 200
 KINDS_MAX: Final = 6
 TRACE_BEFORE: Final = 200
 TRACE_AFTER: Final = 300
 STARTS: Final = "starts"
 EXITS: Final = "exits"
-UNSENT: Final = "killed before etcd got it"
+UNSENT: Final = "killed before {} got it"
 EFFECTS: Final[Mapping[Fault, str]] = {
     "crash": "applied, then killed before the response",
     "lost": "applied, but the response is a timeout",
@@ -44,10 +48,12 @@ EVENT_EFFECTS: Final[Mapping[Fault, str]] = {
     "gap": "disconnected before the event arrived, which was then compacted",
     "pause": "paused until its lease had expired, before the event arrived",
 }
+EXPIRED: Final = "replaced by the error 410: the watch has expired"
 STEP_EFFECTS: Final[Mapping[Fault, str]] = {
     "pause": "paused until its lease had expired",
     "down": "killed before the step, and restarted after it",
 }
+Some = TypeVar("Some", bound=msgspec.Struct)
 
 
 class Explanation:
@@ -73,17 +79,19 @@ class Explanation:
     ) -> Finding:
         """Return the finding of the run."""
         condition = self._trial.condition(
-            self._strike.replica, self._scenario.title_of(self._trial.step)
+            self._strike.replica, self._scenario.title_of(self._trial.step), self._scenario.server
         )
         repeated = (
             f"{self._scenario.title_of(step)} was repeated, after: {error.splitlines()[-1]}"
             for step, error in self._run.repeated.items()
             if not symptom.text.startswith(f"{self._scenario.title_of(step)} ")
         )
+        mismatch = self._run.mismatch if symptom.kind == "objects" else None
+        differences = mismatch.differences[:DIFFERENCES_MAX] if mismatch else ()
         return Finding(
             number=number,
             kind=symptom.kind,
-            title=f"{symptom.text} if {condition}",
+            title=f"{self._hide(symptom.text)} if {condition}",
             run=str(self._trial),
             detail=tuple(map(self._hide, (*repeated, *symptom.detail))),
             excerpt=tuple(self._excerpt()),
@@ -93,6 +101,8 @@ class Explanation:
             command=command,
             trace=self._trace(self._run, self._at_point, self._strike.time_ms),
             clean_trace=self._trace(self._clean, self._in_clean, self._clean_time_ms()),
+            differences=tuple(hidden_texts(each, self._hide) for each in differences),
+            waited_ms=round(1e3 * mismatch.waited_s) if mismatch else 0.0,
         )
 
     def _record_at_point(self, run: RunResult) -> Record | None:
@@ -111,7 +121,7 @@ class Explanation:
         shown = [
             each
             for each in self._run.records
-            if each.verb not in ROUTINE and each is not self._at_point
+            if not is_routine(each) and each is not self._at_point
         ]
         own = [it for it in shown if it.time_ms <= strike.time_ms and it.service == strike.replica]
         yield from (self._line("before", row) for row in folded(own, polls=True)[-LINES_BEFORE:])
@@ -124,13 +134,16 @@ class Explanation:
     def _point_line(self) -> ExcerptLine:
         (fault, point), strike = self._trial, self._strike
         effects = {STEP: STEP_EFFECTS, EVENT: EVENT_EFFECTS}.get(point.verb, EFFECTS)
+        effect = UNSENT.format(self._scenario.server) if point.before else effects[fault]
+        if fault == "gap" and self._scenario.drill.kubernetes:
+            effect = EXPIRED
         request = self._hide_cut(self._at_point.request) if self._at_point else ""
         return ExcerptLine(
             role="point",
             replica=strike.replica,
             verb=point.verb,
             key=point.key if self._trial.step else self._key(strike.key),
-            text=f"{request} ← {UNSENT if point.before else effects[fault]}".lstrip(),
+            text=f"{request} ← {effect}".lstrip(),
         )
 
     def _later(self, records: Sequence[Record]) -> Iterator[ExcerptLine]:
@@ -174,6 +187,7 @@ class Explanation:
             for each in clean.records
             if each.service == at_point.service
             and each.verb in WRITES
+            and not is_routine(each)
             and at_point.time_ms < each.time_ms <= clean.ended_ms
             and clean.step_at(each.time_ms) == step
         ][:NEVER_MAX]
@@ -195,6 +209,11 @@ class Explanation:
             time_ms=time_ms,
             omitted=len(run.records) - len(kept),
         )
+
+
+def hidden_texts(value: Some, hide: Callable[[str], str]) -> Some:
+    """Return a structure of the report without the values of variables."""
+    return msgspec.convert(disguised(msgspec.to_builtins(value), hide, ["kind"]), type(value))
 
 
 def _index_of(record: Record | None, records: Sequence[Record]) -> int | None:

@@ -11,6 +11,8 @@ import msgspec
 
 from conclave.cluster.model.point import Point
 from conclave.cluster.model.trace import Record
+from conclave.tools.explore.objects.compare import Difference
+from conclave.tools.explore.objects.expected import Mask
 from conclave.tools.explore.plan.trial import Fault
 from conclave.tools.explore.result import SymptomKind
 
@@ -101,6 +103,10 @@ class Finding(msgspec.Struct, frozen=True, kw_only=True):
     trace: Trace
     clean_trace: Trace
     """The same place in a clean run."""
+    differences: tuple[Difference, ...] = ()
+    """Of the kind `objects`: how they differ from those of the clean runs."""
+    waited_ms: float = 0.0
+    """How long the run has waited for them."""
 
 
 class SearchReport(msgspec.Struct, frozen=True, kw_only=True):
@@ -127,6 +133,8 @@ class SearchReport(msgspec.Struct, frozen=True, kw_only=True):
     points: int = 0
     runs: tuple[RunRow, ...] = ()
     findings: tuple[Finding, ...] = ()
+    masks: tuple[Mask, ...] = ()
+    """On Kubernetes: what is not compared, because it differs between the clean runs."""
     notes: tuple[str, ...] = ()
     """What was not tested, and what else the user should know."""
 

@@ -9,15 +9,28 @@ from dataclasses import dataclass, field
 from itertools import takewhile
 from typing import Final, Literal, NamedTuple, TypeAlias
 
-from conclave.cluster.model.trace import CONNECT, DISCONNECT, KEEP_ALIVE, PROGRESS, Record
+from conclave.cluster.model.trace import (
+    CONNECT,
+    DISCONNECT,
+    END,
+    KEEP_ALIVE,
+    KUBERNETES,
+    PROGRESS,
+    Record,
+)
+from conclave.tools.explore.objects.compare import Difference
 from conclave.tools.view.trace_marks import Mark
 
 ROUTINE: Final = frozenset({CONNECT, DISCONNECT, KEEP_ALIVE, PROGRESS})
 """Verbs of records that come with time, and say little about what a program does."""
+LEASES: Final = "leases"
+EVENTS: Final = "events"
+"""The same among the resources of Kubernetes."""
 SymptomKind: TypeAlias = Literal[
-    "fails", "hangs", "exits", "not-ready", "two-leaders", "no-leader", "unknown"
+    "fails", "hangs", "exits", "not-ready", "two-leaders", "no-leader", "objects", "unknown"
 ]
-"""`unknown`: conclave could not perform or check the run. That is never a finding."""
+"""`objects`: those of Kubernetes differ from the clean runs. `unknown`: conclave could not perform
+or check the run. That is never a finding."""
 
 
 class Symptom(NamedTuple):
@@ -29,12 +42,12 @@ class Symptom(NamedTuple):
     detail: tuple[str, ...] = ()
     """What was seen, such as the command and the end of its output."""
     output: str = ""
-    """The last line that the step has printed."""
+    """The last line that the step has printed, or the objects and fields that differ."""
 
     @property
     def identity(self) -> tuple[str, str]:
-        """Failures with the same identity are one finding."""
-        return self.text, without_numbers(self.output)
+        """Failures with the same identity are one finding. Objects may differ after any step."""
+        return self.kind if self.kind == "objects" else self.text, without_numbers(self.output)
 
 
 class Failed(Exception):
@@ -62,6 +75,14 @@ class OwnExit(NamedTuple):
     time_ms: float
     replica: str
     reason: str
+
+
+class Mismatch(NamedTuple):
+    """The objects did not become those of the clean runs."""
+
+    step: int
+    differences: tuple[Difference, ...]
+    waited_s: float
 
 
 class StepBegin(NamedTuple):
@@ -95,6 +116,13 @@ class RunResult:
     exits: list[OwnExit] = field(default_factory=list)
     log: tuple[str, ...] = ()
     """After a failure: the end of the log of the replica that it concerns."""
+    start_s: float = 0.0
+    """On Kubernetes: how long the services took to start."""
+    mismatch: Mismatch | None = None
+    creations: list[tuple[str, int, int]] = field(default_factory=list)
+    """Objects that were created more or less often than in the clean runs, with both numbers."""
+    uses_etcd: bool = False
+    """On Kubernetes: a service has sent requests to etcd too. They are not among the records."""
 
     def step_at(self, time_ms: float) -> int:
         """Return the number of the step that was running; 0 = the services were starting."""
@@ -115,7 +143,20 @@ class RunResult:
 
 def count_requests(records: Iterable[Record], replica: str) -> int:
     """Return the number of a replica's records, without connections and keep-alives."""
-    return sum(each.service == replica and each.verb not in ROUTINE for each in records)
+    return sum(each.service == replica and not is_routine(each) for each in records)
+
+
+def resource_of(record: Record) -> str:
+    """Return the resource of a request to Kubernetes, such as `pods`; "" = it went to etcd."""
+    return record.key.partition("/")[0] if record.protocol == KUBERNETES else ""
+
+
+def is_routine(record: Record) -> bool:
+    """Whether a record comes with time, and says little about what a program does."""
+    if record.protocol != KUBERNETES:
+        return record.verb in ROUTINE
+    is_plain = record.verb == "http" or (record.verb == END and record.outcome != "error")
+    return is_plain or record.verb in ROUTINE or resource_of(record) in (LEASES, EVENTS)
 
 
 def without_numbers(text: str) -> str:

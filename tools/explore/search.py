@@ -3,12 +3,16 @@
 A failure is a *finding* if its run fails twice more in the same way, and another clean run passes.
 The first repetition is patient, so a program that only recovers slowly passes. The clean run idles
 for as long as the fault has lasted, so time alone cannot be the cause. Other failures are *flaky*.
+
+On Kubernetes, that clean run also idles for as long as the failure has waited for the objects. If
+they change meanwhile, that teaches masks, and the trial begins again.
 """
 
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
+from contextlib import closing
 from datetime import UTC, datetime
 from difflib import get_close_matches
 from math import inf
@@ -17,8 +21,11 @@ from typing import Any, Final, NamedTuple
 from msgspec.structs import replace
 
 from conclave.cluster.host.event import rfc3339
+from conclave.cluster.model.errors import BadRequest
+from conclave.tools.api.kube import KubeControlPlane
 from conclave.tools.drill.run.secret import program_variables, trace_variables
-from conclave.tools.explore.finding import Explanation
+from conclave.tools.explore.finding import Explanation, hidden_texts
+from conclave.tools.explore.notes import Notes
 from conclave.tools.explore.plan.points import SeenPoint, find_points, occurrences, requests_of
 from conclave.tools.explore.plan.scenario import Scenario
 from conclave.tools.explore.plan.trial import Trial
@@ -31,9 +38,10 @@ from conclave.tools.explore.report import (
     SearchOutcome,
     SearchReport,
 )
-from conclave.tools.explore.result import RunResult, Strike, Symptom
+from conclave.tools.explore.result import Mismatch, RunResult, Strike, Symptom
 from conclave.tools.explore.run.patience import QUICK_S
-from conclave.tools.explore.run.run import RunOrder, Runs
+from conclave.tools.explore.run.run import RunOrder
+from conclave.tools.explore.run.runs import Runs
 from conclave.tools.explore.run.workspace import Workspace
 
 CLEAN_RUNS: Final = 3
@@ -43,6 +51,7 @@ ATTEMPTS: Final = 2
 NO_REQUEST_HINT: Final = (
     "let the program connect to $ETCDCTL_ENDPOINTS, and let the scenario wait for its requests"
 )
+NO_KUBERNETES_HINT: Final = "let the program read $KUBECONFIG, as it does outside a cluster"
 CLEAN_HINT: Final = "make the scenario pass without a fault"
 TWICE_HINT: Final = "the program runs twice, also without a fault, so it has to be idempotent"
 
@@ -81,6 +90,7 @@ class Search:
 
     Args:
         command_for: returns what the user types to repeat the run of this name.
+        kube: as for `Runs`.
 
     Raises:
         BadDrill, BadRequest: the cluster or a service of the scenario cannot work.
@@ -93,9 +103,16 @@ class Search:
         choice: Choice,
         command_for: Callable[[str], str],
         listener: Listener | None = None,
+        kube: KubeControlPlane[Any] | None = None,
     ) -> None:
+        if scenario.drill.kubernetes and "pause" in {*choice.faults, *dict(choice.only)}:
+            raise BadRequest(
+                "the fault pause is not supported on Kubernetes",
+                hint="choose from crash, lost, reject, delay, gap and down",
+            )
         self._scenario = scenario
-        self._runs = Runs(scenario, workspace)
+        self._runs = Runs(scenario, workspace, kube)
+        self._expected = self._runs.clean_runs.objects
         self._choice = choice
         self._command_for = command_for
         self._listener = listener or Listener()
@@ -105,8 +122,9 @@ class Search:
         self._rows: list[RunRow] = []
         self._findings: dict[tuple[str, str], Finding] = {}
         """By the identity of their symptom."""
-        self._exits: dict[str, list[str]] = {}
-        """The trials after which a service has exited by itself, by its name."""
+        self._notes = Notes(scenario, choice, self._runs.clean_runs)
+        self._idled = set[int]()
+        """The steps after which a clean run has shown what time alone does to the objects."""
         self._place = 0
         self._head = SearchReport(
             name=scenario.drill.name,
@@ -122,7 +140,8 @@ class Search:
             duration_ms=round(1e3 * (time.monotonic() - self._began_s)),
             runs=tuple(self._rows),
             findings=tuple(self._findings.values()),
-            notes=tuple(self._notes()),
+            masks=tuple(hidden_texts(each, self._hide) for each in self._expected.masks),
+            notes=tuple(self._notes.texts(self._clean)),
         )
 
     def run(self, *, for_s: float = inf, only_list: bool = False) -> SearchReport:
@@ -136,13 +155,14 @@ class Search:
             ClusterError: a cluster did not start.
         """
         try:
-            trials = self._plan()
-            self._listener.planned(self.report)
-            for self._place, trial in enumerate([] if only_list else trials):
-                if self._place and time.monotonic() - self._began_s > for_s:
-                    break
-                began_s, verdict = time.monotonic(), self._try(trial)
-                self._set_row(verdict, duration_ms=round(1e3 * (time.monotonic() - began_s)))
+            with closing(self._runs):
+                trials = self._plan()
+                self._listener.planned(self.report)
+                for self._place, trial in enumerate([] if only_list else trials):
+                    if self._place and time.monotonic() - self._began_s > for_s:
+                        break
+                    began_s, verdict = time.monotonic(), self._try(trial)
+                    self._set_row(verdict, duration_ms=round(1e3 * (time.monotonic() - began_s)))
             self._end("listed" if only_list else self._outcome())
         except Inconclusive as error:
             detail = tuple(map(self._hide, error.detail))
@@ -166,8 +186,10 @@ class Search:
 
     def _plan(self) -> list[Trial]:
         self._clean = clean = self._clean_run(1, None)
+        unseen = f"no request to {self._scenario.server} was seen"
+        hint = NO_KUBERNETES_HINT if self._scenario.drill.kubernetes else NO_REQUEST_HINT
         if not requests_of(clean):
-            raise Inconclusive("no request to etcd was seen", NO_REQUEST_HINT)
+            raise Inconclusive(unseen, hint)
         runs = [clean, *(self._clean_run(number, clean) for number in range(2, CLEAN_RUNS + 1))]
         clean.final_checks = tuple(
             each for each in clean.final_checks if all(each in run.final_checks for run in runs)
@@ -175,7 +197,7 @@ class Search:
         points = find_points(runs, self._scenario.owners, trace_variables(self._scenario.drill))
         self._head = replace(self._head, requests=len(requests_of(clean)), points=len(points))
         if not points:
-            raise Inconclusive("no request to etcd was seen in all clean runs", NO_REQUEST_HINT)
+            raise Inconclusive(f"{unseen} in all clean runs", hint)
         trials = choose_trials(self._scenario, clean, points, self._choice)
         self._rows = [RunRow(name=str(each), fault=each.fault, point=each.point) for each in trials]
         for trial in trials if self._choice.only else ():
@@ -237,14 +259,11 @@ class Search:
             return Verdict("flaky", self._hide(f"{symptom.text}{before}: {_last_line(symptom)}"))
         if strike is None:
             return Verdict("not-reached", f"the fault did not strike in {ATTEMPTS} runs")
-        for name in {self._scenario.owners[each.replica] for each in run.exits}:
-            if self._scenario.drill.services[name].restart is None:
-                self._exits.setdefault(name, []).append(str(trial))
+        self._notes.take(trial, run)
         if symptom is None:
             return Verdict("passed")
-        if known := self._findings.get(symptom.identity):
-            self._findings[symptom.identity] = replace(known, also=(*known.also, str(trial)))
-            return Verdict("failed", symptom.text, known.number)
+        if symptom.identity in self._findings:
+            return self._join(trial, symptom)
         self._set_row(Verdict("flaky", f"{symptom.text}, and the search ended before a repetition"))
         return self._confirm(trial, run, symptom, strike)
 
@@ -257,25 +276,52 @@ class Search:
                 break
         return run
 
-    def _confirm(self, trial: Trial, run: RunResult, symptom: Symptom, strike: Strike) -> Verdict:
-        idle_s, shown = strike.lasted_s, (run, symptom, strike)
-        for number in range(REPETITIONS):
-            again = self._perform(trial, f"confirming {trial}", patient=not number)
-            if again.strike and not again.symptom and not number and again.recovery_s > QUICK_S:
-                return Verdict("passed", f"the recovery took {again.recovery_s:.0f} s")
-            if not (again.strike and again.symptom and again.symptom.text == symptom.text):
-                text = f"{symptom.text} in {number + 1} of {number + 2} runs: {_last_line(symptom)}"
-                return Verdict("flaky", self._hide(text))
-            idle_s = max(idle_s, again.strike.lasted_s)
-            if not number:  # it has waited longest
-                shown = again, again.symptom, again.strike
+    def _join(self, trial: Trial, symptom: Symptom) -> Verdict:
+        known = self._findings[symptom.identity]
+        self._findings[symptom.identity] = replace(known, also=(*known.also, str(trial)))
+        return Verdict("failed", self._hide(symptom.text), known.number)
+
+    def _confirm(self, trial: Trial, run: RunResult, first: Symptom, strike: Strike) -> Verdict:
+        patient = self._perform(trial, f"confirming {trial}", patient=True)
+        if patient.strike and not patient.symptom and patient.recovery_s > QUICK_S:
+            return Verdict("passed", f"the recovery took {patient.recovery_s:.0f} s")
+        symptom = patient.symptom
+        # Objects may go on changing during the longer wait. That result is then the one to repeat.
+        has_moved = symptom is not None and symptom.identity != first.identity
+        has_moved = has_moved and bool(run.mismatch and patient.mismatch)
+        if not (patient.strike and symptom and (has_moved or symptom.text == first.text)):
+            return self._flaky(first, 1)
+        first = symptom if has_moved else first
+        if first.identity in self._findings:
+            return self._join(trial, first)
+        last = self._perform(trial, f"confirming {trial}", patient=has_moved)
+        if not (last.strike and last.symptom and last.symptom.text == symptom.text):
+            return self._flaky(first, 2)
+        lasted_s = max(each.lasted_s for each in (strike, patient.strike, last.strike))
+        control = self._control(trial, patient, patient.strike, lasted_s)
+        if control.symptom is not None:
+            text = f"{first.text}, but in a clean run that idles as long, {control.symptom.text}"
+            return Verdict("flaky", self._hide(text))
+        if patient.mismatch and self._is_excused(patient.mismatch):
+            return self._try(trial)
+        return self._add_finding(trial, first, patient, symptom, patient.strike)
+
+    def _flaky(self, symptom: Symptom, failed: int) -> Verdict:
+        text = f"{symptom.text} in {failed} of {failed + 1} runs: {_last_line(symptom)}"
+        return Verdict("flaky", self._hide(text))
+
+    def _control(self, trial: Trial, run: RunResult, strike: Strike, idle_s: float) -> RunResult:
+        """Perform the clean run of a confirmation."""
         self._listener.running(self._place, len(self._rows), f"confirming {trial}: a clean run")
         step = trial.step - 1 if trial.step else run.step_at(strike.time_ms)
-        control = self._runs.perform(RunOrder(clean=self._clean, idle=(step, idle_s)))
-        if control.symptom is not None:
-            text = f"{symptom.text}, but in a clean run that idles as long, {control.symptom.text}"
-            return Verdict("flaky", text)
-        return self._add_finding(trial, symptom, *shown)
+        if (mismatch := run.mismatch) and mismatch.step not in self._idled:
+            step, idle_s = mismatch.step, idle_s + run.recovery_s + mismatch.waited_s
+            self._idled.add(step)
+        return self._runs.perform(RunOrder(clean=self._clean, idle=(step, idle_s)))
+
+    def _is_excused(self, mismatch: Mismatch) -> bool:
+        """Whether a mask that was learned since then covers a part of a failure."""
+        return any(self._expected.is_learned(mismatch.step, it) for it in mismatch.differences)
 
     def _add_finding(
         self, trial: Trial, first: Symptom, run: RunResult, symptom: Symptom, strike: Strike
@@ -288,7 +334,7 @@ class Search:
             command=self._command_for(str(trial)),
         )
         self._findings[first.identity] = finding
-        verdict = Verdict("failed", symptom.text, finding.number)
+        verdict = Verdict("failed", self._hide(symptom.text), finding.number)
         self._set_row(verdict)
         self._listener.found(finding)
         return verdict
@@ -296,25 +342,7 @@ class Search:
     def _set_row(self, verdict: Verdict, **more: Any) -> None:
         self._rows[self._place] = replace(self._rows[self._place], **verdict._asdict(), **more)
 
-    def _notes(self) -> Iterator[str]:
-        if unused := self._scenario.unused:
-            yield f"explore does not use {', '.join(unused)}"
-        seen = {self._scenario.owners[each.service] for each in requests_of(self._clean)}
-        for name in dict.fromkeys(self._scenario.owners.values() if seen else ()):
-            if name not in seen:
-                yield f"no request of {name} was seen"
-        ttl_s = max((each.ttl_s for each in self._clean.records), default=0)
-        whole = not self._choice.only and "pause" in (self._choice.faults or ["pause"])
-        if whole and ttl_s > self._choice.pause_ttl_s:
-            named = "" if self._choice.faults else ", or name it: --faults pause"
-            yield f"pause is left out for a lease of {ttl_s} s: use a shorter TTL{named}"
-        for name, trials in self._exits.items():
-            runs = "1 run" if len(trials) == 1 else f"{len(trials)} runs"
-            yield (
-                f"{name} exited by itself and was restarted in {runs}, such as '{trials[0]}';"
-                " with 'restart: never', that is a finding"
-            )
-
 
 def _last_line(symptom: Symptom) -> str:
-    return symptom.output or (symptom.detail[0].splitlines()[0] if symptom.detail else "")
+    output = symptom.output * (symptom.kind != "objects")
+    return output or (symptom.detail[0].splitlines()[0] if symptom.detail else "")

@@ -129,6 +129,11 @@ def complete_faults(
     help="Path of etcd, for --engine etcd.",
 )
 @click.option(
+    "--kube",
+    is_flag=True,
+    help="Explore requests to a Kubernetes control plane, as with 'kubernetes: true'.",
+)
+@click.option(
     "--html", type=PathType(dir_okay=False, path_type=Path), help="Write an HTML report to FILE."
 )
 @click.option(
@@ -160,6 +165,9 @@ def explore_command(ctx: click.Context, /, file: str | None, **options: Any) -> 
 
     FILE is a drill file without faults. Each run has a new cluster, and a new directory in
     $TMPDIR. A running cluster is never used.
+
+    On Kubernetes, your controller gets a KUBECONFIG, and one control plane is restored for each
+    run. After each step, the objects have to become what they were without a fault.
 
     Without a file, PROGRAM is a server that --scenario tests. Without --scenario, PROGRAM exits by
     itself, as a migration does. It is run again after the fault, and that run has to succeed.

@@ -67,7 +67,7 @@ class Expected:
         return differences(
             snapshot.objects(self._random),
             self._clean[step],
-            lambda it: not self._is_learned(step, it) and not self._is_ignored(it.object, it.field),
+            lambda it: not self.is_learned(step, it) and not self._is_ignored(it.object, it.field),
         )
 
     def learn(self, step: int, snapshot: Snapshot) -> None:
@@ -134,7 +134,8 @@ class Expected:
         self._used |= entries
         return bool(entries)
 
-    def _is_learned(self, step: int, difference: Difference) -> bool:
+    def is_learned(self, step: int, difference: Difference) -> bool:
+        """Whether a learned mask covers a difference."""
         seen = self._varying.get((step, difference.object, difference.field))
         if seen is None:
             return False

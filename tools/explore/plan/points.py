@@ -2,26 +2,36 @@
 
 A segment of a key that differs between the runs becomes `*`, and so does one that makes many keys
 of one kind. Of equal requests, the first, the second and the last are points. So is the first one
-of each step, of each replica and of each content.
+of each step, of each replica and of each content. On Kubernetes, a write that changes nothing is not
+a point.
 """
 
 from __future__ import annotations
 
 import re
+from bisect import bisect_left
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from itertools import accumulate
 from typing import Final, NamedTuple
 
 from conclave.cluster.model import trace
 from conclave.cluster.model.point import ANY, Point, escaped
 from conclave.cluster.model.trace import Record
-from conclave.tools.explore.result import RunResult, without_numbers
+from conclave.tools.explore.result import (
+    EVENTS,
+    LEASES,
+    RunResult,
+    resource_of,
+    without_numbers,
+)
 
 NOT_POINTS: Final = frozenset(
     {trace.CONNECT, trace.DISCONNECT, trace.END, trace.PROGRESS, trace.DROPPED, "unwatch"}
     | {"http", "health", "status", "alarm", "member-list"}
 )
 """Records that are not requests, and requests that only discover the cluster."""
+UPDATES: Final = frozenset({"update", "patch"})
 NUMBERED_MAX: Final = 4
 """More keys that differ only in numbers count as equal."""
 SIBLINGS_MAX: Final = 16
@@ -43,7 +53,7 @@ class SeenPoint(NamedTuple):
 def requests_of(run: RunResult) -> list[Record]:
     """Return the records of a run that may be points."""
     records = (each for each in run.records if each.time_ms <= run.ended_ms)
-    return [each for each in records if each.verb not in NOT_POINTS]
+    return [it for it in records if it.verb not in NOT_POINTS and resource_of(it) != EVENTS]
 
 
 def occurrences(point: Point, records: Sequence[Record], owners: Mapping[str, str]) -> list[Record]:
@@ -61,7 +71,7 @@ def find_points(
         hide: replaces secrets. The name of a point has none.
     """
     by_subject = [_by_subject(run, owners) for run in runs]
-    found = list[SeenPoint]()
+    found, idle = list[SeenPoint](), _idle_records(runs[0].records)
     for subject in by_subject[0]:
         records = [each.get(subject, []) for each in by_subject]
         patterns = _patterns([{each.key for each in own} for own in records], hide)
@@ -74,12 +84,34 @@ def find_points(
             ]
             # A key may fit a pattern, and be a point by its own name.
             rows = enumerate(zip(*equal, strict=False), 1)
-            own_rows = {number: row for number, row in rows if patterns[row[0].key] == pattern}
+            own_rows = {
+                number: row
+                for number, row in rows
+                if patterns[row[0].key] == pattern and row[0] not in idle
+            }
             found += (
                 SeenPoint(Point(*subject, pattern, number), own_rows[number][0])
                 for number in _distinct(own_rows, runs)
             )
     return sorted(found, key=lambda each: each.record.time_ms)
+
+
+def _idle_records(records: Sequence[Record]) -> set[Record]:
+    """Return the writes to Kubernetes that have changed nothing, and the events of its Leases. A
+    change has a newer version than any that was seen before the request."""
+    found = {it for it in records if it.verb == trace.EVENT and resource_of(it) == LEASES}
+    ended = sorted((each.ended_ms, each.revision) for each in records if resource_of(each))
+    newest = [0, *accumulate((revision for _, revision in ended), max)]
+    for record in (it for it in records if resource_of(it) and it.verb in trace.KUBERNETES_WRITES):
+        known = newest[bisect_left(ended, (record.time_ms, 0))]
+        is_old = record.verb in UPDATES and 0 < record.revision <= known
+        if is_old or "dry run" in record.request:
+            found.add(record)
+    return found
+
+
+def _is_heartbeat(record: Record) -> bool:
+    return record.verb == trace.KEEP_ALIVE or resource_of(record) == LEASES
 
 
 def _by_subject(run: RunResult, owners: Mapping[str, str]) -> dict[Subject, list[Record]]:
@@ -113,12 +145,12 @@ def _distinct(rows: Mapping[int, Sequence[Record]], runs: Sequence[RunResult]) -
         if len(kinds) == 1:
             firsts.setdefault(kinds.pop(), number)
     # The number of the last keep-alive depends on the speed of the run.
-    last = [each for each in numbers[-1:] if rows[each][0].verb != trace.KEEP_ALIVE]
+    last = [each for each in numbers[-1:] if not _is_heartbeat(rows[each][0])]
     return {*numbers[:2], *last, *firsts.values()}
 
 
 def _kind_of(record: Record, run: RunResult) -> tuple[str, int, str]:
-    step = 0 if record.verb == trace.KEEP_ALIVE else run.step_at(record.time_ms)
+    step = 0 if _is_heartbeat(record) else run.step_at(record.time_ms)
     content = record.response if record.verb == trace.EVENT else record.request
     return record.service, step, without_numbers(content)
 

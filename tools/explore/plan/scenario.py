@@ -16,9 +16,9 @@ from msgspec.structs import replace
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.model.service_settings import PORT
 from conclave.tools.drill.errors import BadDrill
-from conclave.tools.drill.plan.drill import ClusterPlan, Drill
+from conclave.tools.drill.plan.drill import RECOVERY_MS, ClusterPlan, Drill, KubernetesPlan
 from conclave.tools.drill.plan.file import describe_step
-from conclave.tools.drill.plan.service import ReadyPlan, ServicePlan, part_of, service_selectors
+from conclave.tools.drill.plan.service import ReadyPlan, ServicePlan, service_selectors
 from conclave.tools.drill.plan.step import (
     Command,
     Exec,
@@ -34,6 +34,8 @@ from conclave.tools.drill.plan.step import (
     Wait,
 )
 from conclave.tools.drill.plan.validate import validate_drill
+from conclave.tools.explore.plan.parts import without_parts
+from conclave.tools.explore.plan.trial import API_SERVER, ETCD
 
 STEPS_MAX: Final = 1_000
 PROGRAM: Final = "app"
@@ -84,6 +86,24 @@ class Scenario:
         return isinstance(self.drill.steps[0], Job)
 
     @property
+    def server(self) -> str:
+        """The server whose requests are explored, as the subject of a sentence."""
+        return API_SERVER if self.drill.kubernetes else ETCD
+
+    @property
+    def recovery_s(self) -> float | None:
+        """The time for the objects of Kubernetes to become right; None = the user has set none."""
+        given_ms = self.drill.recovery_ms
+        return None if given_ms is RECOVERY_MS else given_ms / 1e3  # by identity, as for timeouts
+
+    def compares_after(self, number: int) -> bool:
+        """Whether objects are compared after a step; 0 = the start. A step that only waits belongs
+        to the one before. Of a program that exits by itself, the second run decides."""
+        following = self.drill.steps[number : number + 1]
+        waits = any(isinstance(it, Expect | ExpectFunction | Sleep | Wait) for it in following)
+        return self.drill.kubernetes is not None and not self.is_job and not waits
+
+    @property
     def owners(self) -> dict[str, str]:
         """The service of each replica."""
         return {
@@ -122,6 +142,7 @@ def from_drill(drill: Drill, settings: Mapping[str, str]) -> Scenario:
     Raises:
         BadDrill: it has a fault, or a service that a search cannot start or trace.
     """
+    drill = without_parts(drill)
     if not drill.services:
         raise BadDrill(
             f"{drill.name} has no services, so there are no requests to explore",
@@ -135,6 +156,7 @@ def from_drill(drill: Drill, settings: Mapping[str, str]) -> Scenario:
     steps = _flat([Repeat(times=drill.repeat, steps=drill.steps)], selectors)
     usual, plain = Drill(name="", steps=()), ServicePlan()
     unused = [key for key in UNUSED_KEYS if getattr(drill, key) != getattr(usual, key)]
+    unused += ["ignore"] * bool(drill.ignore and not drill.kubernetes)
     unused += [
         f"services.{name}.{key}"
         for name, plan in drill.services.items()
@@ -159,6 +181,7 @@ def from_program(
     *,
     setup: Iterable[Step] = (),
     name: str = PROGRAM,
+    kubernetes: KubernetesPlan | None = None,
 ) -> Scenario:
     """Return the scenario of a service. One with `{port}` is ready when it listens there.
 
@@ -170,7 +193,7 @@ def from_program(
     """
     if plan.ready is None and PORT in plan.run:
         plan = replace(plan, ready=ReadyPlan(tcp=f"127.0.0.1:{PORT}", timeout_ms=30_000.0))
-    drill = Drill(name=name, services={name: plan}, steps=tuple(steps.values()))
+    drill = Drill(name=name, services={name: plan}, steps=tuple(steps.values()), kubernetes=kubernetes)
     checked = replace(from_drill(drill, settings).drill, setup=tuple(setup))
     return Scenario(drill=checked, titles=dict(enumerate(steps, 1)))
 
@@ -183,6 +206,7 @@ def from_job(
     check: Step | None = None,
     timeout_ms: float | None = None,
     name: str = PROGRAM,
+    kubernetes: KubernetesPlan | None = None,
 ) -> Scenario:
     """Return the scenario of a program that exits by itself: it runs twice.
 
@@ -195,7 +219,7 @@ def from_job(
         "the second run": replace(first, is_second=True),
     }
     steps |= {} if check is None else {"the expectation": check}
-    return from_program(replace(plan, restart="never"), steps, settings, setup=setup, name=name)
+    return from_program(replace(plan, restart="never"), steps, settings, setup=setup, name=name, kubernetes=kubernetes)
 
 
 def given_timeout_ms(plan: Step | ReadyPlan) -> float | None:
@@ -213,11 +237,6 @@ def _check_service(name: str, plan: ServicePlan) -> None:
         raise BadDrill(
             f"service {name} {what}, but explore starts each service again for every run",
             hint=f"give {name} a command: 'run: ./program'",
-        )
-    if part_of(plan):
-        raise BadDrill(
-            f"service {name} is a part of Kubernetes, which explore does not support",
-            hint="conclave drill run runs this file",
         )
 
 

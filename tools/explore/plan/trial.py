@@ -15,7 +15,7 @@ from typing import Final, Literal, NamedTuple, TypeAlias, get_args
 
 from conclave.cluster.model.errors import BadRequest
 from conclave.cluster.model.point import Point
-from conclave.cluster.model.trace import EVENT, KEEP_ALIVE
+from conclave.cluster.model.trace import EVENT, KEEP_ALIVE, KUBERNETES_WRITES
 from conclave.spelling import meant
 
 Fault: TypeAlias = Literal["crash", "lost", "reject", "delay", "gap", "pause", "down"]
@@ -23,11 +23,13 @@ FAULTS: Final[tuple[Fault, ...]] = get_args(Fault)
 STEP: Final = "step"
 """The verb of a point that is a step. Its key is the step's number."""
 WATCH: Final = "watch"
+ETCD: Final = "etcd"
+API_SERVER: Final = "the API server"
 WRITES: Final = frozenset(
     {"put", "delete", "txn", "compact", "grant", "revoke"}
-    | {"lock", "unlock", "campaign", "proclaim", "resign"}
+    | {"lock", "unlock", "campaign", "proclaim", "resign", *KUBERNETES_WRITES}
 )
-CHANGES: Final = frozenset({"put", "delete", "txn"})
+CHANGES: Final = frozenset({"put", "delete", "txn", *KUBERNETES_WRITES})
 """Writes of the user's data. The service may have changed a file or another system just before."""
 OF_READS: Final[tuple[Fault, ...]] = ("crash", "reject", "delay", "pause")
 """A lost response to a read is the same as a rejection."""
@@ -45,18 +47,19 @@ NUMBER: Final = re.compile("[1-9][0-9]{0,3}")
 CONDITIONS: Final[Mapping[Fault, str]] = {
     "crash": "{service} crashes after {its}",
     "lost": "{service} loses the response to {its}",
-    "reject": "etcd rejects {owned}",
+    "reject": "{server} rejects {owned}",
     "delay": "{owned} is delayed",
     "gap": "the history is compacted before {owned}",
     "pause": "{service} is paused past its lease after {its}",
 }
-BEFORE: Final = "{service} crashes before {its} reaches etcd"
+BEFORE: Final = "{service} crashes before {its} reaches {server}"
 AT_EVENT: Final[Mapping[Fault, str]] = {
     "crash": "{service} crashes before it gets {the}",
     "delay": "{the} reaches {service} late",
     "gap": "{service} is disconnected before {the}, which is then compacted",
     "pause": "{service} is paused past its lease before it gets {the}",
 }
+EXPIRED: Final = "a watch of {service} expires before {the}"
 AT_STEP: Final[Mapping[Fault, str]] = {
     "pause": "{service} is paused past its lease at {the}",
     "down": "{service} is down during {the}",
@@ -77,7 +80,7 @@ class Trial(NamedTuple):
         """The number of the step that is its point; 0 = the point is a request or an event."""
         return int(self.point.key) if self.point.verb == STEP else 0
 
-    def condition(self, replica: str, step_title: str) -> str:
+    def condition(self, replica: str, step_title: str, server: str = ETCD) -> str:
         """Return the fault as the clause after `if`. `step_title` names the trial's step."""
         point = self.point
         if self.step:
@@ -88,9 +91,11 @@ class Trial(NamedTuple):
         )
         noun = f"{place}{point.verb}" + f" of {point.key}" * bool(point.key)
         sentences = AT_EVENT if point.verb == EVENT else CONDITIONS
-        return (BEFORE if point.before else sentences[self.fault]).format(
-            service=replica, its=f"its {noun}", owned=f"{replica}'s {noun}", the=f"the {noun}"
-        )
+        sentence = BEFORE if point.before else sentences[self.fault]
+        if (self.fault, point.verb, server) == ("gap", EVENT, API_SERVER):
+            sentence = EXPIRED
+        words = {"its": f"its {noun}", "owned": f"{replica}'s {noun}", "the": f"the {noun}"}
+        return sentence.format(service=replica, server=server, **words)
 
 
 def faults_at(verb: str) -> tuple[Fault, ...]:
@@ -137,7 +142,7 @@ def read_name(text: str) -> tuple[Fault | None, Point]:
     fault = read_fault(found["fault"]) if found["fault"] else None
     if before and (fault != "crash" or point.verb not in CHANGES):
         raise BadRequest(
-            "only a crash can strike before a point, and only before a put, a delete or a txn",
+            "only a crash can strike before a point, and only before a write such as a put",
             hint=f"write '{fault} at {point}'",
         )
     if fault is not None and fault not in faults_at(point.verb):

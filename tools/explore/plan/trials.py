@@ -11,7 +11,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from conclave.cluster.model.point import Point
-from conclave.cluster.model.trace import FROM_NOW
+from conclave.cluster.model.trace import EVENT, FROM_NOW, KUBERNETES
 from conclave.tools.drill.plan.step import Command
 from conclave.tools.explore.plan.points import SeenPoint
 from conclave.tools.explore.plan.scenario import Scenario, is_action
@@ -97,6 +97,10 @@ def _at_requests(
             "gap": record.verb == WATCH and FROM_NOW in record.request,
             "pause": not may_pause or all(ttl > ttl_max_s for ttl in ttls),
         }
+        if record.protocol == KUBERNETES:
+            # A crash at a read leaves what one before the next write does.
+            impossible["crash"] = record.verb not in {*CHANGES, EVENT}
+            impossible["delay"] = record.verb != EVENT
         yield from (Trial(it, point) for it in faults_at(record.verb) if not impossible.get(it))
         if record.verb in CHANGES:
             yield Trial("crash", replace(point, before=True))

@@ -4,7 +4,7 @@ crash    kill the replica, restart it, and wait until its old leases have expire
 lost     write an unrelated key first, as a busy cluster would: some bugs need the new revision
 reject   fail the request and its retries, because clients hide a single error
 delay    hold the request or the event
-gap      write an unrelated key, and compact the history
+gap      write an unrelated key, and compact the history; on Kubernetes, the proxy ends the watch
 pause    pause the replica until its leases have expired
 down     kill the replica, and restart it after the first attempt of the step
 """
@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
+from itertools import takewhile
 from threading import Event, Lock, Thread
 from typing import Final
 
@@ -56,7 +57,10 @@ class FaultInjector:
         services: Services,
         leases: Leases,
         patience: Patience,
+        *,
+        kubernetes: bool = False,
     ) -> None:
+        self._on_kubernetes = kubernetes
         self._trial = trial
         self._clean = clean
         self._client = client
@@ -128,7 +132,7 @@ class FaultInjector:
                     self.strike.lasted_s = time.time() - self.strike.time_ms / 1e3
                     self._patience.end_fault()
 
-        Thread(target=run, daemon=True).start()  # it ends with the run's cluster
+        Thread(target=run, daemon=True).start()  # it ends with the run
 
     def _begin(self, replica: str, time_ms: float, key: str = "") -> bool:
         with self._lock:
@@ -138,7 +142,9 @@ class FaultInjector:
             return self._armed
 
     def _await_trap(self) -> None:
-        events = self._client.events(follow=True)
+        # A control plane outlives the run, and has the traps of later ones.
+        ended = self._patience.ended
+        events = takewhile(lambda _: not ended.is_set(), self._client.events(follow=True))
         held = next((each for each in events if each["type"] == "trap.held"), None)
         if held is None:
             return
@@ -161,6 +167,8 @@ class FaultInjector:
             case "lost":
                 advance(client.status(), client.token())
                 client.release_trap()
+            case "gap" if self._on_kubernetes:
+                client.release_trap()
             case "gap":
                 advance(client.status(), client.token())
                 client.compact()
@@ -181,9 +189,11 @@ class FaultInjector:
         self._services.kill(replica)
         died_ms, has_sessions = time.time() * 1e3, self._services.has_sessions(replica)
         left = self._leases.left_by(replica, all_are_sessions=has_sessions)
+        election_s = self._leases.end_elections(replica)
 
         def recover() -> None:
             self._services.restart(replica)
+            self._patience.sleep(election_s)
             self._leases.outlast(left, died_ms)
 
         return recover

@@ -16,6 +16,7 @@ from conclave.cluster.client.etcd_access import CALL_S, cluster_errors, connect
 from conclave.cluster.model.trace import KEEP_ALIVE, Record
 from conclave.node.client.etcd_client import CallFailed
 from conclave.node.proto import rpc
+from conclave.tools.explore.run import elections
 from conclave.tools.explore.run.patience import TTL_MAX_S, Patience
 from conclave.tools.explore.run.trace import RunTrace
 
@@ -62,6 +63,11 @@ class Leases:
             used = _ids(each for each in self._trace.records() if each.time_ms > died_ms)
             self._revoke(long - used.keys())
         self.await_expiry([each for each in leases if each.ID not in long])
+
+    def end_elections(self, replica: str) -> float:
+        """On Kubernetes: as `elections.release`, for a replica that has just died."""
+        keys = elections.leases_of(replica, self._trace.records())
+        return elections.release(self._client, keys, self._patience)
 
     def await_expiry(self, leases: Collection[Lease]) -> None:
         """Wait until these leases have expired, or have outlived their TTL by a renewal."""

@@ -17,6 +17,8 @@ from conclave.tools.drill.run.perform import Stopped
 
 QUICK_S: Final = 10.0
 PATIENT_S: Final = 30.0
+CONTROLLER_PATIENT_S: Final = 70.0
+"""On Kubernetes. kopf repeats a handler that has failed after 60 s."""
 TTL_MAX_S: Final = 120
 """No run waits for the expiry of a longer lease, except to pause a service past it."""
 
@@ -33,10 +35,11 @@ class Patience:
         ttl_s: the longest TTL of the services, as far as it is known.
     """
 
-    def __init__(self, *, patient: bool, ttl_s: float) -> None:
+    def __init__(self, *, patient: bool, ttl_s: float, kubernetes: bool = False) -> None:
         self.patient = patient
         self.ttl_s = ttl_s
-        self.usual_s = max(PATIENT_S, QUICK_S + ttl_s) if patient else QUICK_S
+        longest_s = CONTROLLER_PATIENT_S if kubernetes else PATIENT_S
+        self.usual_s = max(longest_s, QUICK_S + ttl_s) if patient else QUICK_S
         """The limit for a recovery if the user has set none."""
         self.struck, self.over, self.ended = Event(), Event(), Event()
         """The fault has begun; the fault is over; the run has ended."""

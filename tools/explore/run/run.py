@@ -1,4 +1,4 @@
-"""Performs one run: a new cluster, `setup`, the services, the steps, and the checks at the end.
+"""Performs one run: `setup`, the services, the steps, and the checks at the end.
 
 The last `expect` steps are checked again at the end, because the fault may strike after they have
 held.
@@ -6,23 +6,18 @@ held.
 
 from __future__ import annotations
 
-import os
 import time
-from contextlib import closing, suppress
-from dataclasses import dataclass, replace
+from collections.abc import Mapping
+from contextlib import ExitStack, suppress
+from dataclasses import dataclass
 from functools import partial
-from itertools import count, dropwhile
+from itertools import dropwhile
 from typing import Final
-
-from msgspec import structs
 
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.model.errors import ClusterError
 from conclave.tools.drill.plan.step import Expect, Restart, Sleep, Stop
-from conclave.tools.drill.plan.validate import validate_new_cluster
-from conclave.tools.drill.run.cluster import cluster_config, own_cluster
 from conclave.tools.explore.plan.scenario import (
-    ONE_NODE,
     ExpectFunction,
     Job,
     Scenario,
@@ -30,20 +25,22 @@ from conclave.tools.explore.plan.scenario import (
 )
 from conclave.tools.explore.plan.trial import Trial
 from conclave.tools.explore.result import Failed, RunResult, StepBegin, Symptom
+from conclave.tools.explore.run.activity import Activity
 from conclave.tools.explore.run.attempt import Attempts, text_of
+from conclave.tools.explore.run.comparison import CleanRuns, Comparison
+from conclave.tools.explore.run.control_plane import ControlPlane
 from conclave.tools.explore.run.fault import FaultInjector
 from conclave.tools.explore.run.leaders import Leaders
 from conclave.tools.explore.run.leases import Leases
 from conclave.tools.explore.run.patience import Patience, longest_ttl_s
-from conclave.tools.explore.run.services import Services, service_settings
+from conclave.tools.explore.run.services import Services
 from conclave.tools.explore.run.steps import NOTICE_S, Steps
 from conclave.tools.explore.run.trace import RunTrace
-from conclave.tools.explore.run.workspace import Workspace
+from conclave.tools.explore.run.store import Store
 from conclave.tools.view.trace_marks import Mark, marks_of
 
 LINGER_S: Final = 2.0
 """After the last step, a run waits this long for its point."""
-NUMBERS: Final = count(1)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -58,37 +55,12 @@ class RunOrder:
     """After the step with this number, wait for these seconds; 0 = before the first step."""
 
 
-class Runs:
-    """Performs the runs of one scenario, one at a time.
-
-    Raises:
-        BadDrill, BadRequest: the cluster or a service of the scenario cannot work.
-    """
-
-    def __init__(self, scenario: Scenario, workspace: Workspace) -> None:
-        self._scenario = scenario
-        self._workspace = workspace
-        self.config = cluster_config(scenario.drill.cluster or ONE_NODE, "explore")
-        # A function in `setup` is no step of a drill. That of a file is validated already.
-        validate_new_cluster(structs.replace(scenario.drill, setup=()), self.config)
-        self._settings = service_settings(scenario, workspace.variables)
-
-    def perform(self, order: RunOrder) -> RunResult:
-        """Perform a run on a new cluster.
-
-        Raises:
-            ClusterError: the cluster did not start.
-        """
-        self._workspace.renew()
-        config = replace(self.config, name=f"explore-{os.getpid()}-{next(NUMBERS)}")
-        with own_cluster(config, lambda _: None) as client, closing(RunTrace(client)) as trace:
-            for settings in self._settings:
-                client.add_service(settings, start=False)
-            return Run(self._scenario, order, client, trace, self._workspace).perform()
-
-
 class Run:
-    """One run, on a cluster whose services are declared."""
+    """One run, on a cluster whose services are declared.
+
+    Args:
+        plane: None = the scenario has no Kubernetes.
+    """
 
     def __init__(
         self,
@@ -96,24 +68,32 @@ class Run:
         order: RunOrder,
         client: ClusterClient,
         trace: RunTrace,
-        workspace: Workspace,
+        variables: Mapping[str, str],
+        plane: ControlPlane | None,
+        clean_runs: CleanRuns,
     ) -> None:
+        self._plane = plane
+        self._clean_runs = clean_runs
+        self._comparison: Comparison | None = None
+        self._exits = ExitStack()
         self._scenario = scenario
         self._order = order
         self._client = client
         self._trace = trace
         clean = order.clean or RunResult()
-        patience = Patience(patient=order.patient, ttl_s=longest_ttl_s(clean.records))
+        kubernetes = plane is not None
+        ttl_s = longest_ttl_s(clean.records)
+        patience = Patience(patient=order.patient, ttl_s=ttl_s, kubernetes=kubernetes)
         self._patience = patience
         self._services = Services(scenario, client, trace, patience)
         self._leases = Leases(client, trace, patience)
         self._leaders = Leaders(scenario, client, patience)
         program = next(iter(scenario.owners)) if scenario.titles else ""  # it has no file
-        self._attempts = Attempts(client, self._services, workspace.variables, program)
+        self._attempts = Attempts(client, self._services, variables, program)
         self._fault = order.trial and FaultInjector(
-            order.trial, clean, client, self._services, self._leases, patience
+            order.trial, clean, client, self._services, self._leases, patience, kubernetes=kubernetes
         )
-        self._result = RunResult()
+        self._result = RunResult(start_s=clean.start_s)
         self._steps = Steps(
             scenario, clean, self._attempts, self._services, self._fault, patience, self._result
         )
@@ -129,7 +109,8 @@ class Run:
             self._collect()
         finally:
             self._patience.ended.set()
-            self._clean_up()
+            with self._exits:
+                self._clean_up()
         return result
 
     def _symptom(self) -> Symptom | None:
@@ -149,18 +130,43 @@ class Run:
         return None
 
     def _set_up(self) -> None:
-        for step in self._scenario.drill.setup:
-            self._steps.perform(step, 0)
+        plane, result = self._plane, self._result
+        if not (plane and plane.is_saved):
+            for step in self._scenario.drill.setup:
+                self._steps.perform(step, 0)
+        if plane:
+            self._begin_on(plane)
         if self._fault:
             self._fault.arm()
+        began_s = time.monotonic()
         self._services.start_all(self._order.clean)
+        if not self._patience.struck.is_set():
+            result.start_s = max(result.start_s, time.monotonic() - began_s)
         self._steps.await_recovery(of_any_fault=False)
         self._await_leaders()
+
+    def _begin_on(self, plane: ControlPlane) -> None:
+        if not plane.is_saved:
+            plane.save()
+        if self._scenario.is_job:
+            return
+        store = Store(self._client)
+        self._exits.callback(store.close)
+        self._comparison = Comparison(
+            self._scenario,
+            self._clean_runs,
+            plane.kube,
+            store,
+            partial(Activity, self._client, self._trace, self._scenario.owners),
+            partial(self._steps.await_recovery, of_any_fault=True),
+            self._patience,
+            self._result,
+        )
 
     def _perform_steps(self) -> None:
         result, fault = self._result, self._fault
         for number, step in enumerate(self._scenario.drill.steps, 1):
-            self._idle_after(number - 1)
+            self._end_step(number - 1)
             self._steps.await_recovery(of_any_fault=False)
             if isinstance(step, Job) and step.is_second and not self._between_jobs(step):
                 return
@@ -172,7 +178,7 @@ class Run:
             if self._patience.struck.is_set() and isinstance(step, Stop | Restart):
                 self._leaders.await_no_rivals()  # the step could end one of two leaders
             self._steps.perform(step, number)
-        self._idle_after(len(result.steps))
+        self._end_step(len(result.steps))
         if fault is None or self._has_struck(LINGER_S):
             self._check_end()
 
@@ -196,7 +202,12 @@ class Run:
     def _check_end(self) -> None:
         result, steps = self._result, self._scenario.drill.steps
         self._steps.await_recovery(of_any_fault=True)
-        self._trace.settle()
+        if self._comparison is None:
+            self._trace.settle()
+        else:
+            if self._fault:
+                self._comparison.check_after_fault(len(steps))
+            self._comparison.end(is_clean=self._fault is None)
         result.ended_ms = result.ended_ms or time.time() * 1e3
         if self._order.clean and (self._fault or self._order.idle[1]):
             for number in self._order.clean.final_checks:
@@ -221,9 +232,12 @@ class Run:
                 found.insert(0, number)
         return tuple(found)
 
-    def _idle_after(self, number: int) -> None:
+    def _end_step(self, number: int) -> None:
+        """Idle if the order says so, and compare the objects of Kubernetes."""
         if number == self._order.idle[0]:
             self._patience.sleep(self._order.idle[1])
+        if self._comparison and self._scenario.compares_after(number):
+            (self._comparison.check if self._fault else self._comparison.learn)(number)
 
     def _await_leaders(self) -> None:
         self._patience.ttl_s = max(self._patience.ttl_s, longest_ttl_s(self._trace.records()))
@@ -232,7 +246,7 @@ class Run:
     def _collect(self) -> None:
         """Add the trace, and after a failure a log."""
         result, owners = self._result, self._scenario.owners
-        result.records = self._trace.records()
+        result.records, result.uses_etcd = self._trace.records(), self._trace.uses_etcd
         result.starts, result.exits = self._services.starts(), self._services.exits()
         events = dropwhile(lambda it: it["type"] != "service.starting", self._client.events())
         result.marks = marks_of(events, owners)
@@ -251,6 +265,12 @@ class Run:
 
     def _clean_up(self) -> None:
         """Run the commands of `always`, whether or not they fail, and stop the services."""
+        if self._plane and self._fault:  # nothing of the fault may reach the next run
+            self._fault.disarm()
+            with suppress(Failed):
+                self._fault.await_end()
+            with suppress(ClusterError):
+                self._client.release_trap()
         for step in self._scenario.drill.always:
             end_s = time.monotonic() + step.longest_ms() / 1e3
             with suppress(ClusterError):

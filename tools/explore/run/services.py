@@ -18,7 +18,7 @@ from msgspec.structs import replace
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.host.log_file import last_lines
 from conclave.cluster.management.params import MILLISECONDS_MAX
-from conclave.cluster.model.document import Exit, ServiceDocument, exit_reason, service_rows
+from conclave.cluster.model.document import Event, Exit, ServiceDocument, exit_reason, service_rows
 from conclave.cluster.model.errors import WaitTimeout
 from conclave.cluster.model.service_settings import ServiceSettings
 from conclave.tools.drill.judge.service import is_death
@@ -35,6 +35,8 @@ FIRST_REQUEST_S: Final = 1.0
 """The first run waits this long for a request of a service that has passed its `ready` check."""
 LOOK_MS: Final = 100
 STOP_MS: Final = 2_000
+CONTROLLER_STOP_MS: Final = 50
+"""What a controller leaves is restored, and some take seconds to stop."""
 LOG_LINES: Final = 8
 RESTARTABLE: Final = frozenset({"exited", "backoff", "failed"})
 
@@ -71,6 +73,7 @@ class Services:
         self._plans = scenario.drill.services
         self._owners = scenario.owners
         self._is_job = scenario.is_job
+        self._stop_ms = CONTROLLER_STOP_MS if scenario.drill.kubernetes else STOP_MS
         self._client = client
         self._trace = trace
         self._patience = patience
@@ -107,7 +110,7 @@ class Services:
     def running(self) -> frozenset[str]:
         """Return the replicas that are running."""
         rows = self._client.status()["services"]
-        return frozenset(row["name"] for row in rows if row["state"] == "running")
+        return frozenset(row["name"] for row in rows if row["state"] == "running") & {*self._owners}
 
     def row(self, name: str) -> ServiceDocument:
         """Return the status of a service or a replica."""
@@ -139,19 +142,19 @@ class Services:
 
     def check_exits(self) -> None:
         """Check that each replica that has exited by itself may do so."""
-        for death in [] if self._is_job else filter(is_death, self._client.events()):
+        for death in [] if self._is_job else self._deaths():
             self._check_exit(death["node"], cast(Exit, death))
 
     def starts(self) -> list[tuple[float, str]]:
         """Return the time and the replica of each start."""
-        events = (each for each in self._client.events() if each["type"] == "service.spawned")
+        events = (each for each in self._events() if each["type"] == "service.spawned")
         return [(time_ms_of(each), each["node"]) for each in events]
 
     def exits(self) -> list[OwnExit]:
         """Return the exits that neither the fault nor a step has ordered."""
         return [
             OwnExit(time_ms_of(each), each["node"], exit_reason(cast(Exit, each)))
-            for each in filter(is_death, self._client.events())
+            for each in self._deaths()
         ]
 
     def log_of(self, replica: str) -> list[str]:
@@ -160,7 +163,13 @@ class Services:
 
     def stop_all(self) -> None:
         """Stop the services. They get a moment to remove what they have outside of `TMPDIR`."""
-        self._client.stop(list(self._owners), timeout_ms=STOP_MS)
+        self._client.stop(list(self._owners), timeout_ms=self._stop_ms)
+
+    def _events(self) -> list[Event]:
+        return [each for each in self._client.events() if each.get("node") in self._owners]
+
+    def _deaths(self) -> list[Event]:
+        return list(filter(is_death, self._events()))
 
     def _await_ready(self, replica: str, most_s: float) -> None:
         """Wait for a replica, and give up without a failure after `most_s`."""

@@ -103,7 +103,7 @@ class Steps:
                 if is_check(step):
                     self._attempt(step, since_s, limit_s)
                 else:
-                    self._attempt(step, began_s, getattr(step, "timeout_ms", 0.0) / 1e3)
+                    self._attempt(step, began_s, self._attempt_limit_s(step))
                 break
             except ExecKilled as error:
                 if is_check(step) and failure is not None:  # the last attempt had no time left
@@ -121,7 +121,7 @@ class Steps:
                 raise self._failed("fails", step, number, failure, limit_s)
             self.await_recovery(of_any_fault=True)
             patience.sleep(next(pauses_s))
-        if failure is not None:
+        if failure is not None or patience.over.is_set():
             self._note_recovery(since_s)
 
     def _attempt(self, step: Step, since_s: float, limit_s: float) -> None:
@@ -140,6 +140,11 @@ class Steps:
 
     def _has_struck(self) -> bool:
         return self._fault is not None and self._patience.struck.wait(NOTICE_S)
+
+    def _attempt_limit_s(self, step: Step) -> float:
+        """A step may wait for the program's recovery, as `kubectl delete` does for a finalizer."""
+        own_s: float = getattr(step, "timeout_ms", 0.0) / 1e3
+        return max(own_s, self._patience.usual_s) if given_timeout_ms(step) is None else own_s
 
     def _limit_s(self, step: Step, number: int) -> float:
         """The time in which a step that is repeated has to succeed."""

@@ -11,7 +11,8 @@ from typing import Final
 
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.host.trace_file import TraceReader, settled
-from conclave.cluster.model.trace import Record
+from conclave.cluster.model.trace import KUBERNETES, Record
+from conclave.tools.explore.plan.scenario import Scenario
 from conclave.tools.explore.result import count_requests
 
 QUIET_S: Final = 0.1
@@ -22,10 +23,14 @@ RECORDS_MAX: Final = 500_000
 
 
 class RunTrace:
-    """The records of all services. Any thread may use it."""
+    """The records of the services. Any thread may use it."""
 
-    def __init__(self, client: ClusterClient) -> None:
+    def __init__(self, client: ClusterClient, scenario: Scenario) -> None:
         self._client = client
+        self._replicas = list(scenario.owners)
+        self._on_kubernetes = scenario.drill.kubernetes is not None
+        self.uses_etcd = False
+        """On Kubernetes: records of etcd were left out."""
         self._readers: dict[str, TraceReader] = {}
         self._files = ExitStack()
         self._records: list[Record] = []
@@ -38,12 +43,15 @@ class RunTrace:
 
     def records(self) -> list[Record]:
         """Return all records so far, ordered by time."""
-        paths = self._client.traces()["paths"]
+        paths = self._client.traces(self._replicas)["paths"]
         with self._lock:
             for name, path in paths.items():
                 if name not in self._readers:
                     self._readers[name] = self._files.enter_context(TraceReader(Path(path)))
-                self._records += self._readers[name].read()
+                read = self._readers[name].read()
+                kept = [it for it in read if it.protocol == KUBERNETES or not self._on_kubernetes]
+                self.uses_etcd |= len(kept) < len(read)
+                self._records += kept
             del self._records[RECORDS_MAX:]
             return settled(self._records)
 

@@ -23,21 +23,33 @@ class Workspace:
 
     def __init__(self, root: Path) -> None:
         self._temporary, self._kubeconfig = root / "run", root / "kubeconfig"
+        self._saved = root / "saved"
         self.variables = {
             "TMPDIR": str(self._temporary),
             "KUBECONFIG": str(self._kubeconfig),
             **NO_KUBERNETES,
         }
+        self.kubernetes_variables = {
+            "TMPDIR": str(self._temporary),
+            "KUBECACHEDIR": str(root / "cache"),
+        }
+        """Instead of `variables`. A control plane sets KUBECONFIG itself."""
 
     def file_variables(self) -> dict[str, str]:
         """Return what `${NAME}` stands for in a file. The shell's cluster is not among them."""
         kept = {name: text for name, text in os.environ.items() if name not in OF_CLUSTER}
         return kept | self.variables
 
+    def save(self) -> None:
+        """Let each later run begin with the files that `TMPDIR` has now."""
+        _copy(self._temporary, self._saved)
+
     def renew(self) -> None:
         """Remove what the last run has left."""
         _remove(self._temporary)
         self._temporary.mkdir(mode=0o700)
+        if self._saved.exists():
+            _copy(self._saved, self._temporary)
         self._kubeconfig.unlink(missing_ok=True)
         self._kubeconfig.touch(mode=0o600)
 
@@ -51,6 +63,11 @@ def open_workspace() -> Iterator[Workspace]:
         yield Workspace(root)
     finally:
         _remove(root)
+
+
+def _copy(source: Path, target: Path) -> None:
+    with suppress(shutil.Error):  # sockets and pipes are left out
+        shutil.copytree(source, target, symlinks=True, dirs_exist_ok=True)
 
 
 def _remove(directory: Path) -> None:

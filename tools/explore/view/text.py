@@ -60,6 +60,7 @@ def summary_lines(report: SearchReport, paint: Paint = PLAIN) -> list[str]:
         texts = [printable(f"{row.name}: {row.note}") for row in rows[:LISTED_MAX]]
         texts += [f"and {len(rows) - LISTED_MAX} more"] * (len(rows) > LISTED_MAX)
         lines += (f"{paint(word, 'yellow')}  {text}" for text in texts)
+    lines += (f"{paint('MASK', 'yellow')}  {each}" for each in mask_lines(report))
     if report.outcome != "inconclusive" and (left := _names(report, "left")):
         lines += [f"{counted(len(left), 'run')} left, and not tested:", *_some(left)]
     lines += (f"note: {printable(note)}" for note in report.notes)
@@ -67,6 +68,15 @@ def summary_lines(report: SearchReport, paint: Paint = PLAIN) -> list[str]:
         lines.append(f"{paint('INCONCLUSIVE', 'bold', 'yellow')}  {printable(report.reason)}")
         return [*lines, *(f"  {printable(line)}" for line in report.detail)]
     return [*lines, count_line(report)]
+
+
+def mask_lines(report: SearchReport) -> Iterator[str]:
+    """Yield each learned mask with its values."""
+    for mask in report.masks:
+        what = f"{mask.object} {mask.field}" if mask.field else f"the number of {mask.object}"
+        steps = ", ".join(f"step {each}" if each else "the start" for each in mask.steps)
+        when = f" after {steps}" * bool(steps)
+        yield printable(f"{what} is not compared{when}; clean runs had {', '.join(mask.values)}")
 
 
 def count_line(report: SearchReport) -> str:

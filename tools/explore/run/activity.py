@@ -1,0 +1,79 @@
+"""Tells whether the services of a run on Kubernetes are still at work."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Collection, Iterable, Mapping
+from contextlib import suppress
+from typing import Final, TypeAlias
+
+import psutil
+
+from conclave.cluster.client.client import ClusterClient
+from conclave.cluster.model.trace import END, Record
+from conclave.tools.explore.plan.trial import WATCH
+from conclave.tools.explore.result import is_routine, resource_of, without_numbers
+from conclave.tools.explore.run.trace import RunTrace
+
+BUSY_SHARE: Final = 0.05
+"""Services that use more than this fraction of one CPU are computing."""
+Watches: TypeAlias = frozenset[tuple[str, str]]
+"""Each with its service and its resource."""
+
+
+def open_watches(records: Iterable[Record], owners: Mapping[str, str]) -> Watches:
+    """Return the watches that are open at the end of a trace."""
+    by_connection = dict[int, tuple[str, str]]()
+    for record in records:
+        if record.verb == WATCH and record.outcome == "ok":
+            by_connection[record.connection] = owners[record.service], resource_of(record)
+        elif record.verb == END:
+            by_connection.pop(record.connection, None)
+    return frozenset(by_connection.values())
+
+
+class Activity:
+    """The requests and the CPU time of services since its creation."""
+
+    def __init__(self, client: ClusterClient, trace: RunTrace, owners: Mapping[str, str]) -> None:
+        self._client = client
+        self._trace = trace
+        self._owners = owners
+        self._since_ms = time.time() * 1e3
+        self._kinds = set[tuple[str, ...]]()
+        self._cpu: tuple[float, float] | None = None
+        """When the CPU time was read, and its value."""
+        self.watches: Watches = frozenset()
+        self.has_requests = False
+        """In the whole run."""
+
+    def has_news(self) -> bool:
+        """Read the trace, and return whether it has more than repetitions, such as polls."""
+        records, known = self._trace.records(), len(self._kinds)
+        self.watches, self.has_requests = open_watches(records, self._owners), bool(records)
+        self._kinds.update(
+            (each.service, each.verb, each.key, each.outcome, without_numbers(each.request))
+            for each in records
+            if each.time_ms > self._since_ms and not is_routine(each)
+        )
+        return len(self._kinds) > known
+
+    def was_computing(self) -> bool:
+        """Whether the services have used the CPU since the last call. The first call cannot know."""
+        before, now = self._cpu, (time.monotonic(), _cpu_s(self._pids()))
+        self._cpu = now
+        return before is None or abs(now[1] - before[1]) > BUSY_SHARE * (now[0] - before[0])
+
+    def _pids(self) -> list[int]:
+        rows = self._client.status()["services"]
+        return [row["pid"] for row in rows if row["name"] in self._owners and row["pid"]]
+
+
+def _cpu_s(pids: Collection[int]) -> float:
+    """The CPU time of processes and their descendants."""
+    total_s = 0.0
+    for pid in pids:
+        with suppress(psutil.Error):
+            program = psutil.Process(pid)
+            total_s += sum(sum(it.cpu_times()[:4]) for it in (program, *program.children(True)))
+    return total_s

@@ -1,0 +1,188 @@
+"""After each step of a run on Kubernetes, waits until the objects are those of the clean runs.
+
+Equal objects are not enough, because a controller may still spoil them. So the services have to
+watch what they watch in a clean run, and to be *quiet* for a time: no new kind of request, and no
+change of an object. A clean run whose objects stay different teaches masks instead of failing.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
+from typing import Any, Final
+
+from conclave.tools.api.kube import KubeControlPlane
+from conclave.tools.explore.objects.compare import Difference
+from conclave.tools.explore.objects.expected import Expected
+from conclave.tools.explore.objects.snapshot import Snapshot
+from conclave.tools.explore.plan.scenario import Scenario
+from conclave.tools.explore.result import Failed, Mismatch, RunResult
+from conclave.tools.explore.run.activity import Activity, Watches
+from conclave.tools.explore.run.patience import QUICK_S, Patience
+from conclave.tools.explore.run.store import Store
+from conclave.tools.explore.run.wait import Wait
+
+POLL_S: Final = 0.02
+LEARN_QUIET_S: Final = 2.0
+"""Before a clean run's objects count as the result of a step."""
+FAULT_QUIET_S: Final = 1.2
+"""Once after the fault. It outlasts a retry after one second."""
+QUIET_S: Final = 0.1
+"""In all other cases, when the objects are equal."""
+CLEAN_S: Final = 30.0
+"""The limit of each wait without a fault."""
+START_TIMES: Final = 3
+"""The time to recover begins when the watches are back, or after this many usual starts."""
+DETAIL_LINES: Final = 8
+
+
+@dataclass(slots=True)
+class CleanRuns:
+    """What the clean runs of a search have shown. Numbers are those of steps; 0 = the start."""
+
+    objects: Expected
+    watches: dict[int, Watches] = field(default_factory=dict)
+    """Those that were open in all of them."""
+    took_s: dict[int, float] = field(default_factory=dict)
+    """Until the last activity, in the slowest one."""
+    restless: set[int] = field(default_factory=set)
+    """The objects still changed after `CLEAN_S`."""
+
+
+class Comparison:
+    """The comparisons of one run.
+
+    Args:
+        new_activity: returns one that counts from now.
+        await_recovery: waits for the end of the fault, and for the services.
+    """
+
+    def __init__(
+        self,
+        scenario: Scenario,
+        clean: CleanRuns,
+        kube: KubeControlPlane[Any],
+        store: Store,
+        new_activity: Callable[[], Activity],
+        await_recovery: Callable[[], None],
+        patience: Patience,
+        result: RunResult,
+    ) -> None:
+        self._scenario = scenario
+        self._clean = clean
+        self._kube = kube
+        self._store = store
+        self._new_activity = new_activity
+        self._await_recovery = await_recovery
+        self._patience = patience
+        self._result = result
+        self._is_after_fault = False
+        """A comparison has begun after the fault's end."""
+        self._definitions = _definitions_in(store.snapshot())
+
+    def learn(self, step: int) -> None:
+        """In a clean run: wait for rest, and take the objects as right."""
+        clean, began_s = self._clean, time.monotonic()
+        is_first = not clean.objects.knows(step)
+        wait = Wait(self._store, self._new_activity(), self._differences(step))
+        while True:
+            self._look(wait)
+            waited_s = time.monotonic() - began_s
+            if not wait.activity.has_requests and not step and waited_s < CLEAN_S:
+                wait.disturb()
+            if clean.watches.get(step, frozenset()) - wait.activity.watches and waited_s < QUICK_S:
+                wait.disturb()
+            if not (is_first or wait.differences):
+                if wait.is_quiet(QUIET_S):
+                    break
+            elif waited_s > CLEAN_S:
+                clean.restless.add(step)
+                break
+            elif waited_s > clean.took_s.get(step, 0.0) and self._is_at_rest(wait, LEARN_QUIET_S):
+                break
+        clean.objects.learn(step, wait.snapshot)
+        clean.watches[step] = clean.watches.get(step, wait.activity.watches) & wait.activity.watches
+        clean.took_s[step] = max(clean.took_s.get(step, 0.0), wait.active_s - began_s)
+
+    def check(self, step: int) -> None:
+        """In a run with a fault: wait for the right objects.
+
+        Raises:
+            Failed: they did not come in time.
+        """
+        while not self._check_once(step):
+            self._await_recovery()
+
+    def check_after_fault(self, step: int) -> None:
+        """Check again if the fault has struck since the last check."""
+        if not self._is_after_fault:
+            self.check(step)
+
+    def end(self, *, is_clean: bool) -> None:
+        """Compare how often the objects were created."""
+        snapshot, expected = self._store.snapshot(), self._clean.objects
+        if is_clean:
+            expected.learn_creations(snapshot)
+        else:
+            self._result.creations = list(expected.other_creations(snapshot))
+
+    def _check_once(self, step: int) -> bool:
+        """Return False if the fault has struck meanwhile."""
+        patience, clean, began_s = self._patience, self._clean, time.monotonic()
+        is_over = patience.over.is_set()
+        is_first = is_over and not self._is_after_fault
+        self._is_after_fault = is_over
+        limit_s = (self._scenario.recovery_s or patience.usual_s) if is_over else 2 * CLEAN_S
+        start_s = START_TIMES * self._result.start_s * is_first
+        wait, since_s = Wait(self._store, self._new_activity(), self._differences(step)), began_s
+        while is_over or not patience.struck.is_set():
+            self._look(wait)
+            now_s, is_blind = time.monotonic(), bool(clean.watches[step] - wait.activity.watches)
+            since_s = now_s if is_blind and now_s - began_s < start_s else since_s
+            if wait.differences:
+                if now_s - since_s > limit_s + clean.took_s[step]:
+                    raise self._failure(step, wait.differences, now_s - began_s)
+            elif is_blind and now_s - since_s < (min(limit_s, QUICK_S) if is_over else limit_s):
+                wait.disturb()
+            elif self._is_at_rest(wait, FAULT_QUIET_S) if is_first else wait.is_quiet(QUIET_S):
+                recovery_s = (wait.changed_s - began_s) * is_over
+                self._result.recovery_s = max(self._result.recovery_s, recovery_s)
+                return is_over or not patience.struck.is_set()
+        return False
+
+    def _differences(self, step: int) -> Callable[[Snapshot], Sequence[Difference] | None]:
+        expected = self._clean.objects
+        return lambda it: expected.differences(step, it) if expected.knows(step) else None
+
+    def _look(self, wait: Wait) -> None:
+        """The garbage collector needs 30 s to notice a kind that a run has added."""
+        self._patience.sleep(POLL_S)
+        wait.look()
+        if (definitions := _definitions_in(wait.snapshot)) - self._definitions:
+            self._kube.discover_kinds()
+            wait.disturb()
+        self._definitions = definitions
+
+    def _is_at_rest(self, wait: Wait, quiet_s: float) -> bool:
+        if not wait.is_quiet(quiet_s):
+            return False
+        return wait.is_overdue(quiet_s) or (not wait.is_computing and self._kube.is_at_rest())
+
+    def _failure(self, step: int, found: Sequence[Difference], waited_s: float) -> Failed:
+        self._result.mismatch = Mismatch(step, tuple(found), waited_s)
+        first, lines = found[0], [str(each) for each in found[:DETAIL_LINES]]
+        lines += [f"and {len(found) - DETAIL_LINES} more"] * (len(found) > DETAIL_LINES)
+        state = f"has a wrong {first.field}" if first.field else f"is {first.kind}"
+        when = self._scenario.title_of(step) if step else "the start"
+        return Failed(
+            "objects",
+            f"{first.object} {state} after {when}",
+            *lines,
+            f"waited {waited_s:.0f} s for the objects to become as in the clean runs",
+            output=", ".join(f"{each.kind} {each.object} {each.field}".strip() for each in found),
+        )
+
+
+def _definitions_in(snapshot: Snapshot) -> set[str]:
+    return {each.uid for each in snapshot.present if each.kind == "CustomResourceDefinition"}

@@ -1,0 +1,80 @@
+"""Follows the objects of Kubernetes during one run, by one watch of etcd."""
+
+from __future__ import annotations
+
+from collections import deque
+from contextlib import suppress
+from threading import Lock, Thread
+from typing import Final
+
+from conclave.cluster.client.client import ClusterClient
+from conclave.cluster.model.errors import ClusterError, WaitTimeout
+from conclave.tools.api.kube_objects import OBJECTS
+from conclave.tools.api.kv import KeyValues
+from conclave.tools.explore.objects.snapshot import Snapshot
+from conclave.tools.explore.objects.stored import NEVER_COMPARED, Stored, read_stored
+
+HISTORY_MAX: Final = 20_000
+"""Creations and deletions that are kept."""
+
+
+class Store:
+    """The objects from now on, until `close`."""
+
+    def __init__(self, client: ClusterClient) -> None:
+        kv = KeyValues(client)
+        # Changes after this revision may be in the first read too. They are then applied twice.
+        self._watcher = kv.watch(prefix=OBJECTS, since=kv.revision())
+        read = ((key, _object_in(value)) for key, value in kv.get_prefix(OBJECTS).items())
+        self._present = {key: stored for key, stored in read if stored}
+        self._created = deque[Stored](maxlen=HISTORY_MAX)
+        self._deleted = deque[Stored](maxlen=HISTORY_MAX)
+        self._snapshot: Snapshot | None = None
+        self._error: ClusterError | None = None
+        self._lock = Lock()
+        Thread(target=self._follow, daemon=True).start()
+
+    def close(self) -> None:
+        """End the watch. That takes a moment, for which the next run need not wait."""
+        Thread(target=self._watcher.close, daemon=True).start()
+
+    def snapshot(self) -> Snapshot:
+        """Return the objects. It is the same value as long as none has changed.
+
+        Raises:
+            ClusterError: the watch has failed.
+        """
+        with self._lock:
+            if self._error is not None:
+                raise self._error
+            if self._snapshot is None:
+                groups = self._present.values(), self._deleted, self._created
+                self._snapshot = Snapshot(*map(tuple, groups))
+            return self._snapshot
+
+    def _follow(self) -> None:
+        try:
+            while True:
+                with suppress(WaitTimeout):
+                    for change in self._watcher:
+                        self._apply(change.key, change.value)
+                    return
+        except ClusterError as error:
+            self._error = error
+
+    def _apply(self, key: bytes, value: bytes | None) -> None:
+        stored = _object_in(value) if value else None
+        with self._lock:
+            before = self._present.pop(key, None)
+            if stored is not None:
+                self._present[key] = stored
+                self._created += [stored] * (before is None)
+            elif before is not None:
+                self._deleted.append(before)
+            if stored or before:
+                self._snapshot = None
+
+
+def _object_in(value: bytes) -> Stored | None:
+    stored = read_stored(value)
+    return None if stored is None or stored.kind in NEVER_COMPARED else stored

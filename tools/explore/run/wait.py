@@ -1,0 +1,67 @@
+"""One wait for the objects of Kubernetes: how they differ, and for how long all has been quiet."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Sequence
+from typing import Final
+
+from conclave.tools.explore.objects.compare import Difference
+from conclave.tools.explore.objects.snapshot import Objects, Snapshot
+from conclave.tools.explore.run.activity import Activity
+from conclave.tools.explore.run.store import Store
+
+CPU_LOOK_S: Final = 0.4
+QUIET_TIMES_MAX: Final = 4
+"""A service that keeps computing or sending is awaited for this many quiet times."""
+
+
+class Wait:
+    """What one wait has seen. Times are those of `time.monotonic`.
+
+    Args:
+        compare: returns the differences of a snapshot; None = nothing is expected yet.
+    """
+
+    def __init__(
+        self,
+        store: Store,
+        activity: Activity,
+        compare: Callable[[Snapshot], Sequence[Difference] | None],
+    ) -> None:
+        self.activity = activity
+        self._store = store
+        self._compare = compare
+        self.snapshot = Snapshot()
+        self.differences: Sequence[Difference] | None = None
+        self._unequal: Objects | None = None
+        """The objects, unless they are as expected: a masked field may change at any time."""
+        self.changed_s = self.active_s = self._disturbed_s = self._cpu_read_s = time.monotonic()
+        """The last change of the objects; that or the last new request."""
+        self.is_computing = True
+
+    def look(self) -> None:
+        """Read the objects and the trace."""
+        if self.activity.has_news():
+            self.active_s = time.monotonic()
+        if (snapshot := self._store.snapshot()) is not self.snapshot:
+            self.snapshot, self.differences = snapshot, self._compare(snapshot)
+            unequal = None if self.differences == [] else snapshot.objects()
+            if unequal != self._unequal:
+                self._unequal = unequal
+                self.disturb()
+                self.changed_s = self.active_s
+        if time.monotonic() - self._cpu_read_s > CPU_LOOK_S:
+            self.is_computing, self._cpu_read_s = self.activity.was_computing(), time.monotonic()
+
+    def disturb(self) -> None:
+        """Let the quiet time begin again."""
+        self.active_s = self._disturbed_s = time.monotonic()
+
+    def is_quiet(self, quiet_s: float) -> bool:
+        """Whether nothing new has happened for this time."""
+        return time.monotonic() - self.active_s >= quiet_s or self.is_overdue(quiet_s)
+
+    def is_overdue(self, quiet_s: float) -> bool:
+        """Whether the objects have long been the same, although the services go on."""
+        return time.monotonic() - self._disturbed_s >= QUIET_TIMES_MAX * quiet_s
