@@ -1,4 +1,4 @@
-"""Runs the search of `conclave_cluster.explore`, and turns its report into the result of a test."""
+"""Runs the search of a fixture's `explore`, and turns its report into the result of a test."""
 
 from __future__ import annotations
 
@@ -8,19 +8,23 @@ import os
 import shlex
 import warnings
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from dataclasses import replace
 from typing import Any, Final, TypeAlias
 
 import pytest
+from msgspec import structs
 
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.model.errors import BadRequest
 from conclave.cluster.model.service_settings import PORT
 from conclave.tools.api.cluster import Cluster
 from conclave.tools.api.handle import Duration, seconds
+from conclave.tools.api.kube import KubeControlPlane
 from conclave.tools.api.service_handle import ServiceHandle
 from conclave.tools.drill.errors import ExecFailed
+from conclave.tools.drill.plan.drill import KubernetesPlan
 from conclave.tools.drill.plan.service import ServicePlan
-from conclave.tools.drill.plan.step import Step
+from conclave.tools.drill.plan.step import Exec, Expect, Step
 from conclave.tools.explore.plan.scenario import (
     PROGRAM,
     ExpectFunction,
@@ -39,6 +43,8 @@ from conclave.tools.service_declaration import plan_of
 
 Words: TypeAlias = str | Sequence[str | os.PathLike[str]]
 Use: TypeAlias = Callable[[Cluster, ServiceHandle], object]
+KubeStep: TypeAlias = str | Callable[[KubeControlPlane[Any]], object]
+KubeSteps: TypeAlias = KubeStep | Iterable[KubeStep]
 READY_S: Final = 30.0
 
 
@@ -80,10 +86,8 @@ def scenario_of(
         BadRequest, BadDrill: they cannot work.
     """
     for name, function in (("scenario", use), ("setup", setup), ("expect", expect)):
-        if function is not None and (
-            not callable(function) or inspect.isgeneratorfunction(function)
-        ):
-            raise BadRequest(f"{name} has to be a function without yield, not {function!r}")
+        if function is not None:
+            _require_function(name, function)
     limit: dict[str, Any] = {} if timeout is None else {"timeout_ms": 1e3 * seconds(timeout)}
     first = [] if setup is None else [Function(act=_act(lambda cluster, _: setup(cluster)))]
     check = None if expect is None else ExpectFunction(act=_act(expect, is_check=True), **limit)
@@ -95,6 +99,46 @@ def scenario_of(
     steps: dict[str, Step] = {"the scenario": action}
     steps |= {} if check is None else {"the expectation": check}
     return from_program(plan, steps, settings, setup=first)
+
+
+def kube_scenario_of(
+    plan: ServicePlan,
+    kube: KubeControlPlane[Any],
+    *,
+    steps: KubeSteps,
+    setup: KubeSteps,
+    expect: KubeStep | None,
+    ignore: str | Iterable[str],
+    timeout: Duration | None,
+    recovery: Duration | None,
+) -> Scenario:
+    """Return the scenario of the arguments of `conclave_kube.explore`.
+
+    Raises:
+        BadRequest, BadDrill: they cannot work.
+    """
+    limit: dict[str, Any] = {} if timeout is None else {"timeout_ms": 1e3 * seconds(timeout)}
+
+    def step_of(name: str, given: KubeStep, *, is_check: bool = False) -> Step:
+        if isinstance(given, str):
+            return (Expect if is_check else Exec)(command=given, **limit)
+        _require_function(name, given)
+        act = _act(lambda *_: given(kube), is_check=is_check)
+        return (ExpectFunction if is_check else Function)(act=act, **limit)
+
+    first = [step_of("setup", each) for each in _listed(setup)]
+    named = {f"step {n}": step_of("a step", it) for n, it in enumerate(_listed(steps), 1)}
+    check = None if expect is None else step_of("expect", expect, is_check=True)
+    kubernetes = KubernetesPlan(nodes=len(kube.nodes))
+    if named:
+        named |= {} if check is None else {"the expectation": check}
+        found = from_program(plan, named, {}, setup=first, kubernetes=kubernetes)
+    else:
+        found = from_job(plan, {}, setup=first, check=check, kubernetes=kubernetes, **limit)
+    drill = structs.replace(found.drill, ignore=tuple(map(str, _listed(ignore))))
+    if recovery is not None:
+        drill = structs.replace(drill, recovery_ms=1e3 * seconds(recovery))
+    return replace(found, drill=drill)
 
 
 def choice_of(only: str | Iterable[str], faults: str | Iterable[str]) -> Choice:
@@ -112,10 +156,12 @@ def choice_of(only: str | Iterable[str], faults: str | Iterable[str]) -> Choice:
     )
 
 
-def search(scenario: Scenario, choice: Choice) -> SearchReport:
-    """Perform a search."""
+def search(
+    scenario: Scenario, choice: Choice, kube: KubeControlPlane[Any] | None = None
+) -> SearchReport:
+    """Perform a search, on the control plane of a test if there is one."""
     with open_workspace() as workspace:
-        return Search(scenario, workspace, choice, _repeats).run()
+        return Search(scenario, workspace, choice, _repeats, kube=kube).run()
 
 
 def require_pass(report: SearchReport) -> None:
@@ -127,9 +173,18 @@ def require_pass(report: SearchReport) -> None:
     __tracebackhide__ = True
     if report.outcome != "passed":
         raise SearchFailed(report)
-    if report.notes or any(row.note for row in report.runs):
+    if report.notes or report.masks or any(row.note for row in report.runs):
         text = "\n".join(["conclave explore has passed, with remarks:", *summary_lines(report)])
         warnings.warn(text, pytest.PytestWarning, stacklevel=3)  # the line of the test
+
+
+def _require_function(name: str, function: object) -> None:
+    if not callable(function) or inspect.isgeneratorfunction(function):
+        raise BadRequest(f"{name} has to be a function without yield, not {function!r}")
+
+
+def _listed(given: Any) -> list[Any]:
+    return list(given) if isinstance(given, Iterable) and not isinstance(given, str) else [given]
 
 
 def _repeats(name: str) -> str:

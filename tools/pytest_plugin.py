@@ -41,9 +41,8 @@ if TYPE_CHECKING:
 
     from conclave.tools.api.async_cluster import AsyncCluster
     from conclave.tools.api.cluster import Cluster
-    from conclave.tools.api.kube import KubeControlPlane
     from conclave.tools.pytest_clusters import Pool, PytestCluster
-    from conclave.tools.pytest_kube import SharedPlane
+    from conclave.tools.pytest_kube import PytestKube, SharedPlane
 
 FIXTURES = (
     "conclave_cluster",
@@ -106,8 +105,8 @@ def conclave_cluster_factory() -> Iterator[Callable[..., PytestCluster]]:
 
 @pytest.fixture
 def conclave_kube(
-    _conclave_kube_lent: KubeControlPlane[PytestCluster],
-) -> Iterator[KubeControlPlane[PytestCluster]]:
+    _conclave_kube_lent: PytestKube[PytestCluster],
+) -> Iterator[PytestKube[PytestCluster]]:
     """A Kubernetes control plane with three fake nodes. At the start of each test, all nodes run,
     and it has the objects of a new one. During the test, KUBECONFIG names it."""
     from conclave.tools.pytest_kube import as_only_cluster
@@ -127,7 +126,7 @@ def _conclave_kube_first(request: pytest.FixtureRequest) -> None:
 @pytest.fixture
 def _conclave_kube_lent(
     _conclave_kube: SharedPlane[PytestCluster],
-) -> Iterator[KubeControlPlane[PytestCluster]]:
+) -> Iterator[PytestKube[PytestCluster]]:
     """The control plane, for one test."""
     with _conclave_kube.lend() as kube:
         yield kube
@@ -137,9 +136,9 @@ def _conclave_kube_lent(
 def _conclave_kube() -> Iterator[SharedPlane[PytestCluster]]:
     """The control plane of this process."""
     from conclave.tools.pytest_clusters import new_cluster
-    from conclave.tools.pytest_kube import SharedPlane
+    from conclave.tools.pytest_kube import SharedPlane, new_plane
 
-    with new_cluster({}) as cluster, cluster.kube(node_timeout="5s") as kube:
+    with new_cluster({}) as cluster, new_plane(cluster) as kube:
         yield SharedPlane(kube)
 
 

@@ -26,7 +26,13 @@ from conclave.tools.explore.run.workspace import open_workspace
 from conclave.tools.explore.search import Listener, Search
 from conclave.tools.explore.view.junit import junit_xml
 from conclave.tools.explore.view.page import html_page
-from conclave.tools.explore.view.text import counted, finding_lines, mask_lines, plan_line, summary_lines
+from conclave.tools.explore.view.text import (
+    counted,
+    finding_lines,
+    mask_lines,
+    plan_line,
+    summary_lines,
+)
 from conclave.tools.progress_bar import ProgressBar
 from conclave.tools.signals import Terminated
 from conclave.tools.view.table import printable

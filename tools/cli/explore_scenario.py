@@ -107,7 +107,9 @@ def _of_program(
     if options["scenario"] is None:
         if options["ready"]:
             raise click.UsageError("--ready needs --scenario")
-        return from_job(plan, settings, setup=setup, check=check, timeout_ms=timeout_ms, kubernetes=kubernetes)
+        return from_job(
+            plan, settings, setup=setup, check=check, timeout_ms=timeout_ms, kubernetes=kubernetes
+        )
     if options["ready"]:
         ready = ReadyPlan(**check_keys(options["ready"]), timeout_ms=30_000.0)
         plan = msgspec.structs.replace(plan, ready=ready)

@@ -91,7 +91,9 @@ class Notes:
 def _failed_writes(writes: Sequence[Record]) -> list[Record]:
     """Return the writes whose last attempt has failed. A conflict or a missing object is usual."""
     last = {(each.verb, each.key): each for each in writes}.values()
-    return [it for it in last if it.outcome == "error" and not it.response.startswith(("404", "409"))]
+    return [
+        it for it in last if it.outcome == "error" and not it.response.startswith(("404", "409"))
+    ]
 
 
 def _runs(trials: Sequence[object]) -> str:

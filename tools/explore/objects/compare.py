@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
-from itertools import product
-from os.path import commonprefix
+from itertools import product, takewhile
 from typing import Final, Literal
 
 import msgspec
@@ -46,12 +45,18 @@ def shown(values: Sequence[str | None]) -> list[str]:
     """Return values of one field for a reader. Long ones are cut around their first difference."""
     texts = [each for each in values if each is not None]
     is_long = len(set(texts)) > 1 and max(map(len, texts)) > SHOWN_MAX
-    begin = max(0, len(commonprefix(texts)) - CONTEXT) if is_long else 0
+    begin = max(0, len(common_start(texts)) - CONTEXT) if is_long else 0
     end = begin + SHOWN_MAX
     return [
         "absent" if it is None else CUT * bool(begin) + it[begin:end] + CUT * (len(it) > end)
         for it in values
     ]
+
+
+def common_start(texts: Sequence[str]) -> str:
+    """Return the characters with which all texts begin."""
+    equal = takewhile(lambda signs: len(set(signs)) == 1, zip(*texts, strict=False))
+    return "".join(signs[0] for signs in equal)
 
 
 def differences(

@@ -12,13 +12,12 @@ from __future__ import annotations
 import re
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
-from os.path import commonprefix
 from typing import Final
 
 import msgspec
 
 from conclave.cluster.model.point import ANY
-from conclave.tools.explore.objects.compare import Difference, differences, shown
+from conclave.tools.explore.objects.compare import Difference, common_start, differences, shown
 from conclave.tools.explore.objects.ignore import rules_of
 from conclave.tools.explore.objects.snapshot import Objects, RandomName, Snapshot
 
@@ -118,7 +117,7 @@ class Expected:
         ]
 
     def unused_entries(self) -> list[str]:
-        """Return the entries of `ignore` that have masked nothing, and fit nothing in a clean run."""
+        """Return the entries of `ignore` that have fitted nothing in any run."""
         for objects in self._clean.values():
             for title, group in objects.items():
                 for field in {"", *(path for fields in group for path in fields)}:
@@ -164,4 +163,4 @@ def _kind_and_name(title: str) -> tuple[str, str]:
 
 def _fixed_part(name: str, other: str) -> str:
     """Return the whole words with which two names begin."""
-    return re.sub(r"[A-Za-z0-9]*$", "", commonprefix([name, other]))
+    return re.sub(r"[A-Za-z0-9]*$", "", common_start([name, other]))

@@ -8,6 +8,8 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
+STORES_JSON: Final = "--storage-media-type=application/json"
+"""With this flag of the API server, one watch of etcd shows all objects."""
 NEVER_COMPARED: Final = frozenset({"Event", "Lease", "IPAddress", "RangeAllocation"})
 OF_KUBERNETES: Final = frozenset(
     {"kube-apiserver", "kube-controller-manager", "kube-scheduler", "conclave"}

@@ -2,8 +2,8 @@
 
 A segment of a key that differs between the runs becomes `*`, and so does one that makes many keys
 of one kind. Of equal requests, the first, the second and the last are points. So is the first one
-of each step, of each replica and of each content. On Kubernetes, a write that changes nothing is not
-a point.
+of each step, of each replica and of each content. On Kubernetes, a write that changes nothing is
+not a point.
 """
 
 from __future__ import annotations

@@ -193,7 +193,9 @@ def from_program(
     """
     if plan.ready is None and PORT in plan.run:
         plan = replace(plan, ready=ReadyPlan(tcp=f"127.0.0.1:{PORT}", timeout_ms=30_000.0))
-    drill = Drill(name=name, services={name: plan}, steps=tuple(steps.values()), kubernetes=kubernetes)
+    drill = Drill(
+        name=name, services={name: plan}, steps=tuple(steps.values()), kubernetes=kubernetes
+    )
     checked = replace(from_drill(drill, settings).drill, setup=tuple(setup))
     return Scenario(drill=checked, titles=dict(enumerate(steps, 1)))
 
@@ -219,7 +221,14 @@ def from_job(
         "the second run": replace(first, is_second=True),
     }
     steps |= {} if check is None else {"the expectation": check}
-    return from_program(replace(plan, restart="never"), steps, settings, setup=setup, name=name, kubernetes=kubernetes)
+    return from_program(
+        replace(plan, restart="never"),
+        steps,
+        settings,
+        setup=setup,
+        name=name,
+        kubernetes=kubernetes,
+    )
 
 
 def given_timeout_ms(plan: Step | ReadyPlan) -> float | None:

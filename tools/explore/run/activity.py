@@ -59,7 +59,7 @@ class Activity:
         return len(self._kinds) > known
 
     def was_computing(self) -> bool:
-        """Whether the services have used the CPU since the last call. The first call cannot know."""
+        """Whether the services have used the CPU since the last call. The first call says yes."""
         before, now = self._cpu, (time.monotonic(), _cpu_s(self._pids()))
         self._cpu = now
         return before is None or abs(now[1] - before[1]) > BUSY_SHARE * (now[0] - before[0])

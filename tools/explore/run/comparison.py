@@ -134,7 +134,7 @@ class Comparison:
         is_first = is_over and not self._is_after_fault
         self._is_after_fault = is_over
         limit_s = (self._scenario.recovery_s or patience.usual_s) if is_over else 2 * CLEAN_S
-        start_s = START_TIMES * self._result.start_s * is_first
+        start_s = START_TIMES * (self._result.start_s + clean.took_s.get(0, 0.0)) * is_first
         wait, since_s = Wait(self._store, self._new_activity(), self._differences(step)), began_s
         while is_over or not patience.struck.is_set():
             self._look(wait)

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from conclave.cluster.client.client import ClusterClient
-from conclave.cluster.host.log_file import predecessor
+from conclave.cluster.host.event import predecessor
 from conclave.cluster.model.errors import ClusterError
 from conclave.cluster.model.service_settings import ServiceSettings
 from conclave.cluster.settings.config import ClusterConfig
@@ -20,11 +20,10 @@ from conclave.tools.api.cluster import Cluster
 from conclave.tools.api.kube import KubeControlPlane, start_parts
 from conclave.tools.drill.plan.drill import KubernetesPlan
 from conclave.tools.drill.run.cluster import own_cluster
+from conclave.tools.explore.objects.stored import STORES_JSON
 from conclave.tools.explore.run.client import RunClient
 from conclave.tools.explore.run.workspace import Workspace
 
-STORES_JSON: Final = "--storage-media-type=application/json"
-"""With this flag of the API server, one watch of etcd shows all objects."""
 STATE: Final = "explore"
 
 
@@ -73,11 +72,15 @@ class ControlPlane:
         self._workspace.save()
         self.is_saved = True
 
+    def restore(self) -> None:
+        """Bring the saved objects back, if there are any."""
+        if self.is_saved:
+            self.kube.restore(STATE)
+
     def begin_run(self) -> ClusterClient:
         """Undo the last run, and return the client for the next one."""
         self._workspace.renew()
-        if self.is_saved:
-            self.kube.restore(STATE)
+        self.restore()
         for path in map(Path, self._client.traces(self._names)["paths"].values()):
             path.unlink(missing_ok=True)
             predecessor(path).unlink(missing_ok=True)

@@ -23,7 +23,9 @@ def leases_of(replica: str, records: Sequence[Record]) -> list[str]:
     writes = [
         each
         for each in records
-        if each.verb in KUBERNETES_WRITES and resource_of(each) == LEASES and each.outcome != "error"
+        if each.verb in KUBERNETES_WRITES
+        and resource_of(each) == LEASES
+        and each.outcome != "error"
     ]
     created = {each.key for each in writes if each.verb == "create"}
     writers = {each.key: each.service for each in writes if each.key in created}

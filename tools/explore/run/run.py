@@ -35,8 +35,8 @@ from conclave.tools.explore.run.leases import Leases
 from conclave.tools.explore.run.patience import Patience, longest_ttl_s
 from conclave.tools.explore.run.services import Services
 from conclave.tools.explore.run.steps import NOTICE_S, Steps
-from conclave.tools.explore.run.trace import RunTrace
 from conclave.tools.explore.run.store import Store
+from conclave.tools.explore.run.trace import RunTrace
 from conclave.tools.view.trace_marks import Mark, marks_of
 
 LINGER_S: Final = 2.0
@@ -91,7 +91,13 @@ class Run:
         program = next(iter(scenario.owners)) if scenario.titles else ""  # it has no file
         self._attempts = Attempts(client, self._services, variables, program)
         self._fault = order.trial and FaultInjector(
-            order.trial, clean, client, self._services, self._leases, patience, kubernetes=kubernetes
+            order.trial,
+            clean,
+            client,
+            self._services,
+            self._leases,
+            patience,
+            kubernetes=kubernetes,
         )
         self._result = RunResult(start_s=clean.start_s)
         self._steps = Steps(

@@ -49,14 +49,16 @@ class Runs:
         self.config = cluster_config(drill.cluster or ONE_NODE, "explore")
         # A function in `setup` is no step of a drill. That of a file is validated already.
         validate_new_cluster(structs.replace(drill, setup=()), self.config)
-        self._variables = workspace.kubernetes_variables if drill.kubernetes else workspace.variables
+        self._variables = (
+            workspace.kubernetes_variables if drill.kubernetes else workspace.variables
+        )
         self._settings = service_settings(scenario, self._variables)
         self.clean_runs = CleanRuns(Expected(drill.ignore if drill.kubernetes else ()))
         self._plane: ControlPlane | None = None
         self._exits = ExitStack()
 
     def close(self) -> None:
-        """End the control plane, or remove the services from one that was lent."""
+        """End the control plane, or give a lent one back as it was after `setup`."""
         self._exits.close()
 
     def perform(self, order: RunOrder) -> RunResult:
@@ -84,6 +86,8 @@ class Runs:
     def _open_plane(self, plan: KubernetesPlan) -> ControlPlane:
         kube = self._kube or self._exits.enter_context(new_kube(self._new_config(), plan))
         plane = ControlPlane(kube, self._workspace)
+        if self._kube is not None:
+            self._exits.callback(plane.restore)
         self._exits.enter_context(plane.declared(self._settings))
         return plane
 
