@@ -43,7 +43,7 @@ from conclave.tools.service_declaration import plan_of
 
 Words: TypeAlias = str | Sequence[str | os.PathLike[str]]
 Use: TypeAlias = Callable[[Cluster, ServiceHandle], object]
-KubeStep: TypeAlias = str | Callable[[KubeControlPlane[Any]], object]
+KubeStep: TypeAlias = str | Callable[..., object]
 KubeSteps: TypeAlias = KubeStep | Iterable[KubeStep]
 READY_S: Final = 30.0
 
@@ -123,7 +123,9 @@ def kube_scenario_of(
         if isinstance(given, str):
             return (Expect if is_check else Exec)(command=given, **limit)
         _require_function(name, given)
-        act = _act(lambda *_: given(kube), is_check=is_check)
+        parameters = inspect.signature(given).parameters.values()
+        taken = sum(each.default is each.empty for each in parameters)
+        act = _act(lambda _, service: given(*(kube, service)[:taken]), is_check=is_check)
         return (ExpectFunction if is_check else Function)(act=act, **limit)
 
     first = [step_of("setup", each) for each in _listed(setup)]

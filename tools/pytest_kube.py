@@ -34,7 +34,7 @@ class PytestKube(KubeControlPlane[Some]):
     def explore(
         self,
         command: Words,
-        steps: KubeSteps = (),
+        scenario: KubeSteps = (),
         *,
         setup: KubeSteps = (),
         expect: KubeStep | None = None,
@@ -51,11 +51,11 @@ class PytestKube(KubeControlPlane[Some]):
 
         Each run begins with the objects that exist after `setup`, and so does the rest of the test.
         The controller is the service `app`. A step is a command of the shell, or a function that
-        takes this control plane and fails by an exception.
+        fails by an exception. It may take this control plane, and then the `ServiceHandle`.
 
         Args:
             command: a command of the shell, or a list of words.
-            steps: one step or several. Without any, the program exits by itself, and its second
+            scenario: one step or several. Without any, the program exits by itself, and its second
                 run has to succeed.
             setup: steps that run once, before the first run.
             expect: a step that is repeated at the end until it succeeds. A function also fails if
@@ -79,7 +79,7 @@ class PytestKube(KubeControlPlane[Some]):
         planned = explore.kube_scenario_of(
             explore.service_plan(command, service_keys),
             self,
-            steps=steps,
+            steps=scenario,
             setup=setup,
             expect=expect,
             ignore=ignore,

@@ -1,11 +1,11 @@
 """Measures what one run of `conclave explore` costs beside the user's program.
 
-    python -m conclave.tools.bench.explore [--rounds 20] [--json]
+    python -m conclave.tools.bench.explore [--rounds 20] [--no-kubernetes] [--json]
 
 A run is measured as a whole: a new cluster, the proxy, the program's start, one step, the checks,
 and the clean-up. conclave's *own share* leaves out the fault's duration, and the time from each
 start of the program to its first request. A missed target is marked, and does not change the exit
-code.
+code. The runs on Kubernetes are those of `tools.bench.explore_kube`.
 """
 
 from __future__ import annotations
@@ -28,7 +28,8 @@ from conclave.cluster.model.point import Point
 from conclave.cluster.model.service_settings import PORT
 from conclave.tools.api.service_handle import ServiceHandle
 from conclave.tools.bench.errors import BenchFailed
-from conclave.tools.bench.report import percentile_ms
+from conclave.tools.bench.explore_kube import measure_kubernetes
+from conclave.tools.bench.explore_timing import Result, Timed, result_of, timed
 from conclave.tools.drill.plan.service import ServicePlan
 from conclave.tools.explore.plan.scenario import PROGRAM, Function, from_program
 from conclave.tools.explore.plan.trial import Trial
@@ -36,6 +37,7 @@ from conclave.tools.explore.result import RunResult
 from conclave.tools.explore.run.run import RunOrder
 from conclave.tools.explore.run.runs import Runs
 from conclave.tools.explore.run.workspace import open_workspace
+from conclave.tools.kube.control_plane.programs import NoProgram
 
 SCHEMA: Final = "conclave/bench-explore.v1"
 RUN_MS_MAX: Final = 500.0
@@ -48,77 +50,12 @@ TRIALS: Final[Mapping[str, Trial | None]] = {
 """The program has no lease, so a crash does not wait for an expiry."""
 
 
-class Result(msgspec.Struct, frozen=True, kw_only=True):
-    """The wall times of one kind of run."""
-
-    title: str
-    runs: int
-    p50_ms: float
-    p90_ms: float
-    own_p50_ms: float
-    met: bool | None = None
-    """Whether the median of the own share is at most `RUN_MS_MAX`; None = it has no target."""
-
-    def line(self) -> str:
-        """Return the result as text."""
-        verdict = f"{'met' if self.met else 'MISSED'}: at most {RUN_MS_MAX:g} ms"
-        times = f"{self.runs:>4} {self.p50_ms:>7,.0f} ms {self.p90_ms:>7,.0f} ms"
-        times += f" {self.own_p50_ms:>11,.0f} ms"
-        return f"{self.title:<28} {times}  {verdict * (self.met is not None)}".rstrip()
-
-
-class Timed(NamedTuple):
-    """The wall time of a run, and conclave's own share of it."""
-
-    whole_s: float
-    own_s: float
-
-
-def result_of(title: str, times: Sequence[Timed], *, has_target: bool = True) -> Result:
-    """Return the result of some runs."""
-    whole_s, own_s = map(sorted, zip(*times, strict=True))
-    own_ms = percentile_ms(own_s, 0.5)
-    return Result(
-        title=title,
-        runs=len(times),
-        p50_ms=percentile_ms(whole_s, 0.5),
-        p90_ms=percentile_ms(whole_s, 0.9),
-        own_p50_ms=own_ms,
-        met=own_ms <= RUN_MS_MAX if has_target else None,
-    )
-
-
-def others_s(run: RunResult) -> float:
-    """Return the time of a run that belongs to its fault, and to the starts of its program."""
-    starts_ms = (
-        next((each.time_ms - at_ms for each in run.records if each.time_ms > at_ms), 0.0)
-        for at_ms, _ in run.starts
-    )
-    return sum(starts_ms) / 1e3 + (run.strike.lasted_s if run.strike else 0.0)
-
-
 def use_program(client: ClusterClient) -> None:
     """Let the program put a key, and wait until it has, or has crashed."""
     address = "127.0.0.1", ServiceHandle(client, PROGRAM).port
     with socket.create_connection(address) as program, suppress(ConnectionResetError):
         program.sendall(b"!")
         program.recv(1)
-
-
-def timed(runs: Runs, order: RunOrder) -> tuple[RunResult, Timed]:
-    """Perform a run, and return it with its times.
-
-    Raises:
-        BenchFailed: it has failed, or its fault has not struck.
-    """
-    began_s = time.perf_counter()
-    run = runs.perform(order)
-    took_s = time.perf_counter() - began_s
-    if run.symptom is not None:
-        raise BenchFailed("\n".join([run.symptom.text, *run.symptom.detail]))
-    if order.trial is not None and run.strike is None:
-        raise BenchFailed(f"the fault did not strike: {order.trial}")
-    return run, Timed(took_s, took_s - others_s(run))
 
 
 def measure_runs(rounds: int) -> list[Result]:
@@ -137,8 +74,8 @@ def measure_runs(rounds: int) -> list[Result]:
         for _ in range(rounds):
             for title, trial in TRIALS.items():
                 times[title].append(timed(runs, RunOrder(clean=clean, trial=trial))[1])
-    first = result_of("first run of a search", [first_time], has_target=False)
-    return [first, *(result_of(*each) for each in times.items())]
+    first = result_of("first run of a search", [first_time], None)
+    return [first, *(result_of(*each, RUN_MS_MAX) for each in times.items())]
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
@@ -149,12 +86,16 @@ def main(arguments: Sequence[str] | None = None) -> int:
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
     parser.add_argument("--rounds", type=int, default=20)
+    parser.add_argument("--no-kubernetes", action="store_true")
     parser.add_argument("--json", action="store_true")
     options = parser.parse_args(arguments)
     if options.rounds < 1:
         parser.error("--rounds must be positive")
     try:
         results = measure_runs(options.rounds)
+        results += [] if options.no_kubernetes else measure_kubernetes(options.rounds)
+    except NoProgram as error:
+        print(f"bench: Kubernetes is not measured: {error}", file=sys.stderr)
     except (BenchFailed, ClusterError) as error:
         print(f"bench: {error}", file=sys.stderr)
         return 1

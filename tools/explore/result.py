@@ -101,6 +101,8 @@ class RunResult:
     """None = it has passed, or its fault has not struck."""
     strike: Strike | None = None
     steps: list[StepBegin] = field(default_factory=list)
+    steps_s: float = 0.0
+    """The duration of the steps, without the waits between them."""
     ended_ms: float = 0.0
     """Later requests are not points."""
     records: list[Record] = field(default_factory=list)

@@ -86,7 +86,9 @@ class Snapshot(NamedTuple):
         return partial(pattern.sub, lambda found: prefixes[found[0]] + ANY)
 
 
-def _prefixes(stored: Iterable[Stored], random: Collection[RandomName]) -> Iterable[tuple[str, str]]:
+def _prefixes(
+    stored: Iterable[Stored], random: Collection[RandomName]
+) -> Iterable[tuple[str, str]]:
     """Yield each random name, with the part of it that is fixed."""
     for each in stored:
         if each.prefix:

@@ -184,6 +184,7 @@ class Run:
             if self._patience.struck.is_set() and isinstance(step, Stop | Restart):
                 self._leaders.await_no_rivals()  # the step could end one of two leaders
             self._steps.perform(step, number)
+            result.steps_s += time.time() - result.steps[-1].time_ms / 1e3
         self._end_step(len(result.steps))
         if fault is None or self._has_struck(LINGER_S):
             self._check_end()

@@ -1,0 +1,233 @@
+"""Objects are compared with those of clean runs, except for what has to differ."""
+
+import json
+from itertools import count
+from uuid import uuid4
+
+import pytest
+
+from conclave.tools.drill.errors import BadDrill
+from conclave.tools.explore.objects.expected import Expected, Mask
+from conclave.tools.explore.objects.snapshot import Snapshot
+from conclave.tools.explore.objects.stored import read_stored
+
+NUMBERS = count(10)
+
+
+def thing(kind, name, *, by="operator", metadata=(), **content):
+    """Return an object with a new UID, version and time."""
+    number = next(NUMBERS)
+    usual = {
+        "name": name,
+        "namespace": "default",
+        "uid": str(uuid4()),
+        "generation": number,
+        "creationTimestamp": f"2026-01-01T10:00:{number % 50 + 10}Z",
+        "managedFields": [{"manager": by, "fieldsV1": {f"f:{number}": {}}}],
+    }
+    document = {"kind": kind, "metadata": usual | dict(metadata), **content}
+    return read_stored(json.dumps(document).encode())
+
+
+def generated(kind, prefix, **more):
+    return thing(kind, f"{prefix}{next(NUMBERS):05x}", metadata={"generateName": prefix}, **more)
+
+
+def taught(*runs, ignore=()):
+    expected = Expected(ignore)
+    for each in runs:
+        expected.learn(1, Snapshot(each))
+    return expected
+
+
+def differences(expected, *present, deleted=()):
+    return [str(each) for each in expected.differences(1, Snapshot(present, deleted))]
+
+
+def family():
+    child, service = generated("Secret", "mine-"), f"10.0.3.{next(NUMBERS) % 250}"
+    status = {
+        "child": f"{child.name}.default.svc",
+        "childUid": child.uid,
+        "url": f"http://{service}:80",
+        "observedGeneration": next(NUMBERS),
+        "since": f"at 2026-01-01 10:00:00.{next(NUMBERS)} +0000",
+    }
+    ports = [{"port": 80, "nodePort": 30_000 + next(NUMBERS)}]
+    return (
+        child,
+        thing("Service", "mine", spec={"clusterIP": service, "ports": ports}),
+        thing("Database", "mine", status=status),
+    )
+
+
+def test_generated_names_uids_addresses_times_and_counters_need_no_learning():
+    expected = taught(family())
+
+    assert differences(expected, *family()) == []
+    assert expected.masks == []
+
+
+def test_second_child_with_a_generated_name_is_extra():
+    found = differences(taught(family()), *family(), generated("Secret", "mine-"))
+
+    assert found == ["Secret default/mine-* is extra: there are 2, and 1 in the clean runs"]
+
+
+def test_object_that_is_gone_is_missing():
+    assert differences(taught([thing("Secret", "db")])) == ["Secret default/db is missing"]
+
+
+def test_wrong_field_is_named_with_both_values():
+    def database(ready):
+        conditions = [{"type": "Synced", "status": "True"}, {"type": "Ready", "status": ready}]
+        return thing("Database", "mine", status={"conditions": conditions})
+
+    assert differences(taught([database("True")]), database("False")) == [
+        'Database default/mine: status.conditions[type=Ready].status is "False", and "True" in the'
+        " clean runs"
+    ]
+
+
+def test_order_of_named_items_and_of_plain_values_does_not_count():
+    def database(*words):
+        conditions = [{"type": each} for each in words]
+        return thing("Database", "a", metadata={"finalizers": words}, status={"all": conditions})
+
+    assert differences(taught([database("a", "b")]), database("b", "a")) == []
+
+
+def test_reference_to_a_deleted_object_of_the_same_name_differs():
+    def child_of(owner):
+        return thing("Secret", "db", metadata={"ownerReferences": [{"kind": "X", "uid": owner.uid}]})
+
+    first, old, new = (thing("Database", "mine") for _ in range(3))
+
+    (found,) = differences(taught([first, child_of(first)]), new, child_of(old), deleted=[old])
+
+    assert 'is "uid of deleted Database default/mine", and "uid of Database default/mine"' in found
+
+
+def test_objects_of_kubernetes_alone_are_not_compared_except_claims():
+    by = "kube-controller-manager"
+    made = thing("ReplicaSet", "web-1", by=by), thing("PersistentVolumeClaim", "data-0", by=by)
+
+    found = differences(taught([]), *made, thing("Lease", "election"), thing("Event", "a.1"))
+
+    assert found == ["PersistentVolumeClaim default/data-0 is extra"]
+
+
+def test_value_of_a_secret_is_never_shown():
+    secrets = [thing("Secret", "db", data={"password": each}) for each in ("aHVudGVy", "b3RoZXI=")]
+
+    (found,) = differences(taught(secrets[:1]), secrets[1])
+
+    assert found.startswith('Secret default/db: data.password is "sha256:')
+    assert "aHVudGVy" not in found
+    assert "b3RoZXI=" not in found
+
+
+def test_long_values_are_shown_where_they_differ():
+    maps = [thing("ConfigMap", "a", data={"a.conf": "x" * 500 + f"size={n}"}) for n in (1, 2)]
+
+    (found,) = differences(taught(maps[:1]), maps[1])
+
+    assert found.startswith("ConfigMap default/a: data[a.conf] is …xxx")
+    assert 'size=2", and …' in found
+    assert 'size=1" in the clean runs' in found
+
+
+def with_token(**data):
+    return thing("ConfigMap", "a", data={"size": "1", **data})
+
+
+def test_field_that_differs_between_clean_runs_may_have_any_value_but_has_to_exist():
+    expected = taught([with_token(token="x")], [with_token(token="y")])
+
+    assert expected.masks == [
+        Mask(object="ConfigMap default/a", field="data.token", values=('"x"', '"y"'), steps=(1,))
+    ]
+    assert differences(expected, with_token(token="z")) == []
+    assert differences(expected, with_token()) == [
+        'ConfigMap default/a: data.token is absent, and "x" in the clean runs'
+    ]
+
+
+def test_mask_holds_only_after_the_step_that_has_taught_it():
+    expected = taught([with_token(token="x")])
+    for token in "xy":
+        expected.learn(2, Snapshot([with_token(token=token)]))
+
+    assert len(differences(expected, with_token(token="y"))) == 1
+
+
+def test_number_of_objects_may_be_any_of_the_clean_runs():
+    def children(number):
+        return [generated("Secret", "mine-") for _ in range(number)]
+
+    expected = taught(children(1), children(3))
+
+    assert [len(differences(expected, *children(n))) for n in range(5)] == [1, 0, 0, 0, 1]
+    assert [(each.field, each.values) for each in expected.masks] == [("", ("1", "3"))]
+
+
+def test_name_that_a_program_makes_at_random_is_learned_and_a_duplicate_is_still_found():
+    def run(*suffixes):
+        children = [thing("Job", f"backup-{each}") for each in suffixes]
+        return [*children, thing("Database", "mine", status={"job": children[0].name})]
+
+    expected = taught(run("a81f"), run("a7c2"))
+
+    assert [(it.object, it.field) for it in expected.masks] == [("Job backup-*", "metadata.name")]
+    assert differences(expected, *run("0000")) == []
+    assert differences(expected, *run("0000", "1111")) == [
+        "Job default/backup-* is extra: there are 2, and 1 in the clean runs"
+    ]
+
+
+@pytest.mark.parametrize(
+    ("entry", "masks"),
+    [
+        ("ConfigMap default/a data.token", True),
+        ("configmap a data", True),
+        ("ConfigMap/a data.t*", True),
+        ("ConfigMap data.token", True),
+        ("ConfigMap a", True),
+        ("ConfigMap", True),
+        ("data.token", True),
+        ("ConfigMap other/a data.token", False),
+        ("ConfigMap data.tok", False),
+        ("Secret data.token", False),
+    ],
+)
+def test_entry_of_ignore_masks_what_it_names(entry, masks):
+    expected = taught([with_token(token="x")], ignore=[entry])
+
+    assert (differences(expected, with_token(token="y")) == []) is masks
+    assert expected.unused_entries() == ([] if masks else [entry])
+
+
+def test_ignored_field_does_not_excuse_a_missing_object():
+    expected = taught([with_token()], ignore=["ConfigMap data", "metadata.labels[a.b/*]"])
+
+    assert differences(expected) == ["ConfigMap default/a is missing"]
+
+
+def test_empty_entry_of_ignore_is_rejected():
+    with pytest.raises(BadDrill, match="an entry is empty"):
+        Expected([" "])
+
+
+def test_other_number_of_creations_is_told():
+    expected = Expected()
+    expected.learn_creations(Snapshot(created=[generated("Secret", "mine-")]))
+    twice = [generated("Secret", "mine-") for _ in range(2)]
+
+    found = expected.other_creations(Snapshot(twice[1:], twice[:1], twice))
+
+    assert list(found) == [("Secret default/mine-*", 2, 1)]
+
+
+@pytest.mark.parametrize("value", [b"", b"k8s\0\x0a", b"[]", b'{"kind": "X"}', b"[" * 10_000])
+def test_value_that_is_not_an_object_is_left_out(value):
+    assert read_stored(value) is None

@@ -1,0 +1,52 @@
+"""Measures what a clean run of `conclave explore` on Kubernetes costs beside the controller.
+
+A run restores the control plane, starts a controller, and creates, changes and deletes an object
+with kubectl. The objects are compared after the start and after each step. conclave's *own share*
+leaves out the time until the controller's first request, and that of kubectl. It includes the time
+in which the controller and Kubernetes react.
+"""
+
+from __future__ import annotations
+
+import shlex
+from contextlib import closing
+from typing import Final
+
+from conclave.start import python_command
+from conclave.tools.bench.explore_timing import Result, result_of, timed
+from conclave.tools.drill.plan.drill import KubernetesPlan
+from conclave.tools.drill.plan.service import ServicePlan
+from conclave.tools.drill.plan.step import Exec, Step
+from conclave.tools.explore.plan.scenario import from_program
+from conclave.tools.explore.run.run import RunOrder
+from conclave.tools.explore.run.runs import Runs
+from conclave.tools.explore.run.workspace import open_workspace
+from conclave.tools.kube.control_plane.programs import folders, require
+
+RUN_MS_MAX: Final = 1_500.0
+CONTROLLER: Final = "conclave.tools.bench.explored_controller"
+STEPS: Final = (
+    "create configmap mine --from-literal size=1",
+    """patch configmap mine --patch '{"data":{"size":"2"}}'""",
+    "delete configmap mine",
+)
+
+
+def measure_kubernetes(rounds: int) -> list[Result]:
+    """Measure the first run of a search, and then later clean runs.
+
+    Raises:
+        NoProgram: Kubernetes is not installed.
+        BenchFailed: as `timed`.
+    """
+    kubectl = shlex.quote(str(require("kubectl", folders())))
+    steps: dict[str, Step] = {each: Exec(command=f"{kubectl} {each}") for each in STEPS}
+    plan = ServicePlan(run=shlex.join(python_command(CONTROLLER)))
+    scenario = from_program(plan, steps, {}, kubernetes=KubernetesPlan())
+    with open_workspace() as workspace, closing(Runs(scenario, workspace)) as runs:
+        clean, first = timed(runs, RunOrder(), without_steps=True)
+        later = [timed(runs, RunOrder(clean=clean), without_steps=True)[1] for _ in range(rounds)]
+    return [
+        result_of("Kubernetes: first run", [first], None),
+        result_of("Kubernetes: clean run", later, RUN_MS_MAX),
+    ]

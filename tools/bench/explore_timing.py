@@ -1,0 +1,82 @@
+"""Times a run of `conclave explore`, and tells conclave's own share of it."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Sequence
+from typing import NamedTuple
+
+import msgspec
+
+from conclave.tools.bench.errors import BenchFailed
+from conclave.tools.bench.report import percentile_ms
+from conclave.tools.explore.result import RunResult
+from conclave.tools.explore.run.run import RunOrder
+from conclave.tools.explore.run.runs import Runs
+
+
+class Result(msgspec.Struct, frozen=True, kw_only=True):
+    """The wall times of one kind of run."""
+
+    title: str
+    runs: int
+    p50_ms: float
+    p90_ms: float
+    own_p50_ms: float
+    target_ms: float | None = None
+    met: bool | None = None
+    """Whether the median of the own share is at most `target_ms`; None = it has no target."""
+
+    def line(self) -> str:
+        """Return the result as text."""
+        verdict = f"{'met' if self.met else 'MISSED'}: at most {self.target_ms or 0:,.0f} ms"
+        times = f"{self.runs:>4} {self.p50_ms:>7,.0f} ms {self.p90_ms:>7,.0f} ms"
+        times += f" {self.own_p50_ms:>11,.0f} ms"
+        return f"{self.title:<28} {times}  {verdict * (self.met is not None)}".rstrip()
+
+
+class Timed(NamedTuple):
+    """The wall time of a run, and conclave's own share of it."""
+
+    whole_s: float
+    own_s: float
+
+
+def result_of(title: str, times: Sequence[Timed], target_ms: float | None) -> Result:
+    """Return the result of some runs."""
+    whole_s, own_s = map(sorted, zip(*times, strict=True))
+    own_ms = percentile_ms(own_s, 0.5)
+    return Result(
+        title=title,
+        runs=len(times),
+        p50_ms=percentile_ms(whole_s, 0.5),
+        p90_ms=percentile_ms(whole_s, 0.9),
+        own_p50_ms=own_ms,
+        target_ms=target_ms,
+        met=None if target_ms is None else own_ms <= target_ms,
+    )
+
+
+def others_s(run: RunResult) -> float:
+    """Return the time of a run that belongs to its fault, and to the starts of its program."""
+    starts_ms = (
+        next((each.time_ms - at_ms for each in run.records if each.time_ms > at_ms), 0.0)
+        for at_ms, _ in run.starts
+    )
+    return sum(starts_ms) / 1e3 + (run.strike.lasted_s if run.strike else 0.0)
+
+
+def timed(runs: Runs, order: RunOrder, *, without_steps: bool = False) -> tuple[RunResult, Timed]:
+    """Perform a run, and return it with its times.
+
+    Raises:
+        BenchFailed: it has failed, or its fault has not struck.
+    """
+    began_s = time.perf_counter()
+    run = runs.perform(order)
+    took_s = time.perf_counter() - began_s
+    if run.symptom is not None:
+        raise BenchFailed("\n".join([run.symptom.text, *run.symptom.detail]))
+    if order.trial is not None and run.strike is None:
+        raise BenchFailed(f"the fault did not strike: {order.trial}")
+    return run, Timed(took_s, took_s - others_s(run) - run.steps_s * without_steps)
