@@ -14,11 +14,10 @@ import argparse
 import shlex
 import socket
 import sys
-import time
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Final
 
 import msgspec
 
@@ -33,7 +32,6 @@ from conclave.tools.bench.explore_timing import Result, Timed, result_of, timed
 from conclave.tools.drill.plan.service import ServicePlan
 from conclave.tools.explore.plan.scenario import PROGRAM, Function, from_program
 from conclave.tools.explore.plan.trial import Trial
-from conclave.tools.explore.result import RunResult
 from conclave.tools.explore.run.run import RunOrder
 from conclave.tools.explore.run.runs import Runs
 from conclave.tools.explore.run.workspace import open_workspace

@@ -99,7 +99,9 @@ def test_order_of_named_items_and_of_plain_values_does_not_count():
 
 def test_reference_to_a_deleted_object_of_the_same_name_differs():
     def child_of(owner):
-        return thing("Secret", "db", metadata={"ownerReferences": [{"kind": "X", "uid": owner.uid}]})
+        return thing(
+            "Secret", "db", metadata={"ownerReferences": [{"kind": "X", "uid": owner.uid}]}
+        )
 
     first, old, new = (thing("Database", "mine") for _ in range(3))
 
