@@ -13,6 +13,7 @@ from conclave.cluster.model.trace import (
     CONNECT,
     DISCONNECT,
     END,
+    HTTP,
     KEEP_ALIVE,
     KUBERNETES,
     PROGRESS,
@@ -157,7 +158,7 @@ def is_routine(record: Record) -> bool:
     """Whether a record comes with time, and says little about what a program does."""
     if record.protocol != KUBERNETES:
         return record.verb in ROUTINE
-    is_plain = record.verb == "http" or (record.verb == END and record.outcome != "error")
+    is_plain = record.verb == HTTP or (record.verb == END and record.outcome != "error")
     return is_plain or record.verb in ROUTINE or resource_of(record) in (LEASES, EVENTS)
 
 

@@ -10,7 +10,7 @@ import pytest
 
 from conclave.tools.bench.explore import TRIALS
 from conclave.tools.bench.explore_timing import Timed, result_of
-from tests.support.conclave_process import DEADLINE_S, ConclaveHome
+from tests.support.conclave_process import ConclaveHome
 from tests.support.control_plane import NEEDS_ALL, SEARCH_PATH
 
 
@@ -27,7 +27,11 @@ def test_each_kind_of_run_is_measured(tmp_path):
     command = [sys.executable, "-m", "conclave.tools.bench.explore", "--rounds=1", "--json"]
     try:
         done = subprocess.run(
-            command, env=home.environment | {"PATH": SEARCH_PATH}, capture_output=True, text=True, timeout=400
+            command,
+            env=home.environment | {"PATH": SEARCH_PATH},
+            capture_output=True,
+            text=True,
+            timeout=400,
         )
     finally:
         home.close()

@@ -15,14 +15,13 @@ from typing import Final, Literal, NamedTuple, TypeAlias, get_args
 
 from conclave.cluster.model.errors import BadRequest
 from conclave.cluster.model.point import Point
-from conclave.cluster.model.trace import EVENT, KEEP_ALIVE, KUBERNETES_WRITES
+from conclave.cluster.model.trace import EVENT, KEEP_ALIVE, KUBERNETES_WRITES, WATCH
 from conclave.spelling import meant
 
 Fault: TypeAlias = Literal["crash", "lost", "reject", "delay", "gap", "pause", "down"]
 FAULTS: Final[tuple[Fault, ...]] = get_args(Fault)
 STEP: Final = "step"
 """The verb of a point that is a step. Its key is the step's number."""
-WATCH: Final = "watch"
 ETCD: Final = "etcd"
 API_SERVER: Final = "the API server"
 WRITES: Final = frozenset(

@@ -11,7 +11,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from conclave.cluster.model.point import Point
-from conclave.cluster.model.trace import EVENT, FROM_NOW, KUBERNETES
+from conclave.cluster.model.trace import EVENT, FROM_NOW, KUBERNETES, WATCH
 from conclave.tools.drill.plan.step import Command
 from conclave.tools.explore.plan.points import SeenPoint
 from conclave.tools.explore.plan.scenario import Scenario, is_action
@@ -19,7 +19,6 @@ from conclave.tools.explore.plan.trial import (
     CHANGES,
     FAULTS,
     STEP,
-    WATCH,
     Fault,
     Trial,
     faults_at,

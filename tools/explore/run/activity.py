@@ -10,8 +10,7 @@ from typing import Final, TypeAlias
 import psutil
 
 from conclave.cluster.client.client import ClusterClient
-from conclave.cluster.model.trace import END, Record
-from conclave.tools.explore.plan.trial import WATCH
+from conclave.cluster.model.trace import END, WATCH, Record
 from conclave.tools.explore.result import is_routine, resource_of, without_numbers
 from conclave.tools.explore.run.trace import RunTrace
 

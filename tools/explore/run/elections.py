@@ -11,10 +11,10 @@ from contextlib import suppress
 
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.model.trace import KUBERNETES_WRITES, Record
-from conclave.tools.api.kube_objects import OBJECTS
 from conclave.tools.api.kv import KeyValues
 from conclave.tools.explore.result import LEASES, resource_of
 from conclave.tools.explore.run.patience import TTL_MAX_S, Patience
+from conclave.tools.kube.rest.access import OBJECTS
 
 
 def leases_of(replica: str, records: Sequence[Record]) -> list[str]:

@@ -9,10 +9,10 @@ from typing import Final
 
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.model.errors import ClusterError, WaitTimeout
-from conclave.tools.api.kube_objects import OBJECTS
 from conclave.tools.api.kv import KeyValues
 from conclave.tools.explore.objects.snapshot import Snapshot
 from conclave.tools.explore.objects.stored import NEVER_COMPARED, Stored, read_stored
+from conclave.tools.kube.rest.access import OBJECTS
 
 HISTORY_MAX: Final = 20_000
 """Creations and deletions that are kept."""

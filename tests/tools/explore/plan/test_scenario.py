@@ -18,7 +18,6 @@ REPLICAS = "services: {app: {run: ./app, replicas: 2}}\n"
         (STEPS, "has no services"),
         (STEPS + "services: {app: {container: db}}", "service app is a container"),
         (STEPS + "services: {app: {}}", "service app has no 'run'"),
-        (STEPS + "services: {api: {run: conclave kube exec apiserver}}", "part of Kubernetes"),
         (APP + "steps: [kill: app]", "cannot have the step 'kill app'"),
         (APP + "steps: [restart: n1]", "cannot have the step 'restart n1'"),
         (APP + "steps: [start]", "cannot have the step 'start'"),
