@@ -19,6 +19,8 @@ KUBE_FOLDER = "kube"
 """The files of a Kubernetes control plane, below the data directory of its cluster."""
 PROGRAMS_KUBECONFIG = "programs.kubeconfig"
 """The kubeconfig of programs that conclave starts. The control plane writes it at each start."""
+OTHER_KUBERNETES = ("KUBERNETES_SERVICE_", "KUBERNETES_MASTER", "HELM_KUBE")
+"""Prefixes of the variables that make Kubernetes clients ignore KUBECONFIG."""
 
 
 def caller_variables() -> dict[str, str]:
@@ -59,6 +61,19 @@ def kube_variables(directory: Path) -> dict[str, str]:
     own, earlier = folder / PROGRAMS_KUBECONFIG, folder / "kubeconfig"
     # A control plane of an earlier release has no file for programs until it starts again.
     return {"KUBECONFIG": str(earlier if earlier.exists() and not own.exists() else own)}
+
+
+def without_other_kubernetes(environment: Mapping[str, str]) -> dict[str, str]:
+    """An environment without the variables that would lead to another Kubernetes cluster in spite
+    of KUBECONFIG. An empty value is not enough: programs test whether they are set."""
+    return {key: text for key, text in environment.items() if not key.startswith(OTHER_KUBERNETES)}
+
+
+def with_cluster(environment: Mapping[str, str], variables: Mapping[str, str]) -> dict[str, str]:
+    """An environment with a cluster's variables. If they name a control plane, no other Kubernetes
+    cluster is left in it."""
+    kept = without_other_kubernetes(environment) if "KUBECONFIG" in variables else environment
+    return {**kept, **variables}
 
 
 def elsewhere_variables(status: StatusDocument, host: str = "") -> dict[str, str]:

@@ -16,7 +16,7 @@ from __future__ import annotations
 
 import os
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
@@ -30,7 +30,11 @@ from conclave.cluster.model.errors import (
     StartFailed,
     WaitTimeout,
 )
-from conclave.cluster.settings.variables import PROGRAMS_KUBECONFIG, program_variables
+from conclave.cluster.settings.variables import (
+    PROGRAMS_KUBECONFIG,
+    program_variables,
+    without_other_kubernetes,
+)
 from conclave.tools.api.handle import Duration, Nodes, seconds
 from conclave.tools.api.kube_objects import Objects
 from conclave.tools.api.kube_restore import Restorer
@@ -38,9 +42,9 @@ from conclave.tools.api.kv import KeyValues
 from conclave.tools.kube.control_plane import plane
 from conclave.tools.kube.control_plane.files import PlaneFiles
 from conclave.tools.kube.control_plane.kubeconfig_file import server_url
-from conclave.tools.kube.control_plane.part import CONTROLLER_MANAGER, FAKE_NODES_MAX, Part
+from conclave.tools.kube.control_plane.part import CONTROLLER_MANAGER, FAKE_NODES_MAX
 from conclave.tools.kube.control_plane.preset import preset
-from conclave.tools.kube.control_plane.programs import NoProgram, Program, find_all
+from conclave.tools.kube.control_plane.programs import find_with_preset
 from conclave.tools.kube.rest.access import OBJECTS, Access
 from conclave.tools.kube.rest.kinds import Kinds
 from conclave.tools.kube.rest.look import Rest
@@ -50,8 +54,6 @@ C = TypeVar("C", bound=Nodes)
 NOT_READY: Final = b"node.kubernetes.io/not-ready"
 """A taint that new Kubernetes nodes have until the controller manager has seen them."""
 SETTLED_S: Final = 120.0
-OTHER_CLUSTER_VARIABLES: Final = ("KUBERNETES_SERVICE_", "KUBERNETES_MASTER", "HELM_KUBE")
-"""Prefixes of environment variables that make Kubernetes clients ignore KUBECONFIG."""
 
 
 class KubeControlPlane(Generic[C]):
@@ -89,9 +91,9 @@ class KubeControlPlane(Generic[C]):
 
     def env(self) -> dict[str, str]:
         """The environment for kubectl, and for a controller under test."""
-        kept = (name for name in os.environ if not name.startswith(OTHER_CLUSTER_VARIABLES))
-        own = program_variables(self.cluster.client.status())
-        return {name: os.environ[name] for name in kept} | own
+        return without_other_kubernetes(os.environ) | program_variables(
+            self.cluster.client.status()
+        )
 
     def configuration(self) -> Any:
         """The configuration for clients of the package `kubernetes`.
@@ -205,7 +207,7 @@ def start_parts(
     folder = None if bin_folder is None else Path(bin_folder).resolve()
     try:
         wanted = plane.Wanted(
-            programs=_programs(folder, plane.running_folders(client)),
+            programs=find_with_preset(folder, plane.running_folders(client)),
             arguments=flags,
             trace=trace,
             at_once=at_once,
@@ -226,17 +228,3 @@ def start_parts(
         raise StartFailed(said, hint=error.hint, data=error.data) from error
     except OSError as error:
         raise StartFailed(f"cannot write the files of the control plane: {error}") from error
-
-
-def _programs(folder: Path | None, running: Sequence[Path]) -> Mapping[Part, Program]:
-    """Find the programs of Kubernetes. The setting `bin` of `kube up` is the last resort.
-
-    Raises:
-        ClusterError: as `find_all`.
-    """
-    try:
-        return find_all(folder, running)[0]
-    except NoProgram:
-        if folder is not None or not (chosen := preset("bin", "bin_folder")):
-            raise
-    return find_all(Path(chosen).resolve(), running)[0]

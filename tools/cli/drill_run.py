@@ -34,12 +34,13 @@ if TYPE_CHECKING:
 FILES = (".yaml", ".yml", ".json", ".toml", ".py")
 
 
-def find_drill(session: Session, name: str, *, found: bool = False) -> Drill:
+def find_drill(session: Session, name: str, *, found: bool = False, kube: bool = False) -> Drill:
     """Return a built-in drill by name, or the drill in a file. A Python file is parsed but not
     executed, so its drill can only be shown (see `find_runnable`).
 
     Args:
         found: no user has named the file, so it has to belong to this user or root.
+        kube: the drill gets a control plane.
 
     Raises:
         BadDrill: there is no such drill, or its file is wrong.
@@ -50,17 +51,20 @@ def find_drill(session: Session, name: str, *, found: bool = False) -> Drill:
     from conclave.tools.drill.plan.source import read_source
 
     if name.lower().endswith(".py"):
-        return read_source(
+        drill = read_source(
             Path(name),
             lambda key: session.note(f"{key} is computed when the drill runs, and is not shown"),
         )
+        return with_kubernetes(drill, kube)
     is_file = name.lower().endswith(FILES) or "/" in name
     if is_file or (name not in NAMES and os.path.isfile(name)):
-        return load_found(Path(name)) if found else load_drill(Path(name))
-    return built_in(name)
+        if found:
+            return load_found(Path(name), kubernetes=kube)
+        return load_drill(Path(name), kubernetes=kube)
+    return with_kubernetes(built_in(name), kube)
 
 
-def find_runnable(session: Session, name: str, *, found: bool = False) -> Drill:
+def find_runnable(session: Session, name: str, *, found: bool = False, kube: bool = False) -> Drill:
     """Find a drill that will run. Unlike `find_drill`, it executes a file in Python.
 
     Raises:
@@ -69,8 +73,19 @@ def find_runnable(session: Session, name: str, *, found: bool = False) -> Drill:
     from conclave.tools.drill.run.script import load_script
 
     if name.lower().endswith(".py"):
-        return load_script(Path(name))
-    return find_drill(session, name, found=found)
+        return with_kubernetes(load_script(Path(name)), kube)
+    return find_drill(session, name, found=found, kube=kube)
+
+
+def with_kubernetes(drill: Drill, wanted: bool) -> Drill:
+    """Return a drill with a control plane if one is wanted, and otherwise as it is."""
+    import msgspec
+
+    from conclave.tools.drill.plan.drill import KubernetesPlan
+
+    if drill.kubernetes or not wanted:
+        return drill
+    return msgspec.structs.replace(drill, kubernetes=KubernetesPlan())
 
 
 def run_all(session: Session, drills: list[Drill], options: Mapping[str, Any]) -> None:

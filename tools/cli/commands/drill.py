@@ -158,11 +158,15 @@ def validate_command(session: Session, name: str, nodes: int) -> None:
     from conclave.tools.drill.plan.drill import ClusterPlan
     from conclave.tools.drill.plan.validate import validate_drill, validate_new_cluster
     from conclave.tools.drill.run.cluster import cluster_config, unique_cluster_name
+    from conclave.tools.drill.run.kubernetes import plane_of, require_programs
     from conclave.tools.drill.run.requirements import require_kubernetes
     from conclave.tools.drill.run.secret import naming_variables
 
     drill = find_drill(session, name)
-    plan, judges = drill.cluster or ClusterPlan(nodes=nodes), bool(drill.services)
+    plan, judges = (
+        drill.cluster or ClusterPlan(nodes=nodes),
+        bool(drill.services or drill.kubernetes),
+    )
     with naming_variables(drill):
         config = cluster_config(plan, unique_cluster_name(), judges_service=judges)
         if drill.cluster is None:
@@ -170,6 +174,7 @@ def validate_command(session: Session, name: str, nodes: int) -> None:
         else:
             validate_new_cluster(drill, config)
         require_kubernetes(drill.services)
+        require_programs(plane_of(drill), None)
     session.done(document_of(drill), [f"{drill.name} can run on {config.nodes} nodes"])
 
 
@@ -260,6 +265,7 @@ def refuse_endpoint_options() -> None:
     help="With --target: your programs may write these keys; repeatable.",
 )
 @click.option("--yes", is_flag=True, help="With --target: do not ask.")
+@click.option("--kube", is_flag=True, help="Give the drill a Kubernetes control plane.")
 @client_tls_options
 @user_options
 @run_options
@@ -280,7 +286,16 @@ def run_command(session: Session, /, name: str, repeat: int, found: bool, **opti
     elif options["services"]:
         raise click.UsageError("--service needs a cluster of conclave, not --endpoints")
     find = find_drill if options["dry_run"] else find_runnable
-    drill = find(session, name, found=found)
+    drill = find(session, name, found=found, kube=options["kube"])
+    for option in ("target", "endpoints"):
+        if options[option] and drill.kubernetes:
+            what = "--kube" if options["kube"] else f"the key 'kubernetes' of {name}"
+            raise Failure(
+                f"--{option} excludes {what}",
+                code=Exit.USAGE,
+                cause="a control plane would write to the keys of an external etcd",
+                hint=f"conclave drill run {quote(name)}{' --kube' * options['kube']}",
+            )
     if options["endpoints"] and not options["dry_run"]:
         run_outside(session, drill, options)
     else:

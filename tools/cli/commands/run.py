@@ -21,7 +21,7 @@ from click.core import ParameterSource
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.model.errors import NotRunning
 from conclave.cluster.model.service_settings import PORT
-from conclave.cluster.settings.variables import TLS_VARIABLES, program_variables
+from conclave.cluster.settings.variables import TLS_VARIABLES, program_variables, with_cluster
 from conclave.start import python_command
 from conclave.tools.cli.drill_run import complete_drill, find_drill
 from conclave.tools.cli.framework.chosen_cluster import created_name
@@ -39,6 +39,7 @@ from conclave.tools.view.table import printable
 if TYPE_CHECKING:
     from conclave.cluster.model.document import StatusDocument
     from conclave.cluster.settings.config import ClusterConfig
+    from conclave.tools.drill.plan.drill import Drill
 
 SERVICE = "cmd"
 """The name that CMD has in its trace, and in the drill if it runs as a service."""
@@ -70,6 +71,7 @@ Tracing = contextlib.AbstractContextManager[dict[str, str] | None]
     help="What the drill may cost users of the service: unavailable_max=1s, failed_max=1%.",
 )
 @click.option("--trace", is_flag=True, help="Print the requests of CMD on stderr when it exits.")
+@click.option("--kube", is_flag=True, help="Start a Kubernetes control plane, and set KUBECONFIG.")
 @click.argument("command", metavar="[--] CMD...", nargs=-1, required=True, type=click.UNPROCESSED)
 @click.pass_context
 def run_command(
@@ -81,6 +83,7 @@ def run_command(
     probes: dict[str, str],
     limits: tuple[str, ...],
     trace: bool,
+    kube: bool,
     **options: Any,
 ) -> None:
     """Start a cluster, run CMD with its endpoints in the environment, and stop the cluster.
@@ -103,25 +106,29 @@ def run_command(
     judged = drill is not None and (service or probes or has_port(command))
     if limits and not probes and not has_port(command):
         raise click.UsageError("--budget needs --probe, which measures what users notice")
+    plan = None if drill is None else find_drill(session, drill, kube=kube)
+    more = ["--kube"] * kube
     if drill is not None and judged:
-        service_json = service_text(command, probes, limits, trace=trace)
-        commands = [drill_command(session, drill, "--with", service_json)]
-    else:
-        drills = [drill_command(session, drill)] if drill is not None else []
-        commands = [list(command), *drills]
-    judges = judged or (drill is not None and bool(find_drill(session, drill).services))
+        more += ["--with", service_text(command, probes, limits, trace=trace)]
+    commands = [] if judged else [list(command)]
+    commands += [] if drill is None or plan is None else [drill_command(drill, plan, *more)]
+    judges = judged or (plan is not None and bool(plan.services or plan.kubernetes))
     config = config_of(ctx, session, options, usual_leader_loss="etcd" if judges else "fast")
     timeout_s = options["timeout"] / 1_000
     launched = launch_cluster(session, config, timeout_s=timeout_s, owner=os.getpid(), level=STEPS)
     client = ClusterClient(config.name)
-    try:
+    with contextlib.ExitStack() as exits:
+        if not launched.already_up:
+            exits.callback(stop_cluster, client)
+        if kube or (plan and plan.kubernetes):
+            exits.enter_context(kubernetes_of(session, client, plan))
         status = client.status()
-        if drill is not None:
-            announce_control_plane(session, drill, status)
+        if plan is not None:
+            announce_control_plane(plan, status)
         environment = environment_with(program_variables(status))
         tracing: Tracing = contextlib.nullcontext(None)
         if trace:
-            tracing = tracing_of(session, client, status, drill, as_service=bool(judged))
+            tracing = tracing_of(session, client, status, plan, as_service=bool(judged))
         with tracing as own_variables:
             codes = run_together(
                 commands,
@@ -132,18 +139,32 @@ def run_command(
                 ),
                 own_variables,
             )
-    finally:
-        if not launched.already_up:
-            with contextlib.suppress(NotRunning):
-                client.down()
     ctx.exit(next(filter(None, codes), Exit.DONE))
+
+
+def stop_cluster(client: ClusterClient) -> None:
+    """Stop a cluster, unless it has ended."""
+    with contextlib.suppress(NotRunning):
+        client.down()
+
+
+def kubernetes_of(
+    session: Session, client: ClusterClient, drill: Drill | None
+) -> contextlib.AbstractContextManager[bool]:
+    """The context with the control plane of CMD. A drill then uses it too."""
+    from conclave.tools.drill.plan.drill import KubernetesPlan
+    from conclave.tools.drill.run.kubernetes import control_plane, plane_of, require_programs
+
+    plan = KubernetesPlan() if drill is None else plane_of(drill)
+    require_programs(plan, client)
+    return control_plane(plan, client, session.note)
 
 
 def tracing_of(
     session: Session,
     client: ClusterClient,
     status: StatusDocument,
-    drill: str | None,
+    drill: Drill | None,
     *,
     as_service: bool,
 ) -> Tracing:
@@ -152,7 +173,7 @@ def tracing_of(
 
     if as_service:
         return printed_trace(session, client, status, SERVICE)
-    taken = () if drill is None else find_drill(session, drill).services
+    taken = () if drill is None else drill.services
     return traced_command(session, client, status, SERVICE, taken)
 
 
@@ -215,16 +236,15 @@ def check_of(text: str) -> dict[str, str]:
     return check_keys(text)
 
 
-def drill_command(session: Session, name: str, *options: str) -> list[str]:
+def drill_command(name: str, drill: Drill, *options: str) -> list[str]:
     """The command line that runs a drill on the cluster that the environment names.
 
     Raises:
-        BadDrill: there is no such drill, or its file is wrong.
         Failure: the drill needs a cluster of its own.
     """
     from conclave.tools.drill.report.archive import standalone_reports
 
-    if find_drill(session, name).cluster is not None:
+    if drill.cluster is not None:
         raise Failure(
             f"drill {name!r} starts a cluster of its own, so `conclave run` cannot use it",
             code=Exit.USAGE,
@@ -234,13 +254,13 @@ def drill_command(session: Session, name: str, *options: str) -> list[str]:
     return python_command("conclave.tools.cli", "drill", "run", name, *reports, *options)
 
 
-def announce_control_plane(session: Session, name: str, status: StatusDocument) -> None:
+def announce_control_plane(drill: Drill, status: StatusDocument) -> None:
     """If a drill starts Kubernetes, write the kubeconfig now: CMD starts at the same time."""
     from conclave.tools.drill.plan.service import part_of
     from conclave.tools.kube.control_plane.part import APISERVER
     from conclave.tools.kube.control_plane.plane import announce
 
-    if any(part_of(plan) == APISERVER.name for plan in find_drill(session, name).services.values()):
+    if any(part_of(plan) == APISERVER.name for plan in drill.services.values()):
         announce(status)
 
 
@@ -273,4 +293,4 @@ def environment_with(variables: Mapping[str, str]) -> dict[str, str]:
     """Our environment with `variables`, and without the TLS settings and the tap of another run."""
     foreign = (*TLS_VARIABLES, TRACED, *([ENDPOINTS] if TRACED in os.environ else []))
     kept = {name: value for name, value in os.environ.items() if name not in foreign}
-    return kept | dict(variables)
+    return with_cluster(kept, variables)

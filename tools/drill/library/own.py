@@ -33,11 +33,12 @@ class OwnDrill(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """Why the file is no drill."""
 
 
-def load_found(path: Path, *, any_owner: bool = False) -> Drill:
+def load_found(path: Path, *, any_owner: bool = False, kubernetes: bool = False) -> Drill:
     """Read a drill that conclave has found, not one that a command names.
 
     Args:
         any_owner: the drill is only listed. To run it, the file has to belong to this user or root.
+        kubernetes: as for `read_drill`.
 
     Raises:
         BadDrill: the file is no drill, or another account can have made or changed it.
@@ -46,7 +47,7 @@ def load_found(path: Path, *, any_owner: bool = False) -> Drill:
     def read(path: Path) -> str:
         return decode_text(read_found(path, BYTES_MAX, any_owner=any_owner), path)
 
-    return load_drill(path, read=read)
+    return load_drill(path, read=read, kubernetes=kubernetes)
 
 
 def own_drills(folder: Path, *, any_owner: bool = True) -> list[OwnDrill]:

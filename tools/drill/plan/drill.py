@@ -113,7 +113,8 @@ class KubernetesPlan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_f
     """A Kubernetes control plane. `kubernetes: true` chooses all defaults.
 
     It is ready before `setup`. Its parts are the services `apiserver`, `controller-manager`,
-    `scheduler` and `fake`. If the cluster has a control plane already, the drill uses that one.
+    `scheduler` and `fake-nodes`, which steps can name. If the cluster has a control plane already,
+    the drill uses that one as it is.
     """
 
     nodes: int = 1

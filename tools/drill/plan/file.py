@@ -46,7 +46,7 @@ from conclave.tools.drill.plan.step import (
     Wait,
     step_name,
 )
-from conclave.tools.drill.plan.variable import as_written
+from conclave.tools.drill.plan.variable import LATE, as_written
 from conclave.tools.drill.plan.yaml_value import YamlValue, open_tree
 from conclave.tools.kube.control_plane.part import FAKE_NODES_MAX
 from conclave.transport.text_file import BadText, read_text
@@ -70,17 +70,20 @@ def load_drill(
     path: Path,
     variables: Mapping[str, str] = os.environ,
     read: Callable[[Path], str] = read_text,
+    *,
+    kubernetes: bool = False,
 ) -> Drill:
     """Read the drill in a file.
 
     Args:
         read: returns the text of the file.
+        kubernetes: as for `read_drill`.
 
     Raises:
         BadDrill: the file cannot be read, or is no drill.
     """
     text = text_of(path, "conclave drill ls", read)
-    parse = partial(read_drill, file=path.name, variables=variables)
+    parse = partial(read_drill, file=path.name, variables=variables, kubernetes=kubernetes)
     return read_file(text, path, FileKind.DRILL, parse)
 
 
@@ -126,19 +129,29 @@ def text_of(path: Path, hint: str, read: Callable[[Path], str] = read_text) -> s
         raise BadDrill(f"cannot read {path}: {error.strerror}", hint=hint) from error
 
 
-def read_drill(text: str, file: str, variables: Mapping[str, str]) -> Drill:
+def read_drill(
+    text: str, file: str, variables: Mapping[str, str], *, kubernetes: bool = False
+) -> Drill:
     """Read a drill. Without the key `name`, it gets the name of the file.
+
+    Args:
+        kubernetes: the drill gets a control plane, even if its text asks for none.
 
     Raises:
         BadDrill: with file, line, key and the values that are allowed there.
     """
     source = open_tree(text, file, variables)
+    given = source.items().get("kubernetes")
+    plane = (given and _kubernetes(given)) or (KubernetesPlan() if kubernetes else None)
+    if plane:
+        source = open_tree(text, file, {**variables, **LATE})
     items = source.items()
+    items.pop("kubernetes", None)
     schema = items.pop("schema", None)
     if schema is not None and schema.text() != SCHEMA:
         raise schema.wrong(f"unknown schema {schema.text()!r}; this version reads {SCHEMA}")
     known = fields_of(Drill)
-    values: dict[str, Any] = {"name": source.file.partition(".")[0]}
+    values: dict[str, Any] = {"name": source.file.partition(".")[0], "kubernetes": plane}
     for key, inner in items.items():
         if key not in known:
             raise inner.unknown("key", key, [*known, "schema"])
@@ -155,8 +168,9 @@ def read_drill(text: str, file: str, variables: Mapping[str, str]) -> Drill:
 
 
 def _reader(key: str, field: msgspec.structs.FieldInfo) -> Callable[[YamlValue], Any]:
-    special: dict[str, Callable[[YamlValue], Any]] = {"setup": _setup, "kubernetes": _kubernetes}
-    return special.get(key, read_steps if key in STEP_LISTS else partial(read_field, field))
+    if key == "setup":
+        return _setup
+    return read_steps if key in STEP_LISTS else partial(read_field, field)
 
 
 def _kubernetes(source: YamlValue) -> KubernetesPlan | None:

@@ -13,6 +13,7 @@ drill files have: variables, and services that the cluster runs already.
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
@@ -27,7 +28,7 @@ from conclave.cluster.model.service_settings import (
 )
 from conclave.cluster.model.service_settings.settings import ROLES, ServiceBudget
 from conclave.tools import service_declaration
-from conclave.tools.drill.plan.variable import for_shell, variables_in
+from conclave.tools.drill.plan.variable import LATE, for_shell, is_late, variables_in
 from conclave.tools.service_declaration import ProbePlan, ReadyPlan, ServicePlan
 
 __all__ = ["ProbePlan", "ReadyPlan", "ServiceBudget", "ServicePlan"]
@@ -42,10 +43,23 @@ def settings_of(name: str, plan: ServicePlan) -> ServiceSettings:
     Raises:
         BadRequest: the entry cannot work.
     """
-    env = variables_in(tuple(commands_of(plan))) | plan.env
-    settings = service_declaration.settings_of(name, _plain(msgspec.structs.replace(plan, env=env)))
+    late = {key: text for key, text in plan.env.items() if is_late(text)} if plan.run else {}
+    env = variables_in(tuple(commands_of(plan)))
+    env |= {key: text for key, text in plan.env.items() if key not in late}
+    plain = _plain(msgspec.structs.replace(plan, env=env))
+    run = (
+        "".join(f"export {_shell_word(f'{key}={text}')}\n" for key, text in late.items())
+        + plain.run
+    )
+    settings = service_declaration.settings_of(name, msgspec.structs.replace(plain, run=run))
     validate(settings)
     return settings
+
+
+def _shell_word(text: str) -> str:
+    """Return a word of the shell in which it replaces only `${KUBECONFIG}`."""
+    variable = LATE["KUBECONFIG"]
+    return f'"{variable}"'.join(map(shlex.quote, text.split(variable)))
 
 
 def part_of(plan: ServicePlan) -> str:

@@ -11,6 +11,7 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, field, replace
+from fnmatch import fnmatchcase
 from random import Random
 
 from msgspec.structs import fields
@@ -63,6 +64,7 @@ from conclave.tools.drill.plan.step import (
     step_name,
 )
 from conclave.tools.drill.plan.variable import as_written
+from conclave.tools.kube.control_plane.part import FAKE_NODES, FAKE_NODES_PATTERN, PARTS
 from conclave.tools.shell_command import shell_command
 
 FIXED_RANDOM = Random(0)  # noqa: S311  only syntax and counts matter
@@ -109,7 +111,9 @@ def validate_drill(drill: Drill, names: Sequence[str]) -> None:
         validate_services(drill.services)
     except BadRequest as error:
         raise BadDrill(f"services: {error.message}", hint=error.hint) from error
-    expected = ExpectedState(list(names), services=service_selectors(drill.services))
+    expected = ExpectedState(
+        list(names), services=service_selectors(drill.services) | _kube_names(drill)
+    )
     for number, step in enumerate(drill.setup):
         if not isinstance(step, Shell | Wait | Sleep):
             raise BadDrill(
@@ -130,12 +134,12 @@ def validate_new_cluster(drill: Drill, config: ClusterConfig) -> None:
         NoSuchNode: the drill needs a service of a running cluster.
     """
     for name, plan in drill.services.items():
-        if not plan.added:
+        if not plan.added and name not in _kube_names(drill):
             raise NoSuchNode(
                 f"the drill starts a new cluster, which has no service {name!r}",
                 hint=f"add 'run' to the drill's service {name}, or use a running cluster",
             )
-        known = service_selectors(
+        known = _kube_names(drill) | service_selectors(
             {key: each for key, each in drill.services.items() if key != name}
         )
         if unknown := [each for each in (*plan.depends_on, *plan.group) if each not in known]:
@@ -155,6 +159,14 @@ def validate_new_cluster(drill: Drill, config: ClusterConfig) -> None:
         )
         for path, steps in (("steps", drill.steps), ("always", drill.always)):
             refuse_unsupported(steps, path, client_links=config.client_links, traced=traced)
+
+
+def _kube_names(drill: Drill) -> frozenset[str]:
+    """Return the parts and the fake nodes of the key `kubernetes`."""
+    if drill.kubernetes is None:
+        return frozenset()
+    nodes = [f"fake-{number + 1}" for number in range(drill.kubernetes.nodes)]
+    return frozenset({*PARTS, *nodes, *([FAKE_NODES] if nodes else [])})
 
 
 def refuse_unsupported(
@@ -348,6 +360,8 @@ def _resolve_names(selector: str, expected: ExpectedState) -> list[str] | None:
             error.hint = "NAME.leader and NAME.followers need the key 'leads' of the service"
         elif NAME.fullmatch(selector) and not TAKEN_NAME.fullmatch(selector):
             error.hint = f"if it is a service, the drill needs services: {{{selector}: {{}}}}"
+            if fnmatchcase(selector, FAKE_NODES_PATTERN):
+                error.hint = "for a fake node, the drill needs kubernetes: {nodes: NUMBER}"
         raise
     by_name = all(word in (*expected.names, "all") for word in words)
     return names if by_name else None

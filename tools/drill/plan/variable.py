@@ -9,6 +9,9 @@ for the values (`disguise`). A replay reads the variables again.
 `$${NAME}` is the text `${NAME}`. A variable that a shell command sets itself needs no such escape:
 
     exec: for i in 1 2 3; do echo ${i}; done
+
+In a drill with the key `kubernetes`, each program has a KUBECONFIG of its own. So `${KUBECONFIG}`
+stands for itself there (`LATE`), and the program's shell replaces it.
 """
 
 from __future__ import annotations
@@ -24,6 +27,7 @@ import msgspec
 
 VARIABLE: Final = re.compile(r"(?<!\$)\$\{([A-Za-z_][A-Za-z0-9_]*)\}")
 ESCAPED: Final = re.compile(r"\$(\$\{[A-Za-z_][A-Za-z0-9_]*\})")
+LATE: Final = {"KUBECONFIG": "${KUBECONFIG}"}
 CHARACTERS_MIN: Final = 4
 """Shorter values are not searched for: they occur everywhere by chance."""
 WORD_MAX: Final = 7
@@ -58,6 +62,11 @@ def for_shell(text: str) -> str:
     """Return a command with the names of its variables, which the shell replaces. So no value
     becomes code."""
     return ESCAPED.sub(r"\1", text.written) if isinstance(text, FilledText) else text
+
+
+def is_late(text: str) -> bool:
+    """Whether a text has a variable whose value only its program's shell knows."""
+    return isinstance(text, FilledText) and not LATE.items().isdisjoint(text.variables.items())
 
 
 def fill(written: str, variables: Mapping[str, str]) -> str:
@@ -96,7 +105,10 @@ def variables_in(value: object, without: type | tuple[type, ...] = ()) -> dict[s
         without: types of parts that are left out.
     """
     return {
-        name: found for text in _texts(value, without) for name, found in text.variables.items()
+        name: found
+        for text in _texts(value, without)
+        for name, found in text.variables.items()
+        if LATE.get(name) != found
     }
 
 

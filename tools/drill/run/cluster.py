@@ -21,6 +21,7 @@ from conclave.tools.drill.errors import BadDrill
 from conclave.tools.drill.plan.drill import ClusterPlan, Drill
 from conclave.tools.drill.plan.validate import validate_new_cluster
 from conclave.tools.drill.report.archive import standalone_reports
+from conclave.tools.drill.run.kubernetes import plane_of, require_programs
 from conclave.tools.drill.run.requirements import require_kubernetes
 from conclave.tools.own_program import conclave_command
 from conclave.transport.claim import Claim, Claimed
@@ -72,6 +73,7 @@ def open_cluster(
         NoProgram: this machine lacks a program of Kubernetes that the drill needs.
     """
     require_kubernetes(drill.services)
+    require_programs(plane_of(drill), None if drill.cluster else running)
     if drill.cluster is None and running is not None:
         with lock_cluster(running) as folder:
             yield running, folder
@@ -79,7 +81,7 @@ def open_cluster(
     config = cluster_config(
         drill.cluster or ClusterPlan(),
         unique_cluster_name(),
-        judges_service=bool(drill.services),
+        judges_service=bool(drill.services or drill.kubernetes),
     )
     validate_new_cluster(drill, config)
     with own_cluster(config, on_progress) as client:

@@ -251,7 +251,9 @@ class Performer:
         answer = self._call(step)
         if step.must_change and not answer.get("done"):
             rows = {row["name"]: row["state"] for row in (*status["nodes"], *status["services"])}
-            states = ", ".join(f"{name} is {rows[name]}" for name in answer["resolved"])
+            states = ", ".join(
+                f"{name} is {rows.get(name, 'unchanged')}" for name in answer["resolved"]
+            )
             raise StepFailed(
                 f"the step had no effect: {states or 'no node matches'}",
                 hint="add a step such as start or wait before it",

@@ -38,6 +38,7 @@ from conclave.tools.drill.plan.step import Repeat, Step, longest_ms
 from conclave.tools.drill.plan.validate import validate_drill
 from conclave.tools.drill.probe import Live, Probe
 from conclave.tools.drill.report.document import Report, TargetState
+from conclave.tools.drill.run.kubernetes import control_plane, discover_kinds, plane_of
 from conclave.tools.drill.run.perform import Performer, all_running
 from conclave.tools.drill.run.recorded_run import Access, Clock, RecordedRun, RunResult
 from conclave.tools.drill.run.rejudge import judge_recorded
@@ -98,9 +99,19 @@ def run_drill(
     def say(at_ms: float, text: str) -> None:
         on_progress(at_ms, hide(text))
 
+    def set_up() -> None:
+        _set_up(drill, client, say)
+        if drill.kubernetes:
+            discover_kinds(client)
+
     recorded = RecordedRun.on_cluster(drill, client, directory)
-    with running_services(drill.services, client, lambda: _set_up(drill, client, say)), recorded:
-        result = _run_steps(drill, client, names, recorded.clock, recorded.probe, say)
+    with (
+        control_plane(plane_of(drill), client, partial(say, 0.0)) as has_new_plane,
+        running_services(drill.services, client, set_up, kubernetes=bool(drill.kubernetes)),
+        recorded,
+    ):
+        guard = partial(Guardian, client, drill, names, has_new_plane=has_new_plane)
+        result = _run_steps(drill, client, names, recorded.clock, recorded.probe, say, guard)
         _require_cluster(client)
         say(recorded.clock.now_ms(), "reading the final state")
         run = recorded.finish(result)
@@ -130,6 +141,7 @@ def _run_steps(
     clock: Clock,
     probe: Probe,
     on_progress: OnProgress,
+    guard: Callable[[], Guardian],
 ) -> RunResult:
     """Execute the steps if the cluster is steady, and then `always`."""
 
@@ -175,7 +187,7 @@ def _run_steps(
         end_early,
         partial(_heed_target, client, probe, probe_lock) if "target" in client.status() else None,
     )
-    with Guardian(client, drill, names) as guardian:
+    with guard() as guardian:
         try:
             with watchdog:
                 if isinstance(drill, Script):

@@ -18,7 +18,13 @@ from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.model.document import ServiceDocument, StatusDocument, service_rows
 from conclave.cluster.model.errors import ClusterError, NoSuchNode, StartFailed, WaitTimeout
 from conclave.cluster.model.service_settings import ServiceSettings
-from conclave.cluster.settings.variables import TLS_VARIABLES, port_variables, program_variables
+from conclave.cluster.settings.variables import (
+    TLS_VARIABLES,
+    kube_variables,
+    port_variables,
+    program_variables,
+    with_cluster,
+)
 from conclave.tools.drill.errors import BadDrill
 from conclave.tools.drill.judge.promise import PromiseRun
 from conclave.tools.drill.judge.service import ServiceRun, is_death
@@ -45,10 +51,18 @@ LOGS_MAX: Final = 100
 
 @contextmanager
 def running_services(
-    plans: Mapping[str, ServicePlan], client: ClusterClient, set_up: Callable[[], object]
+    plans: Mapping[str, ServicePlan],
+    client: ClusterClient,
+    set_up: Callable[[], object],
+    *,
+    kubernetes: bool = False,
 ) -> Iterator[None]:
     """Start the services of a drill: a control plane and what it needs, then `set_up`, then the
     others.
+
+    Args:
+        kubernetes: the drill has this key. Otherwise, only services with `trace: true` reach a
+            control plane through the proxy.
 
     Raises:
         ClusterError: a service did not start, the cluster has none of that name, or its `trace`
@@ -62,7 +76,11 @@ def running_services(
         for name in names:
             plan = plans[name]
             if plan.added:  # refused if the cluster has one of this name, which then stays
-                _add(client, fitted(settings_of(name, plan), plan, status))
+                settings = fitted(settings_of(name, plan), plan, status)
+                if settings.trace and not (kubernetes or plan.trace):
+                    direct = kube_variables(Path(status["directory"]))
+                    settings = replace(settings, environment={**direct, **settings.environment})
+                _add(client, settings)
                 to_end[name] = plan
 
     try:
@@ -241,4 +259,4 @@ def exec_variables(status: StatusDocument) -> dict[str, str]:
         (row["name"], row["port"], row.get("ports", {})) for row in status["services"]
     )
     kept = {name: text for name, text in os.environ.items() if name not in TLS_VARIABLES}
-    return {**kept, **program_variables(status), **ports}
+    return with_cluster(kept, program_variables(status)) | ports

@@ -28,6 +28,7 @@ from conclave.tools.drill.plan.drill import Drill
 from conclave.tools.drill.plan.file import read_drill, write_drill
 from conclave.tools.drill.plan.step import Remove, Step
 from conclave.tools.drill.run.injections import DoneStep
+from conclave.tools.drill.run.kubernetes import leave_control_plane, plane_of
 from conclave.tools.drill.run.perform import Performer
 from conclave.tools.drill.run.services import end_services
 
@@ -41,6 +42,8 @@ class GuardianTask(msgspec.Struct, frozen=True, kw_only=True):
     drill: str
     """The drill as YAML."""
     nodes: tuple[str, ...]
+    has_new_plane: bool = False
+    """The drill has started a control plane for its key `kubernetes`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,7 +83,14 @@ def undo(
 class Guardian:
     """Starts the guardian. Without a call of `dismiss`, the guardian undoes the drill."""
 
-    def __init__(self, client: ClusterClient, drill: Drill, nodes: Iterable[str]) -> None:
+    def __init__(
+        self,
+        client: ClusterClient,
+        drill: Drill,
+        nodes: Iterable[str],
+        *,
+        has_new_plane: bool = False,
+    ) -> None:
         self._process = subprocess.Popen(
             python_command("conclave.tools.drill.run.undo"),
             stdin=subprocess.PIPE,
@@ -88,7 +98,12 @@ class Guardian:
             stderr=subprocess.DEVNULL,
             start_new_session=True,
         )
-        task = GuardianTask(cluster=client.name, drill=write_drill(drill), nodes=tuple(nodes))
+        task = GuardianTask(
+            cluster=client.name,
+            drill=write_drill(drill),
+            nodes=tuple(nodes),
+            has_new_plane=has_new_plane,
+        )
         self._send(msgspec.json.encode(task) + b"\n")
 
     def dismiss(self) -> None:
@@ -119,6 +134,8 @@ def main() -> None:
     drill = read_drill(task.drill, "drill.yaml", os.environ)
     undo(client, drill.always, task.nodes, lambda: time.monotonic() * 1e3, lambda _: None)
     end_services(drill.services, client)
+    if plane_of(drill):
+        leave_control_plane(client, is_new=task.has_new_plane)
 
 
 if __name__ == "__main__":

@@ -82,6 +82,11 @@ def refuse_impossible(
     Raises:
         BadDrill: with the step, the reason, and the next command.
     """
+    if drill.kubernetes:
+        raise BadDrill(
+            "kubernetes: a control plane would write to the keys of the target",
+            hint="conclave drill run, without --target",
+        )
     plan = drill.cluster or ClusterPlan(nodes=len(members))
     needed = plan.settings.keys() - AS_ETCD
     if needed or plan.nodes != len(members):

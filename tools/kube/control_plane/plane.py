@@ -189,10 +189,15 @@ def _flags_of(command: Sequence[str]) -> list[str]:
 
 def end(client: ClusterClient, status: StatusDocument) -> list[str]:
     """Remove the services of the control plane; returns their names. Its objects stay in etcd."""
-    names = list(_commands(status))
+    names = part_names(status)
     for name in reversed(names):
         client.remove_service(name)
     return names
+
+
+def part_names(status: StatusDocument) -> list[str]:
+    """The services of the cluster that belong to a control plane, in the order of their start."""
+    return list(_commands(status))
 
 
 def running_folders(client: ClusterClient) -> list[Path]:

@@ -21,6 +21,7 @@ from typing import Final
 
 from conclave.cluster.model.errors import ClusterError, Conflict, StartFailed
 from conclave.tools.kube.control_plane.part import APISERVER, CLIENTS, CONTROLLER_MANAGER, Part
+from conclave.tools.kube.control_plane.preset import preset
 
 MINOR_MIN: Final = 28
 """Kubernetes 1.28 is the oldest version whose arguments are known to fit."""
@@ -168,3 +169,17 @@ def find_all(
     if CONTROLLER_MANAGER not in found:
         notes.append(f"to get all programs: {INSTALL}")
     return found, notes
+
+
+def find_with_preset(folder: Path | None, running: Sequence[Path] = ()) -> dict[Part, Program]:
+    """The programs of `find_all`. The setting `bin` of `kube up` is the last resort.
+
+    Raises:
+        ClusterError: as `find_all`.
+    """
+    try:
+        return find_all(folder, running)[0]
+    except NoProgram:
+        if folder is not None or not (chosen := preset("bin", "bin_folder")):
+            raise
+    return find_all(Path(chosen).resolve(), running)[0]
