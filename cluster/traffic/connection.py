@@ -41,6 +41,9 @@ IP_BIND_ADDRESS_NO_PORT: Final = 24
 """ip(7). The kernel then chooses the port at the connect, and can use those of closed sockets."""
 HELLO_BYTES_MAX: Final = 64 << 10
 DAY_S: Final = 86_400.0
+EXIT_S: Final = 0.05
+"""The plan does not say when the API server exits. So the proxy tries its port this long after it
+has closed a connection. A process that exits may close its port last."""
 ALPN: Final = {"grpc": "h2", "http": "http/1.1", KUBERNETES: "http/1.1"}
 
 
@@ -239,7 +242,7 @@ class Connection(asyncio.Protocol):
         """End the calls, and the service's socket."""
         name = self._origin.member.name
         if self._origin.member.plane and not self._service.is_closing():
-            self._doubt()  # the plan does not say when the API server exits
+            asyncio.get_running_loop().call_later(EXIT_S, self._doubt)
         self._record_opening("error", f"{name} closed the connection")
         self._record_end("broken", f"by {name}")
         if self._calls is not None:

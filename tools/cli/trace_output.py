@@ -15,6 +15,7 @@ from conclave.cluster.host.places import parse_json
 from conclave.cluster.host.trace_file import TraceReader, settled
 from conclave.cluster.model.document import Event
 from conclave.cluster.model.trace import Record
+from conclave.cluster.settings.variables import KUBE_FOLDER
 from conclave.tools.cli.framework.session import Session, encode, write, write_error
 from conclave.tools.view.log_view import Tail
 from conclave.tools.view.trace_lines import (
@@ -125,6 +126,7 @@ class TraceOutput:
     def _explain_silence(self, *, earlier: bool) -> None:
         names = ", ".join(self._readers)
         cause = "A program must take its endpoints from ETCDCTL_ENDPOINTS or CONCLAVE_ENDPOINTS"
+        cause += ", or from KUBECONFIG" * (self._events_path.parent / KUBE_FOLDER).is_dir()
         period = " in this period" if earlier else ""
         self._session.note(f"note: the trace of {names} has no requests{period}. {cause}")
 

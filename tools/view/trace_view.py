@@ -14,7 +14,16 @@ from collections.abc import Iterable
 from math import inf
 from typing import Final, NamedTuple
 
-from conclave.cluster.model.trace import CONNECT, DISCONNECT, DROPPED, KEEP_ALIVE, PROGRESS, Record
+from conclave.cluster.model.trace import (
+    CONNECT,
+    DISCONNECT,
+    DROPPED,
+    HTTP,
+    KEEP_ALIVE,
+    KUBERNETES,
+    PROGRESS,
+    Record,
+)
 from conclave.tools.quantity import format_measured
 
 SLOW_MS: Final = 500.0
@@ -24,9 +33,9 @@ LATE_MS: Final = 500.0
 FIRST_INTERVAL_MS_MAX: Final = 15_000.0
 """The longest time between the first two polls of a run. For keep-alives it is the lease's TTL."""
 READS: Final = frozenset(
-    {"range", "leader", "leases", "member-list", "status", "health", "alarm", "http"}
+    {"range", "leader", "leases", "member-list", "status", "health", "alarm", HTTP, "get", "list"}
 )
-HEADER_REVISION: Final = re.compile(r", rev \d+$")
+HEADER_REVISION: Final = re.compile(r", (rev|version) \d+$")
 """Writes to other keys change this part of a response."""
 UNANSWERED: Final = {
     "pending": "no response yet",
@@ -61,8 +70,8 @@ def folded(
     """Return the rows of records that are ordered by time.
 
     Successful quick keep-alives of one service, member and lease fold, and so does the progress of
-    a watch. A failed or slow one ends the run, and so does a gap. Routine connections of HTTP are
-    left out.
+    a watch, and the reads and renewals of a Lease of Kubernetes. A failed or slow one ends the run,
+    and so does a gap. Routine connections of HTTP are left out.
 
     Args:
         breaks_ms: times that end all runs, such as those of faults.
@@ -91,12 +100,13 @@ def is_routine(record: Record) -> bool:
     """Whether a record only says that a connection of HTTP was opened or closed. Many clients have
     a connection for each request."""
     of_connection = record.verb in (CONNECT, DISCONNECT)
-    return of_connection and record.protocol == "http" and record.outcome == "ok"
+    return of_connection and record.protocol in ("http", KUBERNETES) and record.outcome == "ok"
 
 
 def subject_of(record: Record) -> tuple[str, ...]:
     """Return what all records of a run have in common."""
-    return record.service, record.member, record.verb, record.key, record.request
+    request = "" if _tends_lease(record) else record.request
+    return record.service, record.member, record.verb, record.key, request
 
 
 def continues(row: Repeated, record: Record, *, polls: bool = False) -> bool:
@@ -116,7 +126,7 @@ def may_repeat(record: Record, *, polls: bool = False) -> bool:
     if record.outcome != "ok":
         return polls and record.outcome != "pending" and record.verb != DROPPED
     repeats = record.verb in (KEEP_ALIVE, PROGRESS) or (polls and record.verb in READS)
-    return repeats and (record.took_ms or 0.0) <= SLOW_MS
+    return (repeats or _tends_lease(record)) and (record.took_ms or 0.0) <= SLOW_MS
 
 
 def run_ends_ms(row: Repeated) -> float:
@@ -144,5 +154,14 @@ def summary(row: Repeated) -> str:
     return " ".join(filter(None, (record.request, arrow, result, times)))
 
 
+def _tends_lease(record: Record) -> bool:
+    """Whether a leader election of Kubernetes has read or renewed its Lease. The version differs
+    each time."""
+    is_lease = record.protocol == KUBERNETES and record.key.startswith("leases/")
+    return is_lease and record.verb in ("get", "update")
+
+
 def _result(record: Record) -> str:
+    if record.outcome == "ok" and _tends_lease(record):
+        return ""
     return HEADER_REVISION.sub("", record.response)

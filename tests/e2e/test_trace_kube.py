@@ -1,0 +1,444 @@
+"""Traces and traps between real clients and a real kube-apiserver."""
+
+import json
+import ssl
+import subprocess
+from base64 import b64encode
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, closing
+from http.client import HTTPSConnection
+from itertools import count
+from pathlib import Path
+from urllib.parse import urlsplit
+
+import pytest
+import yaml
+
+from conclave.cluster.host.trace_file import read_trace
+from conclave.cluster.model.trace import CONNECT, DISCONNECT, FROM_NOW, HTTP
+from conclave.cluster.traffic.kubernetes.objects import JSON, PROTOBUF, READ_BYTES_MAX
+from conclave.tools.kube.control_plane.part import APISERVER, SCHEDULER
+from conclave.tools.kube.control_plane.programs import find
+from tests.support.control_plane import DEADLINE_S, PLACES, SEARCH_PATH, ControlPlane, needs
+from tests.support.live_cluster import running_cluster
+from tests.support.ports import free_block
+
+pytestmark = [pytest.mark.e2e, needs("kubectl", APISERVER.program, SCHEDULER.program)]
+LONG_MS = 600_000.0
+numbers = count(1)
+
+
+@pytest.fixture(scope="module")
+def cluster(clusters, tmp_path_factory):
+    with running_cluster(tmp_path_factory.mktemp("kube"), "trace-kube", 1) as made:
+        yield made
+
+
+@pytest.fixture(scope="module")
+def only_api_server(tmp_path_factory):
+    """Options of `kube up`. No controller changes the objects of a test."""
+    folder = tmp_path_factory.mktemp("bin")
+    (folder / APISERVER.program).symlink_to(find(APISERVER.program, PLACES))
+    return "--bin", str(folder), "--timeout", f"{DEADLINE_S:g}s"
+
+
+@pytest.fixture(scope="module")
+def plane(cluster, only_api_server):
+    with ControlPlane(cluster, *only_api_server, "--fake-nodes", "1") as made:
+        yield made
+
+
+class App:
+    """A tap with a namespace of the same name, and a client that keeps one connection."""
+
+    def __init__(self, cluster, plane, home):
+        self.name = f"app{next(numbers)}"
+        self.maps = f"/api/v1/namespaces/{self.name}/configmaps"
+        self.cluster, self.direct = cluster, plane.client
+        self.direct.create("/api/v1/namespaces", self.name)
+        opened = cluster.client.open_trace(self.name)
+        self.path, self.kubeconfig = Path(opened["path"]), Path(opened["variables"]["KUBECONFIG"])
+        self.environment = {
+            "PATH": SEARCH_PATH,
+            "HOME": str(home),
+            "KUBECONFIG": str(self.kubeconfig),
+        }
+        config = yaml.safe_load(self.kubeconfig.read_text())
+        self.port = urlsplit(config["clusters"][0]["cluster"]["server"]).port
+        self.token = config["users"][0]["user"]["token"]
+        self.tls = ssl.create_default_context(cafile=plane.folder / "ca.crt")
+        self.exits = ExitStack()
+        self.http = self.connect()
+        self.later = self.exits.enter_context(ThreadPoolExecutor()).submit
+        self._since = 0
+
+    def connect(self):
+        """Return a connection that fails instead of connecting again."""
+        http = HTTPSConnection("127.0.0.1", self.port, timeout=DEADLINE_S, context=self.tls)
+        http.connect()
+        http.auto_open = False
+        return self.exits.enter_context(closing(http))
+
+    def send(self, method, path, document=None, *, http=None, **headers):
+        http = http or self.http
+        usual = {"Authorization": f"Bearer {self.token}", "Content-Type": JSON}
+        named = {name.replace("_", "-").title(): value for name, value in headers.items()}
+        http.request(method, path, document and json.dumps(document), usual | named)
+        return http.getresponse()
+
+    def ask(self, method, path, document=None, **headers):
+        response = self.send(method, path, document, **headers)
+        return response.status, json.load(response)
+
+    def create(self, name):
+        return self.ask("POST", self.maps, {"metadata": {"name": name}})
+
+    def listed(self):
+        """List through the proxy, and return the version."""
+        return self.ask("GET", self.maps)[1]["metadata"]["resourceVersion"]
+
+    def watch(self, version="", query="", **more):
+        return self.send("GET", f"{self.maps}?watch=1&resourceVersion={version}{query}", **more)
+
+    def make(self, name, **content):
+        """Create a ConfigMap without the proxy, and return its version."""
+        return self.direct.create(self.maps, name, **content)["metadata"]["resourceVersion"]
+
+    def kubectl(self, *arguments):
+        return subprocess.run(
+            [find("kubectl", PLACES), "-n", self.name, *arguments],
+            env=self.environment,
+            capture_output=True,
+            text=True,
+            timeout=DEADLINE_S,
+        )
+
+    def trap(self, fault, verb, name="", **more):
+        key = more.pop("key", "/".join(filter(None, ("configmaps", self.name, name))))
+        self._since = self.cluster.last_event()
+        self.cluster.client.set_trap(self.name, verb, fault, key=key, **more)
+
+    def held(self):
+        return self.cluster.await_event(self._since, "trap.held", self.name)["key"]
+
+    def release(self):
+        self.cluster.client.release_trap()
+
+    def records(self, *verbs):
+        """By default, all records about resources."""
+        self.cluster.client.traces([self.name])
+        found = read_trace(self.path) if self.path.exists() else []
+        others = (CONNECT, DISCONNECT, HTTP)
+        return [
+            each for each in found if (each.verb in verbs if verbs else each.verb not in others)
+        ]
+
+    def until(self, verb, key=None):
+        def found():
+            ended = (each for each in self.records(verb) if each.outcome != "pending")
+            return [each for each in ended if key in (None, each.key)]
+
+        self.cluster.await_true(found, f"the trace has {verb} {key}")
+        return found()[0]
+
+
+@pytest.fixture
+def app(cluster, plane, tmp_path):
+    made = App(cluster, plane, tmp_path)
+    with made.exits:
+        yield made
+        made.release()
+    cluster.client.close_trace(made.name)
+
+
+def event_of(response):
+    event = json.loads(response.readline())
+    return event["type"], event["object"]["metadata"].get("name") or event["object"].get("code")
+
+
+def is_expired(response):
+    """Whether a watch has only the error 410 left."""
+    return (response.status, event_of(response), response.read()) == (200, ("ERROR", 410), b"")
+
+
+# Records.
+
+
+def test_requests_of_kubectl_are_recorded_without_secrets(app):
+    secret, key = b64encode(b"hunter2").decode(), f"secrets/{app.name}/db"
+    app.kubectl("create", "secret", "generic", "db", "--from-literal=a=hunter2")
+    app.kubectl("patch", "secret", "db", "-p", json.dumps({"stringData": {"b": "hunter2"}}))
+    refused = app.kubectl("patch", "secret", "db", "-p", json.dumps({"type": "hunter2"}))
+    listed = app.kubectl("get", "secrets")
+    app.kubectl("create", "secret", "generic", "db", "--dry-run=server")
+
+    assert "hunter2" in refused.stderr
+    assert "db" in listed.stdout
+    created, patched, invalid, found, again = app.records("create", "patch", "list")
+    assert (created.key, created.member, created.protocol) == (key, "apiserver", "kubernetes")
+    assert created.response == f"created db, version {created.revision}"
+    assert 0 < created.revision < patched.revision <= found.revision
+    assert (invalid.outcome, invalid.response[:12]) == ("error", "422 Invalid:")
+    assert (found.key, found.response[:7]) == (f"secrets/{app.name}", "1 item,")
+    assert (again.request, again.response[:18]) == ("dry run", "409 AlreadyExists:")
+    assert not [each for each in ("hunter2", secret, app.token) if each in app.path.read_text()]
+    assert f"{key}  → created db" in app.cluster.home.done("trace", app.name)
+
+
+@pytest.mark.parametrize(
+    "accept",
+    [
+        JSON,
+        PROTOBUF,
+        f"{JSON};as=Table;v=v1;g=meta.k8s.io",
+        f"{PROTOBUF};as=PartialObjectMetadata;v=v1;g=meta.k8s.io",
+    ],
+    ids=["json", "protobuf", "table", "metadata"],
+)
+def test_watch_has_a_record_for_each_change(app, accept):
+    app.make("initial")
+    initial = "&sendInitialEvents=true&allowWatchBookmarks=true&resourceVersionMatch=NotOlderThan"
+    response = app.watch(query=initial, Accept=accept)
+    watch = app.until("watch")
+    version = app.make("a")
+    app.direct.delete(f"{app.maps}/a")
+    app.cluster.await_true(lambda: len(app.records("event")) == 2, "both events are recorded")
+    response.close()
+    app.http.close()
+    end, (added, deleted) = app.until("end"), app.records("event")
+
+    assert (watch.key, watch.outcome) == (f"configmaps/{app.name}", "ok")
+    assert FROM_NOW in watch.request
+    assert (added.key, added.response) == (f"{watch.key}/a", f"added, version {version}")
+    assert (deleted.key, deleted.response[:7]) == (added.key, "deleted")
+    assert (end.key, end.connection, end.outcome) == (watch.key, watch.connection, "cancelled")
+
+
+def test_large_and_compressed_lists_pass(app):
+    text = "x" * 1_000_000
+    names = [f"m{number}" for number in range(READ_BYTES_MAX // len(text) + 1)]
+    for name in names:
+        app.make(name, data={"a": text})
+
+    _, whole = app.ask("GET", app.maps)
+    page = app.send("GET", f"{app.maps}?limit=2", Accept=PROTOBUF, Accept_Encoding="gzip")
+    page.read()
+
+    assert [each["metadata"]["name"] for each in whole["items"]] == names
+    assert page.getheader("Content-Encoding") == "gzip"
+    large, compressed = app.records("list")
+    assert "not decoded" in large.response
+    assert compressed.response == f"2 items, more follow, version {compressed.revision}"
+
+
+def test_client_keeps_its_own_identity(app):
+    told = app.kubectl("--as=bob", "--as-group=a", "--as-group=b", "auth", "whoami", "-o=json")
+    status, _ = app.ask("GET", app.maps, Authorization="")
+
+    user = json.loads(told.stdout)["status"]["userInfo"]
+    assert (user["username"], user["groups"][:2]) == ("bob", ["a", "b"])
+    assert status == 403
+    assert app.kubeconfig.stat().st_mode & 0o077 == 0
+
+
+def test_logs_and_upgraded_connections_pass(app):
+    app.kubectl("run", "web", "--image=none", "--annotations=conclave/logs=hello")
+    app.kubectl("wait", "--for=condition=Ready", "pod/web", f"--timeout={DEADLINE_S:g}s")
+
+    log = app.send("GET", f"/api/v1/namespaces/{app.name}/pods/web/log?follow=true")
+    ran = app.kubectl("exec", "web", "--", *map(str, range(100)))
+
+    assert log.readline() == b"hello\n"
+    assert app.until("get", f"pods/{app.name}/web/log").outcome == "ok"
+    assert "fake nodes run no containers" in ran.stderr
+    assert "101 Switching Protocols" in [each.response for each in app.records(HTTP)]
+
+
+def test_service_gets_its_own_kubeconfig_and_its_check_the_direct_one(app, plane, tmp_path):
+    def kubeconfigs(name, *options):
+        run = f'echo "$KUBECONFIG" > {tmp_path}/run; sleep 600'
+        ready = f'test -s {tmp_path}/run && echo "$KUBECONFIG" > {tmp_path}/ready'
+        (tmp_path / "run").unlink(missing_ok=True)
+        add = ("service", "add", name, "--trace", "--run", run, "--ready", ready)
+        app.cluster.home.done(*add, "--ready-timeout", "1m", *options)
+        app.cluster.client.remove_service(name)
+        return [Path((tmp_path / each).read_text().strip()) for each in ("run", "ready")]
+
+    own, direct = kubeconfigs("plain")
+
+    assert own == app.cluster.data / "services" / "plain" / "kubeconfig"
+    assert not own.exists()
+    assert direct == plane.folder / "programs.kubeconfig"
+    assert kubeconfigs("chosen", "--env", "KUBECONFIG=/mine")[0] == Path("/mine")
+
+
+# Traps.
+
+
+@pytest.mark.parametrize(("fault", "applied"), [("crash", ["a"]), ("delay", [])])
+def test_write_is_held_and_then_passes(app, fault, applied):
+    app.trap(fault, "create", "*")
+    creating = app.later(app.create, "a")
+
+    assert app.held() == f"configmaps/{app.name}/a"
+    assert app.direct.names(app.maps) == applied
+    assert not creating.done()
+    app.release()
+    assert creating.result()[0] == 201
+
+
+def test_lost_write_is_applied_and_times_out(app):
+    app.trap("lost", "create", "a")
+    creating = app.later(app.send, "POST", app.maps, {"metadata": {"name": "a"}})
+    app.held()
+    app.release()
+
+    response = creating.result()
+    assert (response.status, json.load(response)["reason"]) == (504, "Timeout")
+    assert response.getheader("Retry-After") is None
+    assert app.create("a")[0] == 409
+    lost = app.records("create")[0]
+    assert (lost.injected, lost.response[:12]) == ("lost", "504 Timeout:")
+    assert "the lost response was: created a" in lost.response
+
+
+def test_rejected_request_gets_429_and_its_retry_500(app):
+    app.trap("reject", "create", "a", reject_ms=LONG_MS)
+    creating = app.later(app.send, "POST", app.maps, {"metadata": {"name": "a"}})
+    app.held()
+    app.release()
+
+    first = creating.result()
+    assert (first.status, first.getheader("Retry-After")) == (429, "1")
+    assert first.read() == b"Too many requests, please try again later.\n"
+    assert app.create("a")[1]["reason"] == "InternalError"
+    assert "Internal error occurred" in app.kubectl("create", "configmap", "a").stderr
+    assert app.create("b")[0] == 201
+    assert app.direct.names(app.maps) == ["b"]
+    app.trap("reject", "create", "other")
+    assert app.create("a")[0] == 201
+
+
+def test_events_wait_behind_a_delayed_one(app):
+    response = app.watch(app.listed())
+    app.trap("delay", "event", "*", occurrence=2)
+    app.make("a")
+    app.make("b", data={"large": "x" * 900_000})
+    app.make("c", data={"large": "x" * 900_000})
+    app.make("d")
+
+    assert app.held() == f"configmaps/{app.name}/b"
+    assert [each.key[-1] for each in app.records("event")] == ["a"]
+    app.release()
+    assert [event_of(response)[1] for _ in range(4)] == ["a", "b", "c", "d"]
+
+
+def test_gap_at_an_event_expires_older_versions(app):
+    start = app.listed()
+    response = app.watch(start)
+    app.trap("gap", "event", "b")
+    seen = app.make("a")
+    app.make("b")
+    app.held()
+    app.release()
+
+    assert event_of(response) == ("ADDED", "a")
+    assert is_expired(response)
+    assert is_expired(app.watch(seen))
+    assert event_of(app.watch("0", http=app.connect()))[0] == "ADDED"
+    fresh = app.listed()
+    assert is_expired(app.watch(start))
+    response = app.watch(fresh)
+    app.make("c")
+    assert event_of(response) == ("ADDED", "c")
+    end = app.records("end")[0]
+    assert (end.outcome, end.injected, end.response[:12]) == ("error", "gap", "410 Expired:")
+
+
+def test_gap_at_an_initial_event_expires_the_versions_of_the_others(app):
+    versions = {name: app.make(name) for name in "cba"}
+    listed = app.listed()
+    app.trap("gap", "event", "*", occurrence=3)
+    response = app.watch()
+    app.held()
+    app.release()
+
+    seen = [versions[event_of(response)[1]] for _ in range(2)]
+    assert is_expired(response)
+    assert is_expired(app.watch(max(seen, key=int)))
+    assert int(app.listed()) >= int(listed)
+
+
+def test_gap_at_a_watch_lasts_until_the_next_list(app):
+    start = app.listed()
+    app.trap("gap", "watch")
+    watching = app.later(app.watch, start)
+    app.held()
+    app.release()
+
+    assert is_expired(watching.result())
+    assert is_expired(app.watch(start))
+    app.listed()
+    app.make("a")
+    assert event_of(app.watch(start)) == ("ADDED", "a")
+
+
+def test_trap_that_was_never_reached_has_no_effect(app):
+    app.trap("reject", "create", "a", reject_ms=LONG_MS)
+    app.release()
+
+    assert app.create("a")[0] == 201
+
+
+def test_scheduler_reads_the_error_in_protobuf_and_lists_again(app, tmp_path):
+    """At -v=8, client-go logs the headers of each response."""
+    log = tmp_path / "log"
+    options = (f"--kubeconfig={app.kubeconfig}", "--secure-port=0", "--leader-elect=false", "-v=8")
+    app.trap("gap", "event", key="namespaces/dropped")
+    with log.open("wb") as output:
+        scheduler = subprocess.Popen([find(SCHEDULER.program, PLACES), *options], stderr=output)
+    app.exits.callback(scheduler.wait)
+    app.exits.callback(scheduler.kill)
+
+    def watches():
+        return [e for e in app.records("watch") if (e.key, e.outcome) == ("namespaces", "ok")]
+
+    app.cluster.await_true(watches, "the scheduler watches")
+    app.direct.create("/api/v1/namespaces", "dropped")
+    app.held()
+    before = len(watches())
+    app.release()
+    app.cluster.await_true(lambda: len(watches()) > before, "the scheduler watches again")
+    app.direct.create("/api/v1/namespaces", "later")
+
+    assert app.until("event", "namespaces/later").response.startswith("added")
+    text = log.read_text(errors="replace")
+    assert f"{PROTOBUF};stream=watch" in text
+    assert "too old resource version" in text
+    assert len([each for each in app.records("end") if each.injected]) == 1
+
+
+# The last test, because it replaces the API server.
+
+
+def test_tap_follows_the_api_server_to_another_port(app, plane, only_api_server):
+    def is_refused():
+        try:
+            app.connect()
+        except OSError as error:
+            return isinstance(error, ConnectionRefusedError)
+        return False
+
+    app.exits.enter_context(app.watch(app.listed()))
+    app.cluster.client.kill([APISERVER.name])
+    end = app.until("end")
+    plane.run("down")
+    try:
+        app.cluster.await_true(is_refused, "the tap refuses connections")
+    finally:
+        plane.run("up", *only_api_server, "--fake-nodes", "0", "--port", str(free_block(1)))
+
+    assert end.outcome == "broken"
+    app.cluster.await_true(lambda: not is_refused(), "the tap listens")
+    assert app.kubectl("create", "configmap", "a").returncode == 0
+    assert app.until("create").outcome == "ok"
