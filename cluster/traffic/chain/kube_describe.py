@@ -84,7 +84,7 @@ def _request_words(request: ApiRequest) -> Iterator[str]:
         yield request.http.method
         yield f"upgrade to {to}" if (to := request.http.headers.get("upgrade")) else ""
         return
-    yield "dry run" * ("dryRun" in request.http.query)
+    yield "dry run" * request.is_dry_run
     yield request.option("labelSelector")
     yield request.option("fieldSelector")
     if request.verb == WATCH:

@@ -120,6 +120,15 @@ def read_body(
     return None
 
 
+def asks_for_dry_run(encoding: str, body: bytes) -> bool:
+    """Whether the DeleteOptions in a body have `dryRun`."""
+    with suppress(*UNREADABLE):
+        if encoding == PROTOBUF:
+            return bool(unwrap(body)[1].count(5))
+        return bool(msgspec.json.decode(body, type=dict).get("dryRun"))
+    return False
+
+
 def read_event(encoding: str, frame: bytes) -> Event | None:
     """Read one frame of a watch; None = it is unreadable."""
     with suppress(*UNREADABLE):

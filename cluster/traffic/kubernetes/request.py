@@ -14,6 +14,7 @@ from conclave.cluster.model.trace import HTTP, WATCH
 from conclave.cluster.traffic.kubernetes.objects import (
     JSON,
     Summary,
+    asks_for_dry_run,
     encoding_of,
     read_body,
     version_of,
@@ -69,6 +70,16 @@ class ApiRequest:
         return self.verb in (LIST, "deletecollection")
 
     @property
+    def is_dry_run(self) -> bool:
+        """Whether nothing is stored. The options of a deletion may be in its body."""
+        in_body = self.http.method == "DELETE" and asks_for_dry_run(self._encoding, self.http.body)
+        return in_body or "dryRun" in self.http.query
+
+    @property
+    def _encoding(self) -> str:
+        return encoding_of(self.http.headers.get("content-type", ""))
+
+    @property
     def accepted(self) -> str:
         """The encoding that the client prefers."""
         return encoding_of(self.http.headers.get("accept", "")) or JSON
@@ -97,8 +108,7 @@ class ApiRequest:
 
     def read_body(self) -> Summary:
         """Return the object that the request sends. It is empty if it is unreadable."""
-        encoding = encoding_of(self.http.headers.get("content-type", ""))
-        return read_body(encoding, self.http.body) or Summary()
+        return read_body(self._encoding, self.http.body) or Summary()
 
 
 def understand(http: Request) -> ApiRequest:

@@ -101,3 +101,21 @@ def test_only_routine_connections_of_http_are_left_out() -> None:
 )
 def test_summary_has_request_and_outcome(given: Record, text: str) -> None:
     assert summary(Repeated.once(given)) == text
+
+
+def of_kubernetes(time_s: float, verb: str, key: str, **fields: Any) -> Record:
+    return record(time_s, verb, key=key, member="apiserver", protocol="kubernetes", **fields)
+
+
+@pytest.mark.parametrize(("key", "rows"), [("leases/a/b", [3]), ("pods/a/b", [1, 1, 1])])
+def test_only_the_updates_of_a_kubernetes_lease_fold(key: str, rows: list[int]) -> None:
+    records = [
+        of_kubernetes(n, "update", key, request=f"if version {n}", response=f"version {n + 1}")
+        for n in range(3)
+    ]
+    assert counts(folded([of_kubernetes(0, "connect", ""), *records])) == rows
+
+
+def test_equal_lists_of_kubernetes_are_polls() -> None:
+    lists = [of_kubernetes(n, "list", "pods", response=f"1 item, version {n}") for n in range(3)]
+    assert counts(folded(lists, polls=True)) == [3]

@@ -123,7 +123,7 @@ def service_command() -> None:
 @click.option(
     "--depends-on", metavar="SERVICE", multiple=True, help="Start it after this one; repeatable."
 )
-@click.option("--trace", is_flag=True, help="Record its requests to etcd, for `conclave trace`.")
+@click.option("--trace", is_flag=True, help="Record its requests, for `conclave trace`.")
 @pass_session
 def add(
     session: Session,

@@ -24,7 +24,7 @@ from conclave.tools.click_types import duration
 LINES_BEFORE_FOLLOWING = 100
 
 
-@click.command("trace", cls=Command, short_help="Print the requests of services to etcd.")
+@click.command("trace", cls=Command, short_help="Print the requests of services.")
 @click.argument("services", metavar="[SERVICE]...", nargs=-1, shell_complete=complete_trace)
 @click.option("-f", "--follow", is_flag=True, help="Continue with new requests.")
 @click.option(
@@ -44,7 +44,7 @@ def trace_command(
     since: float | None,
     close: bool,
 ) -> None:
-    """Print the requests of services and etcd's responses, also while the cluster is stopped.
+    """Print the requests of services to etcd and Kubernetes, also while the cluster is stopped.
 
     Default: all traces. Faults, exits and elections appear between the requests. Repeated
     keep-alives fold into one line. With --json, each record is one object, and nothing is folded.
