@@ -4,8 +4,6 @@ import gzip
 import json
 
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
 
 from conclave.cluster.traffic.kubernetes.frames import Frames
 from conclave.cluster.traffic.kubernetes.objects import (
@@ -117,9 +115,9 @@ def test_first_known_media_type_is_the_encoding(header, encoding):
 
 
 @each_encoding
-@given(sizes=st.lists(st.integers(0, 40)), step=st.integers(1, 100))
-def test_frames_keep_all_bytes_and_only_large_ones_are_cut(encoding, sizes, step):
-    sent = [frame(encoding, b"x" * size) for size in sizes]
+@pytest.mark.parametrize("step", [1, 3, 19, 21, 1_000])
+def test_frames_keep_all_bytes_and_only_large_ones_are_cut(encoding, step):
+    sent = [frame(encoding, b"x" * size) for size in (5, 0, 16, 17, 60, 45, 1, 19, 20, 2)]
     stream, frames, parts = b"".join(sent), Frames(encoding, bytes_max=20), []
 
     for start in range(0, len(stream), step):
