@@ -1,3 +1,4 @@
+# No status subresource: kopf would write the status in a second request, which a crash can prevent.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
@@ -10,7 +11,6 @@ spec:
     - name: v1
       served: true
       storage: true
-      subresources: {status: {}}
       schema:
         openAPIV3Schema:
           type: object

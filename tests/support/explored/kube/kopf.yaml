@@ -1,6 +1,6 @@
 # KOPF is a version of kopf, and HANDLERS is generated_name.py or fixed_name.py.
 kubernetes: true
-setup: [kubectl apply -f crd.yaml, kubectl wait --for=condition=Established -f crd.yaml]
+setup: [kubectl apply -f kopf-crd.yaml, kubectl wait --for=condition=Established -f kopf-crd.yaml]
 services:
   operator:
     run: ../../../../.cache/kopf-${KOPF}/bin/kopf run --all-namespaces ${HANDLERS}

@@ -1,0 +1,1 @@
+../../../../docs/guide/examples/operator/crd.yaml
