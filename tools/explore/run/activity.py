@@ -14,7 +14,7 @@ from conclave.cluster.model.trace import END, WATCH, Record
 from conclave.tools.explore.result import is_routine, resource_of, without_numbers
 from conclave.tools.explore.run.trace import RunTrace
 
-BUSY_SHARE: Final = 0.05
+BUSY_SHARE: Final = 0.03
 """Services that use more than this fraction of one CPU are computing."""
 Watches: TypeAlias = frozenset[tuple[str, str]]
 """Each with its service and its resource."""

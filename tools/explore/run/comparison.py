@@ -33,7 +33,8 @@ QUIET_S: Final = 0.1
 CLEAN_S: Final = 30.0
 """The limit of each wait without a fault."""
 START_TIMES: Final = 3
-"""The time to recover begins when the watches are back, or after this many usual starts."""
+"""The time to recover begins when the watches are back, or after this many usual starts. A start
+that still computes has `CLEAN_S`."""
 DETAIL_LINES: Final = 8
 
 
@@ -89,9 +90,9 @@ class Comparison:
         while True:
             self._look(wait)
             waited_s = time.monotonic() - began_s
-            if not wait.activity.has_requests and not step and waited_s < CLEAN_S:
-                wait.disturb()
-            if clean.watches.get(step, frozenset()) - wait.activity.watches and waited_s < QUICK_S:
+            is_starting = not (step or wait.activity.has_requests)
+            is_blind = clean.watches.get(step, frozenset()) - wait.activity.watches
+            if (is_starting or is_blind) and waited_s < CLEAN_S:
                 wait.disturb()
             if not (is_first or wait.differences):
                 if wait.is_quiet(QUIET_S):
@@ -139,7 +140,8 @@ class Comparison:
         while is_over or not patience.struck.is_set():
             self._look(wait)
             now_s, is_blind = time.monotonic(), bool(clean.watches[step] - wait.activity.watches)
-            since_s = now_s if is_blind and now_s - began_s < start_s else since_s
+            if is_blind and now_s - began_s < max(start_s, CLEAN_S * wait.is_computing * is_first):
+                since_s = now_s
             if wait.differences:
                 if now_s - since_s > limit_s + clean.took_s[step]:
                     raise self._failure(step, wait.differences, now_s - began_s)

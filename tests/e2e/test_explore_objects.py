@@ -1,0 +1,105 @@
+"""Searches on Kubernetes with a small controller, by `explore` of the fixture's control plane.
+
+All tests share one control plane. A run that has to pass has a long `recovery`.
+"""
+
+import shlex
+import subprocess
+import sys
+
+import pytest
+
+from conclave.cluster.model.errors import BadRequest
+from conclave.tools.explore.view.text import report_lines
+from conclave.tools.pytest_clusters import new_cluster
+from conclave.tools.pytest_kube import SharedPlane, new_plane
+from tests.support import copying_controller
+from tests.support.control_plane import NEEDS_ALL, SEARCH_PATH
+
+pytestmark = [
+    pytest.mark.e2e,
+    NEEDS_ALL,
+    pytest.mark.filterwarnings("ignore:conclave explore has passed"),
+]
+
+CREATE = "kubectl create configmap mine --from-literal size=1"
+CRASH = "crash at app patch configmaps/default/mine-copy"
+LONG = "2m"
+
+
+def controller(*habits):
+    return shlex.join([sys.executable, copying_controller.__file__, *habits])
+
+
+def config_maps():
+    command = ["kubectl", "get", "configmaps", "--output=name"]
+    return set(subprocess.check_output(command, text=True).split())
+
+
+@pytest.fixture(scope="module")
+def shared(clusters):
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("PATH", SEARCH_PATH)
+        with new_cluster({"nodes": 1}) as cluster, new_plane(cluster) as kube:
+            yield SharedPlane(kube)
+
+
+@pytest.fixture
+def kube(shared, tmp_path, monkeypatch):
+    monkeypatch.setenv("KUBECACHEDIR", str(tmp_path))
+    with shared.lend() as lent:
+        yield lent
+
+
+def test_wrong_field_is_a_finding_and_each_run_begins_with_the_files_of_setup(kube):
+    with pytest.raises(AssertionError) as caught:
+        kube.explore(
+            controller("starts"), CREATE, setup="echo > $TMPDIR/starts", only=CRASH, recovery="1s"
+        )
+
+    (finding,) = caught.value.report.findings
+    assert finding.title == (
+        "ConfigMap default/mine-copy has a wrong data.starts after step 1"
+        " if app crashes after its patch of configmaps/default/mine-copy"
+    )
+    assert [(each.found, each.clean) for each in finding.differences] == [('"3"', '"2"')]
+    assert finding.waited_ms >= 1_000
+    assert 'data.starts is "3", and "2" in the clean runs' in str(caught.value)
+
+
+def test_harmless_differences_are_masks_and_notes_and_a_dead_leader_is_replaced(kube):
+    before = config_maps()
+
+    report = kube.explore(
+        controller("starts", "token", "replace", "lease", "invalid"),
+        [CREATE, lambda plane: plane.wait_at_rest(timeout=LONG)],
+        setup="touch $TMPDIR/starts",
+        ignore=["ConfigMap data.starts", "Secrte"],
+        only=CRASH,
+        recovery=LONG,
+    )
+
+    assert [row.outcome for row in report.runs] == ["passed"]
+    assert [(it.object, it.field, it.steps) for it in report.masks] == [
+        ("ConfigMap default/mine-copy", "data.token", (1, 2))
+    ]
+    text = "\n".join(report_lines(report))
+    assert f"clean runs had {', '.join(report.masks[0].values)}" in text
+    assert "a write fails without a fault: create configmaps/default/Not_Valid: 422" in text
+    assert "ignore: 'Secrte' fits no object and no field" in text
+    assert f"its number of creations differs in 1 run: 2 instead of 1 in '{CRASH}'" in text
+    assert config_maps() == before
+
+
+def test_change_that_time_alone_brings_is_a_mask_and_not_a_finding(kube):
+    recovery = copying_controller.TIMER_S
+
+    report = kube.explore(controller("timer"), CREATE, only=CRASH, recovery=recovery)
+
+    assert [row.outcome for row in report.runs] == ["passed"]
+    assert [(it.field, it.values) for it in report.masks] == [("data.phase", ('"early"', '"late"'))]
+
+
+def test_pause_is_rejected(kube):
+    with pytest.raises(BadRequest, match="pause is not supported on Kubernetes"):
+        kube.explore(controller(), CREATE, faults="crash,pause")

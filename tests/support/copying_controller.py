@@ -1,0 +1,78 @@
+"""A controller that copies each config map with a `size` to one named NAME-copy.
+
+Each word on its command line adds a habit:
+
+    token    the copy has a random field
+    starts   the copy has the number of lines in $TMPDIR/starts, to which each start adds one
+    timer    the copy's phase becomes `late` after TIMER_S, or at a start
+    replace  at a start, it deletes the copy and creates it again
+    lease    it begins when it has created a Lease, which it never takes over
+    invalid  it tries to create an object with an invalid name
+"""
+
+import asyncio
+import os
+import secrets
+import sys
+from contextlib import suppress
+from pathlib import Path
+
+from conclave.tools.kube.client import MERGE, KubeClient
+from conclave.tools.kube.errors import KubeError
+from conclave.tools.kube.informer import Changed, Listed, follow
+from conclave.tools.kube.kubeconfig import load_kubeconfig
+
+MAPS = "/api/v1/namespaces/default/configmaps"
+LEASES = "/apis/coordination.k8s.io/v1/namespaces/default/leases"
+TIMER_S = 15
+
+
+async def copy(client, name, data):
+    target = f"{MAPS}/{name}-copy?fieldManager=copier"
+    content = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": f"{name}-copy"}, "data": data}
+    await client.patch(target, content, "application/apply-patch+yaml")
+
+
+async def ripen(client, name):
+    await asyncio.sleep(TIMER_S)
+    await client.patch(f"{MAPS}/{name}-copy", {"data": {"phase": "late"}}, MERGE)
+
+
+async def lead(client):
+    lease = {"metadata": {"name": "copier"}, "spec": {"leaseDurationSeconds": 100}}
+    while True:
+        with suppress(KubeError):
+            return await client.create(LEASES, lease)
+        await asyncio.sleep(0.1)
+
+
+async def main(habits):
+    client = KubeClient(load_kubeconfig(Path(os.environ["KUBECONFIG"])))
+    more, timers = {}, []
+    if "starts" in habits:
+        path = Path(os.environ["TMPDIR"], "starts")
+        path.write_text(path.read_text() + "\n")
+        more["starts"] = str(path.read_text().count("\n"))
+    if "token" in habits:
+        more["token"] = secrets.token_hex()
+    if "lease" in habits:
+        await lead(client)
+    if "invalid" in habits:
+        with suppress(KubeError):
+            await client.create(MAPS, {"metadata": {"name": "Not_Valid"}})
+    async for change in follow(client, MAPS):
+        is_start = isinstance(change, Listed)
+        changed = [change.object] if isinstance(change, Changed) else []
+        things = change.objects if is_start else changed
+        for thing in (each for each in things if "size" in each.get("data", {})):
+            name = thing["metadata"]["name"]
+            if "replace" in habits and is_start:
+                await client.delete(f"{MAPS}/{name}-copy")
+            if "timer" in habits:
+                more["phase"] = "late" if is_start else "early"
+                timers.append(asyncio.create_task(ripen(client, name)))
+            await copy(client, name, {"copied": thing["data"]["size"], **more})
+
+
+if __name__ == "__main__":
+    asyncio.run(main(sys.argv[1:]))
