@@ -27,7 +27,11 @@ PAGES = [
 ]
 ALONE = {"drills", "explore", "services"}
 """Their drills run with full load or show the outages of a service, or they have a whole search."""
-PAGE_NEEDS = {"kubernetes": "kube-apiserver", "kubernetes-drills": "kube-controller-manager"}
+PAGE_NEEDS = {
+    "explore-kubernetes": "kube-controller-manager",
+    "kubernetes": "kube-apiserver",
+    "kubernetes-drills": "kube-controller-manager",
+}
 
 
 @pytest.mark.e2e

@@ -29,7 +29,12 @@ TIMER_S = 15
 
 async def copy(client, name, data):
     target = f"{MAPS}/{name}-copy?fieldManager=copier"
-    content = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": f"{name}-copy"}, "data": data}
+    content = {
+        "apiVersion": "v1",
+        "kind": "ConfigMap",
+        "metadata": {"name": f"{name}-copy"},
+        "data": data,
+    }
     await client.patch(target, content, "application/apply-patch+yaml")
 
 

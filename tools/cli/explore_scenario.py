@@ -51,13 +51,11 @@ def scenario_of(
         if options[name] is not None:
             raise click.UsageError(f"--{name.replace('_', '-')} needs a PROGRAM, and no FILE")
     try:
-        drill = load_drill(Path(file), workspace.file_variables())
+        drill = load_drill(Path(file), workspace.file_variables(), kubernetes=options["kube"])
     except BadDrill as error:
         for name in (each for each in OF_CLUSTER if each in error.message):
             error.hint = f"write ${name} without braces: each run has a cluster of its own"
         raise
-    if options["kube"] and drill.kubernetes is None:
-        drill = msgspec.structs.replace(drill, kubernetes=KubernetesPlan())
     with naming_variables(drill):
         return from_drill(drill, settings)
 

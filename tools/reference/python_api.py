@@ -22,6 +22,7 @@ from conclave.tools.api.service_handle import ServiceHandle
 from conclave.tools.cluster_options.config import up_options
 from conclave.tools.drill.load import DrillCluster, Load
 from conclave.tools.pytest_clusters import PytestCluster
+from conclave.tools.pytest_kube import PytestKube
 from conclave.tools.reference.markdown import code, field_texts, summary, table
 
 HEAD = """\
@@ -81,6 +82,13 @@ exception. It gets the [Cluster](#cluster) and the [ServiceHandle](#servicehandl
 end, until it neither raises an exception nor returns False. Without a scenario, the program exits
 by itself. `only` and `faults` take a name or several. `service_keys` are those of
 `Cluster.service`. The report has the fields of `conclave explore --json` as attributes.
+""",
+    PytestKube: """\
+It has all members of a [control plane](../guide/kubernetes.md#test-suites-envtest). The controller
+is the service `app`. `scenario` and `setup` are one step or several. A step is a command of the
+shell, or a function that may take the control plane and then the [ServiceHandle](#servicehandle).
+`ignore` and `recovery` are the [keys of a file](../guide/explore-kubernetes.md). The other
+parameters are those of [PytestCluster](#pytestcluster).
 """,
     AsyncCluster: """\
 It has the methods of `Cluster` as coroutines, with the same parameters. The table has only what
@@ -207,7 +215,7 @@ def members(kind: type) -> Iterator[tuple[str, str]]:
 
 def public_members(kind: type) -> dict[str, Any]:
     """Methods and properties by name, the class's own first."""
-    classes = [kind] if issubclass(kind, DrillCluster) else kind.__mro__
+    classes = [kind] if issubclass(kind, DrillCluster | PytestKube) else kind.__mro__
     found: dict[str, Any] = {}
     for each in classes:
         if each.__module__.startswith("conclave."):
