@@ -62,7 +62,7 @@ from conclave.cluster.services.group import Group, Surroundings
 from conclave.cluster.services.replicas import make_replicas, ports_of, release_ports
 from conclave.cluster.services.service import Service
 from conclave.cluster.services.stored import STORED, StoredService, read_services, write_services
-from conclave.cluster.settings.variables import TLS_VARIABLES, port_variables
+from conclave.cluster.settings.variables import TLS_VARIABLES, port_variables, with_cluster
 from conclave.cluster.traffic.taps import Taps
 from conclave.node.faults.schema import CLIENTS
 from conclave.node.faults.schema import DOWN as NO_PROCESS
@@ -560,9 +560,15 @@ class Services(Processes[Service]):
         # Otherwise, what a Python program prints is in the log only when a buffer is full.
         usual = {"PYTHONUNBUFFERED": "1", **os.environ, **service.caller}
         if more:
-            return {**usual, **service.settings.environment, **more, **self._variables(), **own}
+            given = {**usual, **service.settings.environment, **more}
+            return with_cluster(given, self._variables()) | own
         tap = self.taps.variables(service.name) if traced else {}
-        return {**usual, **self._variables(), **tap, **own, **service.settings.environment}
+        return {
+            **with_cluster(usual, self._variables()),
+            **tap,
+            **own,
+            **service.settings.environment,
+        }
 
     def log(self, name: str) -> Path:
         """The path of a service's log."""
