@@ -334,3 +334,9 @@ def test_search_keeps_its_runs_apart_and_leaves_neither_secrets_nor_files(home):
     wait_until(lambda: not processes_in(home.runtime))
     assert not list(home.runtime.glob("conclave-explore-*"))
     assert not [each for each in home.runtime.rglob("*") if not each.is_dir()]
+
+
+def test_scenario_for_kubernetes_without_the_key_gets_that_hint(search):
+    report = search(server("put:a"), {"exec": "false kubectl"})
+
+    assert (report.outcome, "add --kube" in report.hint) == ("inconclusive", True)

@@ -119,8 +119,6 @@ class RunResult:
     exits: list[OwnExit] = field(default_factory=list)
     log: tuple[str, ...] = ()
     """After a failure: the end of the log of the replica that it concerns."""
-    start_s: float = 0.0
-    """On Kubernetes: how long the services took to start."""
     mismatch: Mismatch | None = None
     creations: list[tuple[str, int, int]] = field(default_factory=list)
     """Objects that were created more or less often than in the clean runs, with both numbers."""

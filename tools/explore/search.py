@@ -10,6 +10,7 @@ they change meanwhile, that teaches masks, and the trial begins again.
 
 from __future__ import annotations
 
+import re
 import time
 from collections.abc import Callable, Sequence
 from contextlib import closing
@@ -39,6 +40,7 @@ from conclave.tools.explore.report import (
     SearchReport,
 )
 from conclave.tools.explore.result import Mismatch, RunResult, Strike, Symptom
+from conclave.tools.explore.run.attempt import text_of
 from conclave.tools.explore.run.patience import QUICK_S
 from conclave.tools.explore.run.run import RunOrder
 from conclave.tools.explore.run.runs import Runs
@@ -52,6 +54,8 @@ NO_REQUEST_HINT: Final = (
     "let the program connect to $ETCDCTL_ENDPOINTS, and let the scenario wait for its requests"
 )
 NO_KUBERNETES_HINT: Final = "let the program read $KUBECONFIG, as it does outside a cluster"
+KUBE_HINT: Final = "for a program that uses Kubernetes, add --kube, or 'kubernetes: true' in a file"
+OF_KUBERNETES: Final = re.compile(r"(?i)\b(?:kube(?:ctl|config|rnetes)|helm|kopf)\b")
 CLEAN_HINT: Final = "make the scenario pass without a fault"
 TWICE_HINT: Final = "the program runs twice, also without a fault, so it has to be idempotent"
 
@@ -188,6 +192,7 @@ class Search:
         self._clean = clean = self._clean_run(1, None)
         unseen = f"no request to {self._scenario.server} was seen"
         hint = NO_KUBERNETES_HINT if self._scenario.drill.kubernetes else NO_REQUEST_HINT
+        hint = KUBE_HINT if self._lacks_kubernetes(clean.log) else hint
         if not requests_of(clean):
             raise Inconclusive(unseen, hint)
         runs = [clean, *(self._clean_run(number, clean) for number in range(2, CLEAN_RUNS + 1))]
@@ -220,6 +225,8 @@ class Search:
 
     def _hint_for(self, symptom: Symptom, run: RunResult) -> str:
         """Return the likely cause of a clean run's failure."""
+        if self._lacks_kubernetes([*symptom.detail, *run.log]):
+            return KUBE_HINT
         if self._scenario.is_job:
             return TWICE_HINT if len(run.steps) > 1 else CLEAN_HINT
         if symptom.kind == "exits":
@@ -227,6 +234,13 @@ class Search:
         plans = self._scenario.drill.services.items()
         unready = [name for name, plan in plans if plan.run and plan.ready is None]
         return f"{CLEAN_HINT}; {unready[0]} may need a 'ready' check" if unready else CLEAN_HINT
+
+    def _lacks_kubernetes(self, output: Sequence[str]) -> bool:
+        """Whether the scenario seems to be meant for a control plane, and has none."""
+        drill = self._scenario.drill
+        commands = [*map(text_of, drill.steps), *(plan.run for plan in drill.services.values())]
+        is_meant = drill.ignore or any(map(OF_KUBERNETES.search, (*commands, *output)))
+        return drill.kubernetes is None and bool(is_meant)
 
     def _require_point(
         self, trial: Trial, runs: Sequence[RunResult], points: Sequence[SeenPoint]

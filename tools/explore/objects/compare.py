@@ -31,7 +31,7 @@ class Difference(msgspec.Struct, frozen=True, order=True):
     found: str | None
     """The field's value as JSON, or else the number of such objects; null = there is no field."""
     clean: str | None
-    """The same in the first clean run."""
+    """The same in the first clean run, or `equal to` and the field whose value it had in each."""
 
     def __str__(self) -> str:
         found, clean = shown([self.found, self.clean])

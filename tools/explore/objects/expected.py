@@ -3,6 +3,8 @@
 Each further clean run teaches *learned masks*, for that step alone:
 
     a field that differs     may have any value. It may be absent only if it was in a clean run
+    a text of several lines  still needs the lines that all clean runs have
+    values of Secrets        that are equal in each clean run still have to be equal
     a number of objects      may be any between those of the clean runs
     a name that differs      is random, as a generated one is
 """
@@ -22,9 +24,13 @@ from conclave.tools.explore.objects.ignore import rules_of
 from conclave.tools.explore.objects.snapshot import Objects, RandomName, Snapshot
 
 NAME: Final = "metadata.name"
+LINE_BREAK: Final = r"\n"
+"""As JSON writes it."""
 VALUES_MAX: Final = 4
 Values = dict[str | None, None]
 """In the order in which they were seen."""
+Place = tuple[str, str]
+"""An object and a field."""
 
 
 class Mask(msgspec.Struct, frozen=True, kw_only=True):
@@ -34,7 +40,7 @@ class Mask(msgspec.Struct, frozen=True, kw_only=True):
     field: str
     """ "" = the number of such objects."""
     values: tuple[str, ...]
-    """Some values of the clean runs, as a reader sees them."""
+    """Some values of the clean runs after the first of `steps`, as a reader sees them."""
     steps: tuple[int, ...]
     """It holds after these steps; 0 = after the start of the services. () = always."""
 
@@ -54,6 +60,8 @@ class Expected:
         self._clean: dict[int, Objects] = {}
         self._varying: dict[tuple[int, str, str], Values] = {}
         """By step, object and field."""
+        self._shared: dict[int, list[list[Place]]] = {}
+        """By step: the fields of Secrets that have the same random value."""
         self._creations: list[Snapshot] = []
         self._used = set[str]()
 
@@ -63,11 +71,13 @@ class Expected:
 
     def differences(self, step: int, snapshot: Snapshot) -> list[Difference]:
         """Return what no mask excuses."""
-        return differences(
-            snapshot.objects(self._random),
+        objects = snapshot.objects(self._random)
+        found = differences(
+            objects,
             self._clean[step],
-            lambda it: not self.is_learned(step, it) and not self._is_ignored(it.object, it.field),
+            lambda it: not self.is_learned(step, it) and self._counts(it),
         )
+        return found or [it for group in self._shared[step] for it in _unequal(objects, group)]
 
     def learn(self, step: int, snapshot: Snapshot) -> None:
         """Take the objects of a clean run."""
@@ -76,10 +86,11 @@ class Expected:
         self._snapshots[step].append(snapshot)
         self._learn_names(step, snapshot)
         self._varying = {}
-        for number, (first, *others) in self._snapshots.items():
-            self._clean[number] = clean = first.objects(self._random)
+        for number, snapshots in self._snapshots.items():
+            clean, *others = runs = [each.objects(self._random) for each in snapshots]
+            self._clean[number], self._shared[number] = clean, self._shared_in(runs)
             for other in others:
-                for each in differences(other.objects(self._random), clean, self._counts):
+                for each in differences(other, clean, self._counts):
                     place = number, each.object, each.field
                     self._varying.setdefault(place, {each.clean: None})[each.found] = None
 
@@ -103,7 +114,7 @@ class Expected:
         values = defaultdict[tuple[str, str], Values](dict)
         for (step, title, field), seen in sorted(self._varying.items()):
             steps[title, field].append(step)
-            values[title, field] |= seen
+            values.setdefault((title, field), seen)
         for (kind, prefix, _), seen in self._random.items():
             values[f"{kind} {prefix}{ANY}", NAME] |= seen
         return [
@@ -138,10 +149,25 @@ class Expected:
         seen = self._varying.get((step, difference.object, difference.field))
         if seen is None:
             return False
+        if difference.field and difference.found is None:
+            return None in seen
         if difference.field:
-            return difference.found is not None or None in seen
+            lines = [set(each.strip('"').split(LINE_BREAK)) for each in seen if each is not None]
+            common = set.intersection(*lines) if len(lines) > 1 else set()
+            return common <= {*str(difference.found).strip('"').split(LINE_BREAK)}
         counts = [int(each or 0) for each in seen]
         return min(counts) <= int(difference.found or 0) <= max(counts)
+
+    def _shared_in(self, runs: Sequence[Objects]) -> list[list[Place]]:
+        """Other random values may be equal by chance, as two times are."""
+        by_values = defaultdict[tuple[str | None, ...], list[Place]](list)
+        for title in (each for each in sorted(runs[0]) if each.startswith("Secret ")):
+            for field in (each for each in runs[0][title][0] if each.startswith("data")):
+                if not self._is_ignored(title, field):
+                    by_values[tuple(_value(it, (title, field)) for it in runs)].append(
+                        (title, field)
+                    )
+        return [it for values, it in by_values.items() if all(values) and len(set(values)) > 1]
 
     def _learn_names(self, step: int, snapshot: Snapshot) -> None:
         """An extra object and a missing one of the same kind have a random name."""
@@ -154,6 +180,19 @@ class Expected:
                 prefixes = (_fixed_part(name, other) for other in others)
                 if (prefix := max(prefixes, key=len, default=None)) is not None:
                     self._random[RandomName(kind, prefix, len(name))][f'"{name}"'] = None
+
+
+def _value(objects: Objects, place: Place) -> str | None:
+    """Return a field of an object that has its title to itself."""
+    group = objects.get(place[0], ())
+    return group[0].get(place[1]) if len(group) == 1 else None
+
+
+def _unequal(objects: Objects, places: Sequence[Place]) -> Iterator[Difference]:
+    first, *others = places
+    for place in others:
+        if (value := _value(objects, place)) != _value(objects, first):
+            yield Difference("wrong", *place, value, f"equal to {' '.join(first)}")
 
 
 def _kind_and_name(title: str) -> tuple[str, str]:

@@ -5,7 +5,7 @@
     status.conditions[type=Ready].status     "True"
 
 Items of a list are found by their `name` or `type`, and a list of plain values is sorted. So their
-order does not count. An empty list or mapping is the same as none.
+order does not count, except in `ORDERED`. An empty list or mapping is the same as none.
 """
 
 from __future__ import annotations
@@ -22,6 +22,7 @@ Fields: TypeAlias = Mapping[str, str]
 
 WORD: Final = re.compile(r"[A-Za-z0-9_-]+")
 ITEM_KEYS: Final = ("name", "type")
+ORDERED: Final = (".command", ".args", ".initContainers")
 COUNTER: Final = re.compile(r"(?:resourceVersion|[gG]eneration)$")
 """Keys, at any depth, whose values count writes."""
 OF_WORKLOADS: Final = (
@@ -74,10 +75,13 @@ def _flat(path: str, value: Any, masked: frozenset[str]) -> Iterator[tuple[str, 
     elif not isinstance(value, list):
         yield path, _json(value)
     elif any(isinstance(each, dict | list) for each in value):
-        for label, item in zip(_labels(value), value, strict=True):
+        labels = _labels(value)
+        if path.endswith(ORDERED):
+            yield path, _json(labels)
+        for label, item in zip(labels, value, strict=True):
             yield from _flat(f"{path}[{label}]", item, masked)
     else:
-        yield path, f"[{', '.join(sorted(map(_json, value)))}]"
+        yield path, _json(value if path.endswith(ORDERED) else sorted(value, key=_json))
 
 
 def _labels(items: Sequence[Any]) -> list[str]:

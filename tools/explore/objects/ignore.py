@@ -10,6 +10,7 @@ A field includes all fields within it. `*` stands for any text. The case of a ki
 
 from __future__ import annotations
 
+import re
 from fnmatch import fnmatchcase
 from typing import Final, NamedTuple
 
@@ -17,6 +18,7 @@ from conclave.cluster.model.point import ANY
 from conclave.tools.drill.errors import BadDrill
 
 LENGTH_MAX: Final = 1_000
+WORDS_MAX: Final = 3
 
 
 class Rule(NamedTuple):
@@ -44,9 +46,10 @@ def rules_of(entry: str) -> list[Rule]:
     Raises:
         BadDrill: it has none.
     """
-    if not entry.strip() or len(entry) > LENGTH_MAX:
+    plain = re.sub(r"\[[^][]*\]", "", entry[:LENGTH_MAX])
+    if len(entry) > LENGTH_MAX or not 1 <= len(plain.split()) <= WORDS_MAX or "[" in plain:
         raise BadDrill(
-            f"ignore: an entry is empty, or has more than {LENGTH_MAX} characters",
+            f"ignore: cannot read {entry[:LENGTH_MAX]!r}",
             hint="write a kind, a name and a field, such as 'Secret default/db data.password'",
         )
     first, *others = entry.split(maxsplit=2)

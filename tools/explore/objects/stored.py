@@ -15,6 +15,7 @@ OF_KUBERNETES: Final = frozenset(
     {"kube-apiserver", "kube-controller-manager", "kube-scheduler", "conclave"}
 )
 """Field managers. The last one is that of the fake nodes."""
+OWNED: Final = frozenset({"Pod", "ReplicaSet", "Job"})
 PREFIX_MAX: Final = 58
 SUFFIX_LENGTH: Final = 5
 """The API server cuts `generateName`, and adds this many random characters."""
@@ -62,12 +63,13 @@ def title_of(kind: str, namespace: str, name: str) -> str:
 
 def _is_compared(kind: str, metadata: dict[str, Any]) -> bool:
     """An object that only Kubernetes has written follows from its owner. The pods and claims of a
-    stateful set count nevertheless, because operators delete them."""
+    stateful set count nevertheless, because operators delete them. So do orphans."""
     managers = {each.get("manager") for each in metadata.get("managedFields") or ()}
     owners = {each["kind"] for each in metadata.get("ownerReferences") or ()}
     is_stateful = kind == "PersistentVolumeClaim" or (kind == "Pod" and "StatefulSet" in owners)
+    is_orphan = kind in OWNED and not owners
     by_others = not managers or not managers <= OF_KUBERNETES
-    return kind not in NEVER_COMPARED and (by_others or is_stateful)
+    return kind not in NEVER_COMPARED and (by_others or is_stateful or is_orphan)
 
 
 def _address_of(kind: str, document: dict[str, Any]) -> str:

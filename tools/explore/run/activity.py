@@ -40,6 +40,8 @@ class Activity:
         self._owners = owners
         self._since_ms = time.time() * 1e3
         self._kinds = set[tuple[str, ...]]()
+        self._last_ms: dict[str, float] = {}
+        """The time of each replica's last record."""
         self._cpu: tuple[float, float] | None = None
         """When the CPU time was read, and its value."""
         self.watches: Watches = frozenset()
@@ -49,6 +51,7 @@ class Activity:
     def has_news(self) -> bool:
         """Read the trace, and return whether it has more than repetitions, such as polls."""
         records, known = self._trace.records(), len(self._kinds)
+        self._last_ms = {each.service: each.time_ms for each in records}
         self.watches, self.has_requests = open_watches(records, self._owners), bool(records)
         self._kinds.update(
             (each.service, each.verb, each.key, each.outcome, without_numbers(each.request))
@@ -62,6 +65,15 @@ class Activity:
         before, now = self._cpu, (time.monotonic(), _cpu_s(self._pids()))
         self._cpu = now
         return before is None or abs(now[1] - before[1]) > BUSY_SHARE * (now[0] - before[0])
+
+    def is_starting(self, services: Collection[str]) -> bool:
+        """Whether a replica of these services has sent nothing since its start."""
+        rows, now_ms = self._client.status()["services"], time.time() * 1e3
+        return any(
+            self._last_ms.get(row["name"], 0.0) < now_ms - row["uptime_ms"]
+            for row in rows
+            if self._owners.get(row["name"]) in services and row["uptime_ms"] is not None
+        )
 
     def _pids(self) -> list[int]:
         rows = self._client.status()["services"]

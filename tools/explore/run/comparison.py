@@ -31,10 +31,7 @@ FAULT_QUIET_S: Final = 1.2
 QUIET_S: Final = 0.1
 """In all other cases, when the objects are equal."""
 CLEAN_S: Final = 30.0
-"""The limit of each wait without a fault."""
-START_TIMES: Final = 3
-"""The time to recover begins when the watches are back, or after this many usual starts. A start
-that still computes has `CLEAN_S`."""
+"""The limit of a wait in a clean run, and of that for a service's start."""
 DETAIL_LINES: Final = 8
 
 
@@ -135,17 +132,18 @@ class Comparison:
         is_first = is_over and not self._is_after_fault
         self._is_after_fault = is_over
         limit_s = (self._scenario.recovery_s or patience.usual_s) if is_over else 2 * CLEAN_S
-        start_s = START_TIMES * (self._result.start_s + clean.took_s.get(0, 0.0)) * is_first
         wait, since_s = Wait(self._store, self._new_activity(), self._differences(step)), began_s
         while is_over or not patience.struck.is_set():
             self._look(wait)
-            now_s, is_blind = time.monotonic(), bool(clean.watches[step] - wait.activity.watches)
-            if is_blind and now_s - began_s < max(start_s, CLEAN_S * wait.is_computing * is_first):
-                since_s = now_s
+            now_s = time.monotonic()
+            blind = {service for service, _ in clean.watches[step] - wait.activity.watches}
+            may_start = blind and is_first and now_s - began_s < CLEAN_S
+            if may_start and (wait.is_computing or wait.activity.is_starting(blind)):
+                since_s = now_s  # the time for a start does not count
             if wait.differences:
                 if now_s - since_s > limit_s + clean.took_s[step]:
                     raise self._failure(step, wait.differences, now_s - began_s)
-            elif is_blind and now_s - since_s < (min(limit_s, QUICK_S) if is_over else limit_s):
+            elif blind and now_s - since_s < (min(limit_s, QUICK_S) if is_over else limit_s):
                 wait.disturb()
             elif self._is_at_rest(wait, FAULT_QUIET_S) if is_first else wait.is_quiet(QUIET_S):
                 recovery_s = (wait.changed_s - began_s) * is_over

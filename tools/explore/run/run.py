@@ -99,7 +99,7 @@ class Run:
             patience,
             kubernetes=kubernetes,
         )
-        self._result = RunResult(start_s=clean.start_s)
+        self._result = RunResult()
         self._steps = Steps(
             scenario, clean, self._attempts, self._services, self._fault, patience, self._result
         )
@@ -136,7 +136,7 @@ class Run:
         return None
 
     def _set_up(self) -> None:
-        plane, result = self._plane, self._result
+        plane = self._plane
         if not (plane and plane.is_saved):
             for step in self._scenario.drill.setup:
                 self._steps.perform(step, 0)
@@ -144,10 +144,7 @@ class Run:
             self._begin_on(plane)
         if self._fault:
             self._fault.arm()
-        began_s = time.monotonic()
         self._services.start_all(self._order.clean)
-        if not self._patience.struck.is_set():
-            result.start_s = max(result.start_s, time.monotonic() - began_s)
         self._steps.await_recovery(of_any_fault=False)
         self._await_leaders()
 

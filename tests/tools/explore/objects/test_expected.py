@@ -97,6 +97,12 @@ def test_order_of_named_items_and_of_plain_values_does_not_count():
     assert differences(taught([database("a", "b")]), database("b", "a")) == []
 
 
+def test_order_of_a_command_counts():
+    old, new = (thing("Job", "a", spec={"command": ["cp", *each]}) for each in ("ab", "ba"))
+
+    assert len(differences(taught([old]), new)) == 1
+
+
 def test_reference_to_a_deleted_object_of_the_same_name_differs():
     def child_of(owner):
         return thing(
@@ -110,13 +116,14 @@ def test_reference_to_a_deleted_object_of_the_same_name_differs():
     assert 'is "uid of deleted Database default/mine", and "uid of Database default/mine"' in found
 
 
-def test_objects_of_kubernetes_alone_are_not_compared_except_claims():
+def test_objects_of_kubernetes_alone_are_not_compared_except_claims_and_orphans():
     by = "kube-controller-manager"
-    made = thing("ReplicaSet", "web-1", by=by), thing("PersistentVolumeClaim", "data-0", by=by)
+    owned = thing("ReplicaSet", "web-1", by=by, metadata={"ownerReferences": [{"kind": "X"}]})
+    made = owned, thing("PersistentVolumeClaim", "data-0", by=by), thing("Pod", "orphan", by=by)
 
     found = differences(taught([]), *made, thing("Lease", "election"), thing("Event", "a.1"))
 
-    assert found == ["PersistentVolumeClaim default/data-0 is extra"]
+    assert found == ["PersistentVolumeClaim default/data-0 is extra", "Pod default/orphan is extra"]
 
 
 def test_value_of_a_secret_is_never_shown():
@@ -153,6 +160,30 @@ def test_field_that_differs_between_clean_runs_may_have_any_value_but_has_to_exi
     assert differences(expected, with_token()) == [
         'ConfigMap default/a: data.token is absent, and "x" in the clean runs'
     ]
+
+
+def test_random_line_does_not_mask_the_other_lines_of_its_text():
+    def with_file(size):
+        return with_token(file=f"size={size}\npassword={uuid4().hex}\n")
+
+    expected = taught([with_file(2)], [with_file(2)])
+
+    assert [len(differences(expected, with_file(size))) for size in (1, 2)] == [1, 0]
+
+
+def test_random_values_of_secrets_that_were_equal_have_to_stay_equal():
+    def pair(*passwords):
+        names = "client", "server"
+        return [
+            thing("Secret", n, data={"key": it}) for n, it in zip(names, passwords, strict=True)
+        ]
+
+    expected = taught(pair("a", "a"), pair("b", "b"))
+
+    assert differences(expected, *pair("c", "c")) == []
+    (found,) = differences(expected, *pair("c", "d"))
+    assert found.startswith("Secret default/server: data.key is ")
+    assert found.endswith("and equal to Secret default/client data.key in the clean runs")
 
 
 def test_mask_holds_only_after_the_step_that_has_taught_it():
@@ -215,9 +246,10 @@ def test_ignored_field_does_not_excuse_a_missing_object():
     assert differences(expected) == ["ConfigMap default/a is missing"]
 
 
-def test_empty_entry_of_ignore_is_rejected():
-    with pytest.raises(BadDrill, match="an entry is empty"):
-        Expected([" "])
+@pytest.mark.parametrize("entry", [" ", "a b c d", "metadata.annotations[x", "x" * 2_000])
+def test_malformed_entry_of_ignore_is_rejected(entry):
+    with pytest.raises(BadDrill, match="ignore: cannot read"):
+        Expected([entry])
 
 
 def test_other_number_of_creations_is_told():
