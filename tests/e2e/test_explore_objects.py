@@ -67,6 +67,15 @@ def test_wrong_field_is_a_finding_and_each_run_begins_with_the_files_of_setup(ku
     assert 'data.starts is "3", and "2" in the clean runs' in str(caught.value)
 
 
+def test_controller_that_does_not_come_back_is_a_finding_although_the_objects_are_right(kube):
+    with pytest.raises(AssertionError) as caught:
+        kube.explore(controller("once"), CREATE, only=CRASH, recovery="1s")
+
+    assert [each.title.partition(" if ")[0] for each in caught.value.report.findings] == [
+        "app stops watching configmaps"
+    ]
+
+
 def test_harmless_differences_are_masks_and_notes_and_a_dead_leader_is_replaced(kube):
     before = config_maps()
 

@@ -7,6 +7,7 @@ Each word on its command line adds a habit:
     timer    the copy's phase becomes `late` after TIMER_S, or at a start
     replace  at a start, it deletes the copy and creates it again
     lease    it begins when it has created a Lease, which it never takes over
+    once     it exits at each start but the first
     invalid  it tries to create an object with an invalid name
 """
 
@@ -60,6 +61,8 @@ async def main(habits):
         more["starts"] = str(path.read_text().count("\n"))
     if "token" in habits:
         more["token"] = secrets.token_hex()
+    if "once" in habits:
+        await client.create(MAPS, {"metadata": {"name": "started"}})
     if "lease" in habits:
         await lead(client)
     if "invalid" in habits:

@@ -8,6 +8,7 @@ from typing import Final
 
 from conclave.cluster.model.trace import KUBERNETES_WRITES, Record
 from conclave.tools.drill.run.secret import trace_variables
+from conclave.tools.explore.objects.compare import ABSENT
 from conclave.tools.explore.plan.points import requests_of
 from conclave.tools.explore.plan.scenario import Scenario
 from conclave.tools.explore.plan.trial import Trial
@@ -68,6 +69,11 @@ class Notes:
             yield "the services write no object in a clean run, so only `expect` can check them"
         for each in _failed_writes(writes)[:LISTED_MAX]:
             yield f"a write fails without a fault: {each.verb} {each.key}: {each.response}"
+        if any(not it.field or ABSENT in it.values for it in self._clean_runs.objects.masks):
+            yield (
+                "an object or a field exists in only some clean runs, so its absence cannot be"
+                " found; if it comes late, add an `expect` that waits for it"
+            )
         for step in sorted(self._clean_runs.restless):
             when = self._scenario.title_of(step) if step else "the start"
             yield f"in a clean run, objects still change {CLEAN_S:g} s after {when}"

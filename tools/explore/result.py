@@ -28,10 +28,18 @@ LEASES: Final = "leases"
 EVENTS: Final = "events"
 """The same among the resources of Kubernetes."""
 SymptomKind: TypeAlias = Literal[
-    "fails", "hangs", "exits", "not-ready", "two-leaders", "no-leader", "objects", "unknown"
+    "fails",
+    "hangs",
+    "exits",
+    "not-ready",
+    "two-leaders",
+    "no-leader",
+    "no-watch",
+    "objects",
+    "unknown",
 ]
-"""`objects`: those of Kubernetes differ from the clean runs. `unknown`: conclave could not perform
-or check the run. That is never a finding."""
+"""`no-watch`: a controller has stopped watching. `objects`: those of Kubernetes differ from the
+clean runs. `unknown`: conclave could not perform or check the run. That is never a finding."""
 
 
 class Symptom(NamedTuple):

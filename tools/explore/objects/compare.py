@@ -12,6 +12,7 @@ from conclave.cluster.model.trace import CUT
 from conclave.tools.explore.objects.fields import Fields
 from conclave.tools.explore.objects.snapshot import Objects
 
+ABSENT: Final = "absent"
 SHOWN_MAX: Final = 80
 CONTEXT: Final = 24
 """A long value is shown from this many characters before the place where it differs."""
@@ -48,7 +49,7 @@ def shown(values: Sequence[str | None]) -> list[str]:
     begin = max(0, len(common_start(texts)) - CONTEXT) if is_long else 0
     end = begin + SHOWN_MAX
     return [
-        "absent" if it is None else CUT * bool(begin) + it[begin:end] + CUT * (len(it) > end)
+        ABSENT if it is None else CUT * bool(begin) + it[begin:end] + CUT * (len(it) > end)
         for it in values
     ]
 

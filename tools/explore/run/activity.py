@@ -40,8 +40,7 @@ class Activity:
         self._owners = owners
         self._since_ms = time.time() * 1e3
         self._kinds = set[tuple[str, ...]]()
-        self._last_ms: dict[str, float] = {}
-        """The time of each replica's last record."""
+        self._records: list[Record] = []
         self._cpu: tuple[float, float] | None = None
         """When the CPU time was read, and its value."""
         self.watches: Watches = frozenset()
@@ -51,7 +50,7 @@ class Activity:
     def has_news(self) -> bool:
         """Read the trace, and return whether it has more than repetitions, such as polls."""
         records, known = self._trace.records(), len(self._kinds)
-        self._last_ms = {each.service: each.time_ms for each in records}
+        self._records = records
         self.watches, self.has_requests = open_watches(records, self._owners), bool(records)
         self._kinds.update(
             (each.service, each.verb, each.key, each.outcome, without_numbers(each.request))
@@ -68,12 +67,32 @@ class Activity:
 
     def is_starting(self, services: Collection[str]) -> bool:
         """Whether a replica of these services has sent nothing since its start."""
+        sent = self._since_starts().items()
+        return any(self._owners[name] in services and not records for name, records in sent)
+
+    def given_up(self, watches: Watches) -> list[tuple[str, str]]:
+        """Return those of these watches that are not open, although the running process has asked
+        for their resource, or has no watch at all. Some libraries open a watch on first use."""
+        asked = {
+            (self._owners[name], resource_of(each))
+            for name, records in self._since_starts().items()
+            for each in records
+        }
+        watching = {service for service, _ in self.watches}
+        return sorted(it for it in watches - self.watches if it in asked or it[0] not in watching)
+
+    def _since_starts(self) -> dict[str, list[Record]]:
+        """Return the records of each replica's present process."""
         rows, now_ms = self._client.status()["services"], time.time() * 1e3
-        return any(
-            self._last_ms.get(row["name"], 0.0) < now_ms - row["uptime_ms"]
+        return {
+            row["name"]: [
+                each
+                for each in self._records
+                if each.service == row["name"] and each.time_ms > now_ms - row["uptime_ms"]
+            ]
             for row in rows
-            if self._owners.get(row["name"]) in services and row["uptime_ms"] is not None
-        )
+            if row["name"] in self._owners and row["uptime_ms"] is not None
+        }
 
     def _pids(self) -> list[int]:
         rows = self._client.status()["services"]

@@ -26,6 +26,8 @@ from conclave.tools.explore.run.wait import Wait
 POLL_S: Final = 0.02
 LEARN_QUIET_S: Final = 2.0
 """Before a clean run's objects count as the result of a step."""
+POLLING_QUIET_S: Final = 11.0
+"""The same if the services have no watch, and so have to poll."""
 FAULT_QUIET_S: Final = 1.2
 """Once after the fault. It outlasts a retry after one second."""
 QUIET_S: Final = 0.1
@@ -91,13 +93,14 @@ class Comparison:
             is_blind = clean.watches.get(step, frozenset()) - wait.activity.watches
             if (is_starting or is_blind) and waited_s < CLEAN_S:
                 wait.disturb()
+            quiet_s = LEARN_QUIET_S if wait.activity.watches else POLLING_QUIET_S
             if not (is_first or wait.differences):
                 if wait.is_quiet(QUIET_S):
                     break
             elif waited_s > CLEAN_S:
                 clean.restless.add(step)
                 break
-            elif waited_s > clean.took_s.get(step, 0.0) and self._is_at_rest(wait, LEARN_QUIET_S):
+            elif waited_s > clean.took_s.get(step, 0.0) and self._is_at_rest(wait, quiet_s):
                 break
         clean.objects.learn(step, wait.snapshot)
         clean.watches[step] = clean.watches.get(step, wait.activity.watches) & wait.activity.watches
@@ -145,11 +148,22 @@ class Comparison:
                     raise self._failure(step, wait.differences, now_s - began_s)
             elif blind and now_s - since_s < (min(limit_s, QUICK_S) if is_over else limit_s):
                 wait.disturb()
+            elif blind and is_over and (given_up := self._given_up(step, wait)):
+                if now_s - since_s > limit_s:
+                    raise _no_watch(*given_up[0], now_s - began_s)
+                wait.disturb()
             elif self._is_at_rest(wait, FAULT_QUIET_S) if is_first else wait.is_quiet(QUIET_S):
-                recovery_s = (wait.changed_s - began_s) * is_over
+                recovery_s = (wait.disturbed_s - began_s) * is_over
                 self._result.recovery_s = max(self._result.recovery_s, recovery_s)
                 return is_over or not patience.struck.is_set()
         return False
+
+    def _given_up(self, step: int, wait: Wait) -> list[tuple[str, str]]:
+        """Return the lost watches among those that a clean run has all the time. They count only
+        at the end, because a wrong object says more."""
+        is_last = step == len(self._scenario.drill.steps)
+        lasting = frozenset.intersection(*self._clean.watches.values())
+        return wait.activity.given_up(lasting) if is_last else []
 
     def _differences(self, step: int) -> Callable[[Snapshot], Sequence[Difference] | None]:
         expected = self._clean.objects
@@ -182,6 +196,15 @@ class Comparison:
             f"waited {waited_s:.0f} s for the objects to become as in the clean runs",
             output=", ".join(f"{each.kind} {each.object} {each.field}".strip() for each in found),
         )
+
+
+def _no_watch(service: str, resource: str, waited_s: float) -> Failed:
+    return Failed(
+        "no-watch",
+        f"{service} stops watching {resource}",
+        f"the objects are right, but {service} would miss their next change",
+        f"waited {waited_s:.0f} s for the watch that it has all the time in the clean runs",
+    )
 
 
 def _definitions_in(snapshot: Snapshot) -> set[str]:

@@ -36,8 +36,8 @@ class Wait:
         self.differences: Sequence[Difference] | None = None
         self._unequal: Objects | None = None
         """The objects, unless they are as expected: a masked field may change at any time."""
-        self.changed_s = self.active_s = self._disturbed_s = self._cpu_read_s = time.monotonic()
-        """The last change of the objects; that or the last new request."""
+        self.active_s = self.disturbed_s = self._cpu_read_s = time.monotonic()
+        """The last activity of any kind; the last one that was not a request."""
         self.is_computing = True
 
     def look(self) -> None:
@@ -50,13 +50,12 @@ class Wait:
             if unequal != self._unequal:
                 self._unequal = unequal
                 self.disturb()
-                self.changed_s = self.active_s
         if time.monotonic() - self._cpu_read_s > CPU_LOOK_S:
             self.is_computing, self._cpu_read_s = self.activity.was_computing(), time.monotonic()
 
     def disturb(self) -> None:
         """Let the quiet time begin again."""
-        self.active_s = self._disturbed_s = time.monotonic()
+        self.active_s = self.disturbed_s = time.monotonic()
 
     def is_quiet(self, quiet_s: float) -> bool:
         """Whether nothing new has happened for this time."""
@@ -64,4 +63,4 @@ class Wait:
 
     def is_overdue(self, quiet_s: float) -> bool:
         """Whether the objects have long been the same, although the services go on."""
-        return time.monotonic() - self._disturbed_s >= QUIET_TIMES_MAX * quiet_s
+        return time.monotonic() - self.disturbed_s >= QUIET_TIMES_MAX * quiet_s
