@@ -1,0 +1,202 @@
+"""`conclave explore` finds known bugs of Kubernetes clients, and their twins pass.
+
+`tests/support/explored/kube/README.md` describes the programs. All searches share one control
+plane, as with the fixture `conclave_kube`.
+"""
+
+from __future__ import annotations
+
+import os
+import shutil
+from pathlib import Path
+
+import pytest
+import yaml
+
+from conclave.tools.explore.objects.compare import Difference
+from conclave.tools.pytest_clusters import new_cluster
+from conclave.tools.pytest_explore import SearchFailed
+from conclave.tools.pytest_kube import SharedPlane, new_plane
+from tests.support.conclave_process import ConclaveHome
+from tests.support.control_plane import NEEDS_ALL, SEARCH_PATH, needs
+
+pytestmark = [NEEDS_ALL, pytest.mark.filterwarnings("ignore:conclave explore has passed")]
+
+ROOT = Path(__file__).parents[2]
+EXPLORED = ROOT / "tests" / "support" / "explored" / "kube"
+
+SHORT = "500ms"
+"""Each run with a bug waits this long for objects that never become right."""
+LONG = "120s"
+"""Only ends a hang."""
+RELEASE_CRASHES = "crash at app create secrets/default/sh.helm.release.v1.shop.v1"
+LIST_IS_REJECTED = "reject at app list databases"
+CHANGE_IS_MISSED = ["gap at app event databases/default/mine #3", "down at app step 2"]
+HAS_STATUS = "kubectl wait --for=jsonpath={.status.size}=1 database/mine"
+
+
+def needs_installed(*paths):
+    missing = [each for each in paths if not (ROOT / each).exists()]
+    return pytest.mark.skipif(
+        bool(missing), reason=f"needs {', '.join(missing)}, as .ci/run installs it"
+    )
+
+
+NEEDS_OLD_KOPF = needs_installed(".cache/kopf-1.37.1")
+NEEDS_KOPF = needs_installed(".cache/kopf-1.42.2")
+NEEDS_NODE = pytest.mark.skipif(not shutil.which("node"), reason="needs node")
+
+
+@pytest.fixture(scope="module")
+def plane(clusters, tmp_path_factory):
+    home = ConclaveHome(tmp_path_factory.mktemp("home"))
+    own = {"PATH": SEARCH_PATH, "HOME": str(home.directory)}
+    with pytest.MonkeyPatch.context() as patch:
+        for name in os.environ.keys() - home.environment.keys():
+            patch.delenv(name)
+        for name, value in (home.environment | own).items():
+            patch.setenv(name, value)
+        patch.chdir(EXPLORED)
+        try:
+            with new_cluster({"nodes": 1}) as cluster, new_plane(cluster) as kube:
+                yield SharedPlane(kube)
+        finally:
+            home.close()
+
+
+@pytest.fixture
+def kube(plane):
+    with plane.lend() as lent:
+        yield lent
+
+
+@pytest.fixture
+def explore(kube, monkeypatch):
+    """Searches the first steps of a scenario file, and returns the report."""
+
+    def run(file, *, steps, variables=None, **options):
+        for name, value in (variables or {}).items():
+            monkeypatch.setenv(name, value)
+        scenario = yaml.safe_load(os.path.expandvars((EXPLORED / file).read_text()))
+        return report_of(
+            kube,
+            scenario["services"]["operator"]["run"],
+            [each["exec"] for each in scenario["steps"][:steps]],
+            setup=scenario["setup"],
+            **options,
+        )
+
+    return run
+
+
+def report_of(kube, *arguments, **options):
+    try:
+        return kube.explore(*arguments, timeout=LONG, **options)
+    except SearchFailed as failure:
+        return failure.report
+
+
+def summary_of(report):
+    return str(SearchFailed(report))
+
+
+def outcomes_of(report):
+    return {run.name: run.outcome for run in report.runs}
+
+
+def only_finding(report):
+    assert (report.outcome, len(report.findings)) == ("found", 1), summary_of(report)
+    return report.findings[0]
+
+
+def assert_passed(report, names):
+    assert outcomes_of(report) == dict.fromkeys(names, "passed"), summary_of(report)
+    assert report.outcome == "passed", summary_of(report)
+
+
+@needs("helm")
+def test_helm_cannot_be_run_again_after_a_crash(kube):
+    report = report_of(kube, "helm upgrade --install shop ./chart", only=RELEASE_CRASHES)
+
+    finding = only_finding(report)
+    assert finding.title == (
+        "the second run fails if app crashes after its create of"
+        " secrets/default/sh.helm.release.v1.shop.v1"
+    )
+    assert "another operation (install/upgrade/rollback) is in progress" in summary_of(report)
+
+
+@NEEDS_OLD_KOPF
+def test_kopf_1_37_1_stops_watching_after_a_rejected_list(explore):
+    variables = {"KOPF": "1.37.1", "HANDLERS": "fixed_name.py"}
+    report = explore(
+        "kopf.yaml", steps=1, variables=variables, only=LIST_IS_REJECTED, recovery=SHORT
+    )
+
+    finding = only_finding(report)
+    assert finding.title.startswith("Secret default/mine is missing after step 1 if")
+    assert Difference("wrong", "Database default/mine", "status.size", None, "1") in (
+        finding.differences
+    )
+
+
+@NEEDS_KOPF
+def test_handler_with_a_generated_name_creates_two_children_after_a_crash(explore):
+    report = explore(
+        "kopf.yaml",
+        steps=1,
+        variables={"KOPF": "1.42.2", "HANDLERS": "generated_name.py"},
+        expect=HAS_STATUS,
+        only="crash at app create secrets/default/mine-",
+        recovery=SHORT,
+    )
+
+    finding = only_finding(report)
+    assert finding.title.startswith("Secret default/mine-* is extra after")
+    assert finding.differences == (Difference("extra", "Secret default/mine-*", "", "2", "1"),)
+
+
+@NEEDS_KOPF
+def test_kopf_1_42_2_with_a_fixed_name_survives_the_rejected_list_and_the_crash(explore):
+    names = [LIST_IS_REJECTED, "crash at app create secrets/default/mine"]
+    variables = {"KOPF": "1.42.2", "HANDLERS": "fixed_name.py"}
+    report = explore("kopf.yaml", steps=1, variables=variables, only=names, recovery=LONG)
+
+    assert_passed(report, names)
+
+
+@NEEDS_KOPF
+def test_controller_that_reacts_to_changes_only_misses_one(explore):
+    report = explore("changes.yaml", steps=2, only=CHANGE_IS_MISSED, recovery=SHORT)
+
+    finding = only_finding(report)
+    assert outcomes_of(report) == dict.fromkeys(CHANGE_IS_MISSED, "failed"), summary_of(report)
+    assert finding.title.startswith("ConfigMap default/mine has a wrong data.size after step 2 if")
+    assert finding.differences == (
+        Difference("wrong", "ConfigMap default/mine", "data.size", '"1"', '"2"'),
+        Difference("wrong", "Database default/mine", "status.size", "1", "2"),
+    )
+
+
+@NEEDS_KOPF
+def test_controller_that_compares_states_misses_no_change(explore):
+    report = explore("states.yaml", steps=2, only=CHANGE_IS_MISSED, recovery=LONG)
+
+    assert_passed(report, CHANGE_IS_MISSED)
+
+
+@NEEDS_NODE
+@needs_installed("node_modules/@kubernetes/client-node")
+def test_search_passes_a_correct_controller_that_loses_each_response(explore):
+    report = explore("finalizer.yaml", steps=1, faults="lost", recovery=LONG)
+
+    outcomes = outcomes_of(report)
+    assert (report.outcome, report.count("flaky")) == ("passed", 0), summary_of(report)
+    # Whether a write is repeated depends on the pod's speed, so only the first ones are certain.
+    for key in (
+        "databases/default/mine",
+        "configmaps/kube-public/default.mine",
+        "deployments/default/mine",
+        "databases/default/mine/status",
+    ):
+        assert outcomes.get(f"lost at app patch {key}") == "passed", outcomes
