@@ -290,6 +290,50 @@ def test_services_have_more_than_one_block_of_addresses(space):
     assert made["spec"]["clusterIPs"] == ["10.0.255.254"]
 
 
+def test_claim_with_the_old_annotation_binds_and_expands(space):
+    claims, old = f"{space.core}/persistentvolumeclaims", "volume.beta.kubernetes.io/storage-class"
+    spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
+    metadata = {"name": "data", "annotations": {old: "standard"}}
+    space.client.create(claims, "data", metadata=metadata, spec=spec)
+    space.until(lambda: space.client.get(f"{claims}/data")["status"]["phase"] == "Bound")
+
+    claim = space.client.patch(
+        f"{claims}/data", spec={"resources": {"requests": {"storage": "2Gi"}}}
+    )
+
+    larger = {"storage": "2Gi"}
+    space.until(lambda: space.client.get(f"{claims}/data")["status"]["capacity"] == larger)
+    volume = space.client.get(f"/api/v1/persistentvolumes/{claim['spec']['volumeName']}")
+    assert volume["spec"]["capacity"] == larger
+
+
+def test_aggregated_api_of_a_fake_pod_is_named_and_blocks_no_namespace(space):
+    client, name = space.client, "v1.gauges.example.com"
+    apis, events = (
+        "/apis/apiregistration.k8s.io/v1/apiservices",
+        "/api/v1/namespaces/default/events",
+    )
+    space.add_pod("web")
+    ports = [{"port": 443}]
+    client.create(
+        f"{space.core}/services", "web", spec={"selector": {"app": "web"}, "ports": ports}
+    )
+    spec = {"group": "gauges.example.com", "version": "v1", "insecureSkipTLSVerify": True}
+    spec |= {"service": {"namespace": space.name, "name": "web"}}
+    client.create(apis, name, spec=spec | {"groupPriorityMinimum": 1, "versionPriority": 1})
+    try:
+        space.until(lambda: any(name in each["message"] for each in client.get(events)["items"]))
+        client.create("/api/v1/namespaces", "short")
+        client.create("/api/v1/namespaces/short/configmaps", "within")
+
+        client.delete("/api/v1/namespaces/short")
+
+        space.until(lambda: "short" not in client.names("/api/v1/namespaces"))
+    finally:
+        client.delete(f"{apis}/{name}")
+    assert client.names("/api/v1/namespaces/short/configmaps") == []
+
+
 class AggregatedApi(BaseHTTPRequestHandler):
     """Tells the user and the name in the client's certificate."""
 

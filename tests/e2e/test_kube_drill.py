@@ -46,3 +46,30 @@ def test_rollout_ends_and_no_watch_misses_an_event(home):
     last = [each.text for each in report.injections if each.verb == "exec"][-1]
     assert "the rollout is complete, the watch has told of each write once" in last
     assert {each.name for each in report.services} == set(drill["services"])
+
+
+def test_option_starts_a_control_plane_before_setup_and_removes_it(home):
+    drill = {
+        "setup": {"exec": {"command": "kubectl get node fake-1", "timeout": "2m"}},
+        "workload": {"writers": 1, "rate": "20/s"},
+        "steady": {"for": "100ms", "operations_min": "1/s", "patience": "2m"},
+        "steps": [{"kill": "fake-1"}, {"kill": "scheduler"}],
+        "always": ["heal"],
+    }
+    (home.directory / "short.yaml").write_text(yaml.safe_dump(drill))
+    home.done("up", "1", "--ports", "auto")
+
+    running = home.start("drill", "run", "--kube", "short.yaml")
+    output, errors = running.communicate(timeout=DEADLINE_S)
+
+    assert running.returncode == Exit.DONE, output + errors
+    assert "kill scheduler" in errors
+    assert home.client().status()["services"] == []
+
+
+@pytest.mark.parametrize("option", ["--target", "--endpoints"])
+def test_external_etcd_gets_no_control_plane(home, option):
+    refused = home("drill", "run", "--kube", "leader-kill", option, "unread")
+
+    assert refused.returncode == Exit.USAGE
+    assert f"{option} excludes --kube" in refused.stderr

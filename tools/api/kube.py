@@ -124,9 +124,9 @@ class KubeControlPlane(Generic[C]):
         return self
 
     def discover_kinds(self) -> Self:
-        """Wait until the garbage collector watches the kinds of all custom resource definitions,
-        and each has been listed once. A new kind costs a restart of the controller manager.
-        Otherwise, the call takes a few milliseconds.
+        """Wait until the garbage collector watches all kinds that exist now, and each has been
+        listed once. A new kind costs a restart of the controller manager. Otherwise, the call takes
+        a few milliseconds.
 
         Raises:
             WaitTimeout: a kind is not served, or the controller manager does not start.

@@ -5,7 +5,7 @@ import pytest
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.model.errors import StartFailed
 from conclave.tools.api.kube import start_parts
-from conclave.tools.api.kube_objects import KEYS_MAX, batches, changes_to, newer_events
+from conclave.tools.api.kube_objects import KEYS_MAX, batches, changes_to, has_deleted, newer_events
 
 
 def test_restore_writes_what_differs_and_leaves_what_lives():
@@ -23,6 +23,18 @@ def test_newer_events_are_deleted_and_expired_ones_stay_away():
 
     assert changes_to(saved, found) == {}
     assert newer_events(saved, found) == {b"/registry/events/newer": None}
+
+
+@pytest.mark.parametrize(
+    "form", [b'{"metadata": {"uid": "%s"}, "data": "%s"}', b"k8s\0\x0a\x01x\x2a\x24%s\x12%s"]
+)
+def test_object_with_another_uid_counts_as_deleted(form):
+    key, uid, other = b"/registry/secrets/default/x", b"1" * 36, b"2" * 36
+    saved = {key: form % (uid, b"a")}
+
+    assert not has_deleted(saved, {key: form % (uid, b"b"), key + b"new": b""})
+    assert has_deleted(saved, {key: form % (other, b"a")})
+    assert has_deleted(saved, {})
 
 
 def test_owners_change_before_what_they_own():

@@ -36,6 +36,7 @@ class Pod:
             "status": {"phase": "Pending"},
         }
         self.now, self.found = START, {}
+        self.at_once = False
         self.history = []
         """Seconds since the start, and `summary`, for each report."""
         self.annotate(annotations or {})
@@ -84,7 +85,7 @@ class Pod:
         """Let the node work for some time."""
         end = self.now + timedelta(seconds=seconds)
         for _ in range(200):
-            match self.action():
+            match self.action(at_once=self.at_once):
                 case Report(status):
                     self.patch(status)
                     self.history.append(((self.now - START).total_seconds(), self.summary()))
@@ -113,6 +114,39 @@ def test_bound_pod_runs_and_is_ready():
     assert pod.history == [(0, "Running running")]
     assert (pod.status["podIP"], pod.status["hostIP"]) == (ADDRESS, node_address("fake-1"))
     assert pod.holds("Ready")
+    assert pod.warnings == []
+
+
+@pytest.mark.parametrize(("annotations", "seconds"), [({}, 0), ({"exit-after": "5s"}, 5)])
+def test_pod_at_once_takes_only_the_time_of_its_annotations(annotations, seconds):
+    slow = {"readinessProbe": {"initialDelaySeconds": 30}}
+    slow["lifecycle"] = {hook: {"sleep": {"seconds": 9}} for hook in ("postStart", "preStop")}
+    job = Pod(annotations, containers=[WEB], initContainers=[SETUP], restartPolicy="Never")
+    server = Pod(containers=[WEB | slow])
+    job.at_once = server.at_once = True
+
+    assert job.run(60).history[-1] == (seconds, "Succeeded 0 0")
+    assert server.run().holds("Ready")
+    assert server.delete().run().history[-1] == (0, "Succeeded 0")
+
+
+@pytest.mark.parametrize("empty", [None, []])
+def test_optional_lists_may_be_null_or_empty(empty):
+    lists = ("env", "envFrom", "ports", "volumeDevices", "restartPolicyRules")
+    mounts = {"volumeMounts": [{"name": "a"}, {"name": "b"}]}
+    source = {"name": "settings", "items": empty}
+    volumes = [
+        {"name": "a", "configMap": source, "ephemeral": None},
+        {"name": "b", "projected": {"sources": empty}},
+    ]
+    pod = Pod(
+        containers=[WEB | dict.fromkeys(lists, empty) | mounts, SETUP | {"volumeMounts": empty}],
+        volumes=volumes,
+        **dict.fromkeys(("initContainers", "ephemeralContainers", "readinessGates"), empty),
+    )
+    pod.found = {"configmaps/settings": {"data": None}}
+
+    assert pod.run().holds("Ready")
     assert pod.warnings == []
 
 

@@ -108,8 +108,8 @@ class Container:
         if self.role is Role.EPHEMERAL or (self.role is Role.INIT and code == 0):
             return True
         for rule in self.spec.get("restartPolicyRules") or ():
-            codes = rule["exitCodes"]
-            if (code in codes.get("values", ())) == (codes["operator"] == "In"):
+            codes = rule.get("exitCodes")
+            if codes and (code in (codes.get("values") or ())) == (codes["operator"] == "In"):
                 return False
         return self.policy == "Never" or (self.policy == "OnFailure" and code == 0)
 

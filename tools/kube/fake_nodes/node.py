@@ -73,6 +73,9 @@ def node_object(name: str, version: str, now: datetime) -> Document:
         "kubernetes.io/hostname": name,
         "kubernetes.io/os": "linux",
         "kubernetes.io/arch": "amd64",
+        # A kubelet still sets these, and old charts select nodes by them.
+        "beta.kubernetes.io/os": "linux",
+        "beta.kubernetes.io/arch": "amd64",
     }
     return {
         "apiVersion": "v1",

@@ -36,7 +36,7 @@ def first_missing(references: Iterable[Reference], found: Found) -> str:
         thing, named = found.get(each.path), f'{each.kind} "{each.name}"'
         if thing is None:
             return f"{named} not found"
-        if each.kind == "persistentvolumeclaim" and thing["status"].get("phase") != "Bound":
+        if each.kind == "persistentvolumeclaim" and thing.get("status", {}).get("phase") != "Bound":
             return f"{named} is not bound"
         for key in each.keys:
             if key not in (thing.get("data") or {}) | (thing.get("binaryData") or {}):
@@ -60,8 +60,9 @@ def of_volumes(pod: Document) -> Iterator[Reference]:
     spec = pod["spec"]
     used = {
         mount["name"]
-        for container in (*spec.get("initContainers", ()), *spec["containers"])
-        for mount in (*container.get("volumeMounts", ()), *container.get("volumeDevices", ()))
+        for container in (*(spec.get("initContainers") or ()), *spec["containers"])
+        for field in ("volumeMounts", "volumeDevices")
+        for mount in container.get(field) or ()
     }
     for volume in spec.get("volumes") or ():
         if volume["name"] not in used:
@@ -72,11 +73,12 @@ def of_volumes(pod: Document) -> Iterator[Reference]:
                 yield from _required("configmap", source.get("configMap"))
         if claim := volume.get("persistentVolumeClaim"):
             yield Reference("persistentvolumeclaim", claim["claimName"])
-        if "ephemeral" in volume:
+        if volume.get("ephemeral") is not None:
             yield Reference("persistentvolumeclaim", f"{pod['metadata']['name']}-{volume['name']}")
 
 
 def _required(kind: str, source: Document | None) -> Iterator[Reference]:
     if source and not source.get("optional"):
-        keys = tuple(each["key"] for each in (source, *source.get("items", ())) if "key" in each)
+        items = source.get("items") or ()
+        keys = tuple(each["key"] for each in (source, *items) if "key" in each)
         yield Reference(kind, source.get("secretName") or source.get("name", ""), keys)

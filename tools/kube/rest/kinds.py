@@ -2,7 +2,8 @@
 
 The garbage collector looks for new kinds only every 30 s, and at its start. After the deletion of
 a kind, it tries to watch it again with growing pauses. So the controller manager is restarted for
-each custom resource definition that is new, also if an earlier one had its name.
+each custom resource definition that is new, also if an earlier one had its name. An aggregated API
+counts from the moment at which it is available.
 
 The API server builds its cache of a kind at the first request, and responds with 429 meanwhile. So
 each kind is listed once.
@@ -11,8 +12,8 @@ each kind is listed once.
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import partial
 from http import HTTPStatus
@@ -22,12 +23,14 @@ from conclave.cluster.model.document import ServiceDocument
 from conclave.cluster.model.errors import WaitTimeout
 from conclave.tools.kube.client import Document
 from conclave.tools.kube.control_plane.part import APISERVER, CONTROLLER_MANAGER
-from conclave.tools.kube.errors import KubeError, Refused
+from conclave.tools.kube.errors import KubeError, Refused, Unavailable
 from conclave.tools.kube.fake_nodes.node import conditions_of
 from conclave.tools.kube.rest.access import OBJECTS, Access
 from conclave.tools.kube.rest.look import NAMES_ONLY, POLL_S, is_starting
 
-DEFINITION_KEYS: Final = f"{OBJECTS}apiextensions.k8s.io/"
+DEFINITION_KEYS: Final = f"{OBJECTS}api"
+"""The prefix of the groups apiextensions.k8s.io and apiregistration.k8s.io."""
+API_SERVICES: Final = "/apis/apiregistration.k8s.io/v1/apiservices"
 DEFINITIONS: Final = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 DISCOVERY: Final = ",".join(
     f"application/json;g=apidiscovery.k8s.io;v={version};as=APIGroupDiscoveryList"
@@ -42,11 +45,11 @@ STOP_MS: Final = 50
 
 @dataclass(frozen=True, slots=True)
 class Kind:
-    """One served version of a custom resource definition."""
+    """One served version of a custom resource, or of a resource of an aggregated API."""
 
     path: str
     uid: str
-    """Of the definition."""
+    """Of its definition or APIService."""
     generation: int
 
 
@@ -129,21 +132,21 @@ class Kinds:
         definitions = self._access.document(server, DEFINITIONS)["items"] or ()
         kinds.clear()
         kinds.update(kind for each in definitions for kind in kinds_of(each))
-        if not kinds:
-            return ""
         served = {*paths_in(self._access.document(server, "/apis", DISCOVERY))}
+        for api in self._access.document(server, API_SERVICES)["items"] or ():
+            kinds.update(aggregated_kinds(api, served))
         missing = sorted({each.path for each in kinds} - served)
         return f"the API server does not serve {missing[0]}" if missing else ""
 
     def _list(self, server: ServiceDocument, kind: Kind) -> bool:
         """List a kind from the API server's cache; False = try again."""
-        with suppress(KubeError):
-            try:
-                self._access.page(server, f"{kind.path}?resourceVersion=0", NAMES_ONLY)
-            except Refused as error:
-                return error.status != HTTPStatus.TOO_MANY_REQUESTS
-            return True
-        return False
+        try:
+            self._access.page(server, f"{kind.path}?resourceVersion=0", NAMES_ONLY)
+        except Refused as error:
+            return error.status != HTTPStatus.TOO_MANY_REQUESTS
+        except Unavailable:
+            return False
+        return True
 
     def _running(self, name: str) -> ServiceDocument | None:
         part = self._access.parts().get(name)
@@ -161,6 +164,15 @@ def kinds_of(definition: Document) -> Iterator[Kind]:
         if version["served"]:
             path = f"/apis/{spec['group']}/{version['name']}/{spec['names']['plural']}"
             yield Kind(path, metadata["uid"], metadata["generation"])
+
+
+def aggregated_kinds(api: Document, served: Iterable[str]) -> list[Kind]:
+    """Return the kinds of an APIService that a program serves."""
+    spec, is_up = api["spec"], conditions_of(api).get("Available", {}).get("status") == "True"
+    if not is_up or not spec.get("service"):
+        return []
+    prefix = f"/apis/{spec['group']}/{spec['version']}/"
+    return [Kind(path, api["metadata"]["uid"], 0) for path in served if path.startswith(prefix)]
 
 
 def paths_in(discovery: Document) -> Iterator[str]:

@@ -33,3 +33,16 @@ def test_commands_of_a_drill_reach_its_control_plane(tmp_path, monkeypatch):
 
     assert without == "production"
     assert exec_variables(status)["KUBECONFIG"] == str(tmp_path / "kube" / "programs.kubeconfig")
+
+
+def test_commands_lose_other_clusters_only_to_a_control_plane(tmp_path, monkeypatch):
+    others = {"KUBERNETES_SERVICE_HOST", "KUBERNETES_MASTER", "HELM_KUBEAPISERVER"}
+    for name in others:
+        monkeypatch.setenv(name, "production")
+    status = {"cluster": "default", "directory": str(tmp_path), "endpoints": [], "tls": None}
+    status["services"] = []
+    without = exec_variables(status)
+    (tmp_path / "kube").mkdir()
+
+    assert others <= without.keys()
+    assert others.isdisjoint(exec_variables(status))
