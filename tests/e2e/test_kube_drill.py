@@ -52,7 +52,7 @@ def test_option_starts_a_control_plane_before_setup_and_removes_it(home):
     drill = {
         "setup": {"exec": {"command": "kubectl get node fake-1", "timeout": "2m"}},
         "workload": {"writers": 1, "rate": "20/s"},
-        "steady": {"for": "100ms", "operations_min": "1/s", "patience": "2m"},
+        "steady": {"operations_min": "1/s", "patience": "2m"},
         "steps": [{"kill": "fake-1"}, {"kill": "scheduler"}],
         "always": ["heal"],
     }
