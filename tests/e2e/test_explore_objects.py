@@ -18,6 +18,7 @@ from tests.support.control_plane import NEEDS_ALL, SEARCH_PATH
 
 pytestmark = [
     pytest.mark.e2e,
+    pytest.mark.timeout(900),
     NEEDS_ALL,
     pytest.mark.filterwarnings("ignore:conclave explore has passed"),
 ]
@@ -100,10 +101,8 @@ def test_harmless_differences_are_masks_and_notes_and_a_dead_leader_is_replaced(
     assert config_maps() == before
 
 
-def test_change_that_time_alone_brings_is_a_mask_and_not_a_finding(kube):
-    recovery = copying_controller.TIMER_S
-
-    report = kube.explore(controller("timer"), CREATE, only=CRASH, recovery=recovery)
+def test_change_that_a_resync_brings_too_is_a_mask_and_not_a_finding(kube):
+    report = kube.explore(controller("phase"), CREATE, only=CRASH, recovery="5s")
 
     assert [row.outcome for row in report.runs] == ["passed"]
     assert [(it.field, it.values) for it in report.masks] == [("data.phase", ('"early"', '"late"'))]

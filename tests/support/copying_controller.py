@@ -4,7 +4,7 @@ Each word on its command line adds a habit:
 
     token    the copy has a random field
     starts   the copy has the number of lines in $TMPDIR/starts, to which each start adds one
-    timer    the copy's phase becomes `late` after TIMER_S, or at a start
+    phase    the copy's phase becomes `late` when it sees the original again
     replace  at a start, it deletes the copy and creates it again
     lease    it begins when it has created a Lease, which it never takes over
     once     it exits at each start but the first
@@ -18,14 +18,13 @@ import sys
 from contextlib import suppress
 from pathlib import Path
 
-from conclave.tools.kube.client import MERGE, KubeClient
+from conclave.tools.kube.client import KubeClient
 from conclave.tools.kube.errors import KubeError
 from conclave.tools.kube.informer import Changed, Listed, follow
 from conclave.tools.kube.kubeconfig import load_kubeconfig
 
 MAPS = "/api/v1/namespaces/default/configmaps"
 LEASES = "/apis/coordination.k8s.io/v1/namespaces/default/leases"
-TIMER_S = 15
 
 
 async def copy(client, name, data):
@@ -39,11 +38,6 @@ async def copy(client, name, data):
     await client.patch(target, content, "application/apply-patch+yaml")
 
 
-async def ripen(client, name):
-    await asyncio.sleep(TIMER_S)
-    await client.patch(f"{MAPS}/{name}-copy", {"data": {"phase": "late"}}, MERGE)
-
-
 async def lead(client):
     lease = {"metadata": {"name": "copier"}, "spec": {"leaseDurationSeconds": 100}}
     while True:
@@ -54,7 +48,7 @@ async def lead(client):
 
 async def main(habits):
     client = KubeClient(load_kubeconfig(Path(os.environ["KUBECONFIG"])))
-    more, timers = {}, []
+    more = {}
     if "starts" in habits:
         path = Path(os.environ["TMPDIR"], "starts")
         path.write_text(path.read_text() + "\n")
@@ -76,9 +70,8 @@ async def main(habits):
             name = thing["metadata"]["name"]
             if "replace" in habits and is_start:
                 await client.delete(f"{MAPS}/{name}-copy")
-            if "timer" in habits:
-                more["phase"] = "late" if is_start else "early"
-                timers.append(asyncio.create_task(ripen(client, name)))
+            if "phase" in habits:
+                more["phase"] = "late" if is_start or "phase" in more else "early"
             await copy(client, name, {"copied": thing["data"]["size"], **more})
 
 

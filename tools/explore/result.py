@@ -51,12 +51,18 @@ class Symptom(NamedTuple):
     detail: tuple[str, ...] = ()
     """What was seen, such as the command and the end of its output."""
     output: str = ""
-    """The last line that the step has printed, or the objects and fields that differ."""
+    """The last line that the step has printed, or a line for each difference of objects."""
 
     @property
     def identity(self) -> tuple[str, str]:
         """Failures with the same identity are one finding. Objects may differ after any step."""
         return self.kind if self.kind == "objects" else self.text, without_numbers(self.output)
+
+    def repeats(self, other: Symptom) -> bool:
+        """Whether another run of the same trial has failed in this way."""
+        if self.kind == other.kind == "objects":
+            return self.output.splitlines()[0] == other.output.splitlines()[0]
+        return self.text == other.text
 
 
 class Failed(Exception):

@@ -4,8 +4,8 @@ A failure is a *finding* if its run fails twice more in the same way, and anothe
 The first repetition is patient, so a program that only recovers slowly passes. The clean run idles
 for as long as the fault has lasted, so time alone cannot be the cause. Other failures are *flaky*.
 
-On Kubernetes, that clean run also idles for as long as the failure has waited for the objects. If
-they change meanwhile, that teaches masks, and the trial begins again.
+On Kubernetes, that clean run also has a resync, and idles for as long as the failure has waited.
+If the objects change meanwhile, that teaches masks, and the trial begins again.
 """
 
 from __future__ import annotations
@@ -229,6 +229,8 @@ class Search:
             return KUBE_HINT
         if self._scenario.is_job:
             return TWICE_HINT if len(run.steps) > 1 else CLEAN_HINT
+        if symptom.kind == "exits" and not run.records:
+            return "check the service's command: it has exited before its first request"
         if symptom.kind == "exits":
             return f"{CLEAN_HINT}; a service that may exit needs 'restart: on-failure'"
         plans = self._scenario.drill.services.items()
@@ -303,13 +305,13 @@ class Search:
         # Objects may go on changing during the longer wait. That result is then the one to repeat.
         has_moved = symptom is not None and symptom.identity != first.identity
         has_moved = has_moved and bool(run.mismatch and patient.mismatch)
-        if not (patient.strike and symptom and (has_moved or symptom.text == first.text)):
+        if not (patient.strike and symptom and (has_moved or symptom.repeats(first))):
             return self._flaky(first, 1)
         first = symptom if has_moved else first
         if first.identity in self._findings:
             return self._join(trial, first)
         last = self._perform(trial, f"confirming {trial}", patient=has_moved)
-        if not (last.strike and last.symptom and last.symptom.text == symptom.text):
+        if not (last.strike and last.symptom and last.symptom.repeats(symptom)):
             return self._flaky(first, 2)
         lasted_s = max(each.lasted_s for each in (strike, patient.strike, last.strike))
         control = self._control(trial, patient, patient.strike, lasted_s)
@@ -328,10 +330,12 @@ class Search:
         """Perform the clean run of a confirmation."""
         self._listener.running(self._place, len(self._rows), f"confirming {trial}: a clean run")
         step = trial.step - 1 if trial.step else run.step_at(strike.time_ms)
+        order = RunOrder(clean=self._clean, idle=(step, idle_s))
         if (mismatch := run.mismatch) and mismatch.step not in self._idled:
-            step, idle_s = mismatch.step, idle_s + run.recovery_s + mismatch.waited_s
-            self._idled.add(step)
-        return self._runs.perform(RunOrder(clean=self._clean, idle=(step, idle_s)))
+            idle = mismatch.step, idle_s + run.recovery_s + mismatch.waited_s
+            order = RunOrder(clean=self._clean, idle=idle, resync=True)
+            self._idled.add(mismatch.step)
+        return self._runs.perform(order)
 
     def _is_excused(self, mismatch: Mismatch) -> bool:
         """Whether a mask that was learned since then covers a part of a failure."""

@@ -34,6 +34,12 @@ class Difference(msgspec.Struct, frozen=True, order=True):
     clean: str | None
     """The same in the first clean run, or `equal to` and the field whose value it had in each."""
 
+    @property
+    def identity(self) -> str:
+        """The same in each run that has it. The name of an extra object may be random."""
+        what = self.object.partition(" ")[0] if self.kind == "extra" else self.object
+        return f"{self.kind} {what} {self.field}".strip()
+
     def __str__(self) -> str:
         found, clean = shown([self.found, self.clean])
         if self.field:

@@ -20,6 +20,7 @@ import msgspec
 
 from conclave.cluster.model.point import ANY
 from conclave.tools.explore.objects.compare import Difference, common_start, differences, shown
+from conclave.tools.explore.objects.fields import OLD_GENERATION
 from conclave.tools.explore.objects.ignore import rules_of
 from conclave.tools.explore.objects.snapshot import Objects, RandomName, Snapshot
 
@@ -136,7 +137,9 @@ class Expected:
         return [entry for entry in self._rules if entry not in self._used]
 
     def _counts(self, difference: Difference) -> bool:
-        return not self._is_ignored(difference.object, difference.field)
+        """A controller may observe a generation that it has no reason to observe in a clean run."""
+        is_ignored = self._is_ignored(difference.object, difference.field)
+        return not is_ignored and difference.clean != OLD_GENERATION
 
     def _is_ignored(self, title: str, field: str) -> bool:
         rules = self._rules.items()

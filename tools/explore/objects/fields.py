@@ -25,6 +25,7 @@ ITEM_KEYS: Final = ("name", "type")
 ORDERED: Final = (".command", ".args", ".initContainers")
 COUNTER: Final = re.compile(r"(?:resourceVersion|[gG]eneration)$")
 """Keys, at any depth, whose values count writes."""
+OLD_GENERATION: Final = '"an old one"'
 OF_WORKLOADS: Final = (
     "metadata.annotations[deployment.kubernetes.io/revision]",
     "metadata.annotations[deprecated.daemonset.template.generation]",
@@ -61,6 +62,9 @@ def fields_of(text: str) -> Fields:
         document[key] = {name: _digest(it) for name, it in (document.get(key) or {}).items()}
     masked = frozenset((*MASKED[""], *MASKED.get(kind, ())))
     found = dict(_flat("", document, masked))
+    if isinstance(status := document.get("status"), dict) and "observedGeneration" in status:
+        is_current = status["observedGeneration"] == document["metadata"].get("generation")
+        found["status.observedGeneration"] = '"the current one"' if is_current else OLD_GENERATION
     random = (it for it in found if kind == "Service" and it.rpartition(".")[2] in RANDOM_PORTS)
     return found | dict.fromkeys(random, '"a port"')
 

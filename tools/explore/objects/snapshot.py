@@ -3,7 +3,7 @@
     a generated name    mine-*
     a UID               uid of Database default/mine
     an IP address       address of Service default/db
-    a time              a time
+    a time near now     a time
 
 They are replaced wherever they stand, so a reference to the wrong object still differs.
 """
@@ -25,7 +25,7 @@ UID_OR_ADDRESS: Final = re.compile(
     r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}|(?<![0-9.])(?:[0-9]{1,3}\.){3}[0-9]{1,3}(?![0-9])"
 )
 TIME: Final = re.compile(
-    r"[0-9]{4}-[0-9]{2}-[0-9]{2}[T ][0-9]{2}:[0-9]{2}:[0-9]{2}(?:\.[0-9]+)?"
+    r"(?P<day>[0-9]{4}-[0-9]{2}-[0-9]{2})[T ][0-9]{2}:[0-9]{2}:[0-9]{2}(?:\.[0-9]+)?"
     r"(?:Z| ?[+-][0-9]{2}:?[0-9]{2})?"
 )
 TOKEN_VOLUME: Final = re.compile(r"(?<=kube-api-access-)[a-z0-9]{5}")
@@ -50,6 +50,8 @@ class Snapshot(NamedTuple):
     """In this run. Other objects may still name them."""
     created: Sequence[Stored] = ()
     """In this run, whether or not they are present."""
+    days: Collection[str] = ()
+    """Dates around now, such as `2026-01-31`. A time on another day may come from the user."""
 
     def objects(self, random: Collection[RandomName] = ()) -> Objects:
         """Return the objects that are compared."""
@@ -64,7 +66,8 @@ class Snapshot(NamedTuple):
 
         def plain(text: str, escape: Callable[[str], str] = str) -> str:
             text = UID_OR_ADDRESS.sub(lambda it: escape(titles.get(it[0], it[0])), rename(text))
-            return TOKEN_VOLUME.sub(ANY, TIME.sub("a time", text))
+            text = TIME.sub(lambda it: "a time" if it["day"] in self.days else it[0], text)
+            return TOKEN_VOLUME.sub(ANY, text)
 
         for each in self.present:
             if each.text:

@@ -106,6 +106,11 @@ class Comparison:
         clean.watches[step] = clean.watches.get(step, wait.activity.watches) & wait.activity.watches
         clean.took_s[step] = max(clean.took_s.get(step, 0.0), wait.active_s - began_s)
 
+    def resync(self, step: int) -> None:
+        """In a clean run: let the services look at their objects again, as they would in time."""
+        self.learn(step)
+        self._store.resync()
+
     def check(self, step: int) -> None:
         """In a run with a fault: wait for the right objects.
 
@@ -194,7 +199,7 @@ class Comparison:
             f"{first.object} {state} after {when}",
             *lines,
             f"waited {waited_s:.0f} s for the objects to become as in the clean runs",
-            output=", ".join(f"{each.kind} {each.object} {each.field}".strip() for each in found),
+            output="\n".join(dict.fromkeys(each.identity for each in found)),
         )
 
 

@@ -53,6 +53,8 @@ class RunOrder:
     patient: bool = False
     idle: tuple[int, float] = (0, 0.0)
     """After the step with this number, wait for these seconds; 0 = before the first step."""
+    resync: bool = False
+    """On Kubernetes: before that wait, controllers get an event for each new object."""
 
 
 class Run:
@@ -239,6 +241,8 @@ class Run:
     def _end_step(self, number: int) -> None:
         """Idle if the order says so, and compare the objects of Kubernetes."""
         if number == self._order.idle[0]:
+            if self._comparison and self._order.resync:
+                self._comparison.resync(number)
             self._patience.sleep(self._order.idle[1])
         if self._comparison and self._scenario.compares_after(number):
             (self._comparison.check if self._fault else self._comparison.learn)(number)

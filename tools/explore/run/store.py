@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import deque
 from contextlib import suppress
+from datetime import UTC, datetime, timedelta
 from threading import Lock, Thread
 from typing import Final
 
@@ -14,6 +15,7 @@ from conclave.tools.explore.objects.snapshot import Snapshot
 from conclave.tools.explore.objects.stored import NEVER_COMPARED, Stored, read_stored
 from conclave.tools.kube.rest.access import OBJECTS
 
+NEAR_DAYS: Final = 2
 HISTORY_MAX: Final = 20_000
 """Creations and deletions that are kept."""
 
@@ -22,7 +24,7 @@ class Store:
     """The objects from now on, until `close`."""
 
     def __init__(self, client: ClusterClient) -> None:
-        kv = KeyValues(client)
+        self._kv = kv = KeyValues(client)
         # Changes after this revision may be in the first read too. They are then applied twice.
         self._watcher = kv.watch(prefix=OBJECTS, since=kv.revision())
         read = ((key, _object_in(value)) for key, value in kv.get_prefix(OBJECTS).items())
@@ -48,9 +50,22 @@ class Store:
             if self._error is not None:
                 raise self._error
             if self._snapshot is None:
-                groups = self._present.values(), self._deleted, self._created
-                self._snapshot = Snapshot(*map(tuple, groups))
+                present, deleted = tuple(self._present.values()), tuple(self._deleted)
+                self._snapshot = Snapshot(present, deleted, tuple(self._created), _near_days())
             return self._snapshot
+
+    def resync(self) -> None:
+        """Write the objects that this run has created again, unchanged. Controllers get an event
+        for each, as at their periodic resync.
+
+        Raises:
+            ClusterError: etcd has refused a write.
+        """
+        with self._lock:
+            new = {each.uid for each in self._created}
+            own = {key: it.text for key, it in self._present.items() if it.text and it.uid in new}
+        for key, text in own.items():
+            self._kv.txn(when={key: text}, put={key: text})
 
     def _follow(self) -> None:
         try:
@@ -73,6 +88,11 @@ class Store:
                 self._deleted.append(before)
             if stored or before:
                 self._snapshot = None
+
+
+def _near_days() -> set[str]:
+    today = datetime.now(UTC).date()
+    return {str(today + timedelta(each)) for each in range(-NEAR_DAYS, NEAR_DAYS + 1)}
 
 
 def _object_in(value: bytes) -> Stored | None:

@@ -12,6 +12,7 @@ from conclave.tools.view.table import columns, printable
 LISTED_MAX: Final = 5
 """Runs of one kind that the summary names. The JSON and HTML reports have all."""
 LOG_LINES: Final = 4
+TAB: Final = 4
 
 
 def counted(number: int, noun: str) -> str:
@@ -28,8 +29,9 @@ def plan_line(report: SearchReport) -> str:
 
 def finding_lines(finding: Finding, paint: Paint = PLAIN) -> list[str]:
     """Return a finding with its requests, its evidence, and the command that repeats it."""
-    detail = "\n".join(finding.detail).splitlines()
-    log = [line for line in finding.log[-LOG_LINES:] if line not in detail]
+    detail = "\n".join(finding.detail).expandtabs(TAB).splitlines()
+    last = (line.expandtabs(TAB) for line in finding.log[-LOG_LINES:])
+    log = [line for line in last if line not in detail]
     replica = next(each.replica for each in finding.excerpt if each.role == "point")
     return [
         f"{paint('FOUND', 'bold', 'red')}  {paint(printable(finding.title), 'bold')}",
@@ -63,10 +65,12 @@ def summary_lines(report: SearchReport, paint: Paint = PLAIN) -> list[str]:
     lines += (f"{paint('MASK', 'yellow')}  {each}" for each in mask_lines(report))
     if report.outcome != "inconclusive" and (left := _names(report, "left")):
         lines += [f"{counted(len(left), 'run')} left, and not tested:", *_some(left)]
+    if any(each.differences for each in report.findings):
+        lines.append("note: if other objects are right too, list the difference in `ignore`")
     lines += (f"note: {printable(note)}" for note in report.notes)
     if report.outcome == "inconclusive":
         lines.append(f"{paint('INCONCLUSIVE', 'bold', 'yellow')}  {printable(report.reason)}")
-        return [*lines, *(f"  {printable(line)}" for line in report.detail)]
+        return [*lines, *(f"  {printable(line.expandtabs(TAB))}" for line in report.detail)]
     return [*lines, count_line(report)]
 
 

@@ -12,6 +12,7 @@ from conclave.tools.explore.objects.snapshot import Snapshot
 from conclave.tools.explore.objects.stored import read_stored
 
 NUMBERS = count(10)
+DAYS = {"2026-01-01"}
 
 
 def thing(kind, name, *, by="operator", metadata=(), **content):
@@ -36,12 +37,12 @@ def generated(kind, prefix, **more):
 def taught(*runs, ignore=()):
     expected = Expected(ignore)
     for each in runs:
-        expected.learn(1, Snapshot(each))
+        expected.learn(1, Snapshot(each, days=DAYS))
     return expected
 
 
 def differences(expected, *present, deleted=()):
-    return [str(each) for each in expected.differences(1, Snapshot(present, deleted))]
+    return [str(each) for each in expected.differences(1, Snapshot(present, deleted, days=DAYS))]
 
 
 def family():
@@ -50,7 +51,7 @@ def family():
         "child": f"{child.name}.default.svc",
         "childUid": child.uid,
         "url": f"http://{service}:80",
-        "observedGeneration": next(NUMBERS),
+        "conditions": [{"type": "Ready", "observedGeneration": next(NUMBERS)}],
         "since": f"at 2026-01-01 10:00:00.{next(NUMBERS)} +0000",
     }
     ports = [{"port": 80, "nodePort": 30_000 + next(NUMBERS)}]
@@ -74,6 +75,14 @@ def test_second_child_with_a_generated_name_is_extra():
     assert found == ["Secret default/mine-* is extra: there are 2, and 1 in the clean runs"]
 
 
+def test_extra_objects_with_random_names_are_the_same_difference():
+    runs = (Snapshot([thing("Job", name)], days=DAYS) for name in ("tmp-xkcq", "tmp-bwzr"))
+
+    found = {each.identity for run in runs for each in taught([]).differences(1, run)}
+
+    assert found == {"extra Job"}
+
+
 def test_object_that_is_gone_is_missing():
     assert differences(taught([thing("Secret", "db")])) == ["Secret default/db is missing"]
 
@@ -95,6 +104,22 @@ def test_order_of_named_items_and_of_plain_values_does_not_count():
         return thing("Database", "a", metadata={"finalizers": words}, status={"all": conditions})
 
     assert differences(taught([database("a", "b")]), database("b", "a")) == []
+
+
+def test_time_far_from_now_is_compared():
+    old, new = (
+        thing("Job", "a", spec={"until": f"{year}-01-01T00:00:00Z"}) for year in (2031, 2032)
+    )
+
+    assert len(differences(taught([old]), new)) == 1
+
+
+def test_observed_generation_has_to_be_current_only_if_it_was():
+    def database(observed):
+        return thing("Db", "a", metadata={"generation": 2}, status={"observedGeneration": observed})
+
+    assert len(differences(taught([database(2)]), database(1))) == 1
+    assert differences(taught([database(1)]), database(2)) == []
 
 
 def test_order_of_a_command_counts():
@@ -189,7 +214,7 @@ def test_random_values_of_secrets_that_were_equal_have_to_stay_equal():
 def test_mask_holds_only_after_the_step_that_has_taught_it():
     expected = taught([with_token(token="x")])
     for token in "xy":
-        expected.learn(2, Snapshot([with_token(token=token)]))
+        expected.learn(2, Snapshot([with_token(token=token)], days=DAYS))
 
     assert len(differences(expected, with_token(token="y"))) == 1
 
