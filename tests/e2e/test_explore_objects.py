@@ -68,6 +68,18 @@ def test_wrong_field_is_a_finding_and_each_run_begins_with_the_files_of_setup(ku
     assert 'data.starts is "3", and "2" in the clean runs' in str(caught.value)
 
 
+def test_secrets_with_different_passwords_are_a_finding_in_spite_of_their_masks(kube):
+    only = "crash at app create secrets/default/client"
+
+    with pytest.raises(AssertionError) as caught:
+        kube.explore(controller("pair"), "true", only=only, recovery="1s")
+
+    (finding,) = caught.value.report.findings
+    assert [each.clean for each in finding.differences] == [
+        "equal to Secret default/client data.password"
+    ]
+
+
 def test_controller_that_does_not_come_back_is_a_finding_although_the_objects_are_right(kube):
     with pytest.raises(AssertionError) as caught:
         kube.explore(controller("once"), CREATE, only=CRASH, recovery="1s")

@@ -7,6 +7,7 @@ Each word on its command line adds a habit:
     phase    the copy's phase becomes `late` when it sees the original again
     replace  at a start, it deletes the copy and creates it again
     lease    it begins when it has created a Lease, which it never takes over
+    pair     it creates two Secrets with the same new password, unless they exist
     once     it exits at each start but the first
     invalid  it tries to create an object with an invalid name
 """
@@ -24,6 +25,7 @@ from conclave.tools.kube.informer import Changed, Listed, follow
 from conclave.tools.kube.kubeconfig import load_kubeconfig
 
 MAPS = "/api/v1/namespaces/default/configmaps"
+SECRETS = "/api/v1/namespaces/default/secrets"
 LEASES = "/apis/coordination.k8s.io/v1/namespaces/default/leases"
 
 
@@ -55,6 +57,10 @@ async def main(habits):
         more["starts"] = str(path.read_text().count("\n"))
     if "token" in habits:
         more["token"] = secrets.token_hex()
+    password = {"password": secrets.token_hex()}
+    for name in ("client", "server") * ("pair" in habits):
+        with suppress(KubeError):
+            await client.create(SECRETS, {"metadata": {"name": name}, "stringData": password})
     if "once" in habits:
         await client.create(MAPS, {"metadata": {"name": "started"}})
     if "lease" in habits:

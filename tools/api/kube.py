@@ -188,11 +188,13 @@ def start_parts(
     flags: Sequence[str],
     trace: bool = False,
     at_once: bool = False,
+    probe: bool = True,
 ) -> list[plane.Started]:
     """Start the nodes that are down and the parts of a control plane, as `conclave kube up` does.
 
     Args:
         at_once: pods on fake nodes take no time, unless their annotations say so.
+        probe: measure the outages of the API server.
 
     Raises:
         NotRunning: the cluster does not run.
@@ -211,6 +213,7 @@ def start_parts(
             arguments=flags,
             trace=trace,
             at_once=at_once,
+            probe=probe,
             fake_nodes=fake_nodes,
             node_timeout_ms=node_timeout_ms,
         )

@@ -39,7 +39,7 @@ from conclave.tools.explore.report import (
     SearchOutcome,
     SearchReport,
 )
-from conclave.tools.explore.result import Mismatch, RunResult, Strike, Symptom
+from conclave.tools.explore.result import RunResult, Strike, Symptom
 from conclave.tools.explore.run.attempt import text_of
 from conclave.tools.explore.run.patience import QUICK_S
 from conclave.tools.explore.run.run import RunOrder
@@ -314,11 +314,12 @@ class Search:
         if not (last.strike and last.symptom and last.symptom.repeats(symptom)):
             return self._flaky(first, 2)
         lasted_s = max(each.lasted_s for each in (strike, patient.strike, last.strike))
+        idled, covered = len(self._idled), self._covered(patient)
         control = self._control(trial, patient, patient.strike, lasted_s)
         if control.symptom is not None:
             text = f"{first.text}, but in a clean run that idles as long, {control.symptom.text}"
             return Verdict("flaky", self._hide(text))
-        if patient.mismatch and self._is_excused(patient.mismatch):
+        if len(self._idled) > idled and self._covered(patient) > covered:  # once for each step
             return self._try(trial)
         return self._add_finding(trial, first, patient, symptom, patient.strike)
 
@@ -337,9 +338,11 @@ class Search:
             self._idled.add(mismatch.step)
         return self._runs.perform(order)
 
-    def _is_excused(self, mismatch: Mismatch) -> bool:
-        """Whether a mask that was learned since then covers a part of a failure."""
-        return any(self._expected.is_learned(mismatch.step, it) for it in mismatch.differences)
+    def _covered(self, run: RunResult) -> int:
+        """Return how many differences of a run's objects have a learned mask."""
+        if (mismatch := run.mismatch) is None:
+            return 0
+        return sum(self._expected.is_learned(mismatch.step, it) for it in mismatch.differences)
 
     def _add_finding(
         self, trial: Trial, first: Symptom, run: RunResult, symptom: Symptom, strike: Strike

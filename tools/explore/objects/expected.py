@@ -72,10 +72,10 @@ class Expected:
 
     def differences(self, step: int, snapshot: Snapshot) -> list[Difference]:
         """Return what no mask excuses."""
-        objects = snapshot.objects(self._random)
+        objects, clean = self._sides(step, snapshot)
         found = differences(
             objects,
-            self._clean[step],
+            clean,
             lambda it: not self.is_learned(step, it) and self._counts(it),
         )
         return found or [it for group in self._shared[step] for it in _unequal(objects, group)]
@@ -88,10 +88,10 @@ class Expected:
         self._learn_names(step, snapshot)
         self._varying = {}
         for number, snapshots in self._snapshots.items():
-            clean, *others = runs = [each.objects(self._random) for each in snapshots]
-            self._clean[number], self._shared[number] = clean, self._shared_in(runs)
-            for other in others:
-                for each in differences(other, clean, self._counts):
+            runs = [each.objects(self._random) for each in snapshots]
+            self._clean[number], self._shared[number] = runs[0], self._shared_in(runs)
+            for other in snapshots[1:]:
+                for each in differences(*self._sides(number, other), self._counts):
                     place = number, each.object, each.field
                     self._varying.setdefault(place, {each.clean: None})[each.found] = None
 
@@ -135,6 +135,16 @@ class Expected:
                 for field in {"", *(path for fields in group for path in fields)}:
                     self._is_ignored(title, field)
         return [entry for entry in self._rules if entry not in self._used]
+
+    def _sides(self, step: int, snapshot: Snapshot) -> tuple[Objects, Objects]:
+        """Return the objects of a run and of the first clean one. An object that is compared in
+        one of them is so in both."""
+        found, clean = snapshot.objects(self._random), self._clean[step]
+        if missing := clean.keys() - found.keys():
+            found = snapshot.objects(self._random, missing)
+        if extra := found.keys() - clean.keys():
+            clean = self._snapshots[step][0].objects(self._random, extra)
+        return found, clean
 
     def _counts(self, difference: Difference) -> bool:
         """A controller may observe a generation that it has no reason to observe in a clean run."""

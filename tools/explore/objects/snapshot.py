@@ -53,8 +53,9 @@ class Snapshot(NamedTuple):
     days: Collection[str] = ()
     """Dates around now, such as `2026-01-31`. A time on another day may come from the user."""
 
-    def objects(self, random: Collection[RandomName] = ()) -> Objects:
-        """Return the objects that are compared."""
+    def objects(self, random: Collection[RandomName] = (), also: Collection[str] = ()) -> Objects:
+        """Return the objects that are compared, and any others with the titles in `also`."""
+        kinds = {each.partition(" ")[0] for each in also}
         rename, found = self._renamer(random), defaultdict[str, list[Fields]](list)
         titles = {
             sign: f"{word} of {state}{rename(_title(each))}"
@@ -70,14 +71,14 @@ class Snapshot(NamedTuple):
             return TOKEN_VOLUME.sub(ANY, text)
 
         for each in self.present:
-            if each.text:
+            if each.is_compared or (each.kind in kinds and plain(_title(each)) in also):
                 found[plain(_title(each))].append(fields_of(plain(each.text, _in_json)))
         return dict(found)
 
     def creations(self, random: Collection[RandomName] = ()) -> Counter[str]:
         """Return how often each compared object was created."""
         rename = self._renamer(random)
-        titles = (rename(_title(each)) for each in self.created if each.text)
+        titles = (rename(_title(each)) for each in self.created if each.is_compared)
         return Counter(UID_OR_ADDRESS.sub(ANY, each) for each in titles)
 
     def _renamer(self, random: Collection[RandomName]) -> Callable[[str], str]:

@@ -33,7 +33,9 @@ class Stored(NamedTuple):
     address: str
     """The IP address that Kubernetes has given a service or a pod."""
     text: str
-    """Its JSON; "" = it is not compared."""
+    """Its JSON."""
+    is_compared: bool
+    """False = only if it is in the other run too: a controller may annotate a namespace there."""
 
 
 @lru_cache(maxsize=8_192)
@@ -51,7 +53,8 @@ def read_stored(value: bytes) -> Stored | None:
             uid=metadata.get("uid", ""),
             prefix=prefix * is_generated,
             address=_address_of(kind, document),
-            text=value.decode() * _is_compared(kind, metadata),
+            text=value.decode(),
+            is_compared=_is_compared(kind, metadata),
         )
     return None
 

@@ -23,7 +23,6 @@ from conclave.tools.explore.run.patience import QUICK_S, Patience
 from conclave.tools.explore.run.store import Store
 from conclave.tools.explore.run.wait import Wait
 
-POLL_S: Final = 0.02
 LEARN_QUIET_S: Final = 2.0
 """Before a clean run's objects count as the result of a step."""
 POLLING_QUIET_S: Final = 11.0
@@ -176,7 +175,7 @@ class Comparison:
 
     def _look(self, wait: Wait) -> None:
         """The garbage collector needs 30 s to notice a kind that a run has added."""
-        self._patience.sleep(POLL_S)
+        self._patience.sleep(wait.pause_s)
         wait.look()
         if (definitions := _definitions_in(wait.snapshot)) - self._definitions:
             self._kube.discover_kinds()

@@ -42,6 +42,7 @@ def new_kube(config: ClusterConfig, plan: KubernetesPlan) -> Iterator[KubeContro
             bin_folder=plan.bin or None,
             flags=[*plan.flags, STORES_JSON],
             at_once=True,
+            probe=False,
         )
         yield KubeControlPlane(Cluster(client.name), parts, plan.nodes)
 

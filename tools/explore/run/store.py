@@ -63,7 +63,11 @@ class Store:
         """
         with self._lock:
             new = {each.uid for each in self._created}
-            own = {key: it.text for key, it in self._present.items() if it.text and it.uid in new}
+            own = {
+                key: it.text
+                for key, it in self._present.items()
+                if it.is_compared and it.uid in new
+            }
         for key, text in own.items():
             self._kv.txn(when={key: text}, put={key: text})
 

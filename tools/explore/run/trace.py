@@ -19,6 +19,7 @@ QUIET_S: Final = 0.1
 SETTLE_S: Final = 1.0
 """A service that keeps sending new requests counts as settled after this time."""
 POLL_S: Final = 0.02
+POLL_MAX_S: Final = 0.1
 RECORDS_MAX: Final = 500_000
 
 
@@ -68,7 +69,7 @@ class RunTrace:
 
         end_s = time.monotonic() + first_s
         while time.monotonic() < end_s and not count(self.records()):
-            time.sleep(POLL_S)
+            time.sleep(min(POLL_MAX_S, max(POLL_S, (time.monotonic() - end_s + first_s) / 10)))
         self.settle(lambda records: usual is not None and count(records) >= usual)
 
     def settle(self, is_done: Callable[[Sequence[Record]], bool] = lambda _: False) -> None:

@@ -11,6 +11,8 @@ from conclave.tools.explore.objects.snapshot import Objects, Snapshot
 from conclave.tools.explore.run.activity import Activity
 from conclave.tools.explore.run.store import Store
 
+POLL_S: Final = (0.025, 0.2)
+"""The shortest and the longest pause between two looks."""
 CPU_LOOK_S: Final = 0.4
 QUIET_TIMES_MAX: Final = 4
 """A service that keeps computing or sending is awaited for this many quiet times."""
@@ -38,7 +40,13 @@ class Wait:
         """The objects, unless they are as expected: a masked field may change at any time."""
         self.active_s = self.disturbed_s = self._cpu_read_s = time.monotonic()
         """The last activity of any kind; the last one that was not a request."""
+        self._began_s = self.active_s
         self.is_computing = True
+
+    @property
+    def pause_s(self) -> float:
+        """The time until the next look. It grows with the wait, to leave the CPU to the others."""
+        return min(max(POLL_S[0], (time.monotonic() - self._began_s) / 5), POLL_S[1])
 
     def look(self) -> None:
         """Read the objects and the trace."""

@@ -79,6 +79,8 @@ class Wanted:
     """Time after which pods of a lost node are replaced; None = as the last time, 0 = Kubernetes'
     own times."""
     ready_timeout_ms: float = 120_000.0
+    probe: bool = True
+    """Measure the API server's outages, which costs CPU time."""
     trace: bool = False
     """Record the requests of the API server. The other parts send none to etcd."""
     at_once: bool = False
@@ -249,7 +251,7 @@ def _services(
             ready_timeout_ms=wanted.ready_timeout_ms,
             restart="always",
         )
-        probe = write_probe(files) if server else None
+        probe = write_probe(files) if server and wanted.probe else None
         yield struct_replace(settings, caches=True, probe=probe, trace=server and wanted.trace)
     if wanted.fake_nodes:
         options = ["--directory", str(files.folder.parent), "--nodes", str(wanted.fake_nodes)]

@@ -151,6 +151,14 @@ def test_objects_of_kubernetes_alone_are_not_compared_except_claims_and_orphans(
     assert found == ["PersistentVolumeClaim default/data-0 is extra", "Pod default/orphan is extra"]
 
 
+def test_object_of_kubernetes_that_lacks_the_controllers_label_is_wrong_and_not_missing():
+    labelled = thing("Node", "a", metadata={"labels": {"seen": "yes"}})
+
+    found = differences(taught([labelled]), thing("Node", "a", by="kube-apiserver"))
+
+    assert found == ['Node default/a: metadata.labels.seen is absent, and "yes" in the clean runs']
+
+
 def test_value_of_a_secret_is_never_shown():
     secrets = [thing("Secret", "db", data={"password": each}) for each in ("aHVudGVy", "b3RoZXI=")]
 
