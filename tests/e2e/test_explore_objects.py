@@ -55,7 +55,7 @@ def kube(shared, tmp_path, monkeypatch):
 def test_wrong_field_is_a_finding_and_each_run_begins_with_the_files_of_setup(kube):
     with pytest.raises(AssertionError) as caught:
         kube.explore(
-            controller("starts"), CREATE, setup="echo > $TMPDIR/starts", only=CRASH, recovery="1s"
+            controller("starts"), CREATE, setup="echo > $TMPDIR/starts", only=CRASH, recovery="5s"
         )
 
     (finding,) = caught.value.report.findings
@@ -64,7 +64,7 @@ def test_wrong_field_is_a_finding_and_each_run_begins_with_the_files_of_setup(ku
         " if app crashes after its patch of configmaps/default/mine-copy"
     )
     assert [(each.found, each.clean) for each in finding.differences] == [('"3"', '"2"')]
-    assert finding.waited_ms >= 1_000
+    assert finding.waited_ms >= 5_000
     assert 'data.starts is "3", and "2" in the clean runs' in str(caught.value)
 
 
@@ -72,7 +72,7 @@ def test_secrets_with_different_passwords_are_a_finding_in_spite_of_their_masks(
     only = "crash at app create secrets/default/client"
 
     with pytest.raises(AssertionError) as caught:
-        kube.explore(controller("pair"), "true", only=only, recovery="1s")
+        kube.explore(controller("pair"), "true", only=only, recovery="5s")
 
     (finding,) = caught.value.report.findings
     assert [each.clean for each in finding.differences] == [
@@ -82,7 +82,7 @@ def test_secrets_with_different_passwords_are_a_finding_in_spite_of_their_masks(
 
 def test_controller_that_does_not_come_back_is_a_finding_although_the_objects_are_right(kube):
     with pytest.raises(AssertionError) as caught:
-        kube.explore(controller("once"), CREATE, only=CRASH, recovery="1s")
+        kube.explore(controller("once"), CREATE, only=CRASH, recovery="5s")
 
     assert [each.title.partition(" if ")[0] for each in caught.value.report.findings] == [
         "app stops watching configmaps"

@@ -25,7 +25,7 @@ from conclave.tools.kube.informer import Changed, Listed, follow
 from conclave.tools.kube.kubeconfig import load_kubeconfig
 
 MAPS = "/api/v1/namespaces/default/configmaps"
-SECRETS = "/api/v1/namespaces/default/secrets"
+SECRETS = "/api/v1/namespaces/default/secrets?fieldManager=copier"
 LEASES = "/apis/coordination.k8s.io/v1/namespaces/default/leases"
 
 
