@@ -134,7 +134,7 @@ class ServicePlan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     fresh: FreshPlan | None = None
     """Shows how long the service answers with old data."""
     trace: bool | None = None
-    """Record its requests to etcd, for `conclave trace` and the report. Default: a drill traces
+    """Record its requests, for `conclave trace` and the report. Default: a drill traces
     the commands that it starts, except a control plane, and except on a cluster of conclave that
     demands client certificates."""
     budget: ServiceBudget = ServiceBudget()

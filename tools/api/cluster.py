@@ -199,7 +199,7 @@ class Cluster(Nodes):
             every, timeout: of the probe.
             env: variables beside those of this process and of the cluster.
             depends_on: services that are started before it, and stopped after it.
-            trace: record its requests to etcd, for `ServiceHandle.trace` and `conclave trace`.
+            trace: record its requests, for `ServiceHandle.trace` and `conclave trace`.
             keys: the other keys of a service in drill files: `replicas`, `group`, `ports`,
                 `restart`, `leads`, `writes`, `fresh` and `budget`. A check may be a text.
 

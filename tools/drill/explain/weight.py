@@ -24,6 +24,7 @@ from conclave.cluster.model.trace import (
     END,
     EVENT,
     KEEP_ALIVE,
+    KUBERNETES_WRITES,
     PROGRESS,
     Record,
 )
@@ -59,7 +60,9 @@ INJECTED_MS: Final = 500.0
 LEASES_MAX: Final = 4
 LAST_MAX: Final = 6
 """Requests of a replica before its exit."""
-WRITES: Final = ATTACHING | {"delete", "revoke", "unlock", "resign", "proclaim", "compact"}
+WRITES: Final = (
+    ATTACHING | KUBERNETES_WRITES | {"delete", "revoke", "unlock", "resign", "proclaim", "compact"}
+)
 WHOLE_STORY: Final = ("lost", "duplicated", "exit")
 """Findings whose story is short, so that its similar rows keep their weight."""
 WATCHES: Final = frozenset({"watch", "observe", END})

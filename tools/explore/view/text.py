@@ -66,7 +66,7 @@ def summary_lines(report: SearchReport, paint: Paint = PLAIN) -> list[str]:
     if report.outcome != "inconclusive" and (left := _names(report, "left")):
         lines += [f"{counted(len(left), 'run')} left, and not tested:", *_some(left)]
     if any(each.differences for each in report.findings):
-        lines.append("note: if other objects are right too, list the difference in `ignore`")
+        lines.append("note: if a difference is harmless, list it in `ignore`")
     lines += (f"note: {printable(note)}" for note in report.notes)
     if report.outcome == "inconclusive":
         lines.append(f"{paint('INCONCLUSIVE', 'bold', 'yellow')}  {printable(report.reason)}")
