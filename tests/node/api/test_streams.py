@@ -139,6 +139,8 @@ def test_watcher_that_does_not_read_is_cancelled_by_a_compaction(
     call = opened(served, streamer, WATCH)
     while not served.call(lambda: bool(served.member.paused)):
         assert streamer.put(b"k", bytes(1_000_000)).header.revision < 200
+    for _ in range(8):  # the first pause may end, because the kernel's buffer grows up to 4 MiB
+        streamer.put(b"k", bytes(1_000_000))
     streamer.put(b"k")
     last = streamer.put(b"k").header.revision
     compact = rpc.CompactionRequest(revision=last)
