@@ -41,6 +41,7 @@ def run(tmp_path, file, services, url_of):
         return ran.returncode, load_report(folders[0]), loop
 
 
+@pytest.mark.quiet
 @needs("patroni", "psql")
 def test_patroni_loses_writes_when_its_primary_is_cut_off(tmp_path):
     def url_of(row):

@@ -20,7 +20,11 @@ from conclave.tools.pytest_kube import SharedPlane, new_plane
 from tests.support.conclave_process import ConclaveHome
 from tests.support.control_plane import NEEDS_ALL, SEARCH_PATH, needs
 
-pytestmark = [NEEDS_ALL, pytest.mark.filterwarnings("ignore:conclave explore has passed")]
+pytestmark = [
+    NEEDS_ALL,
+    pytest.mark.timeout(900),
+    pytest.mark.filterwarnings("ignore:conclave explore has passed"),
+]
 
 ROOT = Path(__file__).parents[2]
 EXPLORED = ROOT / "tests" / "support" / "explored" / "kube"

@@ -22,4 +22,5 @@ class RecordedMachines(Machines):
 
 
 if __name__ == "__main__":
-    asyncio.run(RecordedMachines(["fake-1", "fake-2"]).serve(int(os.environ["PORT"])))
+    machines = RecordedMachines(["fake-1", "fake-2"])
+    asyncio.run(machines.serve(int(os.environ["PORT"]), lambda _, it: it.respond(200, (), b"")))
