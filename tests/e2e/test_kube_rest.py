@@ -161,7 +161,6 @@ def test_drill_uses_the_running_control_plane_and_leaves_it(kube, tmp_path, monk
     for name in ("KUBECONFIG", "KUBERNETES_SERVICE_HOST", "HELM_KUBECONTEXT"):
         monkeypatch.setenv(name, "/dev/null")
     monkeypatch.setenv("PATH", SEARCH_PATH)
-    monkeypatch.setenv("HOME", str(tmp_path))
     monkeypatch.chdir(tmp_path)
     others = "$KUBERNETES_SERVICE_HOST$HELM_KUBECONTEXT"
     file = {
