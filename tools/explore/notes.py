@@ -15,6 +15,7 @@ from conclave.tools.explore.plan.trial import Trial
 from conclave.tools.explore.plan.trials import Choice
 from conclave.tools.explore.result import RunResult, is_routine
 from conclave.tools.explore.run.comparison import CLEAN_S, CleanRuns
+from conclave.tools.explore.view.text import counted
 
 LISTED_MAX: Final = 5
 
@@ -75,7 +76,7 @@ class Notes:
                 " found; if it comes late, add an `expect` that waits for it"
             )
         for step in sorted(self._clean_runs.restless):
-            when = self._scenario.title_of(step) if step else "the start"
+            when = self._scenario.comparison_title(step)
             yield f"in a clean run, objects still change {CLEAN_S:g} s after {when}"
         for entry in [] if self._scenario.is_job else self._clean_runs.objects.unused_entries():
             yield f"ignore: {entry!r} fits no object and no field"
@@ -83,13 +84,13 @@ class Notes:
     def _of_trials(self) -> Iterator[str]:
         for name, trials in self._exits.items():
             yield (
-                f"{name} exited by itself and was restarted in {_runs(trials)}, such as"
-                f" '{trials[0]}'; with 'restart: never', that is a finding"
+                f"{name} exited by itself and was restarted in {counted(len(trials), 'run')},"
+                f" such as '{trials[0]}'; with 'restart: never', that is a finding"
             )
         for title, rows in list(self._creations.items())[:LISTED_MAX]:
-            trial, found, usual = rows[0]
+            (trial, found, usual), runs = rows[0], counted(len(rows), "run")
             yield (
-                f"{title} ends right, but its number of creations differs in {_runs(rows)}:"
+                f"{title} ends right, but its number of creations differs in {runs}:"
                 f" {found} instead of {usual} in '{trial}'"
             )
 
@@ -100,7 +101,3 @@ def _failed_writes(writes: Sequence[Record]) -> list[Record]:
     return [
         it for it in last if it.outcome == "error" and not it.response.startswith(("404", "409"))
     ]
-
-
-def _runs(trials: Sequence[object]) -> str:
-    return "1 run" if len(trials) == 1 else f"{len(trials)} runs"

@@ -9,11 +9,10 @@ Each method first passes its message on. The words are found in the next turn of
 
 from __future__ import annotations
 
-import asyncio
 from typing import Any
 
 from conclave.cluster.model.trace import END, EVENT, HTTP, WATCH, Outcome
-from conclave.cluster.traffic.call import BROKEN, Message, Stage
+from conclave.cluster.traffic.call import BROKEN, Message
 from conclave.cluster.traffic.chain.kube_describe import (
     describe_event,
     describe_key,
@@ -21,21 +20,20 @@ from conclave.cluster.traffic.chain.kube_describe import (
     describe_response,
     describe_status,
 )
-from conclave.cluster.traffic.chain.record import NOT_SENT, WAS_LOST
+from conclave.cluster.traffic.chain.record import NOT_SENT, WAS_LOST, Recorder
 from conclave.cluster.traffic.chain.traces import Exchange, Traces, now_ms
 from conclave.cluster.traffic.kubernetes.call import SUCCESS, KubeCall
 from conclave.cluster.traffic.kubernetes.objects import ERROR, Event, Summary
 from conclave.transport.http1 import REASONS
 
 
-class KubeRecording(Stage):
+class KubeRecording(Recorder):
     """Records one request, and what its watch delivers."""
 
     def __init__(self, call: KubeCall, traces: Traces) -> None:
         self._call = call
         self._request = call.request
-        self._traces = traces
-        self._later = asyncio.get_running_loop().call_soon
+        super().__init__(traces)
         self._exchange: Exchange | None = None
         """The request, until it is recorded."""
         self._found: Summary | None = None
@@ -47,16 +45,6 @@ class KubeRecording(Stage):
         """Note the request."""
         self._exchange = self._traces.begin(self._call.origin, self._fields)
         self.inner.request(message)
-
-    def cancel(self) -> None:
-        """Record that the service stopped waiting."""
-        self.inner.cancel()
-        self._later(self._on_end, now_ms(), "cancelled", "")
-
-    def response(self, message: Message) -> None:
-        """Record the head of a stream, or an event."""
-        self.outer.response(message)
-        self._later(self._on_response, now_ms(), message)
 
     def end(self, status: int, text: str) -> None:
         """Record the outcome."""

@@ -10,6 +10,7 @@ Each method first passes its message on. The words are found in the next turn of
 from __future__ import annotations
 
 import asyncio
+from abc import ABC, abstractmethod
 from collections import deque
 from collections.abc import Callable
 from typing import Any, Final
@@ -72,14 +73,39 @@ class Sent:
         return {"verb": self.verb, "request": self.words.text, **_subject(self.words)}
 
 
-class Recording(Stage):
+class Recorder(Stage, ABC):
+    """Passes each message on, and records it in the next turn of the event loop."""
+
+    def __init__(self, traces: Traces) -> None:
+        self._traces = traces
+        self._later = asyncio.get_running_loop().call_soon
+
+    def cancel(self) -> None:
+        """Record that the service stopped waiting."""
+        self.inner.cancel()
+        self._later(self._on_end, now_ms(), "cancelled", "")
+
+    def response(self, message: Message) -> None:
+        """Record the response."""
+        self.outer.response(message)
+        self._later(self._on_response, now_ms(), message)
+
+    @abstractmethod
+    def _on_response(self, at_ms: float, message: Message) -> None:
+        """Record a message of the server."""
+
+    @abstractmethod
+    def _on_end(self, at_ms: float, outcome: Outcome, error: str) -> None:
+        """Record the outcome of the call."""
+
+
+class Recording(Recorder):
     """Records a call with its first request and its last response."""
 
     def __init__(self, call: Call, traces: Traces) -> None:
         self._call = call
         self._method = call.method.name
-        self._traces = traces
-        self._later = asyncio.get_running_loop().call_soon
+        super().__init__(traces)
         self._open: deque[Sent] = deque(maxlen=OPEN_MAX)
         """Requests without a response, oldest first."""
         self._last: Message | None = None
@@ -91,16 +117,6 @@ class Recording(Stage):
         self._open.append(sent)
         self.inner.request(message)
         self._later(self._on_request, message)
-
-    def cancel(self) -> None:
-        """Record that the service stopped waiting."""
-        self.inner.cancel()
-        self._later(self._on_end, now_ms(), "cancelled", "")
-
-    def response(self, message: Message) -> None:
-        """Record the response."""
-        self.outer.response(message)
-        self._later(self._on_response, now_ms(), message)
 
     def end(self, status: int, text: str) -> None:
         """Record the end. An error about a user is shown only if it cannot quote a password."""

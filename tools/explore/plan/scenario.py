@@ -112,6 +112,10 @@ class Scenario:
             for replica in replicas_of(name, plan)
         }
 
+    def comparison_title(self, number: int) -> str:
+        """Return the name of the step that a comparison follows; 0 = the services' start."""
+        return self.title_of(number) if number else "the start"
+
     def title_of(self, number: int) -> str:
         """Return the name of a step in a sentence. Steps count from 1, and `setup` is 0."""
         return self.titles.get(number, f"step {number}" if number else "setup")

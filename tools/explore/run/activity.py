@@ -44,17 +44,19 @@ class Activity:
         self._cpu: tuple[float, float] | None = None
         """When the CPU time was read, and its value."""
         self.watches: Watches = frozenset()
-        self.has_requests = False
-        """In the whole run."""
+
+    @property
+    def has_requests(self) -> bool:
+        """Whether the run had any at the last `has_news`."""
+        return bool(self._records)
 
     def has_news(self) -> bool:
         """Read the trace, and return whether it has more than repetitions, such as polls."""
-        records, known = self._trace.records(), len(self._kinds)
-        self._records = records
-        self.watches, self.has_requests = open_watches(records, self._owners), bool(records)
+        self._records, known = self._trace.records(), len(self._kinds)
+        self.watches = open_watches(self._records, self._owners)
         self._kinds.update(
             (each.service, each.verb, each.key, each.outcome, without_numbers(each.request))
-            for each in records
+            for each in self._records
             if each.time_ms > self._since_ms and not is_routine(each)
         )
         return len(self._kinds) > known

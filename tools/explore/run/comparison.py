@@ -192,7 +192,7 @@ class Comparison:
         first, lines = found[0], [str(each) for each in found[:DETAIL_LINES]]
         lines += [f"and {len(found) - DETAIL_LINES} more"] * (len(found) > DETAIL_LINES)
         state = f"has a wrong {first.field}" if first.field else f"is {first.kind}"
-        when = self._scenario.title_of(step) if step else "the start"
+        when = self._scenario.comparison_title(step)
         return Failed(
             "objects",
             f"{first.object} {state} after {when}",

@@ -189,7 +189,7 @@ class FaultInjector:
         self._services.kill(replica)
         died_ms, has_sessions = time.time() * 1e3, self._services.has_sessions(replica)
         left = self._leases.left_by(replica, all_are_sessions=has_sessions)
-        election_s = self._leases.end_elections(replica)
+        election_s = self._leases.end_elections(replica) if self._on_kubernetes else 0.0
 
         def recover() -> None:
             self._services.restart(replica)

@@ -47,7 +47,7 @@ class Runs:
         self._workspace = workspace
         self._kube = kube
         self.config = cluster_config(drill.cluster or ONE_NODE, "explore")
-        # A function in `setup` is no step of a drill. That of a file is validated already.
+        # The validation rejects Python functions in `setup`. A file's `setup` is validated already.
         validate_new_cluster(structs.replace(drill, setup=()), self.config)
         self._variables = (
             workspace.kubernetes_variables if drill.kubernetes else workspace.variables
