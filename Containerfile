@@ -22,7 +22,7 @@ COPY --from=without-pip /opt/conclave /opt/conclave
 COPY tools/image/bitnami /opt/bitnami/scripts/etcd
 # One program with the names that it has in the images of etcd and of Bitnami: see tools/image.
 RUN mkdir -p /opt/conclave/image /opt/bitnami/etcd/bin \
- && printf '%s\n' '#!/opt/conclave/bin/python' 'from conclave.tools.prepare import prepare' 'prepare()' \
+ && printf '%s\n' '#!/opt/conclave/bin/python' 'from conclave.tools.terminal.prepare import prepare' 'prepare()' \
       'from conclave.tools.image.start import main' 'main()' > /opt/conclave/image/start \
  && chmod -R 755 /opt/conclave/image /opt/bitnami \
  && for name in /opt/conclave/image/conclave /opt/conclave/image/conclave-etcd /opt/conclave/image/health \

@@ -31,8 +31,8 @@ base-image: ; tests/support/base_image.sh
 .PHONY: kube
 kube: up ; $(BIN)/conclave kube up --fake-nodes 3
 screenshots: .venv/installed ; $(BIN)/python -m tests.support.screenshots
-proto: .venv/installed ; $(BIN)/python -m conclave.tools.proto
-reference: .venv/installed ; $(BIN)/python -m conclave.tools.reference
+proto: .venv/installed ; $(BIN)/python -m tests.generators.proto
+reference: .venv/installed ; $(BIN)/python -m tests.generators.reference
 bench: compile ; $(BIN)/python -m conclave.tools.bench.interpreter conclave.tools.bench.compare $(ETCD:%=--etcd %) $(if $(KEEP),--keep $(KEEP)) && $(BIN)/python -m conclave.tools.bench.interpreter tests.bench.leader_loss $(ETCD:%=--etcd %) && $(BENCH_PROXY) && $(BENCH_EXPLORE)
 bench-proxy: compile ; $(BENCH_PROXY)
 bench-explore: compile ; $(BENCH_EXPLORE)

@@ -42,7 +42,7 @@ _PACKAGES = {
         "leadership metrics readiness status supervisor table trend"
     ),
     ("cluster.dashboard", "cluster.dashboard"): "door=browser_auth verb=command",
-    ("cluster.service_settings", "tools"): "declaration=service_declaration",
+    ("cluster.service_settings", "tools.settings"): "declaration=service_declaration",
     ("cluster.services", "cluster.probes"): "check outages",
     ("cluster.services", "cluster.process"): "runner",
     ("cluster.services", "cluster.management"): "commands=process_commands",
@@ -78,9 +78,16 @@ _PACKAGES = {
     ("node.api", "node.api"): "line=work_queue queue=lock_waiters",
     ("node.machine", "node.machine"): "census=key_count names=key_filter",
     ("node.raft", "node.raft"): "roster=tracker",
-    ("tools", "tools"): "gauge=progress_bar test_bed=pytest_clusters",
+    ("tools", "tools.drill.report"): "replay",
+    ("tools", "tools.pytest"): (
+        "pytest_clusters=clusters pytest_kube=kube pytest_plugin=plugin test_bed=clusters"
+    ),
+    ("tools", "tools.settings"): (
+        "click_types cluster_options quantity service_declaration shell_command yaml_tree"
+    ),
+    ("tools", "tools.terminal"): "gauge=progress_bar prepare progress_bar signals streams top view",
     ("tools.bench", "tools.bench"): "place=endpoint",
-    ("tools.cli", "tools"): "duration=click_types",
+    ("tools.cli", "tools.settings"): "duration=click_types",
     ("tools.cli", "tools.cli"): "doctor=machine_check progress=launch_progress",
     ("tools.cli", "tools.cli.commands"): (
         "bench check cluster=up dashboard drill fault=partition kv look=status membership=add "
@@ -92,10 +99,12 @@ _PACKAGES = {
     ): "completion exit session settings target=chosen_cluster verb=command",
     ("tools.cli.framework", "tools.cli.framework"): "target=chosen_cluster",
     ("tools.cli", "tools.cli.options"): "connection tls_options user_options",
-    ("tools.cli", "tools.cluster_options"): "limit_options=limits",
-    ("tools.cli", "tools.reference"): "reference=command_line",
-    ("tools.cli", "tools.view"): "colour event_view fault_view kv_view log_view status_view table",
-    ("tools.kube", "tools"): "shared_plane=pytest_kube",
+    ("tools.cli", "tools.settings.cluster_options"): "limit_options=limits",
+    (
+        "tools.cli",
+        "tools.terminal.view",
+    ): "colour event_view fault_view kv_view log_view status_view table",
+    ("tools.kube", "tools.pytest"): "shared_plane=kube",
     ("tools.drill", "tools.drill.judge"): (
         "failover judge measure price=budget remains=final_state settle=resolve_unknown"
     ),
@@ -124,15 +133,15 @@ _PACKAGES = {
     ("transport.tls", "transport.tls"): "rehearsal=check",
 }
 MOVED = {
-    "conclave_pytest": "tools.pytest_plugin",
+    "conclave_pytest": "tools.pytest.plugin",
     "node.raft.reconfiguration": "node.raft.core",
 }
 MOVED_NAMES = {
     "cluster.AsyncCluster": "tools.api.async_cluster",
     "cluster.Cluster": "tools.api.cluster",
-    "cluster.model.service_settings.build_settings": "tools.service_declaration",
-    "cluster.model.service_settings.read_check": "tools.service_declaration",
-    "cluster.model.service_settings.shell_command": "tools.shell_command",
+    "cluster.model.service_settings.build_settings": "tools.settings.service_declaration",
+    "cluster.model.service_settings.read_check": "tools.settings.service_declaration",
+    "cluster.model.service_settings.shell_command": "tools.settings.shell_command",
 }
 """Classes and functions that have left a module, with their present one."""
 for (_before, _now), _names in _PACKAGES.items():

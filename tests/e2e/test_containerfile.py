@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from conclave.tools.cluster_options.config import config_from
 from conclave.tools.image.start import up_arguments
+from conclave.tools.settings.cluster_options.config import config_from
 
 ROOT = Path(__file__).parents[2]
 

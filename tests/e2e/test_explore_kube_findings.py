@@ -14,9 +14,9 @@ import pytest
 import yaml
 
 from conclave.tools.explore.objects.compare import Difference
-from conclave.tools.pytest_clusters import new_cluster
-from conclave.tools.pytest_explore import SearchFailed
-from conclave.tools.pytest_kube import SharedPlane, new_plane
+from conclave.tools.pytest.clusters import new_cluster
+from conclave.tools.pytest.explore import SearchFailed
+from conclave.tools.pytest.kube import SharedPlane, new_plane
 from tests.support.conclave_process import ConclaveHome
 from tests.support.control_plane import NEEDS_ALL, SEARCH_PATH, needs
 

@@ -11,8 +11,8 @@ import pytest
 
 from conclave.cluster.model.errors import BadRequest
 from conclave.tools.explore.view.text import report_lines
-from conclave.tools.pytest_clusters import new_cluster
-from conclave.tools.pytest_kube import SharedPlane, new_plane
+from conclave.tools.pytest.clusters import new_cluster
+from conclave.tools.pytest.kube import SharedPlane, new_plane
 from tests.support import copying_controller
 from tests.support.control_plane import NEEDS_ALL, SEARCH_PATH
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from conclave.cluster.model.errors import NoSuchNode
-from conclave.tools.service_declaration import build_settings
+from conclave.tools.settings.service_declaration import build_settings
 from tests.e2e.conftest import on_every_engine
 from tests.support.live_cluster import LiveCluster
 from tests.support.writers import Writers

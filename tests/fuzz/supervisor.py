@@ -43,9 +43,9 @@ from conclave.node.client.etcd_client import EtcdClient
 from conclave.node.metrics.status_page import StatusPageReader, create_page
 from conclave.tools.cli.commands.logs import line_filter
 from conclave.tools.cli.recorded import moment_before
-from conclave.tools.quantity import parse_duration, parse_size
-from conclave.tools.view.event_view import event_line, history_lines, wanted
-from conclave.tools.view.log_view import dated
+from conclave.tools.settings.quantity import parse_duration, parse_size
+from conclave.tools.terminal.view.event_view import event_line, history_lines, wanted
+from conclave.tools.terminal.view.log_view import dated
 from conclave.transport.http1 import Http1Protocol
 from tests.fuzz.disk import scratch
 from tests.fuzz.http import Wire

@@ -33,7 +33,7 @@ import sys
 from contextlib import suppress
 from pathlib import Path
 
-from conclave.tools.progress_bar import ProgressBar
+from conclave.tools.terminal.progress_bar import ProgressBar
 from tests.simulator.backlog import BACKLOG
 from tests.simulator.coincidence import COINCIDENCE
 from tests.simulator.coup import REVOLT

@@ -14,7 +14,7 @@ import msgspec
 from conclave.node.peers.messages import Parcel
 from conclave.node.raft.errors import LogError
 from conclave.node.raft.ready import Role
-from conclave.tools.replay import Message, NodeState, Replay, Step, encode
+from conclave.tools.drill.report.replay import Message, NodeState, Replay, Step, encode
 from conclave.transport.mesh.frame import Channel
 from conclave.transport.mesh.memory import Packet
 from tests.simulator.network import describe_message

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import msgspec
 
-from conclave.tools.replay import Replay
+from conclave.tools.drill.report.replay import Replay
 from tests.simulator.equipment import plan_of
 from tests.simulator.pool import simulate
 

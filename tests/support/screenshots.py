@@ -12,8 +12,8 @@ from typing import Any
 
 from playwright.sync_api import Browser, Page
 
-from conclave.tools.service_declaration import build_settings
-from conclave.tools.top.app import Top
+from conclave.tools.settings.service_declaration import build_settings
+from conclave.tools.terminal.top.app import Top
 from tests.simulator.equipment import plan_of
 from tests.simulator.pool import simulate
 from tests.support.browser import Visit, running_browser

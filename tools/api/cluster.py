@@ -207,7 +207,7 @@ class Cluster(Nodes):
             BadRequest, StartFailed, WaitTimeout: with the reason and the end of the log.
         """
         # Imported here: most programs start no services.
-        from conclave.tools.service_declaration import declare
+        from conclave.tools.settings.service_declaration import declare
 
         keys |= {"run": run, "container": container, "port": port, "env": dict(env or {})}
         keys |= {"directory": os.fspath(directory), "depends_on": depends_on, "trace": trace}

@@ -48,7 +48,7 @@ from conclave.tools.kube.control_plane.programs import find_with_preset
 from conclave.tools.kube.rest.access import OBJECTS, Access
 from conclave.tools.kube.rest.kinds import Kinds
 from conclave.tools.kube.rest.look import Rest
-from conclave.tools.quantity import parse_duration
+from conclave.tools.settings.quantity import parse_duration
 
 C = TypeVar("C", bound=Nodes)
 NOT_READY: Final = b"node.kubernetes.io/not-ready"

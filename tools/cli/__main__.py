@@ -2,7 +2,7 @@
 
 import sys
 
-from conclave.tools.prepare import prepare
+from conclave.tools.terminal.prepare import prepare
 
 LAUNCHING = frozenset({"up", "run"})
 """Commands that usually start a cluster."""

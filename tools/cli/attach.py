@@ -19,8 +19,8 @@ from conclave.cluster.model.document import EVENT_SNAPSHOT
 from conclave.cluster.model.errors import NotRunning
 from conclave.tools.cli.framework.exit import Failure
 from conclave.tools.cli.framework.session import Session, encode
-from conclave.tools.signals import Terminated
-from conclave.tools.view.event_view import event_line
+from conclave.tools.terminal.signals import Terminated
+from conclave.tools.terminal.view.event_view import event_line
 
 LAST_EVENT = "cluster.stopped"
 CLEARING_S = 600.0

@@ -12,7 +12,7 @@ from conclave.cluster.directories.removal import own_paths
 from conclave.cluster.model.errors import NotRunning
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session
-from conclave.tools.view.table import printable
+from conclave.tools.terminal.view.table import printable
 
 
 def take_down(name: str, wipe: bool, timeout: float) -> bool:

@@ -19,8 +19,8 @@ from conclave.tools.cli.framework.session import Session
 from conclave.tools.cli.launch_progress import tilde
 from conclave.tools.cli.options.connection import load_token
 from conclave.tools.cli.options.tls_options import client_files
-from conclave.tools.progress_bar import ProgressBar
-from conclave.tools.view.table import columns, printable
+from conclave.tools.terminal.progress_bar import ProgressBar
+from conclave.tools.terminal.view.table import columns, printable
 
 if TYPE_CHECKING:
     from click.shell_completion import CompletionItem

@@ -33,9 +33,9 @@ from conclave.tools.explore.view.text import (
     plan_line,
     summary_lines,
 )
-from conclave.tools.progress_bar import ProgressBar
-from conclave.tools.signals import Terminated
-from conclave.tools.view.table import printable
+from conclave.tools.terminal.progress_bar import ProgressBar
+from conclave.tools.terminal.signals import Terminated
+from conclave.tools.terminal.view.table import printable
 
 FORMATS: Final = {"html": html_page, "junit": junit_xml}
 """By the option that names their file."""

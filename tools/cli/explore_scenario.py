@@ -23,8 +23,8 @@ from conclave.tools.drill.plan.step import Exec, Expect, Step
 from conclave.tools.drill.run.secret import naming_variables
 from conclave.tools.explore.plan.scenario import Scenario, from_drill, from_job, from_program
 from conclave.tools.explore.run.workspace import OF_CLUSTER, Workspace
-from conclave.tools.quantity import format_duration
-from conclave.tools.service_declaration import check_keys
+from conclave.tools.settings.quantity import format_duration
+from conclave.tools.settings.service_declaration import check_keys
 
 OF_PROGRAM: Final = ("scenario", "setup", "expect", "ready", "step_timeout")
 """Options that stand for the keys of a file."""

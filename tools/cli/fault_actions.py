@@ -13,8 +13,8 @@ import click
 from conclave.cluster.model.document import FaultsChanged
 from conclave.tools.cli.framework.chosen_cluster import connect
 from conclave.tools.cli.framework.session import Session
-from conclave.tools.click_types import whole_duration
-from conclave.tools.view.fault_view import changed_lines
+from conclave.tools.settings.click_types import whole_duration
+from conclave.tools.terminal.view.fault_view import changed_lines
 
 for_option = click.option(
     "--for", "for_ms", type=whole_duration, help="End the fault after this time."

@@ -12,7 +12,7 @@ from conclave.tools.cli.framework.chosen_cluster import connect
 from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session, pass_session
-from conclave.tools.click_types import duration
+from conclave.tools.settings.click_types import duration
 
 if TYPE_CHECKING:
     from conclave.tools.kube.client import KubeClient

@@ -21,10 +21,10 @@ from conclave.cluster.settings.variables import etcdctl_variables
 from conclave.tools.cli.framework.chosen_cluster import DEFAULT
 from conclave.tools.cli.framework.session import Session
 from conclave.tools.own_program import conclave_command
-from conclave.tools.progress_bar import ProgressBar
-from conclave.tools.view.colour import PLAIN, Paint
-from conclave.tools.view.reach_view import reach_lines
-from conclave.tools.view.table import printable
+from conclave.tools.terminal.progress_bar import ProgressBar
+from conclave.tools.terminal.view.colour import PLAIN, Paint
+from conclave.tools.terminal.view.reach_view import reach_lines
+from conclave.tools.terminal.view.table import printable
 
 if TYPE_CHECKING:
     from collections.abc import Generator

@@ -41,9 +41,9 @@ from conclave.cluster.settings.tls import ClusterTls
 from conclave.cluster.settings.tls import examine as examine_tls
 from conclave.node.kernel import LOOPBACK_FIX, loopback_refusal, needed_calls
 from conclave.tools.cli.launch_progress import find_program
-from conclave.tools.quantity import format_bytes
+from conclave.tools.settings.quantity import format_bytes
+from conclave.tools.terminal.view.reach_view import OPEN_TO
 from conclave.tools.version import DISTRIBUTION
-from conclave.tools.view.reach_view import OPEN_TO
 from conclave.transport.shared_memory.region import reserve
 from conclave.transport.shared_memory.ring import RING_BYTES
 

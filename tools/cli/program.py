@@ -11,7 +11,7 @@ import click
 from conclave.tools.cli.framework.command import Root
 from conclave.tools.cli.framework.errors import PROGRAM
 from conclave.tools.cli.framework.session import Session
-from conclave.tools.signals import leave_signals, take_signals
+from conclave.tools.terminal.signals import leave_signals, take_signals
 
 SECTIONS = {
     "Cluster": ("up", "down", "run", "ls", "rm", "status", "health", "wait", "env"),

@@ -24,10 +24,10 @@ from conclave.tools.drill.run.cluster import lock_cluster
 from conclave.tools.drill.run.service_trace import how_to_trace
 from conclave.tools.drill.run.weakness import find_weaknesses, subject_of
 from conclave.tools.drill.view.word import short
-from conclave.tools.progress_bar import ProgressBar
-from conclave.tools.quantity import format_measured
-from conclave.tools.view.colour import Paint
-from conclave.tools.view.table import columns
+from conclave.tools.settings.quantity import format_measured
+from conclave.tools.terminal.progress_bar import ProgressBar
+from conclave.tools.terminal.view.colour import Paint
+from conclave.tools.terminal.view.table import columns
 
 SCHEMA = "conclave/drill-service.v1"
 REASON_MAX = 90

@@ -26,9 +26,9 @@ from conclave.cluster.services.stored import STORED, read_services, replace_serv
 from conclave.cluster.settings.config import ClusterConfig, paths_of
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session
-from conclave.tools.quantity import parse_duration
-from conclave.tools.service_declaration import declare
-from conclave.tools.view.table import printable
+from conclave.tools.settings.quantity import parse_duration
+from conclave.tools.settings.service_declaration import declare
+from conclave.tools.terminal.view.table import printable
 
 DOWN_WORDS = frozenset(state.value for state in DOWN)
 

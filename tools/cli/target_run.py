@@ -44,8 +44,8 @@ from conclave.tools.drill.target.room import history_text, lack_of_room
 from conclave.tools.drill.target.survey import LiveMember, survey, troubles, warnings
 from conclave.tools.drill.target.trial import Trial, failures_of, obstacles_of, try_commands
 from conclave.tools.drill.view.target import state_lines
-from conclave.tools.quantity import format_duration
-from conclave.tools.view.table import columns, printable
+from conclave.tools.settings.quantity import format_duration
+from conclave.tools.terminal.view.table import columns, printable
 
 UNDO_ALL = (Resume(), Heal(), Start())
 Control = AbstractContextManager[tuple[ClusterClient, Path]]

@@ -17,15 +17,15 @@ from conclave.cluster.model.document import Event
 from conclave.cluster.model.trace import Record
 from conclave.cluster.settings.variables import KUBE_FOLDER
 from conclave.tools.cli.framework.session import Session, encode, write, write_error
-from conclave.tools.view.log_view import Tail
-from conclave.tools.view.trace_lines import (
+from conclave.tools.terminal.view.log_view import Tail
+from conclave.tools.terminal.view.trace_lines import (
     Item,
     LiveFolding,
     TraceLines,
     merged_rows,
     record_document,
 )
-from conclave.tools.view.trace_marks import around, marks_of, time_ms_of
+from conclave.tools.terminal.view.trace_marks import around, marks_of, time_ms_of
 
 T = TypeVar("T")
 POLL_S: Final = 0.1

@@ -1,6 +1,6 @@
 """Starts the program `conclave-etcd`. Its modules load after `prepare`."""
 
-from conclave.tools.prepare import prepare
+from conclave.tools.terminal.prepare import prepare
 
 
 def main() -> None:

@@ -23,7 +23,7 @@ from conclave.cluster.model.file_mistake import FileKind, Problem, real_cause
 from conclave.tools.etcd.errors import Refused
 from conclave.tools.etcd.flag import Kind, current_name
 from conclave.tools.etcd.flag_table import FLAGS
-from conclave.tools.yaml_tree import BadYaml, parse_yaml
+from conclave.tools.settings.yaml_tree import BadYaml, parse_yaml
 from conclave.transport.text_file import BadText, decode_text
 
 _SECTIONS: Final = {"client-transport-security": "", "peer-transport-security": "peer-"}

@@ -22,7 +22,7 @@ from conclave.tools.explore.plan.scenario import Scenario
 from conclave.tools.explore.plan.trial import CHANGES, STEP, WRITES, Fault, Trial
 from conclave.tools.explore.report import ExcerptLine, Finding, Trace, TraceMark
 from conclave.tools.explore.result import RunResult, Strike, Symptom, is_routine, without_numbers
-from conclave.tools.view.trace_view import Repeated, folded, summary
+from conclave.tools.terminal.view.trace_view import Repeated, folded, summary
 
 LINES_BEFORE: Final = 3
 LINES_AFTER: Final = 5

@@ -20,7 +20,7 @@ from conclave.cluster.model.trace import (
     Record,
 )
 from conclave.tools.explore.objects.compare import Difference
-from conclave.tools.view.trace_marks import Mark
+from conclave.tools.terminal.view.trace_marks import Mark
 
 ROUTINE: Final = frozenset({CONNECT, DISCONNECT, KEEP_ALIVE, PROGRESS})
 """Verbs of records that come with time, and say little about what a program does."""

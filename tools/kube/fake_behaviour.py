@@ -22,7 +22,7 @@ from typing import Any, Final
 
 from conclave.spelling import meant
 from conclave.tools.kube.client import Document
-from conclave.tools.quantity import parse_duration
+from conclave.tools.settings.quantity import parse_duration
 
 PREFIX: Final = "conclave/"
 WORK_S: Final = 2.0

@@ -4,7 +4,7 @@
     validation    refuses settings that cannot work
     command       shell commands in the settings
 
-The keys that users write are in `tools.service_declaration`.
+The keys that users write are in `tools.settings.service_declaration`.
 """
 
 from typing import TYPE_CHECKING

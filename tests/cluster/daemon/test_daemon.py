@@ -26,7 +26,7 @@ from conclave.cluster.model.errors import (
     WaitTimeout,
 )
 from conclave.cluster.settings.config import load
-from conclave.tools.service_declaration import build_settings
+from conclave.tools.settings.service_declaration import build_settings
 from tests.support.cluster_daemon import Daemon
 from tests.support.process_end import wait_ended
 

@@ -8,8 +8,8 @@ from conclave.tools.cli.framework.chosen_cluster import failure_from
 from conclave.tools.cli.framework.session import Session, error_lines
 from conclave.tools.drill.errors import ExecFailed
 from conclave.tools.drill.run.execute import execute
-from conclave.tools.view.colour import PLAIN
-from conclave.tools.view.log_view import read_log
+from conclave.tools.terminal.view.colour import PLAIN
+from conclave.tools.terminal.view.log_view import read_log
 
 PRINTED = {
     "colours": ("\x1b[1;38;5;196mERROR\x1b[0m no port", "ERROR no port"),

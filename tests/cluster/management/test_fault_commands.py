@@ -24,7 +24,7 @@ from conclave.cluster.model.errors import (
 )
 from conclave.node.faults.schema import FaultSet, LinkFault, decode_faults
 from conclave.node.faults.service_sockets import processes_below
-from conclave.tools.service_declaration import build_settings
+from conclave.tools.settings.service_declaration import build_settings
 from conclave.transport.shared_memory.document import DocumentReader
 from tests.support.cluster_daemon import PATIENCE_S, Daemon
 

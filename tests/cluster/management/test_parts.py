@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from conclave.cluster.model.errors import BadRequest, ClusterError, NoSuchNode, PartlyDone
 from conclave.tools.api.handle import fault_of
 from conclave.tools.kube.control_plane.part import FAKE_NODES, FAKE_NODES_PATTERN
-from conclave.tools.service_declaration import build_settings
+from conclave.tools.settings.service_declaration import build_settings
 from tests.support.cluster_daemon import PATIENCE_S, ROOT, Daemon
 
 

@@ -10,8 +10,8 @@ from conclave.cluster.model.service_settings import (
     start_order,
     validate,
 )
-from conclave.tools.service_declaration import read_check
-from conclave.tools.shell_command import shell_command
+from conclave.tools.settings.service_declaration import read_check
+from conclave.tools.settings.shell_command import shell_command
 
 
 def test_check_is_a_url_or_a_command():

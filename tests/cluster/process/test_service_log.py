@@ -8,7 +8,7 @@ from pathlib import Path
 
 from conclave.cluster.process import service_log
 from conclave.cluster.process.service_log import LogFile
-from conclave.tools.view.log_view import merged
+from conclave.tools.terminal.view.log_view import merged
 
 
 def lines_of(log: Path) -> list[str]:

@@ -16,7 +16,7 @@ import pytest
 from conclave import BadRequest, Cluster, ClusterError, NoSuchNode, StartFailed, WaitTimeout
 from conclave.cluster.model.service_settings import ServiceSettings
 from conclave.tools.api.service_handle import ServiceHandle
-from conclave.tools.service_declaration import build_settings
+from conclave.tools.settings.service_declaration import build_settings
 from tests.support.conclave_process import DEADLINE_S
 from tests.support.process_end import wait_ended
 

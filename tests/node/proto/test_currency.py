@@ -15,7 +15,7 @@ from packaging.version import Version
 
 import conclave.node.proto
 from conclave.node.proto import auth, election, health, kv, lock, reflection, reflection_alpha, rpc
-from conclave.tools import proto
+from tests.generators import proto
 
 DIRECTORY = Path(conclave.node.proto.__path__[0])
 MODULES = {

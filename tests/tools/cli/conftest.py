@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 from click.testing import Result
 
-from conclave.tools.reference.command_line import DOCUMENTS
+from tests.generators.reference.command_line import DOCUMENTS
 from tests.support.command import RunConclave
 from tests.support.management_server import ManagementServer
 from tests.support.status_document import status_document

@@ -11,9 +11,9 @@ import pytest
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session, error_lines
 from conclave.tools.cli.launch_progress import Launch, ready_lines
-from conclave.tools.view.colour import PLAIN, Paint
-from conclave.tools.view.kv_view import for_terminal
-from conclave.tools.view.table import printable
+from conclave.tools.terminal.view.colour import PLAIN, Paint
+from conclave.tools.terminal.view.kv_view import for_terminal
+from conclave.tools.terminal.view.table import printable
 from tests.support.command import RunConclave
 from tests.support.status_document import status_document
 from tests.support.terminal import Terminal

@@ -15,7 +15,7 @@ import pytest
 from conclave.tools.cli.program import conclave
 
 ROOT = Path(__file__).parents[3]
-OTHER_PROGRAMS = ("tools/etcd", "tools/bench", "tools/reference", "node/proto")
+OTHER_PROGRAMS = ("tools/etcd", "tools/bench", "node/proto")
 """Folders that do not speak for the program `conclave`."""
 LAUNCH = ("up", "run")
 DRILLS = ("drill run", "drill chaos", "drill replay")

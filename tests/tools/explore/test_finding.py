@@ -9,7 +9,7 @@ from conclave.tools.explore.plan.trial import Trial, read_name
 from conclave.tools.explore.report import RunRow, SearchReport
 from conclave.tools.explore.result import OwnExit, Strike, Symptom
 from conclave.tools.explore.view.text import LISTED_MAX, finding_lines, summary_lines
-from conclave.tools.view.trace_marks import Mark
+from conclave.tools.terminal.view.trace_marks import Mark
 from tests.tools.explore.recorded import SECRET, record, run_of, scenario_of
 
 SCENARIO = scenario_of(

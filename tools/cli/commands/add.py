@@ -8,8 +8,8 @@ from conclave.tools.cli.framework.chosen_cluster import connect
 from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.session import Session, pass_session
 from conclave.tools.cli.node_actions import member_timeout_option
-from conclave.tools.quantity import format_duration
-from conclave.tools.view.table import printable
+from conclave.tools.settings.quantity import format_duration
+from conclave.tools.terminal.view.table import printable
 
 
 @click.command("add", cls=Command, short_help="Add a node to the cluster.")

@@ -16,8 +16,8 @@ from conclave.tools.cli.framework.session import Session, pass_session
 from conclave.tools.cli.options.connection import endpoints_option, load_token
 from conclave.tools.cli.options.tls_options import client_tls_options, destination
 from conclave.tools.cli.options.user_options import user_options
-from conclave.tools.click_types import duration, size
-from conclave.tools.progress_bar import ProgressBar
+from conclave.tools.settings.click_types import duration, size
+from conclave.tools.terminal.progress_bar import ProgressBar
 
 if TYPE_CHECKING:
     from conclave.tools.bench.plan import Plan

@@ -15,8 +15,8 @@ from conclave.tools.cli.framework.session import Session, pass_session
 from conclave.tools.cli.options.connection import endpoints_option, load_token, status_command
 from conclave.tools.cli.options.tls_options import client_tls_options, destination
 from conclave.tools.cli.options.user_options import user_options
-from conclave.tools.click_types import duration
-from conclave.tools.progress_bar import ProgressBar
+from conclave.tools.settings.click_types import duration
+from conclave.tools.terminal.progress_bar import ProgressBar
 
 
 @click.command("check", cls=Command, short_help="Check that the answers to clients are consistent.")

@@ -13,7 +13,7 @@ from conclave.cluster.host.ownership import Untrusted, open_new, open_trusted
 from conclave.tools.cli.framework.chosen_cluster import connect
 from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.session import Session, pass_session
-from conclave.tools.click_types import PathType
+from conclave.tools.settings.click_types import PathType
 
 DISPLAYS = ("DISPLAY", "WAYLAND_DISPLAY")
 FOLDER = Path("drills")

@@ -13,9 +13,9 @@ from conclave.tools.cli.framework.chosen_cluster import created_name
 from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.exit import Failure
 from conclave.tools.cli.framework.session import Session, pass_session
-from conclave.tools.click_types import PathType
-from conclave.tools.view.colour import Paint
-from conclave.tools.view.table import columns, printable
+from conclave.tools.settings.click_types import PathType
+from conclave.tools.terminal.view.colour import Paint
+from conclave.tools.terminal.view.table import columns, printable
 
 if TYPE_CHECKING:
     from conclave.cluster.settings.config import ClusterConfig

@@ -12,7 +12,7 @@ from conclave.tools.cli.framework.chosen_cluster import chosen_name
 from conclave.tools.cli.framework.command import CONTEXT_SETTINGS, Command
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session, pass_session
-from conclave.tools.click_types import duration
+from conclave.tools.settings.click_types import duration
 
 
 @click.command(

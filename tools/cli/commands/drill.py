@@ -34,16 +34,16 @@ from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session, pass_session
 from conclave.tools.cli.options.tls_options import client_tls_options
 from conclave.tools.cli.options.user_options import user_options
-from conclave.tools.click_types import PathType, duration
-from conclave.tools.quantity import format_bytes, format_duration
-from conclave.tools.view.status_view import NONE
-from conclave.tools.view.table import columns, printable
+from conclave.tools.settings.click_types import PathType, duration
+from conclave.tools.settings.quantity import format_bytes, format_duration
+from conclave.tools.terminal.view.status_view import NONE
+from conclave.tools.terminal.view.table import columns, printable
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from conclave.tools.drill.report.archive import Summary
-    from conclave.tools.view.colour import Paint
+    from conclave.tools.terminal.view.colour import Paint
 
 
 WINDOW = "5m"

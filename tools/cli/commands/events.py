@@ -13,8 +13,8 @@ from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.completion import complete_event_type
 from conclave.tools.cli.framework.session import Session, encode
 from conclave.tools.cli.recorded import moment_before, recorded_events
-from conclave.tools.click_types import duration
-from conclave.tools.view.event_view import event_line, wanted
+from conclave.tools.settings.click_types import duration
+from conclave.tools.terminal.view.event_view import event_line, wanted
 
 
 @click.command("events", cls=Command, short_help="Print events, such as exits and elections.")

@@ -19,7 +19,7 @@ from click.shell_completion import CompletionItem
 from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session
-from conclave.tools.click_types import PathType, duration
+from conclave.tools.settings.click_types import PathType, duration
 
 SEPARATOR = "conclave.explore.program"
 """The key in `ctx.meta` of the words after `--`."""

@@ -12,8 +12,8 @@ from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.completion import complete_failpoint
 from conclave.tools.cli.framework.session import Session, pass_session
 from conclave.tools.cli.node_actions import joined
-from conclave.tools.click_types import duration
-from conclave.tools.view.table import columns
+from conclave.tools.settings.click_types import duration
+from conclave.tools.terminal.view.table import columns
 
 
 @click.command("failpoint", cls=Command, short_help="Crash, delay or fail nodes at a code point.")

@@ -7,7 +7,7 @@ import click
 from conclave.tools.cli.framework.chosen_cluster import connect
 from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.session import Session, pass_session
-from conclave.tools.view.fault_view import fault_lines
+from conclave.tools.terminal.view.fault_view import fault_lines
 
 
 @click.command("faults", cls=Command, short_help="List active faults.")

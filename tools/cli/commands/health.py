@@ -8,7 +8,7 @@ from conclave.tools.cli.framework.chosen_cluster import connect
 from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.exit import Exit
 from conclave.tools.cli.framework.session import Session
-from conclave.tools.view.health_view import health_lines
+from conclave.tools.terminal.view.health_view import health_lines
 
 EXITS = {"healthy": Exit.DONE, "degraded": Exit.PARTLY_DONE, "unavailable": Exit.DEGRADED}
 

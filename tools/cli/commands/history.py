@@ -11,7 +11,7 @@ from conclave.tools.cli.framework.chosen_cluster import connect
 from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.session import Session, pass_session
 from conclave.tools.cli.recorded import recorded_events
-from conclave.tools.view.event_view import history_lines
+from conclave.tools.terminal.view.event_view import history_lines
 
 
 @click.command("history", cls=Command, short_help="List past leaders, and why each one ended.")

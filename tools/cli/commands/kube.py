@@ -23,8 +23,8 @@ from conclave.tools.cli.shell_variables import (
     unset_line,
     unset_option,
 )
-from conclave.tools.click_types import PathType, duration
 from conclave.tools.kube.control_plane.part import APISERVER, FAKE_NODES, FAKE_NODES_MAX, PARTS
+from conclave.tools.settings.click_types import PathType, duration
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -222,8 +222,8 @@ def start(session: Session, wanted: Wanted) -> None:
     """
     from conclave.cluster.settings.config import paths_of
     from conclave.tools.cli.launch_progress import launch_cluster, phase_line
-    from conclave.tools.cluster_options.config import config_from
     from conclave.tools.kube.control_plane import plane
+    from conclave.tools.settings.cluster_options.config import config_from
 
     config = config_from(chosen_name(session), [])
     is_new = not paths_of(config).config.exists()

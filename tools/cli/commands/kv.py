@@ -18,7 +18,7 @@ from conclave.tools.cli.framework.command import Command, CommandGroup, option_g
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session, encode, pass_session, write_bytes
 from conclave.tools.cli.options.connection import argument_bytes, connected, connection_options
-from conclave.tools.view import kv_view
+from conclave.tools.terminal.view import kv_view
 
 if TYPE_CHECKING:
     from conclave.node.client.etcd_client import EtcdClient

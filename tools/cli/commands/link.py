@@ -11,7 +11,7 @@ from conclave.tools.cli.fault_actions import change_faults, for_option
 from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.completion import complete_link
 from conclave.tools.cli.framework.session import Session, pass_session
-from conclave.tools.click_types import duration, share, throughput
+from conclave.tools.settings.click_types import duration, share, throughput
 
 
 @click.command("link", cls=Command, short_help="Make links slow, lossy or blocked.")

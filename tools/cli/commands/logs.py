@@ -18,8 +18,8 @@ from conclave.tools.cli.framework.completion import complete_selector
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session, encode
 from conclave.tools.cli.recorded import directory_of, moment_before
-from conclave.tools.click_types import duration
-from conclave.tools.view.log_view import LogLine, Tail, log_text, merged
+from conclave.tools.settings.click_types import duration
+from conclave.tools.terminal.view.log_view import LogLine, Tail, log_text, merged
 
 SUPERVISOR = "supervisor"
 """The name of the supervisor's log in `conclave logs`."""

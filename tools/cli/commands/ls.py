@@ -14,9 +14,9 @@ from conclave.cluster.settings.config import load
 from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.session import Session, pass_session
 from conclave.tools.cli.launch_progress import tilde
-from conclave.tools.quantity import format_duration
-from conclave.tools.view.status_view import NONE
-from conclave.tools.view.table import columns, printable
+from conclave.tools.settings.quantity import format_duration
+from conclave.tools.terminal.view.status_view import NONE
+from conclave.tools.terminal.view.table import columns, printable
 
 STATE_COLOURS = {"running": "green", "stale": "yellow", "stopped": "dim"}
 ANSWER_MS = 1_000

@@ -24,8 +24,8 @@ from conclave.tools.cli.framework.session import Session, encode, pass_session
 from conclave.tools.cli.options.connection import argument_bytes, call_failure
 from conclave.tools.cli.options.tls_options import client_files
 from conclave.tools.cli.options.user_options import read_login, warn_about_ps
-from conclave.tools.click_types import FILE, duration
-from conclave.tools.progress_bar import ProgressBar
+from conclave.tools.settings.click_types import FILE, duration
+from conclave.tools.terminal.progress_bar import ProgressBar
 
 if TYPE_CHECKING:
     from conclave.cluster.model.document import StatusDocument

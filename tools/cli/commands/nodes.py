@@ -16,7 +16,7 @@ from conclave.tools.cli.node_actions import (
     run_on_nodes,
     stop_timeout_option,
 )
-from conclave.tools.click_types import whole_duration
+from conclave.tools.settings.click_types import whole_duration
 
 
 def _command(name: str, short_help: str, text: str, *options: Any) -> click.Command:

@@ -32,9 +32,9 @@ from conclave.tools.cli.jobs import run_together
 from conclave.tools.cli.launch_progress import launch_cluster
 from conclave.tools.cli.options.probe_option import budget_of, probe_option
 from conclave.tools.cli.own_tap import ENDPOINTS, TRACED
-from conclave.tools.cluster_options.config import cluster_config, up_options
-from conclave.tools.service_declaration import check_keys
-from conclave.tools.view.table import printable
+from conclave.tools.settings.cluster_options.config import cluster_config, up_options
+from conclave.tools.settings.service_declaration import check_keys
+from conclave.tools.terminal.view.table import printable
 
 if TYPE_CHECKING:
     from conclave.cluster.model.document import StatusDocument

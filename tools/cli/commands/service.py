@@ -17,10 +17,10 @@ from conclave.tools.cli.framework.command import Command, CommandGroup
 from conclave.tools.cli.framework.completion import complete_service
 from conclave.tools.cli.framework.session import Session, pass_session
 from conclave.tools.cli.options.probe_option import budget_of, probe_option
-from conclave.tools.click_types import PathType, duration
-from conclave.tools.service_declaration import check_keys, declare
-from conclave.tools.view.service_view import service_lines
-from conclave.tools.view.table import printable
+from conclave.tools.settings.click_types import PathType, duration
+from conclave.tools.settings.service_declaration import check_keys, declare
+from conclave.tools.terminal.view.service_view import service_lines
+from conclave.tools.terminal.view.table import printable
 
 
 @click.group("service", cls=CommandGroup, short_help="Your own programs beside the nodes.")

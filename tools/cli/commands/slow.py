@@ -10,7 +10,7 @@ from conclave.tools.cli.fault_actions import change_faults, for_option
 from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.session import Session, pass_session
 from conclave.tools.cli.node_actions import nodes_argument
-from conclave.tools.click_types import duration, offset, share
+from conclave.tools.settings.click_types import duration, offset, share
 
 
 @click.command("slow", cls=Command, short_help="Slow a node, fill its disk, or skew its clock.")

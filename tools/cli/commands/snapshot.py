@@ -17,7 +17,7 @@ from conclave.tools.cli.framework.command import Command, CommandGroup
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session, pass_session, write_bytes
 from conclave.tools.cli.options.connection import connected, connection_options, load_token
-from conclave.tools.click_types import PathType
+from conclave.tools.settings.click_types import PathType
 
 SCHEMA = "conclave/snapshot.save.v1"
 RESTORE_SCHEMA = "conclave/snapshot.restore.v1"

@@ -12,8 +12,8 @@ from conclave.tools.cli.framework.chosen_cluster import connect
 from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.exit import Exit
 from conclave.tools.cli.framework.session import Session, encode
-from conclave.tools.click_types import duration
-from conclave.tools.view.status_view import status_lines
+from conclave.tools.settings.click_types import duration
+from conclave.tools.terminal.view.status_view import status_lines
 
 if TYPE_CHECKING:
     from conclave.cluster.client.client import ClusterClient

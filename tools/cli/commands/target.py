@@ -9,8 +9,8 @@ import click
 from conclave.tools.cli.framework.command import CommandGroup
 from conclave.tools.cli.framework.exit import Failure
 from conclave.tools.cli.framework.session import Session, pass_session
-from conclave.tools.click_types import PathType
-from conclave.tools.view.table import columns, printable
+from conclave.tools.settings.click_types import PathType
+from conclave.tools.terminal.view.table import columns, printable
 
 
 @click.group("target", cls=CommandGroup, short_help="Run drills on an etcd of several machines.")

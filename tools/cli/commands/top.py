@@ -11,8 +11,8 @@ from conclave.tools.cli.framework.chosen_cluster import connect
 from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session, pass_session
-from conclave.tools.click_types import duration
-from conclave.tools.view.colour import TEXT_ALONE
+from conclave.tools.settings.click_types import duration
+from conclave.tools.terminal.view.colour import TEXT_ALONE
 
 
 @click.command("top", cls=Command, short_help="Show the cluster live, with keys to break it.")
@@ -38,7 +38,7 @@ def top_command(session: Session, refresh: float, read_only: bool) -> None:
         )
     client = connect(session)
     client.ping()
-    from conclave.tools.top.app import Top
+    from conclave.tools.terminal.top.app import Top
 
     app = Top(client, refresh_ms=int(refresh), read_only=read_only)
     app.run()

@@ -19,7 +19,7 @@ from conclave.tools.cli.framework.session import Session, pass_session
 from conclave.tools.cli.recorded import directory_of
 from conclave.tools.cli.trace_output import TraceOutput
 from conclave.tools.cli.trace_source import HOW_TO_TRACE, find_traces, traces_on_disk
-from conclave.tools.click_types import duration
+from conclave.tools.settings.click_types import duration
 
 LINES_BEFORE_FOLLOWING = 100
 

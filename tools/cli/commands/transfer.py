@@ -8,8 +8,8 @@ from conclave.tools.cli.framework.chosen_cluster import connect
 from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.completion import complete_node
 from conclave.tools.cli.framework.session import Session, pass_session
-from conclave.tools.click_types import duration
-from conclave.tools.quantity import format_duration
+from conclave.tools.settings.click_types import duration
+from conclave.tools.settings.quantity import format_duration
 
 
 @click.command("transfer", cls=Command, short_help="Move leadership to another node.")

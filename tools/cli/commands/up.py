@@ -1,4 +1,4 @@
-"""`conclave up`: start a cluster. Its options are in `tools.cluster_options`."""
+"""`conclave up`: start a cluster. Its options are in `tools.settings.cluster_options`."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session
 from conclave.tools.cli.launch_progress import launch_cluster, ready_lines, up_document
 from conclave.tools.cli.options.tls_options import warn_about_byte_order_marks
-from conclave.tools.cluster_options.config import cluster_config, up_options
+from conclave.tools.settings.cluster_options.config import cluster_config, up_options
 
 if TYPE_CHECKING:
     pass

@@ -9,8 +9,8 @@ from conclave.tools.cli.framework.chosen_cluster import connect
 from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.completion import complete_condition
 from conclave.tools.cli.framework.session import Session, pass_session
-from conclave.tools.click_types import duration
-from conclave.tools.quantity import format_duration
+from conclave.tools.settings.click_types import duration
+from conclave.tools.settings.quantity import format_duration
 
 
 @click.command("wait", cls=Command, short_help="Wait until a condition holds.")

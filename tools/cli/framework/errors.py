@@ -17,7 +17,7 @@ from conclave.tools.cli.framework.chosen_cluster import failure_from
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import DEBUG, Session, concerns_output, discard
 from conclave.tools.cli.framework.settings import settings_paths
-from conclave.tools.signals import Terminated
+from conclave.tools.terminal.signals import Terminated
 
 PROGRAM = "conclave"
 ORIGINS: Mapping[ParameterSource | None, str] = {

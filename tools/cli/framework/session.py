@@ -18,8 +18,8 @@ from typing import TextIO
 import click
 
 from conclave.tools.cli.framework.exit import Failure
-from conclave.tools.view.colour import Choice, Paint
-from conclave.tools.view.table import printable
+from conclave.tools.terminal.view.colour import Choice, Paint
+from conclave.tools.terminal.view.table import printable
 
 QUIET = -1
 STEPS = 1

@@ -16,7 +16,7 @@ from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session
 from conclave.tools.cli.options.tls_options import client_tls_options, destination
 from conclave.tools.cli.options.user_options import read_login, user_options
-from conclave.tools.click_types import duration
+from conclave.tools.settings.click_types import duration
 
 if TYPE_CHECKING:
     from conclave.node.client.etcd_client import EtcdClient

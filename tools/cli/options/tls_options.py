@@ -14,7 +14,7 @@ from conclave.tools.cli.framework.chosen_cluster import connect
 from conclave.tools.cli.framework.command import option_group
 from conclave.tools.cli.framework.session import Session
 from conclave.tools.cli.own_tap import through_own_tap
-from conclave.tools.click_types import FILE
+from conclave.tools.settings.click_types import FILE
 
 if TYPE_CHECKING:
     from conclave.cluster.model.document import StatusDocument

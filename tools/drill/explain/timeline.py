@@ -19,8 +19,8 @@ from conclave.cluster.model.trace import CUT, Record
 from conclave.tools.drill.explain.finding import Recorded
 from conclave.tools.drill.judge.excerpt import NUMBER
 from conclave.tools.drill.report.document import RowKind, TraceRow
-from conclave.tools.view.table import ESCAPE
-from conclave.tools.view.trace_view import Repeated, folded, summary
+from conclave.tools.terminal.view.table import ESCAPE
+from conclave.tools.terminal.view.trace_view import Repeated, folded, summary
 
 TEXT_MAX: Final = 200
 """Characters of a key, a request, a response or a line."""

@@ -31,7 +31,7 @@ from conclave.cluster.model.trace import (
 from conclave.tools.drill.explain.finding import names_write
 from conclave.tools.drill.explain.timeline import ATTACHING, Entry, Lease, Timeline
 from conclave.tools.drill.report.document import Report, ServiceFinding
-from conclave.tools.view.trace_view import READS, SLOW_MS
+from conclave.tools.terminal.view.trace_view import READS, SLOW_MS
 
 FRAME: Final = 100
 """The finding's own marks, and its fault."""

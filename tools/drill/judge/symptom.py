@@ -25,7 +25,7 @@ from conclave.tools.drill.report.document import (
     Window,
     write_gaps,
 )
-from conclave.tools.quantity import format_measured
+from conclave.tools.settings.quantity import format_measured
 
 FAILED_MAX: Final = 0.1
 """Allowed fraction of failed requests. A client that keeps asking a hung member of three fails a

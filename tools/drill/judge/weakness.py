@@ -21,7 +21,7 @@ from conclave.tools.drill.judge.symptom import Effect, Observation, Symptom, Tri
 from conclave.tools.drill.library.weakness import ANY_KEY, LEASE_MARGIN_MS, WEAKNESSES, Subject
 from conclave.tools.drill.plan.validate import TOLERANT_SIZE
 from conclave.tools.drill.report.document import Outcome, Report
-from conclave.tools.quantity import format_measured
+from conclave.tools.settings.quantity import format_measured
 
 LEASE_MS_MAX: Final = 60_000.0
 """A drill waits for a longer lease only on request."""

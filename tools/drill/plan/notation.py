@@ -19,7 +19,7 @@ import msgspec
 
 from conclave.tools.drill.plan.variable import as_written
 from conclave.tools.drill.plan.yaml_value import YamlValue
-from conclave.tools.quantity import (
+from conclave.tools.settings.quantity import (
     parse_duration,
     parse_offset,
     parse_rate,

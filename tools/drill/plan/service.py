@@ -7,7 +7,7 @@
         probe: {http: "http://127.0.0.1:{port}/lock", every: 50ms}
         budget: {unavailable_max: 2s}
 
-The keys are those of `tools.service_declaration`. This module adds what only
+The keys are those of `tools.settings.service_declaration`. This module adds what only
 drill files have: variables, and services that the cluster runs already.
 """
 
@@ -27,9 +27,9 @@ from conclave.cluster.model.service_settings import (
     validate,
 )
 from conclave.cluster.model.service_settings.settings import ROLES, ServiceBudget
-from conclave.tools import service_declaration
 from conclave.tools.drill.plan.variable import LATE, for_shell, is_late, variables_in
-from conclave.tools.service_declaration import ProbePlan, ReadyPlan, ServicePlan
+from conclave.tools.settings import service_declaration
+from conclave.tools.settings.service_declaration import ProbePlan, ReadyPlan, ServicePlan
 
 __all__ = ["ProbePlan", "ReadyPlan", "ServiceBudget", "ServicePlan"]
 

@@ -8,7 +8,7 @@ from typing import Any
 
 import yaml
 
-from conclave.tools.yaml_tree import DEPTH_MAX, BadYaml
+from conclave.tools.settings.yaml_tree import DEPTH_MAX, BadYaml
 from conclave.transport.text_file import DEEP_KEY
 
 LINE = re.compile(r"at line (\d+)")

@@ -65,7 +65,7 @@ from conclave.tools.drill.plan.step import (
 )
 from conclave.tools.drill.plan.variable import as_written
 from conclave.tools.kube.control_plane.part import FAKE_NODES, FAKE_NODES_PATTERN, PARTS
-from conclave.tools.shell_command import shell_command
+from conclave.tools.settings.shell_command import shell_command
 
 FIXED_RANDOM = Random(0)  # noqa: S311  only syntax and counts matter
 

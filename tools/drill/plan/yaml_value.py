@@ -17,7 +17,7 @@ from conclave.spelling import meant
 from conclave.tools.drill.errors import BadDrill
 from conclave.tools.drill.plan.toml_tree import parse_toml
 from conclave.tools.drill.plan.variable import VARIABLE, disguise, fill
-from conclave.tools.yaml_tree import BadYaml, line_of, parse_yaml
+from conclave.tools.settings.yaml_tree import BadYaml, line_of, parse_yaml
 
 
 @dataclass(frozen=True, slots=True)

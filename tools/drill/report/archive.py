@@ -25,7 +25,7 @@ from conclave.cluster.host.places import data_root
 from conclave.cluster.host.reports import DRILLS, REPORT, REPORT_BYTES_MAX, RUN
 from conclave.tools.drill.errors import BadDrill
 from conclave.tools.drill.report.document import Report, decode_report
-from conclave.tools.view.event_view import parse_time
+from conclave.tools.terminal.view.event_view import parse_time
 
 UNFINISHED_S: Final = 3_600.0
 """A run without a report counts as unfinished after this time without a write to its folder."""

@@ -42,7 +42,7 @@ def cluster_config(plan: ClusterPlan, name: str, *, judges_service: bool = False
         BadDrill: `conclave up` does not have an option, or refuses its value.
     """
     # Imported here, because only the command `up` knows how its options are written.
-    from conclave.tools.cluster_options.config import config_from
+    from conclave.tools.settings.cluster_options.config import config_from
 
     arguments = ["--nodes", str(plan.nodes), "--ephemeral", "--ports", "auto"]
     usual = {"leader-loss": "etcd"} if judges_service else {}

@@ -9,8 +9,8 @@ from typing import Any, Final, Literal
 
 from conclave.cluster.model.document import StatusDocument
 from conclave.tools.drill.report.document import Injection
+from conclave.tools.terminal.view.log_view import LogLine, Tail
 from conclave.tools.version import version_document
-from conclave.tools.view.log_view import LogLine, Tail
 
 AROUND_MS: Final = (200.0, 2_000.0)
 """Milliseconds before and after a fault."""

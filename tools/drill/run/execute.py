@@ -16,8 +16,8 @@ from conclave.node.kernel import readable
 from conclave.tools.drill.errors import ExecFailed, ExecKilled
 from conclave.tools.drill.plan.step import Shell
 from conclave.tools.drill.plan.variable import for_shell, variables_in
-from conclave.tools.shell_command import shell_command
-from conclave.tools.signals import held_signals
+from conclave.tools.settings.shell_command import shell_command
+from conclave.tools.terminal.signals import held_signals
 
 POLL_S: Final = 0.1
 CHUNK_BYTES: Final = 1 << 20

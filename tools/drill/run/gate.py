@@ -26,8 +26,8 @@ from conclave.tools.drill.report.archive import standalone_reports
 from conclave.tools.drill.report.document import FAILOVER, Outcome, Report
 from conclave.tools.drill.run.batch import run_drills
 from conclave.tools.drill.run.cluster import open_cluster
-from conclave.tools.signals import Terminated
-from conclave.tools.view.table import columns
+from conclave.tools.terminal.signals import Terminated
+from conclave.tools.terminal.view.table import columns
 
 RUNS = 24
 BATCH = 12

@@ -17,7 +17,7 @@ from conclave.cluster.model.trace import Record
 from conclave.tools.drill.explain.timeline import attaches
 from conclave.tools.drill.plan.service import ServicePlan
 from conclave.tools.drill.report.document import ServiceTrace
-from conclave.tools.view.trace_lines import record_document
+from conclave.tools.terminal.view.trace_lines import record_document
 
 EARLIER_MS: Final = 30_000.0
 """The copy begins this long before the load. Of older records, it has only those that began a

@@ -20,8 +20,8 @@ from conclave.tools.drill.errors import ExecFailed, StepFailed
 from conclave.tools.drill.plan.drill import Abort
 from conclave.tools.drill.plan.variable import as_written, for_shell, variables_in
 from conclave.tools.drill.run.execute import execute
-from conclave.tools.quantity import format_duration
-from conclave.tools.shell_command import shell_command
+from conclave.tools.settings.quantity import format_duration
+from conclave.tools.settings.shell_command import shell_command
 
 POLL_S: Final = 0.25
 

@@ -15,7 +15,7 @@ from conclave.tools.drill.plan.step import longest_ms
 from conclave.tools.drill.run.runner import SCRIPT_MS
 from conclave.tools.drill.run.script import Script
 from conclave.tools.drill.target.survey import LiveMember
-from conclave.tools.quantity import format_bytes
+from conclave.tools.settings.quantity import format_bytes
 
 DEFAULT_QUOTA_BYTES: Final = 2 << 30
 REVISION_BYTES: Final = 128

@@ -26,7 +26,7 @@ class Depth(IntEnum):
 
 
 class Tone(NamedTuple):
-    """A state as word, symbol, and colour of `tools.view.colour`."""
+    """A state as word, symbol, and colour of `tools.terminal.view.colour`."""
 
     word: str
     glyph: str

@@ -23,7 +23,7 @@ from conclave.tools.drill.view.markup import Html, element, join
 from conclave.tools.drill.view.service_summary import SPANS
 from conclave.tools.drill.view.story import Fault, Stretch, course, faults, leaderships, moment
 from conclave.tools.drill.view.word import short
-from conclave.tools.view.table import printable
+from conclave.tools.terminal.view.table import printable
 
 Colours = Mapping[str, str]
 COLOURS: Final[Colours] = {

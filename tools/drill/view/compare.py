@@ -24,9 +24,9 @@ from conclave.tools.drill.report.document import Failover, Outcome, Report, Serv
 from conclave.tools.drill.view.claim import measures_outages
 from conclave.tools.drill.view.figure import count_text
 from conclave.tools.drill.view.word import NONE, plural
-from conclave.tools.quantity import format_measured
-from conclave.tools.view.colour import PLAIN, Paint
-from conclave.tools.view.table import columns, printable
+from conclave.tools.settings.quantity import format_measured
+from conclave.tools.terminal.view.colour import PLAIN, Paint
+from conclave.tools.terminal.view.table import columns, printable
 
 COMPARISON_SCHEMA: Final = "conclave/drill-comparison.v1"
 SEED: Final = 1

@@ -62,8 +62,8 @@ from conclave.tools.drill.view.story import Fault, faults, tone
 from conclave.tools.drill.view.target import target_blocks
 from conclave.tools.drill.view.trace import summary_log_lines, trace_blocks
 from conclave.tools.drill.view.word import NONE, leader_loss_note, listed, plural
-from conclave.tools.quantity import format_measured, format_offset
-from conclave.tools.view.status_view import number
+from conclave.tools.settings.quantity import format_measured, format_offset
+from conclave.tools.terminal.view.status_view import number
 
 BROKEN: Final = Tone("", "✗", "red")
 """The state of a count that should be 0."""

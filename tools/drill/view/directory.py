@@ -10,11 +10,11 @@ import msgspec
 
 from conclave.cluster.host.ownership import FILE_MODE
 from conclave.tools.drill.report.document import Report, encode_report
+from conclave.tools.drill.report.replay import encode as encode_replay
 from conclave.tools.drill.view.chart import latency_svg, timeline_svg
 from conclave.tools.drill.view.markdown import markdown_text
 from conclave.tools.drill.view.page import html_page
 from conclave.tools.drill.view.replay import replay_of
-from conclave.tools.replay import encode as encode_replay
 
 HALVES = re.compile("[\ud800-\udfff]")
 """Lone surrogates."""

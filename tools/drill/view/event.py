@@ -13,7 +13,7 @@ from conclave.tools.drill.report.document import Report
 from conclave.tools.drill.view.block import Column, Depth, Row, Table
 from conclave.tools.drill.view.story import moment
 from conclave.tools.drill.view.word import clipped
-from conclave.tools.view.event_view import facts_of
+from conclave.tools.terminal.view.event_view import facts_of
 
 EVENTS_MAX: Final = 1_500
 FACTS_MAX: Final = 240

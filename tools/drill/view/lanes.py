@@ -11,7 +11,7 @@ from conclave.tools.drill.view.block import Lanes
 from conclave.tools.drill.view.markup import Html, details, element, join, note
 from conclave.tools.drill.view.trace import gist, is_problem, left_out_text, moment, row_text
 from conclave.tools.drill.view.word import clipped, plural
-from conclave.tools.view.table import printable
+from conclave.tools.terminal.view.table import printable
 
 ROWS_MAX: Final = 300
 LANES_MAX: Final = 8

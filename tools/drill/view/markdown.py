@@ -31,7 +31,7 @@ from conclave.tools.drill.view.markup import put
 from conclave.tools.drill.view.story import course_rows
 from conclave.tools.drill.view.trace import is_problem, left_out_text, moment, row_text
 from conclave.tools.drill.view.word import clipped, first, fit
-from conclave.tools.view.status_view import number
+from conclave.tools.terminal.view.status_view import number
 
 CELLS: Final = 72
 ROWS_MAX: Final = 50

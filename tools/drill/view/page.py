@@ -47,7 +47,7 @@ from conclave.tools.drill.view.content import load_summary, sections, verdict
 from conclave.tools.drill.view.lanes import lanes_html
 from conclave.tools.drill.view.markup import Html, details, element, join, note, section, table
 from conclave.tools.drill.view.word import clipped, first
-from conclave.tools.view.status_view import number
+from conclave.tools.terminal.view.status_view import number
 
 ROWS_MAX: Final = 300
 EVENTS_MAX: Final = 1_500

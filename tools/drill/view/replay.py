@@ -12,9 +12,9 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from conclave.tools.drill.report.document import Report
+from conclave.tools.drill.report.replay import Message, NodeState, Replay, Step
 from conclave.tools.drill.view.story import moment
-from conclave.tools.replay import Message, NodeState, Replay, Step
-from conclave.tools.view.event_view import facts_of, parse_time
+from conclave.tools.terminal.view.event_view import facts_of, parse_time
 
 LINE: Final = re.compile(r"(\S+) raft\.(\w+)(?: peer=(\w+))?(?: detail='?([^']*)'?)?")
 ROLE: Final = re.compile(r"([a-z-]+) at term (\d+)")

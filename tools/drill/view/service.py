@@ -9,8 +9,8 @@ from conclave.tools.drill.report.document import Report, ServiceOutage, ServiceR
 from conclave.tools.drill.view.service_summary import SPANS
 from conclave.tools.drill.view.story import Fault, faults
 from conclave.tools.drill.view.word import NONE, clipped
-from conclave.tools.quantity import format_measured, format_offset
-from conclave.tools.view.table import ESCAPE
+from conclave.tools.settings.quantity import format_measured, format_offset
+from conclave.tools.terminal.view.table import ESCAPE
 
 OUTAGES_MAX: Final = 10
 """Shown for each service, the longest."""

@@ -16,8 +16,8 @@ from conclave.tools.drill.report.document import (
 from conclave.tools.drill.view.block import Highlight, Item, Items, Note
 from conclave.tools.drill.view.claim import has_acked_writes
 from conclave.tools.drill.view.word import listed, plural, short
-from conclave.tools.quantity import format_measured
-from conclave.tools.view.status_view import number
+from conclave.tools.settings.quantity import format_measured
+from conclave.tools.terminal.view.status_view import number
 
 NOT_TESTED: Final = "not tested"
 SPANS: Final[Mapping[str, str]] = {

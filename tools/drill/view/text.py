@@ -33,9 +33,9 @@ from conclave.tools.drill.view.content import load_is_folded, load_summary, sect
 from conclave.tools.drill.view.story import course_rows
 from conclave.tools.drill.view.trace import gist, is_problem, left_out_text, moment, row_text
 from conclave.tools.drill.view.word import plural, short
-from conclave.tools.view.colour import PLAIN, Paint
-from conclave.tools.view.status_view import number
-from conclave.tools.view.table import GAP, columns, printable, width
+from conclave.tools.terminal.view.colour import PLAIN, Paint
+from conclave.tools.terminal.view.status_view import number
+from conclave.tools.terminal.view.table import GAP, columns, printable, width
 
 WIDTH: Final = 80
 NAME_WIDTH: Final = 24

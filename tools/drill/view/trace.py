@@ -9,8 +9,8 @@ from conclave.tools.drill.report.document import Report, ServiceFinding, Service
 from conclave.tools.drill.view.block import Block, Depth, Lanes, Note
 from conclave.tools.drill.view.service_summary import SPANS
 from conclave.tools.drill.view.word import listed, plural
-from conclave.tools.quantity import format_measured
-from conclave.tools.view.trace_view import SLOW_MS
+from conclave.tools.settings.quantity import format_measured
+from conclave.tools.terminal.view.trace_view import SLOW_MS
 
 SUMMARY_MAX: Final = 3
 """Findings that the terminal shows: the first one of each kind."""

@@ -6,8 +6,8 @@ import re
 from collections.abc import Sequence
 from typing import Final, TypeVar
 
-from conclave.tools.view.status_view import number
-from conclave.tools.view.table import inert, printable
+from conclave.tools.terminal.view.status_view import number
+from conclave.tools.terminal.view.table import inert, printable
 
 T = TypeVar("T")
 NONE: Final = "-"

@@ -27,7 +27,7 @@ from conclave.tools.drill.run.service_health import replica_rows
 from conclave.tools.explore.plan.scenario import Scenario
 from conclave.tools.explore.result import Failed
 from conclave.tools.explore.run.patience import Patience
-from conclave.tools.quantity import format_measured
+from conclave.tools.settings.quantity import format_measured
 
 POLL_S: Final = 0.05
 STEADY_S: Final = 0.5

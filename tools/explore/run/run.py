@@ -37,7 +37,7 @@ from conclave.tools.explore.run.services import Services
 from conclave.tools.explore.run.steps import NOTICE_S, Steps
 from conclave.tools.explore.run.store import Store
 from conclave.tools.explore.run.trace import RunTrace
-from conclave.tools.view.trace_marks import Mark, marks_of
+from conclave.tools.terminal.view.trace_marks import Mark, marks_of
 
 LINGER_S: Final = 2.0
 """After the last step, a run waits this long for its point."""

@@ -27,7 +27,7 @@ from conclave.tools.explore.plan.scenario import Scenario, given_timeout_ms, rep
 from conclave.tools.explore.result import Failed, OwnExit, RunResult
 from conclave.tools.explore.run.patience import Patience
 from conclave.tools.explore.run.trace import RunTrace
-from conclave.tools.view.trace_marks import time_ms_of
+from conclave.tools.terminal.view.trace_marks import time_ms_of
 
 TURN_S: Final = 5.0
 """The next replica starts after this time in any case: replicas may wait for each other."""

@@ -22,8 +22,8 @@ from conclave.tools.explore.report import (
 )
 from conclave.tools.explore.view.text import evidence, mask_lines
 from conclave.tools.explore.view.traces import traces_html
-from conclave.tools.quantity import format_measured
-from conclave.tools.view.table import printable
+from conclave.tools.settings.quantity import format_measured
+from conclave.tools.terminal.view.table import printable
 
 SEARCH_TONES: Final[Mapping[SearchOutcome, Tone]] = {
     "passed": Tone("NO FINDING", "✓", "green"),

@@ -6,8 +6,8 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from conclave.tools.explore.report import ExcerptLine, Finding, RunOutcome, SearchReport
-from conclave.tools.view.colour import PLAIN, Paint
-from conclave.tools.view.table import columns, printable
+from conclave.tools.terminal.view.colour import PLAIN, Paint
+from conclave.tools.terminal.view.table import columns, printable
 
 LISTED_MAX: Final = 5
 """Runs of one kind that the summary names. The JSON and HTML reports have all."""

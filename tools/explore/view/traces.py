@@ -10,8 +10,8 @@ from conclave.cluster.model.trace import CONNECT, DISCONNECT
 from conclave.tools.drill.view.markup import Html, details, element, join, note
 from conclave.tools.drill.view.word import clipped, plural
 from conclave.tools.explore.report import Finding, Trace
-from conclave.tools.view.table import printable
-from conclave.tools.view.trace_view import Repeated, folded, summary
+from conclave.tools.terminal.view.table import printable
+from conclave.tools.terminal.view.trace_view import Repeated, folded, summary
 
 ROWS_BEFORE: Final = 8
 ROWS_AFTER: Final = 16

@@ -38,7 +38,7 @@ from conclave.tools.kube.control_plane.part import (
 )
 from conclave.tools.kube.control_plane.programs import Program
 from conclave.tools.own_program import CLI_MODULE, conclave_command
-from conclave.tools.service_declaration import build_settings
+from conclave.tools.settings.service_declaration import build_settings
 
 NAMES: Final = (*PARTS, FAKE_NODES)
 FAKE_NODES_MODULE: Final = "conclave.tools.kube.fake_nodes"

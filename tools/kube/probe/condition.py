@@ -12,7 +12,7 @@ from conclave.cluster.probes.check import CheckFailed, CheckTimedOut, ask
 from conclave.tools.kube.client import Document, KubeClient
 from conclave.tools.kube.errors import BadProbe, Refused, Unavailable
 from conclave.tools.kube.probe.field import Field, contains, shown, text_of
-from conclave.tools.shell_command import shell_command
+from conclave.tools.settings.shell_command import shell_command
 
 COMMAND_MS: Final = 10_000.0
 """Time limit of one run of a command."""

@@ -6,7 +6,7 @@ from typing import Any
 
 from conclave.cluster.model.document import FaultDocument, faults_document
 from conclave.tools.cli.framework.exit import Exit
-from conclave.tools.view.fault_view import fault_lines, faults_by_node
+from conclave.tools.terminal.view.fault_view import fault_lines, faults_by_node
 from tests.support.command import RunConclave, document_of
 from tests.support.management_server import ManagementServer
 from tests.support.status_document import status_document

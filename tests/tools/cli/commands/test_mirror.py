@@ -10,7 +10,7 @@ from conclave.tools.cli.commands.mirror import progress_printer
 from conclave.tools.cli.framework.exit import Exit
 from conclave.tools.cli.framework.session import Session
 from conclave.tools.mirror.follower import Progress
-from conclave.tools.progress_bar import ProgressBar
+from conclave.tools.terminal.progress_bar import ProgressBar
 from tests.support.command import RunConclave
 from tests.support.conclave_process import DEADLINE_S
 from tests.support.management_server import ManagementServer

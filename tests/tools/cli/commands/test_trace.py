@@ -18,8 +18,8 @@ from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.service_settings import configured, difference
 from tests.support.command import RunConclave
 from tests.support.management_server import ManagementServer, raising
-from tests.tools.view.test_trace_marks import event
-from tests.tools.view.test_trace_view import record, renewal
+from tests.tools.terminal.view.test_trace_marks import event
+from tests.tools.terminal.view.test_trace_view import record, renewal
 
 
 def write_trace(directory: Path, *records: Record) -> None:

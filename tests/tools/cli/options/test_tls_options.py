@@ -15,7 +15,7 @@ from conclave.cluster.settings.tls import PLAIN, ClusterTls
 from conclave.tools.cli.framework.exit import Exit
 from conclave.tools.cli.launch_progress import Launch, ready_lines
 from conclave.tools.cli.options.tls_options import client_files
-from conclave.tools.cluster_options.tls import FIELDS, chosen_tls
+from conclave.tools.settings.cluster_options.tls import FIELDS, chosen_tls
 from conclave.transport.tls import ClientFiles
 from tests.support.command import RunConclave, document_of
 from tests.support.management_server import ManagementServer

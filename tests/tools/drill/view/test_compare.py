@@ -15,7 +15,7 @@ from conclave.tools.drill.view.compare import (
     comparison_lines,
     worsened,
 )
-from conclave.tools.view.colour import Paint
+from conclave.tools.terminal.view.colour import Paint
 from tests.support.drill_report import against_etcd, leader_kill, void
 
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import msgspec
 
+from conclave.tools.drill.report.replay import Message, Replay, encode
 from conclave.tools.drill.view.directory import writable
 from conclave.tools.drill.view.replay import replay_of
-from conclave.tools.replay import Message, Replay, encode
 from tests.support.drill_report import hostile, leader_kill
 
 LOGS = {

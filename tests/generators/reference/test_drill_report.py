@@ -1,0 +1,33 @@
+"""The guide to reports explains every name that a report shows."""
+
+from __future__ import annotations
+
+from conclave.tools.drill.view.block import Items, Table
+from conclave.tools.drill.view.content import sections
+from tests.generators.reference.drill_report import page
+from tests.support import drill_report
+
+PLAIN = {"over all faults", "min", "p50", "max", "budget", "fault", "at", "event", "node", "facts"}
+PLAIN |= {"step", "nodes", "environment", "value", "faults", "rate", "p90", "p99", "p99.9"}
+PLAIN |= {"client", "kind", "began", "length", "service", "operations", "promises"}
+"""Names that need no explanation."""
+
+
+def test_guide_explains_all_keys() -> None:
+    unexplained = [line for line in page().splitlines() if line.endswith("| |")]
+
+    assert unexplained == []
+
+
+def test_guide_explains_all_columns_and_rows() -> None:
+    names: set[str] = set()
+    for section in sections(drill_report.hostile()):
+        for block in section.blocks:
+            if isinstance(block, Table):
+                names |= {column.title for column in block.columns}
+                names |= {str(row.cells[0]) for row in block.rows if row.meaning}
+            elif isinstance(block, Items):
+                names.add(block.label)
+    text = page()
+
+    assert {name for name in names - PLAIN if name not in text} == set()

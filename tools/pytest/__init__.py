@@ -1,0 +1,1 @@
+"""The pytest plugin: the fixtures `conclave_cluster` and `conclave_kube`, and their searches."""

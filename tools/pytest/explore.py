@@ -1,0 +1,210 @@
+"""Runs the search of a fixture's `explore`, and turns its report into the result of a test."""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+import os
+import shlex
+import warnings
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from dataclasses import replace
+from typing import Any, Final, TypeAlias
+
+import pytest
+from msgspec import structs
+
+from conclave.cluster.client.client import ClusterClient
+from conclave.cluster.model.errors import BadRequest
+from conclave.cluster.model.service_settings import PORT
+from conclave.tools.api.cluster import Cluster
+from conclave.tools.api.handle import Duration, seconds
+from conclave.tools.api.kube import KubeControlPlane
+from conclave.tools.api.service_handle import ServiceHandle
+from conclave.tools.drill.errors import ExecFailed
+from conclave.tools.drill.plan.drill import KubernetesPlan
+from conclave.tools.drill.plan.service import ServicePlan
+from conclave.tools.drill.plan.step import Exec, Expect, Step
+from conclave.tools.explore.plan.scenario import (
+    PROGRAM,
+    ExpectFunction,
+    Function,
+    Scenario,
+    from_job,
+    from_program,
+)
+from conclave.tools.explore.plan.trial import read_fault, read_name
+from conclave.tools.explore.plan.trials import Choice
+from conclave.tools.explore.report import SearchReport
+from conclave.tools.explore.run.workspace import open_workspace
+from conclave.tools.explore.search import Search
+from conclave.tools.explore.view.text import finding_lines, summary_lines
+from conclave.tools.settings.service_declaration import plan_of
+
+Words: TypeAlias = str | Sequence[str | os.PathLike[str]]
+Use: TypeAlias = Callable[[Cluster, ServiceHandle], object]
+KubeStep: TypeAlias = str | Callable[..., object]
+KubeSteps: TypeAlias = KubeStep | Iterable[KubeStep]
+READY_S: Final = 30.0
+
+
+class SearchFailed(AssertionError):
+    """A search has a finding, or is inconclusive."""
+
+    def __init__(self, report: SearchReport) -> None:
+        findings = (line for each in report.findings for line in finding_lines(each))
+        super().__init__("\n".join([*findings, *summary_lines(report)]))
+        self.report = report
+
+
+def service_plan(command: Words, keys: Mapping[str, Any]) -> ServicePlan:
+    """Return the plan of a service with the keys of `Cluster.service`.
+
+    Raises:
+        BadRequest: a key is unknown, or its value cannot be read.
+    """
+    run = command if isinstance(command, str) else shlex.join(os.fspath(it) for it in command)
+    usual = {"ready": f"tcp://127.0.0.1:{PORT}" if PORT in run else None, "ready_timeout": READY_S}
+    directory = os.fspath(keys.get("directory", "."))
+    given = {**usual, **keys, "run": run, "directory": directory}
+    return plan_of(PROGRAM, given, lambda duration: 1e3 * seconds(duration))
+
+
+def scenario_of(
+    plan: ServicePlan,
+    settings: Mapping[str, str],
+    *,
+    use: Use | None,
+    setup: Callable[[Cluster], object] | None,
+    expect: Use | None,
+    allow_failure: bool,
+    timeout: Duration | None,
+) -> Scenario:
+    """Return the scenario of the arguments of `explore`.
+
+    Raises:
+        BadRequest, BadDrill: they cannot work.
+    """
+    for name, function in (("scenario", use), ("setup", setup), ("expect", expect)):
+        if function is not None:
+            _require_function(name, function)
+    limit: dict[str, Any] = {} if timeout is None else {"timeout_ms": 1e3 * seconds(timeout)}
+    first = [] if setup is None else [Function(act=_act(lambda cluster, _: setup(cluster)))]
+    check = None if expect is None else ExpectFunction(act=_act(expect, is_check=True), **limit)
+    if use is None:
+        if allow_failure:
+            raise BadRequest("allow_failure needs a scenario")
+        return from_job(plan, settings, setup=first, check=check, **limit)
+    action = Function(act=_act(use), allow_failure=allow_failure, **limit)
+    steps: dict[str, Step] = {"the scenario": action}
+    steps |= {} if check is None else {"the expectation": check}
+    return from_program(plan, steps, settings, setup=first)
+
+
+def kube_scenario_of(
+    plan: ServicePlan,
+    kube: KubeControlPlane[Any],
+    *,
+    steps: KubeSteps,
+    setup: KubeSteps,
+    expect: KubeStep | None,
+    ignore: str | Iterable[str],
+    timeout: Duration | None,
+    recovery: Duration | None,
+) -> Scenario:
+    """Return the scenario of the arguments of `conclave_kube.explore`.
+
+    Raises:
+        BadRequest, BadDrill: they cannot work.
+    """
+    limit: dict[str, Any] = {} if timeout is None else {"timeout_ms": 1e3 * seconds(timeout)}
+
+    def step_of(name: str, given: KubeStep, *, is_check: bool = False) -> Step:
+        if isinstance(given, str):
+            return (Expect if is_check else Exec)(command=given, **limit)
+        _require_function(name, given)
+        parameters = inspect.signature(given).parameters.values()
+        taken = sum(each.default is each.empty for each in parameters)
+        act = _act(lambda _, service: given(*(kube, service)[:taken]), is_check=is_check)
+        return (ExpectFunction if is_check else Function)(act=act, **limit)
+
+    first = [step_of("setup", each) for each in _listed(setup)]
+    named = {f"step {n}": step_of("a step", it) for n, it in enumerate(_listed(steps), 1)}
+    check = None if expect is None else step_of("expect", expect, is_check=True)
+    kubernetes = KubernetesPlan(nodes=len(kube.nodes))
+    if named:
+        named |= {} if check is None else {"the expectation": check}
+        found = from_program(plan, named, {}, setup=first, kubernetes=kubernetes)
+    else:
+        found = from_job(plan, {}, setup=first, check=check, kubernetes=kubernetes, **limit)
+    drill = structs.replace(found.drill, ignore=tuple(map(str, _listed(ignore))))
+    if recovery is not None:
+        drill = structs.replace(drill, recovery_ms=1e3 * seconds(recovery))
+    return replace(found, drill=drill)
+
+
+def choice_of(only: str | Iterable[str], faults: str | Iterable[str]) -> Choice:
+    """Read which runs a test wants.
+
+    Raises:
+        BadRequest: a name cannot be read.
+    """
+    return Choice(
+        faults=[
+            read_fault(each.strip())
+            for each in (faults.split(",") if isinstance(faults, str) else faults)
+        ],
+        only=[read_name(each) for each in ([only] if isinstance(only, str) else only)],
+    )
+
+
+def search(
+    scenario: Scenario, choice: Choice, kube: KubeControlPlane[Any] | None = None
+) -> SearchReport:
+    """Perform a search, on the control plane of a test if there is one."""
+    with open_workspace() as workspace:
+        return Search(scenario, workspace, choice, _repeats, kube=kube).run()
+
+
+def require_pass(report: SearchReport) -> None:
+    """Warn about all that a search without findings has not shown.
+
+    Raises:
+        SearchFailed: it has not passed.
+    """
+    __tracebackhide__ = True
+    if report.outcome != "passed":
+        raise SearchFailed(report)
+    if report.notes or report.masks or any(row.note for row in report.runs):
+        text = "\n".join(["conclave explore has passed, with remarks:", *summary_lines(report)])
+        warnings.warn(text, pytest.PytestWarning, stacklevel=3)  # the line of the test
+
+
+def _require_function(name: str, function: object) -> None:
+    if not callable(function) or inspect.isgeneratorfunction(function):
+        raise BadRequest(f"{name} has to be a function without yield, not {function!r}")
+
+
+def _listed(given: Any) -> list[Any]:
+    return list(given) if isinstance(given, Iterable) and not isinstance(given, str) else [given]
+
+
+def _repeats(name: str) -> str:
+    return f"To repeat it: explore(…, only={name!r})"
+
+
+def _act(function: Use, *, is_check: bool = False) -> Callable[[ClusterClient], None]:
+    """Return a step that calls a function with the cluster and the service of a run."""
+
+    def act(client: ClusterClient) -> None:
+        result = function(Cluster(client.name), ServiceHandle(client, PROGRAM))
+        if inspect.isawaitable(result):
+            result = asyncio.run(_awaited(result))
+        if is_check and result is False:
+            raise ExecFailed("it returned False")
+
+    return act
+
+
+async def _awaited(result: Awaitable[object]) -> object:
+    return await result

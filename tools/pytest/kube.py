@@ -1,0 +1,151 @@
+"""Shares one Kubernetes control plane among tests, for the fixture `conclave_kube`."""
+
+from __future__ import annotations
+
+import os
+import sys
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
+from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar
+
+import pytest
+
+from conclave.tools.api.kube import KubeControlPlane, start_parts
+from conclave.tools.drill.load import DrillCluster
+from conclave.tools.explore.objects.stored import STORES_JSON
+from conclave.tools.kube.control_plane.plane import NAMES
+
+if TYPE_CHECKING:
+    from conclave.tools.api.handle import Duration
+    from conclave.tools.explore.report import SearchReport
+    from conclave.tools.pytest.explore import KubeStep, KubeSteps, Words
+
+FAKE_NODES: Final = 3
+NODE_TIMEOUT_MS: Final = 5_000.0
+PACKAGES: Final = ("kubernetes.", "kubernetes_asyncio.")
+READ_AT_IMPORT: Final = "KUBE_CONFIG_DEFAULT_LOCATION"
+"""Modules of these packages copy KUBECONFIG into this constant when they are imported."""
+Some = TypeVar("Some", bound=DrillCluster)
+
+
+class PytestKube(KubeControlPlane[Some]):
+    """A `KubeControlPlane` with `explore`. The fixture `conclave_kube` returns it."""
+
+    def explore(
+        self,
+        command: Words,
+        scenario: KubeSteps = (),
+        *,
+        setup: KubeSteps = (),
+        expect: KubeStep | None = None,
+        ignore: str | Iterable[str] = (),
+        only: str | Iterable[str] = (),
+        faults: str | Iterable[str] = (),
+        timeout: Duration | None = None,
+        recovery: Duration | None = None,
+        **service_keys: Any,
+    ) -> SearchReport:
+        """Run steps with one fault at each request of a controller, as `conclave explore` does.
+        After each step, the objects have to become what they were without a fault. A finding fails
+        the test, and so does an inconclusive search. Learned masks and notes become a warning.
+
+        Each run begins with the objects that exist after `setup`, and so does the rest of the test.
+        The controller is the service `app`. A step is a command of the shell, or a function that
+        fails by an exception. It may take this control plane, and then the `ServiceHandle`.
+
+        Args:
+            command: a command of the shell, or a list of words.
+            scenario: one step or several. Without any, the program exits by itself, and its second
+                run has to succeed.
+            setup: steps that run once, before the first run.
+            expect: a step that is repeated at the end until it succeeds. A function also fails if
+                it returns False.
+            ignore: objects and fields that are not compared, such as `Secret db data.password`.
+            only: the names of runs, as a finding prints them.
+            faults: the names of faults. Default: all.
+            timeout: of each step, and of a program that exits.
+            recovery: the time for the objects to become right after the fault. Default: 10 s, and
+                70 s before a failure counts.
+            service_keys: as for `Cluster.service`, such as `ready`, `env` and `replicas`.
+
+        Raises:
+            AssertionError: with the text of the findings. Its attribute `report` is the report.
+            BadRequest, BadDrill: an argument cannot work.
+        """
+        __tracebackhide__ = True
+        from conclave.tools.pytest import explore  # few tests need it
+
+        choice = explore.choice_of(only, faults)
+        planned = explore.kube_scenario_of(
+            explore.service_plan(command, service_keys),
+            self,
+            steps=scenario,
+            setup=setup,
+            expect=expect,
+            ignore=ignore,
+            timeout=timeout,
+            recovery=recovery,
+        )
+        report = explore.search(planned, choice, self)
+        explore.require_pass(report)
+        return report
+
+
+def new_plane(cluster: Some) -> PytestKube[Some]:
+    """Start the control plane of the fixture.
+
+    Raises:
+        StartFailed: with the reason, such as a missing program.
+    """
+    parts = start_parts(
+        cluster.client,
+        fake_nodes=FAKE_NODES,
+        node_timeout_ms=NODE_TIMEOUT_MS,
+        bin_folder=None,
+        flags=[STORES_JSON],
+    )
+    return PytestKube(cluster, parts, FAKE_NODES)
+
+
+class SharedPlane(Generic[Some]):
+    """A new control plane, with its initial state, which is restored before each test."""
+
+    def __init__(self, kube: PytestKube[Some]) -> None:
+        self._kube = kube.save()
+        self._saved = dict(kube.saved)
+        self._kubeconfig = kube.kubeconfig.read_bytes()
+
+    @contextmanager
+    def lend(self) -> Iterator[PytestKube[Some]]:
+        """Undo the last test, and point Kubernetes clients in this process at the control plane."""
+        kube, cluster = self._kube, self._kube.cluster
+        down = [
+            each["name"]
+            for each in cluster.status()["services"]
+            if each["name"] in NAMES and each["state"] != "running"
+        ]
+        cluster.heal().start().wait_leader()
+        for name in (*down, ",".join(kube.nodes)):
+            cluster.start(name)
+        kube.saved.update(self._saved)  # the last test may have called `save`
+        kube.restore()
+        kube.kubeconfig.write_bytes(self._kubeconfig)  # `kubectl config` changes it
+        with as_only_cluster(kube):
+            yield kube
+
+
+@contextmanager
+def as_only_cluster(kube: KubeControlPlane[Some]) -> Iterator[None]:
+    """Point all Kubernetes clients in this process, and in its children, at a control plane."""
+    with pytest.MonkeyPatch.context() as patch:
+        for name in os.environ.keys() - kube.env().keys():
+            patch.delenv(name)
+        patch.setenv("KUBECONFIG", str(kube.kubeconfig))
+        for name, module in [*sys.modules.items()]:
+            if name.startswith(PACKAGES) and READ_AT_IMPORT in vars(module):
+                patch.setattr(module, READ_AT_IMPORT, str(kube.kubeconfig))
+            # An operator may have called `load_kube_config` when it was imported.
+            if name.startswith(PACKAGES) and name.endswith(".client.configuration"):
+                ours = kube.configuration() if name == "kubernetes.client.configuration" else None
+                patch.setattr(module.Configuration, "_default", ours, raising=False)
+        yield

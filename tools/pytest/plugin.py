@@ -1,0 +1,202 @@
+"""The pytest plug-in: clusters as fixtures. Reports of failed tests contain the state of the
+cluster.
+
+    def test_leader_may_die(conclave_cluster):
+        conclave_cluster.leader.kill()
+        conclave_cluster.wait_leader(timeout=5)
+
+    @pytest.mark.conclave(nodes=5, max_txn_ops=1_000)
+    def test_two_may_die(conclave_cluster_session): …
+
+`conclave_cluster` is a new cluster for each test. `conclave_cluster_session` is shared by tests,
+and reset before each. Both have the Python API, `load` and `explore`. The marker sets fields of
+`ClusterConfig`. Fixtures with a wider scope use `conclave_cluster_factory`:
+
+    @pytest.fixture(scope="module")
+    def cluster(conclave_cluster_factory):
+        return conclave_cluster_factory(nodes=5)
+
+`conclave_kube` is a Kubernetes control plane on a cluster that tests share. At the start of each
+test, its objects are those of a new one, and KUBECONFIG names it.
+
+The first cluster of a run starts the fork server: a process with all modules loaded, from which the
+supervisors of further clusters are forked.
+
+pytest imports this module in every project, also without clusters. So the work is done in
+`tools.pytest.clusters`, which the fixtures import. The hooks have the form that every pluggy
+understands: `hookimpl(wrapper=True)` needs 1.2, and Debian 12 has 1.0.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable, Generator, Iterator
+from contextlib import ExitStack
+from typing import TYPE_CHECKING, Any
+
+import pytest
+
+if TYPE_CHECKING:
+    from pluggy import Result
+
+    from conclave.tools.api.async_cluster import AsyncCluster
+    from conclave.tools.api.cluster import Cluster
+    from conclave.tools.pytest.clusters import Pool, PytestCluster
+    from conclave.tools.pytest.kube import PytestKube, SharedPlane
+
+FIXTURES = (
+    "conclave_cluster",
+    "conclave_cluster_session",
+    "conclave_cluster_async",
+    "conclave_cluster_factory",
+    "conclave_kube",
+)
+RETURNED: dict[pytest.FixtureDef[Any], Cluster] = {}
+"""The clusters of the active fixtures."""
+MARKER = "conclave(nodes=3, **settings): the cluster that the fixtures of conclave bring up"
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    """Register the marker."""
+    config.addinivalue_line("markers", MARKER)
+
+
+def pytest_collection_finish(session: pytest.Session) -> None:
+    """Start the fork server if a test needs a cluster, so that it loads beside the first tests."""
+    used = {name for item in session.items for name in getattr(item, "fixturenames", ())}
+    if used.intersection(FIXTURES) and not session.config.option.collectonly:
+        from conclave.cluster.client.fork_server import preload
+
+        preload()
+
+
+@pytest.fixture
+def conclave_cluster(request: pytest.FixtureRequest) -> Iterator[PytestCluster]:
+    """A new cluster for this test. It ends with the test, also if pytest is killed."""
+    from conclave.tools.pytest.clusters import new_cluster
+
+    with new_cluster(settings_of(request)) as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def conclave_cluster_session(request: pytest.FixtureRequest, _conclave_pool: Pool) -> PytestCluster:
+    """A cluster that tests share. At the start of each, all nodes run, without faults and data."""
+    return _conclave_pool.lend(settings_of(request))
+
+
+@pytest.fixture
+def conclave_cluster_async(conclave_cluster: PytestCluster) -> AsyncCluster:
+    """The same as `conclave_cluster`, for tests with asyncio."""
+    from conclave.tools.api.async_cluster import AsyncCluster
+
+    return AsyncCluster(conclave_cluster)
+
+
+@pytest.fixture(scope="session")
+def conclave_cluster_factory() -> Iterator[Callable[..., PytestCluster]]:
+    """A function that starts a cluster with fields of `ClusterConfig`. The clusters end with the
+    session."""
+    from conclave.tools.pytest.clusters import new_cluster
+
+    with ExitStack() as clusters:
+        yield lambda **settings: clusters.enter_context(new_cluster(settings))
+
+
+@pytest.fixture
+def conclave_kube(
+    _conclave_kube_lent: PytestKube[PytestCluster],
+) -> Iterator[PytestKube[PytestCluster]]:
+    """A Kubernetes control plane with three fake nodes. At the start of each test, all nodes run,
+    and it has the objects of a new one. During the test, KUBECONFIG names it."""
+    from conclave.tools.pytest.kube import as_only_cluster
+
+    with as_only_cluster(_conclave_kube_lent):  # again: an earlier fixture may have set KUBECONFIG
+        yield _conclave_kube_lent
+
+
+@pytest.fixture(autouse=True)
+def _conclave_kube_first(request: pytest.FixtureRequest) -> None:
+    """Lend the control plane before the other fixtures of a test run, and until they have ended.
+    pytest begins with the autouse fixtures of plug-ins."""
+    if "_conclave_kube_lent" in request.fixturenames:
+        request.getfixturevalue("_conclave_kube_lent")
+
+
+@pytest.fixture
+def _conclave_kube_lent(
+    _conclave_kube: SharedPlane[PytestCluster],
+) -> Iterator[PytestKube[PytestCluster]]:
+    """The control plane, for one test."""
+    with _conclave_kube.lend() as kube:
+        yield kube
+
+
+@pytest.fixture(scope="session")
+def _conclave_kube() -> Iterator[SharedPlane[PytestCluster]]:
+    """The control plane of this process."""
+    from conclave.tools.pytest.clusters import new_cluster
+    from conclave.tools.pytest.kube import SharedPlane, new_plane
+
+    with new_cluster({}) as cluster, new_plane(cluster) as kube:
+        yield SharedPlane(kube)
+
+
+@pytest.fixture(scope="session")
+def _conclave_pool() -> Iterator[Pool]:
+    """The shared clusters of this process."""
+    from conclave.tools.pytest.clusters import Pool
+
+    with Pool() as pool:
+        yield pool
+
+
+def settings_of(request: pytest.FixtureRequest) -> dict[str, Any]:
+    """The settings in the markers of a test. The closest marker takes precedence."""
+    chosen: dict[str, Any] = {}
+    for marker in reversed(list(request.node.iter_markers("conclave"))):
+        if marker.args:
+            raise pytest.UsageError(f"@pytest.mark.conclave takes only keyword arguments: {MARKER}")
+        chosen |= marker.kwargs
+    return chosen
+
+
+@pytest.hookimpl(hookwrapper=True)
+def pytest_fixture_setup(
+    fixturedef: pytest.FixtureDef[Any],
+) -> Generator[None, Result[object], None]:
+    """Remember the clusters that fixtures return, also those of the user's own fixtures."""
+    outcome = yield
+    api = sys.modules.get("conclave.tools.api.cluster")  # not loaded: there is no cluster
+    if api is not None and outcome.excinfo is None:
+        value: Any = outcome.get_result()
+        if fixturedef.argname == "conclave_kube":
+            value = value.cluster
+        if isinstance(value, api.Cluster):
+            RETURNED[fixturedef] = value
+
+
+def pytest_fixture_post_finalizer(fixturedef: pytest.FixtureDef[Any]) -> None:
+    """Forget the cluster of a fixture that has ended."""
+    RETURNED.pop(fixturedef, None)
+
+
+@pytest.hookimpl(hookwrapper=True)
+def pytest_runtest_makereport(
+    item: pytest.Item, call: pytest.CallInfo[None]
+) -> Generator[None, Result[Any], None]:
+    """Add the state of its clusters to the report of a failed test. A search has not used them."""
+    outcome = yield
+    if not RETURNED or outcome.excinfo is not None:
+        return
+    report = outcome.get_result()
+    explore = sys.modules.get("conclave.tools.pytest.explore")
+    of_search = explore and call.excinfo and call.excinfo.errisinstance(explore.SearchFailed)
+    if report.failed and not of_search:
+        from conclave.tools.pytest.clusters import evidence
+
+        used = getattr(item, "fixturenames", ())
+        clusters = [cluster for each, cluster in RETURNED.items() if each.argname in used]
+        # Several fixtures can return the same cluster.
+        for cluster in {cluster.client.name: cluster for cluster in clusters}.values():
+            report.sections += evidence(cluster)

@@ -1,0 +1,1 @@
+"""Reads what users configure: quantities, YAML, the options of a cluster, and services."""

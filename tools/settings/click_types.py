@@ -1,0 +1,70 @@
+"""Types of command line arguments: quantities such as `30s`, `64KiB` and `5%`, and files."""
+
+from __future__ import annotations
+
+import os
+import sys
+from collections.abc import Callable
+from typing import TypeVar
+
+import click
+
+from conclave.tools.settings.quantity import (
+    parse_duration,
+    parse_offset,
+    parse_share,
+    parse_size,
+    parse_throughput,
+)
+
+T = TypeVar("T")
+
+
+class PathType(click.Path):
+    """A path. An empty one, usually from an unset variable, does not mean the working directory.
+
+    `-` is a file of that name, unless `allow_dash` says that it stands for a standard stream.
+    """
+
+    def convert(
+        self,
+        value: str | os.PathLike[str],
+        param: click.Parameter | None,
+        ctx: click.Context | None,
+    ) -> str | bytes | os.PathLike[str]:
+        """Check the path as click does."""
+        if not os.fspath(value):
+            self.fail("the path is empty", param, ctx)
+        if value == "-" and not self.allow_dash and sys.stderr.isatty():
+            click.echo("warning: '-' is not stdin or stdout here, but the file ./-", err=True)
+        return super().convert(value, param, ctx)
+
+
+FILE = PathType(exists=True, dir_okay=False, resolve_path=True)
+
+
+def click_type(name: str, parse: Callable[[str], T]) -> Callable[[str], T]:
+    """Turn the ValueError of `parse` into a usage error; `--help` shows `name` in capitals."""
+
+    def convert(text: str) -> T:
+        try:
+            return parse(text)
+        except ValueError as error:
+            raise click.BadParameter(str(error)) from error
+
+    convert.__name__ = name
+    return convert
+
+
+duration = click_type("duration", parse_duration)
+"""Milliseconds."""
+whole_duration = click_type("duration", lambda text: round(parse_duration(text)))
+"""Whole milliseconds, as the supervisor takes time limits."""
+offset = click_type("offset", parse_offset)
+"""Milliseconds with a sign."""
+size = click_type("size", parse_size)
+"""Bytes."""
+share = click_type("share", parse_share)
+"""A number from 0 to 1."""
+throughput = click_type("throughput", parse_throughput)
+"""Bytes per second."""

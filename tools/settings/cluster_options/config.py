@@ -1,0 +1,224 @@
+"""All options of `conclave up`, and the `ClusterConfig` that they describe."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import replace
+from typing import Any, get_args
+
+import click
+
+from conclave.cluster.client.launch import with_absolute_directory
+from conclave.cluster.directories.known_clusters import describe
+from conclave.cluster.model.errors import BadRequest
+from conclave.cluster.model.state import RestartPolicy
+from conclave.cluster.settings.config import (
+    ANY_PORTS,
+    ClusterConfig,
+    EngineName,
+    LeaderLoss,
+    Transport,
+    load,
+    paths_of,
+)
+from conclave.cluster.settings.engine_defaults import default_config, leader_loss_settings
+from conclave.tools.settings.click_types import FILE, PathType, duration
+from conclave.tools.settings.cluster_options.limits import (
+    chosen_settings,
+    chosen_ticks,
+    limit_options,
+)
+from conclave.tools.settings.cluster_options.tls import chosen_tls, tls_options
+
+DEFAULT_ENGINE = "conclave"
+DIRECTORY = PathType(file_okay=False, resolve_path=True)
+
+
+def up_options() -> list[click.Parameter]:
+    """New instances of the options, in the order of `--help`."""
+    return [
+        click.Argument(["size"], metavar="[N]", type=click.IntRange(1), required=False),
+        click.Option(
+            ["-n", "--nodes"], type=click.IntRange(1), help="Number of nodes.  [default: 3]"
+        ),
+        click.Option(
+            ["--engine"],
+            type=click.Choice(get_args(EngineName)),
+            help="Program of the nodes: conclave or the real etcd.",
+        ),
+        click.Option(
+            ["--etcd", "etcd_path"],
+            metavar="PATH",
+            type=FILE,
+            help="Path of etcd, for --engine etcd.",
+        ),
+        click.Option(
+            ["--client-links/--no-client-links"],
+            default=None,
+            help="Allow faults between clients and nodes, for --engine etcd.",
+        ),
+        click.Option(
+            ["-a", "--attach"],
+            is_flag=True,
+            help="Print events until Ctrl-C, which stops the cluster.",
+        ),
+        click.Option(["--data"], type=DIRECTORY, help="Data directory."),
+        click.Option(
+            ["--ephemeral"],
+            is_flag=True,
+            default=None,
+            help="Delete the data when the cluster stops.",
+        ),
+        click.Option(
+            ["--timeout"],
+            type=duration,
+            default="30s",
+            show_default=True,
+            help="Give up if the cluster is not ready after this time.",
+        ),
+        click.Option(
+            ["--retain"],
+            is_flag=True,
+            help="Keep the nodes running if the cluster does not become ready.",
+        ),
+        click.Option(
+            ["--ports"], metavar="auto|BASE", help="First port, or auto for any free ones."
+        ),
+        click.Option(
+            ["--listen"],
+            metavar="ADDRESS",
+            multiple=True,
+            help="More addresses for clients: of this machine, 0.0.0.0 for all, or containers.",
+        ),
+        click.Option(
+            ["--advertise"],
+            metavar="HOST[:PORT]",
+            help="What clients elsewhere connect to.  [default: the first --listen]",
+        ),
+        click.Option(
+            ["--open-to-network/--no-open-to-network"],
+            default=None,
+            help="Let other machines read and write without a user or a certificate.",
+        ),
+        click.Option(
+            ["--restart-policy"],
+            type=click.Choice(get_args(RestartPolicy)),
+            help="When to restart nodes that exit.",
+        ),
+        click.Option(
+            ["--leader", "first_leader"], metavar="NODE", help="Node that becomes the first leader."
+        ),
+        click.Option(
+            ["--leader-loss"],
+            type=click.Choice(get_args(LeaderLoss)),
+            help="Replace a dead leader fast, or after 1 to 2 s as etcd.  [default: fast]",
+        ),
+        click.Option(
+            ["--transport"],
+            type=click.Choice(get_args(Transport)),
+            help="How the log travels between nodes.  [default: shared-memory]",
+        ),
+        click.Option(
+            ["--from-snapshot", "seed_path"],
+            metavar="FILE",
+            type=FILE,
+            help="Start with the data of an etcd snapshot.",
+        ),
+        *tls_options(),
+        *limit_options(),
+    ]
+
+
+def config_from(name: str, arguments: list[str]) -> ClusterConfig:
+    """The cluster that `conclave up -c NAME ARGUMENTS` would start.
+
+    Raises:
+        BadRequest: `up` would refuse the arguments.
+    """
+    parser = click.Command("up", params=up_options(), add_help_option=False)
+    try:
+        return cluster_config(name, parser.make_context("up", arguments).params)
+    except click.UsageError as error:
+        raise BadRequest(error.format_message(), hint="conclave up --help") from error
+
+
+def cluster_config(
+    name: str, options: Mapping[str, Any], *, usual_leader_loss: str = "fast"
+) -> ClusterConfig:
+    """The stored settings of a cluster, or the defaults, changed by the options that were typed.
+
+    Args:
+        usual_leader_loss: the default of `--leader-loss` for a new cluster. A real etcd ignores it.
+
+    Raises:
+        click.UsageError: a value is wrong.
+        BadRequest: the options contradict each other.
+    """
+    given = {
+        "nodes": size_of(options),
+        "directory": options["data"],
+        "ephemeral": options["ephemeral"],
+        "port_base": port_base(options["ports"]),
+        "listen": ",".join(options["listen"]) if options["listen"] else None,
+        "advertise": options["advertise"],
+        "open_to_network": options["open_to_network"],
+        "restart_policy": options["restart_policy"],
+        "first_leader": options["first_leader"],
+        "transport": options["transport"],
+        "seed_path": options["seed_path"],
+        "etcd_path": options["etcd_path"],
+        "client_links": options["client_links"],
+    }
+    chosen = {key: value for key, value in given.items() if value is not None}
+    chosen |= chosen_settings(options)
+    place = {key: chosen[key] for key in ("directory", "ephemeral") if key in chosen}
+    config = with_absolute_directory(ClusterConfig(name=name, **place))
+    stored = stored_config(config)
+    engine = options["engine"] or (stored.engine if stored is not None else DEFAULT_ENGINE)
+    if stored is None or stored.engine != engine:
+        # The supervisor refuses another engine for stored data.
+        stored = default_config(name, engine, None if engine == "etcd" else usual_leader_loss)
+    base = replace(
+        stored,
+        name=name,
+        directory=config.directory,
+        ephemeral=config.ephemeral,
+        unsafe_no_fsync=stored.unsafe_no_fsync and config.ephemeral,
+    )
+    if options["leader_loss"] not in (None, base.leader_loss):
+        chosen |= leader_loss_settings(engine, options["leader_loss"])
+    chosen |= chosen_ticks(options, base.tick_ms)
+    return replace(base, tls=chosen_tls(options, base.tls), **chosen)
+
+
+def size_of(options: Mapping[str, Any]) -> int | None:
+    """The number of nodes: `up 5` and `up -n 5` mean the same."""
+    size, nodes = options["size"], options["nodes"]
+    if size is not None and nodes is not None and size != nodes:
+        raise click.UsageError(f"{size} nodes and -n {nodes} contradict each other")
+    chosen = size if size is not None else nodes
+    return None if chosen is None else int(chosen)
+
+
+def stored_config(config: ClusterConfig) -> ClusterConfig | None:
+    """The settings that this cluster runs with or ran with last; None = it is new."""
+    known = describe(config.name)
+    if known.state == "running":
+        found = load(known.directory / "cluster.json")
+    else:
+        # Settings that an ephemeral cluster left behind when it was killed do not count.
+        found = None if config.ephemeral else load(paths_of(config).config)
+    return found[0] if found is not None else None
+
+
+def port_base(text: str | None) -> int | None:
+    """The first port; ANY_PORTS for `auto`.
+
+    Raises:
+        click.BadParameter: neither `auto` nor a port.
+    """
+    if text is None or text == "auto":
+        return None if text is None else ANY_PORTS
+    if text.isdecimal() and 1024 <= int(text) <= 65_535:
+        return int(text)
+    raise click.BadParameter(f"{text!r} is neither auto nor a port", param_hint="--ports")

@@ -1,0 +1,1 @@
+"""The terminal of a command: text views, `conclave top`, progress bar, streams and signals."""

@@ -1,0 +1,125 @@
+"""Events and the history of leaders as lines.
+
+Fields that only some events have are printed as `name=value`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from datetime import UTC, datetime
+from fnmatch import fnmatchcase
+
+from conclave.cluster.model.document import EVENT_SNAPSHOT, Event, Reign
+from conclave.tools.settings.quantity import format_duration
+from conclave.tools.terminal.view.colour import PLAIN, Paint
+from conclave.tools.terminal.view.status_view import NONE, number
+from conclave.tools.terminal.view.table import columns, printable
+
+KNOWN_FIELDS = frozenset({"seq", "ts", "t_ms", "type", "node"})
+YEARS = (1970, 9999)
+ALARMING = (
+    "lost",
+    "exited",
+    "failed",
+    "quarantined",
+    "crashed",
+    "corrupt",
+    "differs",
+    "degraded",
+    "unavailable",
+)
+GOOD = ("elected", "regained", "serving", "ready", "healthy")
+
+
+def wanted(event: Event, types: Sequence[str], since: datetime | None) -> bool:
+    """Whether an event matches one of the shell patterns `types`, and is not older than `since`.
+
+    The status at the start of a followed stream passes only without filters.
+    """
+    if event.get("type") == EVENT_SNAPSHOT:
+        return not types and since is None
+    if types and not any(fnmatchcase(str(event.get("type")), pattern) for pattern in types):
+        return False
+    moment = parse_time(event.get("ts"))
+    return since is None or moment is None or moment >= since
+
+
+def parse_time(text: object) -> datetime | None:
+    """An RFC 3339 time; None for anything else."""
+    if not isinstance(text, str):
+        return None
+    try:
+        moment = datetime.fromisoformat(text)
+    except ValueError:
+        return None
+    if not YEARS[0] <= moment.year < YEARS[1]:
+        return None  # a conversion to local time could overflow
+    return moment if moment.tzinfo is not None else moment.replace(tzinfo=UTC)
+
+
+def local_clock(moment: datetime) -> str:
+    """`12:00:01.123`, in local time."""
+    return moment.astimezone().strftime("%H:%M:%S.%f")[:-3]
+
+
+def event_line(event: Event, paint: Paint = PLAIN) -> str:
+    """`12:00:01.123  +252.113 s  leader.elected  n2  term=7 cause=n1 killed`, local time."""
+    kind = printable(str(event.get("type", NONE)))
+    moment = parse_time(event.get("ts"))
+    clock = local_clock(moment) if moment else NONE
+    after = event.get("t_ms")
+    offset = f"{after / 1000:+.3f} s" if isinstance(after, int | float) else NONE
+    return "  ".join(
+        (
+            paint(clock, "dim"),
+            f"{offset:>12}",
+            paint(f"{kind:<18}", colour_of(kind)),
+            f"{printable(str(event.get('node') or NONE)):<4}",
+            printable(facts_of(event)),
+        )
+    ).rstrip()
+
+
+def colour_of(kind: str) -> str:
+    """Red for problems, green for their end, otherwise none."""
+    last = kind.rpartition(".")[2]
+    if last in ALARMING:
+        return "red"
+    return "green" if last in GOOD else ""
+
+
+def facts_of(event: Event) -> str:
+    """The fields that only some events have, as `name=value`."""
+    extra = {key: value for key, value in event.items() if key not in KNOWN_FIELDS}
+    return " ".join(
+        f"{key}={fact(value)}" for key, value in extra.items() if value not in (None, "")
+    )
+
+
+def fact(value: object) -> str:
+    """A value as text; floats with one decimal."""
+    return f"{value:.1f}" if isinstance(value, float) else str(value)
+
+
+def history_lines(reigns: Sequence[Reign], paint: Paint = PLAIN) -> list[str]:
+    """The table of leaders, oldest first."""
+    if not reigns:
+        return ["there has been no leader yet"]
+    titles = ("LEADER", "TERM", "SINCE", "FOR", "LEADERLESS BEFORE", "REASON")
+    rows = [[paint(title, "bold") for title in titles]]
+    *past, last = reigns
+    return columns([*rows, *(reign_row(reign, NONE) for reign in past), reign_row(last)])
+
+
+def reign_row(reign: Mapping[str, object], unended: str = "still leads") -> list[str]:
+    """The row of a leader. `unended` is printed if no end was recorded."""
+    began = parse_time(reign["since"])
+    length, gap, term = reign["duration_ms"], reign["gap_ms"], reign["term"]
+    return [
+        printable(str(reign["leader"])),
+        number(term) if isinstance(term, int) else NONE,
+        local_clock(began) if began else NONE,
+        format_duration(length) if isinstance(length, int | float) else unended,
+        f"{gap:.0f} ms" if isinstance(gap, int | float) else NONE,
+        printable(str(reign["reason"])),
+    ]

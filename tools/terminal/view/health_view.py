@@ -1,0 +1,45 @@
+"""Formats health and quorum, in the same words for `conclave health`, `status` and `top`."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import TYPE_CHECKING
+
+from conclave.tools.terminal.view.colour import PLAIN, Paint
+from conclave.tools.terminal.view.table import printable
+
+if TYPE_CHECKING:
+    from conclave.cluster.model.document import HealthDocument, Quorum
+
+HEALTH_COLOURS: Mapping[str, str] = {"healthy": "green", "degraded": "yellow", "unavailable": "red"}
+
+
+def health_lines(health: HealthDocument, paint: Paint = PLAIN) -> list[str]:
+    """The output of `conclave health`."""
+    name = paint(printable(health["cluster"]), "bold")
+    return [f"{name}  {painted_verdict(health, paint)}", *reason_lines(health)]
+
+
+def verdict(health: HealthDocument) -> str:
+    """`healthy, 1 member may fail`."""
+    state, count = printable(health["state"]), health["may_fail"]
+    if state == "unavailable":
+        return state
+    return f"{state}, {count or 'no'} member{'s' if count > 1 else ''} may fail"
+
+
+def painted_verdict(health: HealthDocument, paint: Paint) -> str:
+    """The verdict in the colour of its state."""
+    return paint(verdict(health), HEALTH_COLOURS.get(health["state"], ""), "bold")
+
+
+def reason_lines(health: HealthDocument) -> list[str]:
+    """One indented line per reason, and for what the number of members that may fail assumes."""
+    texts = [reason["text"] for reason in health["reasons"]]
+    texts += [f"not seen: {text}" for text in health.get("not_seen", ())]
+    return [f"  {printable(text)}" for text in texts]
+
+
+def quorum_text(quorum: Quorum) -> str:
+    """`3 of 3 voters up, 2 needed`."""
+    return f"{quorum['up']} of {quorum['voters']} voters up, {quorum['needed']} needed"

@@ -1,0 +1,29 @@
+"""The line of `up` and `status` that says which clients in containers or on other machines can
+reach a cluster."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import TYPE_CHECKING
+
+from conclave.tools.terminal.view.table import printable
+
+if TYPE_CHECKING:
+    from conclave.cluster.model.document import OpenTo, StatusDocument
+
+CONTAINERS = "containers of this machine"
+OPEN_TO: Mapping[OpenTo, str] = {
+    "containers": CONTAINERS,
+    "users": f"{CONTAINERS}; other machines only while there are users (etcdctl auth enable)",
+    "certificates": "containers and other machines with a client certificate",
+    "anyone": "everyone who reaches this machine, without a password",
+}
+
+
+def reach_lines(status: StatusDocument) -> list[str]:
+    """One line; none if only programs of this machine can connect."""
+    reach = status.get("reach")
+    if not reach:
+        return []
+    endpoints = ",".join(map(printable, reach["endpoints"])) or "no address is left"
+    return [f"from elsewhere: {endpoints}, for {OPEN_TO[reach['open_to']]}"]

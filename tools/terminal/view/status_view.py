@@ -1,0 +1,280 @@
+"""The output of `conclave status`: the health, a row per node, and problems with their next step.
+
+An unknown figure is `-`. If a node does not report, for example while it is paused, its applied
+index is shown with its age.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from typing import TYPE_CHECKING, TypeAlias
+
+from conclave.cluster.model.document import state_text
+from conclave.tools.settings.quantity import format_bytes, format_duration, format_measured
+from conclave.tools.terminal.view.colour import PLAIN, Paint
+from conclave.tools.terminal.view.fault_view import faults_by_node
+from conclave.tools.terminal.view.health_view import (
+    HEALTH_COLOURS,
+    painted_verdict,
+    quorum_text,
+    reason_lines,
+)
+from conclave.tools.terminal.view.reach_view import reach_lines
+from conclave.tools.terminal.view.service_view import service_lines
+from conclave.tools.terminal.view.table import columns, printable
+
+if TYPE_CHECKING:
+    from conclave.cluster.model.document import LinkDocument, NodeDocument, StatusDocument
+
+NONE = "-"
+STALE_MS = 1_000
+RTT_WINDOW = "(last 30-60s)"
+CALM = frozenset({"running"})
+"""States in small letters. All others need attention, and are in capitals."""
+ENDED = frozenset({"exited", "failed", "backoff"})
+STATE_COLOURS: Mapping[str, str] = {
+    "ready": "green",
+    "starting": "yellow",
+    "paused": "yellow",
+    "stopping": "yellow",
+    "stopped": "dim",
+    "degraded": "red",
+    "exited": "red",
+    "failed": "red",
+    "backoff": "red",
+    "down": "red",
+}
+Cell: TypeAlias = "Callable[[NodeDocument, Paint], str]"
+
+
+def status_lines(
+    document: StatusDocument, paint: Paint = PLAIN, *, wide: bool = False
+) -> list[str]:
+    """The output of `conclave status`. `wide` adds each node's view, and the links."""
+    injected = faults_by_node(document)
+    nodes = [with_faults(node, injected[node["name"]]) for node in document["nodes"]]
+    lines = [headline(document, paint)]
+    if "health" in document:
+        lines += reason_lines(document["health"])
+    split = split_view(nodes)
+    if split:
+        lines.append(paint(f"split view: {split}", "yellow"))
+    chosen = [column for column in COLUMNS if wide or column[0] not in WIDE_ONLY]
+    rows = [[paint(title, "bold") for title, _ in chosen]]
+    rows += [[cell(node, paint) for _, cell in chosen] for node in nodes]
+    lines += columns(rows)
+    lines += external_members(document, paint)
+    lines += reach_lines(document)
+    lines += service_lines([*document.get("groups", []), *document["services"]], paint, injected)
+    problems = [
+        *lost_installation(document),
+        *unexpected_ends(nodes),
+        *corrupt_states(nodes),
+        *full_store(nodes),
+    ]
+    lines += [paint(line, "red") for line in problems]
+    return lines + link_lines(document["links"], paint) if wide else lines
+
+
+def with_faults(node: NodeDocument, injected: list[str]) -> NodeDocument:
+    """Add injected faults to the faults of a node. Their text replaces the plain `pause`."""
+    return {**node, "faults": injected + [word for word in node["faults"] if word != "pause"]}
+
+
+def headline(document: StatusDocument, paint: Paint) -> str:
+    """The first line: the health and the state of the cluster."""
+    state, quorum, elections = document["state"], document["quorum"], document["elections"]
+    noun = "election" if elections == 1 else "elections"
+    parts = [
+        paint(printable(document["cluster"]), "bold"),
+        *([painted_verdict(document["health"], paint)] if "health" in document else []),
+        paint(state_text(state), STATE_COLOURS.get(state.lower(), ""), "bold"),
+        *([] if document["engine"] == "conclave" else [f"engine {printable(document['engine'])}"]),
+        f"leader {printable(document['leader'] or NONE)}",
+        f"term {number(document['term'])}",
+        f"commit {number(document['commit'])}",
+        quorum_text(quorum),
+        f"leaderless {document['leaderless_ms'] / 1000:.2f} s total ({elections} {noun})",
+        f"uptime {format_duration(document['uptime_ms'])}",
+    ]
+    return "  ".join(parts)
+
+
+def split_view(nodes: Sequence[NodeDocument]) -> str:
+    """The leader that each node sees, if running nodes disagree; else ""."""
+    views: dict[str, list[str]] = {}
+    for node in nodes:
+        if node["state"] == "running" and node["leader"]:
+            views.setdefault(node["leader"], []).append(node["name"])
+    if len(views) < 2:
+        return ""
+    return "; ".join(f"{', '.join(names)} follow {leader}" for leader, names in views.items())
+
+
+def lost_installation(document: StatusDocument) -> list[str]:
+    """A warning if conclave's installation has changed since the start: new processes may fail."""
+    change = document["supervisor"].get("installation")
+    return [printable(f"{change}; next: conclave down, then conclave up")] if change else []
+
+
+def unexpected_ends(nodes: Sequence[NodeDocument]) -> list[str]:
+    """The reasons of unexpected exits, with the next step."""
+    return [
+        printable(
+            ": ".join(filter(None, (node["name"], ended["reason"], ended["detail"])))
+            + (f"; next: {node['hint']}" if node.get("hint") else "")
+        )
+        for node in nodes
+        if node["state"] in ENDED and (ended := node["exit"]) and not ended["expected"]
+    ]
+
+
+def external_members(document: StatusDocument, paint: Paint = PLAIN) -> list[str]:
+    """Members that `etcdctl member add` has added, with the next step if they do not run."""
+    lines = []
+    for member in document.get("external_members", []):
+        kind = "learner" if member["learner"] else "voter"
+        line = f"member {printable(member['id'])} ({kind}) was added by etcdctl"
+        # A real etcd does not report whether a member runs.
+        away = not member["up"] and document["engine"] == "conclave"
+        if away:
+            line += " and does not run: start it with the settings that etcdctl printed"
+        lines.append(paint(line, "red" if away else ""))
+    return lines
+
+
+def corrupt_states(nodes: Sequence[NodeDocument]) -> list[str]:
+    """Members that refuse clients because their data is corrupt, with the next step."""
+    names = [printable(node["name"]) for node in nodes if "corrupt" in node["faults"]]
+    if len(names) > 1 and len(names) == sum("alarm" in node["faults"] for node in nodes):
+        return [
+            "the data of the members differs, no majority agrees, and none serves clients: "
+            "conclave replace NODE for the one with wrong data, then etcdctl alarm disarm"
+        ]
+    return [
+        f"{name}: corrupt: its data differs from the others, so it refuses clients: "
+        f"conclave replace {name}"
+        for name in names
+    ]
+
+
+def full_store(nodes: Sequence[NodeDocument]) -> list[str]:
+    """The message that the store is full, with the next step."""
+    if not any("nospace" in node["faults"] for node in nodes):
+        return []
+    return [
+        "the store is full, and refuses writes that need space: etcdctl compact REVISION, "
+        "etcdctl defrag --cluster, then etcdctl alarm disarm"
+    ]
+
+
+def number(value: int | None) -> str:
+    """A number with a thin space between groups of three digits."""
+    return NONE if value is None else f"{value:,}".replace(",", "\N{NARROW NO-BREAK SPACE}")
+
+
+def state_cell(node: NodeDocument, paint: Paint) -> str:
+    """The process state, with the exit code or signal of a process that ended."""
+    state, ended = node["state"], node["exit"]
+    text = state if state in CALM else state.upper()
+    if state in ENDED and ended is not None:
+        text += f"({ended['signal'] or ended['code']})"
+    return paint(printable(text), STATE_COLOURS.get(state, ""))
+
+
+def health_cell(node: NodeDocument, paint: Paint) -> str:
+    """The health of the node. The supervisor of an earlier version does not judge it."""
+    health = printable(node.get("health") or NONE)
+    return paint(health, HEALTH_COLOURS.get(health, ""))
+
+
+def role_cell(node: NodeDocument, paint: Paint) -> str:
+    role = printable(node["role"])
+    return paint(role, "cyan", "bold") if role == "leader" else role
+
+
+def applied_cell(node: NodeDocument, _: Paint) -> str:
+    """The applied index, with its age if it is older than a second."""
+    applied, age = node["applied"], node["age_ms"]
+    stale = applied is not None and age is not None and age > STALE_MS
+    return f"{number(applied)} ({format_duration(age or 0)} ago)" if stale else number(applied)
+
+
+def rtt_cell(node: NodeDocument, _: Paint) -> str:
+    """Round trip of heartbeats, median and 99th percentile."""
+    p50, p99 = node["hb_rtt"]["p50_ms"], node["hb_rtt"]["p99_ms"]
+    return NONE if p50 is None or p99 is None else f"{p50:.2f} / {p99:.1f} ms"
+
+
+def fsync_cell(node: NodeDocument, paint: Paint) -> str:
+    """The 99th percentile of finished syncs, or for how long the disk has stalled."""
+    if stalled_ms := node.get("disk_stalled_ms"):
+        return paint(f"stalled {format_duration(stalled_ms)}", "red")
+    return format_measured(node["fsync_p99_ms"])
+
+
+def faults_cell(node: NodeDocument, paint: Paint) -> str:
+    """Active faults of the node."""
+    return paint(printable(", ".join(node["faults"])), "yellow") or NONE
+
+
+def pid_cell(node: NodeDocument, _: Paint) -> str:
+    return NONE if node["pid"] is None else str(node["pid"])
+
+
+def uptime_cell(node: NodeDocument, _: Paint) -> str:
+    """The time since the process started."""
+    return NONE if node["uptime_ms"] is None else format_duration(node["uptime_ms"])
+
+
+def cpu_cell(node: NodeDocument, _: Paint) -> str:
+    """CPU usage in percent of a core."""
+    return NONE if node["cpu_percent"] is None else f"{node['cpu_percent']:.0f}%"
+
+
+def rss_cell(node: NodeDocument, _: Paint) -> str:
+    """Resident memory."""
+    return NONE if node["rss_bytes"] is None else format_bytes(node["rss_bytes"])
+
+
+COLUMNS: Sequence[tuple[str, Cell]] = (
+    ("NODE", lambda node, _: printable(node["name"])),
+    ("ROLE", role_cell),
+    ("STATE", state_cell),
+    ("HEALTH", health_cell),
+    ("PID", pid_cell),
+    ("UPTIME", uptime_cell),
+    ("RESTARTS", lambda node, _: str(node["restarts"])),
+    ("TERM", lambda node, _: number(node["term"])),
+    ("SEES", lambda node, _: printable(node["leader"] or NONE)),
+    ("APPLIED", applied_cell),
+    ("LAG", lambda node, _: number(node["lag"])),
+    ("HB-AGE", lambda node, _: format_measured(node["hb_age_ms"])),
+    (f"HB RTT p50/p99 {RTT_WINDOW}", rtt_cell),
+    ("FSYNC p99", fsync_cell),
+    ("CPU", cpu_cell),
+    ("RSS", rss_cell),
+    ("CLIENT", lambda node, _: printable(node["client"])),
+    ("FAULTS", faults_cell),
+)
+WIDE_ONLY = frozenset({"TERM", "SEES"})
+
+
+def link_lines(links: Sequence[LinkDocument], paint: Paint) -> list[str]:
+    """The table of links, with the round trips of heartbeats."""
+    if not links:
+        return []
+    titles = ("LINK", "p50", "p99", f"MAX {RTT_WINDOW}", "AGE", "COUNT")
+    rows = [[paint(title, "bold") for title in titles]]
+    rows += [
+        [
+            printable(f"{link['from']}→{link['to']}"),
+            format_measured(link["p50_ms"]),
+            format_measured(link["p99_ms"]),
+            format_measured(link["max_ms"]),
+            format_measured(link["age_ms"]),
+            number(link["count"]),
+        ]
+        for link in links
+    ]
+    return ["", *columns(rows)]
