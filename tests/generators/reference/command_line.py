@@ -12,7 +12,7 @@ from msgspec.structs import fields
 from conclave.cluster.model import document
 from conclave.cluster.model.trace import Record
 from conclave.tools.bench.report import Report as BenchReport
-from conclave.tools.cli.framework.command import common_options, help_rows, option_group
+from conclave.tools.cli.framework.command import Command, common_options, help_rows, option_group
 from conclave.tools.cli.framework.completion import CONDITIONS, LINKS, SELECTORS, SHAPES
 from conclave.tools.cli.framework.exit import MEANINGS, Exit
 from conclave.tools.cli.options.connection import endpoints_option
@@ -189,7 +189,13 @@ def describe(
             rows = [row for row in rows if row not in group]
             link += f" except {missing}" if missing else ""
             parts.append(f"It has the {link}{', and:' if rows else '.'}\n")
-    return [*parts, option_table("option", rows)]
+    if not (isinstance(command, Command) and command.sections):
+        return [*parts, option_table("option", rows)]
+    for title, options in command.option_sections().items():
+        if listed := [row for row in help_rows(options, context) if row in rows]:
+            parts += [f"**{title}**\n" if title in command.sections else ""]
+            parts += [option_table("option", listed)]
+    return parts
 
 
 def parameters_of(group: Callable[[Any], Any]) -> list[click.Parameter]:

@@ -32,7 +32,11 @@ from conclave.tools.cli.jobs import run_together
 from conclave.tools.cli.launch_progress import launch_cluster
 from conclave.tools.cli.options.probe_option import budget_of, probe_option
 from conclave.tools.cli.own_tap import ENDPOINTS, TRACED
-from conclave.tools.settings.cluster_options.config import cluster_config, up_options
+from conclave.tools.settings.cluster_options.config import (
+    OPTION_SECTIONS,
+    cluster_config,
+    up_options,
+)
 from conclave.tools.settings.service_declaration import check_keys
 from conclave.tools.terminal.view.table import printable
 
@@ -52,6 +56,7 @@ Tracing = contextlib.AbstractContextManager[dict[str, str] | None]
     "run",
     cls=Command,
     params=[option for option in up_options() if option.name not in NOT_HERE],
+    sections={"Drill": ("drill", "service", "probe", "budget"), **OPTION_SECTIONS},
     context_settings=CONTEXT_SETTINGS | {"allow_interspersed_args": False},
     short_help="Run a command with a cluster of its own.",
 )

@@ -23,7 +23,11 @@ from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session
 from conclave.tools.cli.launch_progress import launch_cluster, ready_lines, up_document
 from conclave.tools.cli.options.tls_options import warn_about_byte_order_marks
-from conclave.tools.settings.cluster_options.config import cluster_config, up_options
+from conclave.tools.settings.cluster_options.config import (
+    OPTION_SECTIONS,
+    cluster_config,
+    up_options,
+)
 
 if TYPE_CHECKING:
     pass
@@ -33,7 +37,9 @@ SETTLED = ("directory", "ephemeral", "first_leader", "unsafe_no_fsync")
 """Settings that apply only when a cluster is created. `check_settings` does not compare them."""
 
 
-@click.command("up", cls=Command, params=up_options(), short_help="Start a cluster.")
+@click.command(
+    "up", cls=Command, params=up_options(), sections=OPTION_SECTIONS, short_help="Start a cluster."
+)
 @click.pass_context
 def up_command(ctx: click.Context, /, **options: Any) -> None:
     """Start a cluster of N nodes, and wait until its leader has committed a write.

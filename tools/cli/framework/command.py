@@ -39,6 +39,9 @@ from conclave.tools.cli.framework.settings import (
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping, Sequence
 
+    Sections = Mapping[str, Sequence[str]]
+    """Headings of `--help`, each with the names of its options or commands, in order."""
+
 
 Function = TypeVar("Function", bound="Callable[..., Any]")
 COMMANDS = "conclave.tools.cli.commands"
@@ -143,6 +146,28 @@ def help_rows(parameters: Iterable[click.Parameter], ctx: click.Context) -> list
     ]
 
 
+def by_section(names: Iterable[str], first: str, sections: Sections) -> dict[str, list[str]]:
+    """Group names by heading. Names in no section come first. Empty sections are left out."""
+    rest = list(names)
+    groups = {first: rest}
+    for title, members in sections.items():
+        groups[title] = [name for name in members if name in rest]
+        rest[:] = [name for name in rest if name not in members]
+    return {title: members for title, members in groups.items() if members}
+
+
+def write_commands(
+    group: click.Group, sections: Sections, ctx: click.Context, formatter: click.HelpFormatter
+) -> None:
+    """Print the commands of a group under their headings."""
+    for title, names in sections.items():
+        found = [(name, group.get_command(ctx, name)) for name in names]
+        with formatter.section(title):
+            formatter.write_dl(
+                [(n, c.get_short_help_str(80)) for n, c in found if c is not None and not c.hidden]
+            )
+
+
 class Settable(click.Command):
     """A command whose options have variables: CONCLAVE_WAIT_FOR for `conclave wait --for`."""
 
@@ -158,19 +183,34 @@ class Settable(click.Command):
 
 
 class Command(Settable):
-    """A command with the common options, and its table of the settings files as defaults."""
+    """A command with the common options, and its table of the settings files as defaults.
 
-    def __init__(self, *args: Any, **kwargs: Any) -> None:
+    `sections` maps headings of `--help` to long options without the leading dashes. All other
+    options come first, under "Options".
+    """
+
+    def __init__(self, *args: Any, sections: Sections | None = None, **kwargs: Any) -> None:
         kwargs.setdefault("context_settings", CONTEXT_SETTINGS)
         super().__init__(*args, **kwargs)
+        self.sections = sections or {}
         self.own = len(self.params)
         self.params += common_options()
+
+    def option_sections(self) -> dict[str, list[click.Parameter]]:
+        """The command's own options by heading, in the order of `--help`."""
+        options = {
+            max(each.opts, key=len).lstrip("-"): each
+            for each in self.params[: self.own]
+            if isinstance(each, click.Option)
+        }
+        sections = by_section(options, "Options", self.sections)
+        return {title: [options[name] for name in names] for title, names in sections.items()}
 
     def format_options(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         """Print the command's own options, then the common ones."""
         help_option = self.get_help_option(ctx)
         common = [*self.params[self.own :], *([help_option] if help_option else [])]
-        for title, options in (("Options", self.params[: self.own]), ("Common", common)):
+        for title, options in (*self.option_sections().items(), ("Global options", common)):
             if rows := help_rows(options, ctx):
                 with formatter.section(title):
                     formatter.write_dl(rows)
@@ -238,14 +278,23 @@ def help_of(ctx: click.Context, words: Sequence[str]) -> str:
 
 
 class CommandGroup(Group):
-    """A command with subcommands, such as `kv`."""
+    """A command with subcommands, such as `kv`.
+
+    `sections` maps headings of `--help` to subcommands. All others come first, under "Commands".
+    """
 
     command_class = Command
 
-    def __init__(self, *args: Any, **kwargs: Any) -> None:
+    def __init__(self, *args: Any, sections: Sections | None = None, **kwargs: Any) -> None:
         kwargs.setdefault("context_settings", CONTEXT_SETTINGS)
         kwargs.setdefault("no_args_is_help", False)  # click would raise the help as an error
         super().__init__(*args, **kwargs)
+        self.sections = sections or {}
+
+    def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        """Print the subcommands by section."""
+        sections = by_section(self.list_commands(ctx), "Commands", self.sections)
+        write_commands(self, sections, ctx, formatter)
 
     def make_context(
         self,
@@ -271,7 +320,7 @@ class Root(Settable, Group):
 
     def __init__(
         self,
-        sections: Mapping[str, Sequence[str]],
+        sections: Sections,
         aliases: Mapping[str, str],
         modules: Mapping[str, str],
         **kwargs: Any,
@@ -312,12 +361,7 @@ class Root(Settable, Group):
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         """Print the commands by section."""
-        for title, names in self.sections.items():
-            found = [(name, self.get_command(ctx, name)) for name in names]
-            with formatter.section(title):
-                formatter.write_dl(
-                    [(n, c.get_short_help_str(80)) for n, c in found if c is not None]
-                )
+        write_commands(self, self.sections, ctx, formatter)
 
     def main(self, args: Sequence[str] | None = None, *_: Any, **extra: Any) -> Any:
         """Run a command line, and exit with its code."""

@@ -32,10 +32,31 @@ from conclave.tools.settings.cluster_options.tls import chosen_tls, tls_options
 
 DEFAULT_ENGINE = "conclave"
 DIRECTORY = PathType(file_okay=False, resolve_path=True)
+OPTION_SECTIONS = {
+    "Engine": ("engine", "etcd", "client-links", "transport", "metrics"),
+    "Elections and restarts": (
+        *("leader", "leader-loss", "heartbeat-interval", "election-timeout", "restart-policy"),
+    ),
+    "Network access": ("listen", "advertise", "open-to-network", "cors"),
+    "TLS and authentication": (
+        *("tls", "client-cert-auth", "cert-file", "key-file", "trusted-ca-file"),
+        *("client-cert-file", "client-key-file", "auth-token", "auth-token-ttl", "bcrypt-cost"),
+    ),
+    "Storage": (
+        *("quota-backend-bytes", "auto-compaction-mode", "auto-compaction-retention"),
+        *("snapshot-count", "lease-checkpoint-interval", "corrupt-check-time"),
+    ),
+    "Requests and connections": (
+        *("max-request-bytes", "max-txn-ops", "max-concurrent-streams"),
+        *("grpc-keepalive-min-time", "grpc-keepalive-interval", "grpc-keepalive-timeout"),
+        "watch-progress-notify-interval",
+    ),
+}
+"""Headings of `--help`. The most used options are in no section, so they come first."""
 
 
 def up_options() -> list[click.Parameter]:
-    """New instances of the options, in the order of `--help`."""
+    """New instances of the options."""
     return [
         click.Argument(["size"], metavar="[N]", type=click.IntRange(1), required=False),
         click.Option(

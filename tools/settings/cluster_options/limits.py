@@ -45,7 +45,7 @@ def token_kind(text: str) -> str:
 
 
 def limit_options() -> list[click.Parameter]:
-    """New instances of the options, in the order of `--help`."""
+    """New instances of the options."""
     return [
         click.Option(
             ["--heartbeat-interval"],

@@ -15,7 +15,7 @@ FIELDS = frozenset(field.name for field in fields(ClusterTls))
 
 
 def tls_options() -> list[click.Parameter]:
-    """New instances of the options, in the order of `--help`."""
+    """New instances of the options."""
     return [
         click.Option(
             ["--tls/--no-tls", "own"], default=None, help="Use TLS, with generated certificates."

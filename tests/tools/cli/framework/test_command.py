@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import subprocess
 import sys
 from contextlib import ExitStack
@@ -11,9 +12,10 @@ from pathlib import Path
 import click
 import pytest
 
-from conclave.tools.cli.framework.command import CommandGroup
+from conclave.tools.cli.framework.command import Command, CommandGroup
 from conclave.tools.cli.framework.exit import Exit
 from conclave.tools.cli.program import SECTIONS, conclave
+from conclave.tools.settings.cluster_options.config import OPTION_SECTIONS
 from tests.support.command import RunConclave, document_of, error_of
 from tests.support.management_server import ManagementServer
 from tests.support.status_document import status_document
@@ -40,6 +42,55 @@ def test_command_explains_its_options_and_takes_the_common_ones(verb: str) -> No
         }
         options = [option for option in each.params if isinstance(option, click.Option)]
         assert [option.name for option in options if not option.help] == []
+
+
+def sections_of(text: str) -> dict[str, list[str]]:
+    """The headings of a help text, each with its commands or long options."""
+    blocks = re.findall(r"^(\w.*):\n((?:  .*\n?)+)", text, re.MULTILINE)
+    return {
+        title: re.findall(r"^  (?:-\w, )?(?:--)?(\w[\w-]*)", rows, re.MULTILINE)
+        for title, rows in blocks
+    }
+
+
+@pytest.mark.parametrize(
+    ("verb", "first"),
+    [
+        ("up", {"Options": "nodes attach data ephemeral timeout retain ports from-snapshot"}),
+        (
+            "run",
+            {
+                "Options": "nodes data ephemeral timeout ports from-snapshot trace kube",
+                "Drill": "drill service probe budget",
+            },
+        ),
+    ],
+)
+def test_help_groups_cluster_options_with_the_usual_ones_first(
+    run: RunConclave, verb: str, first: dict[str, str]
+) -> None:
+    sections = sections_of(run(verb, "--help").stdout)
+
+    assert list(sections.items()) == [
+        *((title, names.split()) for title, names in first.items()),
+        *((title, list(names)) for title, names in OPTION_SECTIONS.items()),
+        ("Global options", ["cluster", "json", "color", "verbose", "quiet", "help"]),
+    ]
+
+
+def test_help_lists_flags_that_share_a_parameter(run: RunConclave) -> None:
+    assert {"disk-full", "disk-error"} <= set(sections_of(run("slow", "--help").stdout)["Options"])
+
+
+def test_help_of_a_group_lists_its_sections_after_the_other_commands() -> None:
+    commands = [Command(name) for name in ("exec", "up", "probe", "down")]
+    group = CommandGroup("kube", commands=commands, sections={"For drills": ("probe", "exec")})
+
+    assert list(sections_of(group.get_help(click.Context(group))).items()) == [
+        ("Options", ["help"]),
+        ("Commands", ["down", "up"]),
+        ("For drills", ["probe", "exec"]),
+    ]
 
 
 def test_conclave_without_a_command_lists_every_command(run: RunConclave) -> None:
