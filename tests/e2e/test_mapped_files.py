@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import os
 import signal
+import time
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
+import psutil
 import pytest
 
 from tests.support.burst import put_all
@@ -16,6 +18,7 @@ from tests.support.live_cluster import LiveCluster, running_cluster
 pytestmark = pytest.mark.e2e
 
 NODE = "n2"
+DEADLINE_S = 120
 VALUE = bytes(range(256)) * 4096
 
 
@@ -26,11 +29,18 @@ def restarting(tmp_path: Path) -> Iterator[LiveCluster]:
         yield cluster
 
 
-def cut_tables(database: Path) -> None:
-    tables = list(database.glob("*.ldb"))
-    assert tables, f"no table in {database}"
-    for table in tables:
-        os.truncate(table, 4096)
+def settled_tables(pid: int, database: Path) -> set[Path]:
+    """Wait until LevelDB has finished its compactions, which replace tables in the background."""
+    deadline = time.monotonic() + DEADLINE_S
+    tables: set[Path] = set()
+    while True:
+        assert time.monotonic() < deadline, f"the tables in {database} do not settle: {tables}"
+        before, tables = tables, set(database.glob("*.ldb"))
+        files = psutil.Process(pid).open_files()
+        is_writing = any(each.path.endswith(".ldb") and each.mode != "r" for each in files)
+        if tables and tables == before and not is_writing:
+            return tables
+        time.sleep(1)
 
 
 def fill(port: int) -> None:
@@ -57,7 +67,8 @@ def test_table_cut_off_under_a_node_quarantines_it(restarting: LiveCluster) -> N
     restarting.client.wait("converged")
     since = restarting.last_event()
 
-    cut_tables(restarting.data / NODE / "db")
+    for table in settled_tables(restarting.pid(NODE), restarting.data / NODE / "db"):
+        os.truncate(table, 4096)
     with restarting.api(NODE) as api, suppress(AssertionError):
         for number in range(40):
             api.get(b"mapped/%04d" % number)
