@@ -42,7 +42,7 @@ def _syscall(name: str, *arguments: int | bytes) -> int:
     machine = os.uname().machine
     # A 32-bit Python on a 64-bit kernel has other numbers than the machine's name suggests.
     if machine not in _NUMBERS or sys.maxsize < 2**32:
-        raise OSError(errno.ENOSYS, f"this Python is built without {name}")
+        raise OSError(errno.ENOSYS, f"this Python was built without {name}")
     words = [
         each if isinstance(each, bytes) else ctypes.c_long(each)
         for each in (_NUMBERS[machine][name], *arguments)

@@ -77,7 +77,7 @@ STDERR = 2
 EXIT_CONFIG = 64
 EXIT_HELD = 75
 EXIT_REMOVED = 76
-REMOVED_REASON = "it was removed from the cluster, and its ID cannot be used again"
+REMOVED_REASON = "the member was removed from the cluster, and its ID cannot be reused"
 HELD_SECONDS_MAX = 5.0
 """A start waits this long for a killed process to release the data directory."""
 
@@ -134,11 +134,11 @@ def run_until_end(config: NodeConfig, context: ProcessContext) -> End:
         reporter.report("quarantined", reason=str(error))
         return End(EXIT_QUARANTINE)
     except FOUND_DAMAGE as error:  # read after boot, before the first turn
-        reason = f"found while starting: {describe_failure(error)}"
+        reason = f"data corruption detected at startup: {describe_failure(error)}"
         reporter.report("quarantined", reason=reason)
         return End(EXIT_QUARANTINE)
     except REFUSED as error:
-        reason = f"the disk refused a read: {describe_failure(error)}"
+        reason = f"failed to read from disk: {describe_failure(error)}"
         reporter.report("storage_failed", reason=reason)
         return End(EXIT_STORAGE)
     except Removed as error:

@@ -31,7 +31,7 @@ def require(condition: bool, relation: str) -> None:
         ConfigError: `relation` is not true.
     """
     if not condition:
-        raise ConfigError(f"limits contradict each other: {relation}")
+        raise ConfigError(f"conflicting limits: {relation}")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -89,24 +89,24 @@ class Limits(EtcdSettings):
         """
         require(
             self.inflight_bytes_max >= self.append_bytes_max,
-            f"inflight bytes must be at least {self.append_bytes_max}, the size of an append",
+            f"inflight bytes must be at least {self.append_bytes_max}, the maximum append size",
         )
         queue_bytes = min(self.uncommitted_bytes_max, self.pending_bytes_max)
         require(
             self.max_request_bytes < queue_bytes,
-            f"the size of a request must be below {queue_bytes} bytes",
+            f"the maximum request size must be less than {queue_bytes} bytes",
         )
         require(
             self.log_entries_kept < self.snapshot_count,
-            f"kept log entries must be below {self.snapshot_count}, the maximum",
+            f"retained log entries must be fewer than the snapshot count, {self.snapshot_count}",
         )
         require(
             self.log_entries_held_max >= self.log_entries_kept,
-            f"log entries held for followers must be at least {self.log_entries_kept}",
+            f"log entries retained for followers must be at least {self.log_entries_kept}",
         )
         require(
             self.writer_bytes_max >= self.uncommitted_bytes_max,
-            f"writer bytes must be at least {self.uncommitted_bytes_max}, the uncommitted bytes",
+            f"writer bytes must be at least {self.uncommitted_bytes_max}, the uncommitted limit",
         )
 
 
@@ -135,7 +135,10 @@ class Ticks(msgspec.Struct, frozen=True, kw_only=True):
         Raises:
             ConfigError: they do not.
         """
-        require(self.tick_ms >= 1 and self.heartbeat >= 1, "a heartbeat takes at least 1 ms")
+        require(
+            self.tick_ms >= 1 and self.heartbeat >= 1,
+            "the heartbeat interval must be at least 1 ms",
+        )
         require(
             self.election >= 3 * self.heartbeat,
             "the election timeout must be at least three heartbeat intervals",
@@ -237,4 +240,4 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):
         for member in self.members:
             if member.id == self.member_id:
                 return member
-        raise ConfigError(f"member {self.member_id:x} is not among the members")
+        raise ConfigError(f"member {self.member_id:x} is not in the member list")

@@ -22,7 +22,7 @@ from conclave import syscalls
 NAME_BYTES_MAX: Final = 15
 OPEN_FILES: Final = 1024
 """The usual limit, used if the real one cannot be read."""
-LOOPBACK_FIX: Final = "ip link set lo up, as root; or let the sandbox use a network"
+LOOPBACK_FIX: Final = "run `ip link set lo up` as root, or enable networking in the sandbox"
 POLL_MS_MAX: Final = 2**31 - 1
 """The longest time that poll(2) can wait: 24 days."""
 
@@ -57,7 +57,7 @@ def needed_calls() -> list[tuple[str, bool]]:
 def refusal(names: Iterable[str] = tuple(NEEDED)) -> str:
     """Return an error message if this system refuses some of these calls; "" = it refuses none."""
     refused = [name for name, present in needed_calls() if name in names and not present]
-    return f"this system refuses calls that a member needs: {', '.join(refused)}" if refused else ""
+    return f"required system calls are not available: {', '.join(refused)}" if refused else ""
 
 
 def loopback_refusal() -> str:
@@ -71,7 +71,7 @@ def loopback_refusal() -> str:
         with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
             probe.connect(("127.0.0.1", 1))  # finds a route, and sends nothing
     except OSError as error:
-        return f"the loopback interface (lo) cannot be used: {error.strerror}"
+        return f"the loopback interface (lo) is unavailable: {error.strerror}"
     return ""
 
 

@@ -250,7 +250,7 @@ def _open_engine(
         return engine
     if not medium.holds_database():
         raise Quarantined(
-            f"the database is gone: batch {figures.write_seq} was acknowledged, "
+            f"the database was lost: batch {figures.write_seq} was acknowledged, "
             f"but {medium.name} is missing or empty"
         )
     return medium.open_engine(config)
@@ -299,7 +299,7 @@ def _check_against_mark(
         raise Quarantined("the database was replaced: it does not belong to the mark file")
     if image.write_seq < mark.write_seq:
         raise Quarantined(
-            f"the disk lost its tail: batch {mark.write_seq} was acknowledged, "
+            f"the most recent writes were lost: batch {mark.write_seq} was acknowledged, "
             f"but the database ends at {image.write_seq}"
         )
 

@@ -5,8 +5,8 @@ failure there by a signal instead of an error, which by default ends the process
 
     cause                                                     result
     the mark file or a table ends before the accessed page    damaged data, exit 71
-    the page cannot be read                                   the disk refused a read, exit 70
-    the page cannot be written (full copy-on-write disk)      the disk refused a write, exit 70
+    the page cannot be read                                   failed to read from disk, exit 70
+    the page cannot be written (full copy-on-write disk)      failed to write to disk, exit 70
     no file: broken memory, kill -BUS                         the process dies of the signal
 
 A handler of `signal.signal` runs only after the interrupted C code has returned, but that code
@@ -112,16 +112,16 @@ def exit_reason(mapped: MappedByte, directory: DataDirectory) -> tuple[int, str]
     of_database = file == mark or file.parent == directory.path.resolve()
     name = file.name if ours or of_database else mapped.path
     page = mapped.offset - mapped.offset % mmap.PAGESIZE
-    refused = "the disk refused a read"
+    refused = "failed to read from disk"
     try:
         descriptor = os.open(file, os.O_RDWR if ours and mapped.writable else os.O_RDONLY)
         size = os.fstat(descriptor).st_size
         if page >= size:
             code = EXIT_QUARANTINE if of_database else EXIT_STORAGE
-            return code, f"{name} was cut off while it was in use: it has only {size} bytes"
+            return code, f"{name} was truncated while in use: it has only {size} bytes"
         content = os.pread(descriptor, min(mmap.PAGESIZE, size - page), page)
         if ours and mapped.writable:
-            refused = "the disk refused a write"
+            refused = "failed to write to disk"
             os.pwrite(descriptor, content, page)
             os.fsync(descriptor)
     except OSError as error:

@@ -131,7 +131,7 @@ class BatchValidator:
 
     def _take_hard_state(self, new: HardState) -> None:
         old = self._hard_state
-        check(new.term >= old.term and new.commit >= old.commit, "hard state went back", old, new)
+        check(new.term >= old.term and new.commit >= old.commit, "hard state regressed", old, new)
         check(new.term > old.term or old.vote in (0, new.vote), "two votes in one term", old, new)
         self._hard_state = new
 
@@ -149,7 +149,7 @@ class BatchValidator:
     def _take_applied(self, new: Position) -> None:
         check(
             self._applied.index <= new.index <= min(self._hard_state.commit, self._last.index),
-            "applied index went back or ahead of commit",
+            "applied index decreased or exceeds commit",
             new,
             self._applied,
             self._hard_state,
@@ -166,7 +166,7 @@ class BatchValidator:
     def _take_boundary(self, new: Position) -> None:
         check(
             self._boundary.index <= new.index <= self._applied.index,
-            "compaction went back or beyond what was applied",
+            "compaction index decreased or exceeds applied",
             new,
             self._applied,
         )
@@ -175,10 +175,10 @@ class BatchValidator:
     def _take_install(self, batch: Batch, install: Install) -> None:
         check(
             not batch.entries and batch.applied is None and not batch.effects,
-            "an install comes alone",
+            "an install must be alone in its batch",
         )
         position = install.position
-        check(position.index > self._applied.index, "a snapshot from the past", position)
+        check(position.index > self._applied.index, "an outdated snapshot", position)
         check(install.generation != self._generation, "installed over the current generation")
         self._boundary = self._last = self._applied = position
         self._generation = install.generation

@@ -69,7 +69,7 @@ class FormatTooNew(StoreError):
 
     def __init__(self, found: int, supported: int) -> None:
         super().__init__(
-            f"the data directory has format {found}, this release reads up to {supported}; "
+            f"the data directory has format {found}, but this release supports up to {supported}; "
             "use the release that wrote it, or a newer one"
         )
         self.found = found
@@ -89,6 +89,6 @@ class QueueFull(StoreError):
     """Too many batches wait for the disk. The refused batch was not queued."""
 
     def __init__(self, batches: int, bytes_queued: int) -> None:
-        super().__init__(f"{batches} batches, {bytes_queued} bytes are waiting for the disk")
+        super().__init__(f"{batches} batches ({bytes_queued} bytes) are waiting for the disk")
         self.batches = batches
         self.bytes_queued = bytes_queued

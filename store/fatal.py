@@ -62,7 +62,7 @@ def _classify(error: BaseException) -> tuple[int, str]:
     records, or in a compaction. The next start would find the same damage.
     """
     if isinstance(error, InvariantViolated):
-        return EXIT_INVARIANT, "an invariant of the store is broken"
+        return EXIT_INVARIANT, "store invariant violated"
     if isinstance(error, FOUND_DAMAGE):
-        return EXIT_QUARANTINE, "damaged data was found while writing"
-    return EXIT_STORAGE, "the disk refused a write"
+        return EXIT_QUARANTINE, "data corruption detected while writing"
+    return EXIT_STORAGE, "failed to write to disk"

@@ -125,7 +125,7 @@ class DurableLog:
         Raises:
             Damaged: an entry is missing or has a wrong checksum.
         """
-        check(lo < hi, "an empty range of entries was asked for", lo, hi)
+        check(lo < hi, "an empty range of entries was requested", lo, hi)
         found: list[LogEntry] = []
         room = bytes_max
         for entry in self.read(lo, hi):

@@ -90,7 +90,7 @@ class Mark:
         """Record what has just been synced. Survives the process, but not a power cut."""
         if armed:
             failpoint("store.before-mark")
-        check(figures.write_seq > self._figures.write_seq, "the mark went back", figures)
+        check(figures.write_seq > self._figures.write_seq, "the mark regressed", figures)
         self._slot ^= 1
         start = self._slot * _SLOT_BYTES
         self._slots[start : start + _SLOT.size + _CRC.size] = _encode(figures)
@@ -113,7 +113,7 @@ class Mark:
         self._slots = slots
         found = [figures for slot in (0, 1) if (figures := self._read(slot)) is not None]
         if not found:
-            raise Damaged(f"{name} has no intact slot")
+            raise Damaged(f"{name} has no valid slot")
         self._figures = max(found, key=lambda figures: figures.write_seq)
         self._slot = 0 if self._read(0) == self._figures else 1
 

@@ -142,7 +142,7 @@ def decode_entry(index: int, value: bytes) -> LogEntry:
         raise Damaged(f"entry {index} is too short")
     crc, term, kind = _ENTRY_VALUE.unpack_from(value)
     if crc != crc32(value[CRC.size :], index & 0xFFFFFFFF):
-        raise Damaged(f"entry {index} fails its checksum")
+        raise Damaged(f"checksum mismatch in entry {index}")
     return LogEntry(term, index, kind, value[_ENTRY_VALUE.size :])
 
 
@@ -158,7 +158,7 @@ def decode_meta(value: bytes) -> Meta:
         raise FormatTooNew(version, FORMAT)
     version, uuid, cluster_id, member_id = _unpack_exactly(_META, body, "meta")
     if version != FORMAT:
-        raise Damaged(f"record meta has format {version}, which was never written")
+        raise Damaged(f"record meta has unknown format {version}")
     return Meta(uuid, cluster_id, member_id)
 
 
@@ -218,7 +218,7 @@ def _add_checksum(body: bytes) -> bytes:
 def _strip_checksum(value: bytes, what: str) -> bytes:
     body = value[4:]
     if value[:4] != CRC.pack(crc32(body)):
-        raise Damaged(f"record {what} fails its checksum")
+        raise Damaged(f"checksum mismatch in record {what}")
     return body
 
 

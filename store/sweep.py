@@ -56,7 +56,7 @@ class Sweep:
     def raise_floor(self, boundary: Position) -> Operation:
         """Mark entries up to `boundary` as obsolete. Returns the floor record for the same
         batch."""
-        check(boundary.index >= self._floor.boundary.index, "the log's floor went down", boundary)
+        check(boundary.index >= self._floor.boundary.index, "the log's floor decreased", boundary)
         self._floor = Floor(boundary, min(self._floor.swept, boundary.index + 1))
         return record.FLOOR, record.encode_floor(self._floor)
 

@@ -17,7 +17,7 @@ class Claimed(TransportError):
 
     def __init__(self, path: str, holder: str) -> None:
         """`holder` is the PID of that process, or "" if unknown."""
-        super().__init__(f"{path} is held by process {holder or 'unknown'}")
+        super().__init__(f"{path} is locked by process {holder or 'unknown'}")
         self.path = path
         self.holder = holder
 

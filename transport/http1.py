@@ -359,7 +359,7 @@ class Http1Protocol(asyncio.Protocol):
         """Refuse a request that stopped in the middle. Called by `RequestMemory` only."""
         if not self._transport.is_closing():
             self._refuse(
-                408, "the request did not arrive in time, and other requests need its memory"
+                408, "timed out reading the request while the server is low on request memory"
             )
 
     def _refuse(self, status: int, reason: str) -> None:

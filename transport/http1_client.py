@@ -88,7 +88,7 @@ class Http1Client:
             async with asyncio.timeout_at(self.ends_at):
                 content = await self._reader.read(READ_BYTES)
             if not content and self._http.their_state is h11.SEND_RESPONSE:
-                raise ConnectionError("the connection was closed without an answer")
+                raise ConnectionError("the connection was closed without a response")
             self._http.receive_data(content)
         if not isinstance(event, h11.Event):
             raise ConnectionError("the connection was closed")

@@ -39,10 +39,10 @@ loss earlier. Doubled after each further loss."""
 SENT_MAX: Final = 10
 """Most transmissions of one segment. The last one always arrives, after about 100 s."""
 HIDDEN: Final = {
-    "duplicate": "drops data that arrives twice",
-    "reorder": "puts data in order, so use --jitter",
-    "corrupt": "sends corrupted data again, so use --loss",
-    "count": "has no messages to count, so use --for",
+    "duplicate": "discards duplicate data",
+    "reorder": "delivers data in order; use --jitter instead",
+    "corrupt": "retransmits corrupted data; use --loss instead",
+    "count": "has no messages to count; use --for instead",
 }
 """Impairments that have no effect on a TCP connection, and what TCP does."""
 

@@ -34,8 +34,8 @@ _ZEROS: Final[dict[tuple[bool, ...], str]] = {
 characters. Source: YAML 1.2.2, section 5.2."""
 
 _BINARY: Final = (
-    (16, b"\xed\xda\x0c\xed", "a snapshot of etcd", "conclave up --from-snapshot {}"),
-    (0, b"\x1f\x8b", "compressed with gzip", "gunzip {}"),
+    (16, b"\xed\xda\x0c\xed", "an etcd snapshot", "conclave up --from-snapshot {}"),
+    (0, b"\x1f\x8b", "a gzip archive", "gunzip {}"),
     (0, b"PK\x03\x04", "a ZIP archive or an office document", "save it as plain text"),
     (0, b"%PDF", "a PDF document", "save it as plain text"),
 )
@@ -65,7 +65,7 @@ def read_text(path: Path | str, bytes_max: int = BYTES_MAX) -> str:
     if len(content) > bytes_max:
         raise BadText(
             f"{path} is larger than {bytes_max >> 20} MiB",
-            hint=f"check that {path} is the file you mean",
+            hint=f"check that {path} is the correct file",
         )
     return decode_text(content, path)
 
@@ -104,7 +104,7 @@ def _encoding_of(content: bytes) -> str:
 def _bad_encoding(error: UnicodeDecodeError, path: Path | str) -> BadText:
     if error.encoding != "utf-8":
         return BadText(
-            f"{path} begins as {error.encoding.upper()}, but is not valid {error.encoding.upper()}",
+            f"{path} looks like {error.encoding.upper()}, but is not valid in that encoding",
             hint=f"save {path} again, as UTF-8",
         )
     content = error.object
@@ -112,13 +112,13 @@ def _bad_encoding(error: UnicodeDecodeError, path: Path | str) -> BadText:
     word = shlex.quote(os.fspath(path))
     for at, mark, name, hint in _BINARY:
         if content.startswith(mark, at):
-            return BadText(f"{path} is not text, but {name}", hint=hint.format(word))
+            return BadText(f"{path} is {name}, not a text file", hint=hint.format(word))
     if b"\0" in content:
-        return BadText(f"{path} is not text", hint=f"check that {path} is the file you mean")
+        return BadText(f"{path} is not a text file", hint=f"check that {path} is the correct file")
     return BadText(
-        f"{path}:{line}: the encoding is not UTF-8 (byte 0x{content[error.start]:02x}), "
-        "but an older one such as Windows-1252 (Latin-1)",
-        hint="save the file as UTF-8 in an editor, or name its encoding: "
+        f"{path}:{line}: invalid UTF-8 (byte 0x{content[error.start]:02x}); "
+        "the file may use a legacy encoding such as Windows-1252 (Latin-1)",
+        hint="save the file as UTF-8 in an editor, or convert it: "
         f"iconv -f WINDOWS-1252 -t UTF-8 {word} > {word}.utf8",
         line=line,
     )

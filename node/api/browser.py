@@ -50,8 +50,8 @@ class PageRules:
         origin = headers.get("origin")
         if origin is not None and not self.admits(origin):
             return (
-                f"pages of {origin} may not use this cluster\n\n"
-                f"To allow them: conclave down, then conclave up --cors {_option(origin)}\n"
+                f"requests from origin {origin} are not allowed\n\n"
+                f"To allow them, run conclave down, then conclave up --cors {_option(origin)}\n"
             )
         host = host_of(headers.get("host", ""))
         if secure or not is_browser(headers) or is_address(host) or is_local_name(host):
@@ -59,7 +59,8 @@ class PageRules:
         if host in self._hosts:
             return ""
         return (
-            f"browsers may not use the name {host}: any web site can point its name at this machine"
+            f"host name {host} is not allowed in browser requests: "
+            "any website can point its name at this machine (DNS rebinding)"
             "\n\n"
             f"Use http://{LOCALHOST} or an IP address, with the same port.\n"
         )

@@ -41,20 +41,20 @@ def render_calls(methods: Iterable[Method], *, timed: bool = False) -> bytes:
     """The four counter families, and a histogram of durations if calls are `timed`."""
     labelled = [(method, labels_of(method)) for method in methods]
     lines = [
-        *_head("grpc_server_started_total", "Calls begun."),
+        *_head("grpc_server_started_total", "Total number of RPCs started."),
         *(f"grpc_server_started_total{{{labels}}} {m.started}" for m, labels in labelled),
-        *_head("grpc_server_handled_total", "Calls over."),
+        *_head("grpc_server_handled_total", "Total number of RPCs completed."),
         *(line for method, labels in labelled for line in _handled(method, labels)),
-        *_head("grpc_server_msg_received_total", "Messages received."),
+        *_head("grpc_server_msg_received_total", "Total number of messages received."),
         *(
             f"grpc_server_msg_received_total{{{labels}}} {m.messages_received}"
             for m, labels in labelled
         ),
-        *_head("grpc_server_msg_sent_total", "Messages sent."),
+        *_head("grpc_server_msg_sent_total", "Total number of messages sent."),
         *(f"grpc_server_msg_sent_total{{{labels}}} {m.messages_sent}" for m, labels in labelled),
     ]
     if timed:
-        lines += _head("grpc_server_handling_seconds", "Time of calls.", "histogram")
+        lines += _head("grpc_server_handling_seconds", "RPC latency in seconds.", "histogram")
         lines += (line for method, labels in labelled for line in _durations(method, labels))
     return ("\n".join(lines) + "\n").encode()
 

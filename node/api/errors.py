@@ -208,7 +208,7 @@ NOT_SUPPORTED_FOR_LEARNER = ETCD_ERRORS["NotSupportedForLearner"]
 STOPPED = ETCD_ERRORS["Stopped"]
 UNKNOWN_ALARM = GrpcError(Status.INVALID_ARGUMENT, "etcdserver: unknown alarm")
 NO_REQUEST = GrpcError(Status.UNKNOWN, "EOF")
-INTERNAL_ERROR = GrpcError(Status.INTERNAL, "internal server error; see the log of this node")
+INTERNAL_ERROR = GrpcError(Status.INTERNAL, "internal server error; see this node's log")
 
 
 def error_of(refusal: Refusal) -> GrpcError:

@@ -49,7 +49,7 @@ ANY_ORIGIN: Final = "*"
 ANY_HOST: Final = "*"
 HOST_NOT_ALLOWED: Final = (
     "this server does not accept the host name {0}\n\n"
-    "To allow it, add it to --host-whitelist, or use TLS. Without TLS, any web site could point "
+    "To allow it, add it to --host-whitelist, or use TLS. Without TLS, any website could point "
     "its own name at this machine (DNS rebinding).\n"
 )
 COMMON_NAME_IGNORED: Final = (

@@ -114,7 +114,7 @@ def fill(message: Message, document: Any, depth: int = 0) -> None:
     if not isinstance(document, dict):
         raise BadRequest(f"{message.DESCRIPTOR.name} must be an object")
     if depth > DEPTH_MAX:
-        raise BadRequest("nested too deeply")
+        raise BadRequest("the message is nested too deeply")
     known = _fields_of(message.DESCRIPTOR)
     repeated = document.repeated if isinstance(document, ObjectWithDuplicates) else ()
     taken: set[str] = set()
@@ -123,7 +123,7 @@ def fill(message: Message, document: Any, depth: int = 0) -> None:
         if field is None:
             continue
         if name in repeated or field.name in taken:
-            raise BadRequest(f"{field.name} is given twice")
+            raise BadRequest(f"duplicate field {field.name}")
         taken.add(field.name)
         if value is None:
             continue
@@ -131,7 +131,7 @@ def fill(message: Message, document: Any, depth: int = 0) -> None:
         if oneof is not None:
             if oneof.full_name in taken:
                 members = ", ".join(member.name for member in oneof.fields)
-                raise BadRequest(f"only one of these may be given: {members}")
+                raise BadRequest(f"only one of these fields may be set: {members}")
             taken.add(oneof.full_name)
         _set_field(message, field, value, depth)
 
@@ -207,7 +207,7 @@ def _integer(field: Field, value: Any) -> int:
         or (type(number) is Decimal and number != number.to_integral_value())
     ):
         shown = str(value)[:_SHOWN_CHARS]
-        raise BadRequest(f"{field.name} must be an integer of its type, not {shown!r}")
+        raise BadRequest(f"{field.name} must be an integer in range for its type, got {shown!r}")
     return int(number)
 
 
@@ -254,7 +254,7 @@ def _make_object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
 
 
 def _reject_constant(text: str) -> None:
-    raise ValueError(f"{text} is not JSON")
+    raise ValueError(f"{text} is not valid JSON")
 
 
 _decoder = json.JSONDecoder(

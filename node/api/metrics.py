@@ -124,11 +124,13 @@ def _info(name: str, text: str, label: str, value: str) -> Metric:
 
 def _identity(identity: Identity) -> Iterator[Metric]:
     minor = minor_version(identity.version).rpartition(".")[0]
-    yield _info("etcd_server_version", "Version served.", "server_version", identity.version)
-    yield _info("etcd_cluster_version", "Version of the cluster.", "cluster_version", minor)
-    yield _info("etcd_server_id", "Member id.", "server_id", f"{identity.member_id:x}")
+    yield _info("etcd_server_version", "Server version.", "server_version", identity.version)
+    yield _info("etcd_cluster_version", "Cluster version.", "cluster_version", minor)
+    yield _info(
+        "etcd_server_id", "Member ID in hexadecimal.", "server_id", f"{identity.member_id:x}"
+    )
     features = GaugeMetricFamily(
-        "etcd_server_feature_enabled", "1 if a feature is on.", labels=("name", "stage")
+        "etcd_server_feature_enabled", "1 if the feature is enabled.", labels=("name", "stage")
     )
     for name, feature in FEATURES.items():
         features.add_metric((name, feature.stage), int(feature.enabled))
@@ -138,83 +140,143 @@ def _identity(identity: Identity) -> Iterator[Metric]:
 def _raft(status: MemberStatus) -> Iterator[Metric]:
     is_leader = status.role is Role.LEADER
     yield _gauge("etcd_server_has_leader", "1 if a leader is known.", int(status.leader != 0))
-    yield _gauge("etcd_server_is_leader", "1 if this member leads.", int(is_leader))
-    yield _gauge("etcd_server_is_learner", "1 if it has no vote.", int(status.is_learner))
-    yield _counter("etcd_server_leader_changes_seen", "Leader changes seen.", status.leader_changes)
+    yield _gauge("etcd_server_is_leader", "1 if this member is the leader.", int(is_leader))
+    yield _gauge("etcd_server_is_learner", "1 if this member is a learner.", int(status.is_learner))
+    yield _counter(
+        "etcd_server_leader_changes_seen", "Number of leader changes seen.", status.leader_changes
+    )
     # etcd declares these as gauges, despite their names.
     yield _gauge("etcd_server_proposals_committed_total", "Last committed index.", status.commit)
     yield _gauge("etcd_server_proposals_applied_total", "Last applied index.", status.applied)
     yield _gauge(
-        "etcd_server_proposals_pending", "Proposals without an answer.", status.proposals_pending
+        "etcd_server_proposals_pending", "Number of pending proposals.", status.proposals_pending
     )
-    yield _counter("etcd_server_proposals_failed", "Failed proposals.", status.proposals_failed)
-    yield _counter("etcd_server_read_indexes_failed", "Failed reads.", status.reads_failed)
+    yield _counter(
+        "etcd_server_proposals_failed", "Number of failed proposals.", status.proposals_failed
+    )
+    yield _counter(
+        "etcd_server_read_indexes_failed",
+        "Number of failed read index requests.",
+        status.reads_failed,
+    )
     yield _gauge(
         "etcd_server_snapshot_apply_in_progress_total",
         "1 while a snapshot is being installed.",
         int(status.installing),
     )
-    yield _gauge("conclave_raft_term", "Current term.", status.term)
-    yield _gauge("conclave_raft_last_index", "Last index of the log.", status.last_index)
-    yield _counter("conclave_loop_slow_turns", "Turns beyond their bound.", status.slow_turns)
+    yield _gauge("conclave_raft_term", "Current Raft term.", status.term)
+    yield _gauge("conclave_raft_last_index", "Last index in the Raft log.", status.last_index)
+    yield _counter(
+        "conclave_loop_slow_turns",
+        "Number of event loop iterations that took too long.",
+        status.slow_turns,
+    )
 
 
 def _storage(status: MemberStatus, quota: int) -> Iterator[Metric]:
     # One sync here stands for both the log and the state.
     for name in ("etcd_disk_wal_fsync", "etcd_disk_backend_commit"):
-        family = HistogramMetricFamily(f"{name}_duration_seconds", "Time of one batch's sync.")
+        family = HistogramMetricFamily(f"{name}_duration_seconds", "Fsync latency per batch.")
         _add_durations(family, (), status.sync_times)
         yield family
-    yield _gauge("etcd_disk_defrag_inflight", "1 while files are rewritten.", status.defragmenting)
-    yield _gauge("etcd_mvcc_db_total_size_in_bytes", "Bytes of the state.", status.db_size)
-    yield _gauge("etcd_mvcc_db_total_size_in_use_in_bytes", "Bytes in use.", status.db_size_in_use)
-    yield _gauge("etcd_server_quota_backend_bytes", "Quota of the store.", quota)
-    yield _gauge("conclave_disk_size_bytes", "Bytes of all files.", status.disk_size)
-    yield _gauge("conclave_writer_batches", "Batches waiting.", status.writer_batches)
     yield _gauge(
-        "conclave_quarantined", "1 if it does not trust its state.", bool(status.corrupt_reason)
+        "etcd_disk_defrag_inflight", "1 while defragmentation is in progress.", status.defragmenting
     )
-    yield _counter("conclave_state_checks", "Checks of the whole state.", status.state_checks)
-    yield _gauge("conclave_state_records", "Records in the newest check.", status.state_records)
-    yield _counter("conclave_state_mismatches", "Verdicts against states.", status.state_mismatches)
+    yield _gauge("etcd_mvcc_db_total_size_in_bytes", "Database size in bytes.", status.db_size)
+    yield _gauge(
+        "etcd_mvcc_db_total_size_in_use_in_bytes",
+        "Database size in use, in bytes.",
+        status.db_size_in_use,
+    )
+    yield _gauge("etcd_server_quota_backend_bytes", "Backend storage quota in bytes.", quota)
+    yield _gauge(
+        "conclave_disk_size_bytes", "Total size of the data files in bytes.", status.disk_size
+    )
+    yield _gauge(
+        "conclave_writer_batches",
+        "Number of batches waiting to be written to disk.",
+        status.writer_batches,
+    )
+    yield _gauge(
+        "conclave_quarantined", "1 if this member's data is corrupt.", bool(status.corrupt_reason)
+    )
+    yield _counter(
+        "conclave_state_checks", "Number of full corruption checks.", status.state_checks
+    )
+    yield _gauge(
+        "conclave_state_records",
+        "Number of records in the latest corruption check.",
+        status.state_records,
+    )
+    yield _counter(
+        "conclave_state_mismatches",
+        "Number of mismatches found by corruption checks.",
+        status.state_mismatches,
+    )
 
 
 def _keyspace(status: MemberStatus) -> Iterator[Metric]:
     tally = status.tally
-    yield _counter("etcd_mvcc_range", "Intervals read.", tally.ranges)
-    yield _counter("etcd_mvcc_put", "Keys put.", tally.puts)
-    yield _counter("etcd_mvcc_delete", "Intervals deleted.", tally.deletes)
-    yield _counter("etcd_mvcc_txn", "Views used more than once.", tally.txns)
+    yield _counter("etcd_mvcc_range", "Number of range operations.", tally.ranges)
+    yield _counter("etcd_mvcc_put", "Number of put operations.", tally.puts)
+    yield _counter("etcd_mvcc_delete", "Number of delete operations.", tally.deletes)
+    yield _counter("etcd_mvcc_txn", "Number of requests with more than one operation.", tally.txns)
     yield _gauge(
-        "etcd_debugging_mvcc_total_put_size_in_bytes", "Keys and values put.", tally.put_bytes
+        "etcd_debugging_mvcc_total_put_size_in_bytes",
+        "Total size of put keys and values in bytes.",
+        tally.put_bytes,
     )
     yield _gauge("etcd_debugging_mvcc_current_revision", "Current revision.", status.revision)
     yield _gauge(
-        "etcd_debugging_mvcc_compact_revision", "Compacted revision.", status.compact_revision
+        "etcd_debugging_mvcc_compact_revision",
+        "Revision of the last compaction.",
+        status.compact_revision,
     )
     yield _counter(
-        "etcd_debugging_mvcc_db_compaction_keys", "Versions removed.", tally.versions_compacted
+        "etcd_debugging_mvcc_db_compaction_keys",
+        "Number of key versions removed by compaction.",
+        tally.versions_compacted,
     )
 
 
 def _leases_and_watches(status: MemberStatus) -> Iterator[Metric]:
     tally = status.tally
-    yield _gauge("etcd_debugging_auth_revision", "Of users and roles.", status.auth_revision)
-    yield _counter("etcd_debugging_lease_granted", "Leases granted.", tally.leases_granted)
-    yield _counter("etcd_debugging_lease_revoked", "Leases revoked.", tally.leases_revoked)
-    yield _counter("etcd_debugging_lease_renewed", "Keep-alives as leader.", status.leases_renewed)
-    yield _counter(
-        "etcd_debugging_server_lease_expired", "Expiries as leader.", status.leases_expired
+    yield _gauge(
+        "etcd_debugging_auth_revision", "Current revision of the auth store.", status.auth_revision
     )
-    yield _gauge("etcd_debugging_mvcc_watch_stream_total", "Open streams.", status.watch_streams)
-    yield _gauge("etcd_debugging_mvcc_watcher_total", "Watchers.", status.watchers)
-    yield _gauge("etcd_debugging_mvcc_slow_watcher_total", "Those behind.", status.watchers_behind)
-    yield _counter("etcd_debugging_mvcc_events", "Events sent.", status.events_sent)
+    yield _counter(
+        "etcd_debugging_lease_granted", "Number of leases granted.", tally.leases_granted
+    )
+    yield _counter(
+        "etcd_debugging_lease_revoked", "Number of leases revoked.", tally.leases_revoked
+    )
+    yield _counter(
+        "etcd_debugging_lease_renewed",
+        "Number of lease renewals handled as the leader.",
+        status.leases_renewed,
+    )
+    yield _counter(
+        "etcd_debugging_server_lease_expired",
+        "Number of leases that expired while this member was the leader.",
+        status.leases_expired,
+    )
+    yield _gauge(
+        "etcd_debugging_mvcc_watch_stream_total", "Number of watch streams.", status.watch_streams
+    )
+    yield _gauge("etcd_debugging_mvcc_watcher_total", "Number of watchers.", status.watchers)
+    yield _gauge(
+        "etcd_debugging_mvcc_slow_watcher_total",
+        "Number of slow (unsynced) watchers.",
+        status.watchers_behind,
+    )
+    yield _counter("etcd_debugging_mvcc_events", "Number of watch events sent.", status.events_sent)
 
 
 def _alarms(status: MemberStatus) -> Iterator[Metric]:
     raised = GaugeMetricFamily(
-        "etcd_debugging_server_alarms", "1 while raised.", labels=("server_id", "alarm_type")
+        "etcd_debugging_server_alarms",
+        "1 while the alarm is active.",
+        labels=("server_id", "alarm_type"),
     )
     for alarm in status.alarms:
         raised.add_metric((f"{alarm.member_id:x}", alarm.name), 1)
@@ -223,17 +285,22 @@ def _alarms(status: MemberStatus) -> Iterator[Metric]:
 
 def _peers(own: str, peers: tuple[PeerFigures, ...]) -> Iterator[Metric]:
     ends = ("Local", "Remote")
-    known = GaugeMetricFamily("etcd_network_known_peers", "1 for each peer.", labels=ends)
-    active = GaugeMetricFamily("etcd_network_active_peers", "1 if connected.", labels=ends)
+    known = GaugeMetricFamily("etcd_network_known_peers", "1 for each known peer.", labels=ends)
+    active = GaugeMetricFamily(
+        "etcd_network_active_peers", "1 if the peer is connected.", labels=ends
+    )
     sent, failures = (
         CounterMetricFamily(f"etcd_network_peer_sent_{name}", text, labels=("To",))
-        for name, text in (("bytes", "Bytes sent."), ("failures", "Frames that did not leave."))
+        for name, text in (
+            ("bytes", "Total bytes sent to the peer."),
+            ("failures", "Number of failed sends to the peer."),
+        )
     )
     received = CounterMetricFamily(
-        "etcd_network_peer_received_bytes", "Bytes received.", labels=("From",)
+        "etcd_network_peer_received_bytes", "Total bytes received from the peer.", labels=("From",)
     )
     round_trips = HistogramMetricFamily(
-        "etcd_network_peer_round_trip_time_seconds", "Heartbeats there and back.", labels=("To",)
+        "etcd_network_peer_round_trip_time_seconds", "Heartbeat round-trip time.", labels=("To",)
     )
     for peer in peers:
         name = f"{peer.member_id:x}"
@@ -259,19 +326,31 @@ def _bytes(methods: list[Method]) -> Iterator[Metric]:
         sum(method.bytes_received for method in methods),
         sum(method.bytes_sent for method in methods),
     )
-    yield _counter("etcd_network_client_grpc_received_bytes", "Of messages.", received)
-    yield _counter("etcd_network_client_grpc_sent_bytes", "Of messages.", sent)
+    yield _counter(
+        "etcd_network_client_grpc_received_bytes",
+        "Total bytes received from gRPC clients.",
+        received,
+    )
+    yield _counter("etcd_network_client_grpc_sent_bytes", "Total bytes sent to gRPC clients.", sent)
 
 
 def _clients(port: Port) -> Iterator[Metric]:
-    yield _gauge("conclave_client_connections", "Open connections.", port.connections)
-    yield _gauge("conclave_client_open_calls", "Calls that have not ended.", port.open_calls)
-    yield _counter("conclave_client_connections_refused", "Clients cut off.", port.refused)
-    yield _counter("conclave_client_writes", "Writes to gRPC sockets.", port.writes)
-    yield _counter("conclave_client_handshakes", "Ended well.", port.handshakes.done)
+    yield _gauge(
+        "conclave_client_connections", "Number of open client connections.", port.connections
+    )
+    yield _gauge("conclave_client_open_calls", "Number of RPCs in progress.", port.open_calls)
+    yield _counter(
+        "conclave_client_connections_refused",
+        "Number of connections rejected at the limit.",
+        port.refused,
+    )
+    yield _counter("conclave_client_writes", "Number of writes to gRPC sockets.", port.writes)
+    yield _counter(
+        "conclave_client_handshakes", "Number of successful TLS handshakes.", port.handshakes.done
+    )
     failed = CounterMetricFamily(
         "conclave_client_handshakes_failed",
-        "Clients that were not understood.",
+        "Number of failed client handshakes, by cause.",
         labels=("cause",),
     )
     for cause, count in sorted(port.refusals.causes.items()):
@@ -281,15 +360,23 @@ def _clients(port: Port) -> Iterator[Metric]:
 
 def _health(probes: Probes) -> Iterator[Metric]:
     # Gauges, because prometheus-client would append `_total` to the names of counters.
-    yield _gauge("etcd_server_health_success", "Healthy answers.", probes.health[True])
-    yield _gauge("etcd_server_health_failures", "Other answers.", probes.health[False])
+    yield _gauge(
+        "etcd_server_health_success", "Number of successful health checks.", probes.health[True]
+    )
+    yield _gauge(
+        "etcd_server_health_failures", "Number of failed health checks.", probes.health[False]
+    )
     last = GaugeMetricFamily(
-        "etcd_server_healthcheck", "Newest outcomes, 1 = well.", labels=("type", "name")
+        "etcd_server_healthcheck",
+        "Latest result of each health check (1 = success).",
+        labels=("type", "name"),
     )
     for labels, passed in probes.last.items():
         last.add_metric(labels, passed)
     checks = CounterMetricFamily(
-        "etcd_server_healthchecks", "Outcomes.", labels=("type", "name", "status")
+        "etcd_server_healthchecks",
+        "Number of health checks, by result.",
+        labels=("type", "name", "status"),
     )
     for (kind, name, passed), count in probes.checks.items():
         checks.add_metric((kind, name, "success" if passed else "error"), count)

@@ -24,7 +24,7 @@ from conclave.transport.grpc import Status
 WAITING_MAX = 64
 """Requests that may wait while the client does not read. One more ends the stream."""
 
-TOO_MANY_REQUESTS = GrpcError(Status.RESOURCE_EXHAUSTED, "too many reflection requests unanswered")
+TOO_MANY_REQUESTS = GrpcError(Status.RESOURCE_EXHAUSTED, "too many pending reflection requests")
 
 _NOT_FOUND = "proto: not found"
 

@@ -257,7 +257,9 @@ class ClientPort:
         """Register a new client. Returns False if it was disconnected: there are too many, or it
         is on another machine, and `guarded` or `guests_only` keeps those out."""
         if guests_only and is_remote(transport):
-            self.refusals.note(transport, REMOTE, "this address is for containers only")
+            self.refusals.note(
+                transport, REMOTE, "this address only accepts connections from containers"
+            )
             transport.abort()
             return False
         if guarded and is_remote(transport):
@@ -287,7 +289,9 @@ class ClientPort:
         return True
 
     def _refuse_remote(self, transport: asyncio.Transport) -> None:
-        self.refusals.note(transport, REMOTE, "no users, no client certificates")
+        self.refusals.note(
+            transport, REMOTE, "remote clients require authentication or client certificates"
+        )
         transport.abort()
 
     def _evict_idle_client(self) -> None:
@@ -353,7 +357,7 @@ class ClientPort:
 
     def refuse_tls(self, transport: asyncio.Transport) -> None:
         """Disconnect a client that speaks TLS to a plain-text port, or TLS inside TLS."""
-        self.refusals.note(transport, TLS_IN_PLAIN, "this port speaks plain text")
+        self.refusals.note(transport, TLS_IN_PLAIN, "TLS is not enabled on this port")
         transport.close()
 
     def queue_flush(self, flush: Callable[[], None]) -> None:

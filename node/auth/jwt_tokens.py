@@ -118,7 +118,7 @@ def _load_keys(option: TokenOption) -> tuple[Any, Any]:
     if family == "HS":
         secret = _read(private_path)
         if not secret:
-            raise ConfigError(f"the key {private_path} is empty: anyone could sign tokens")
+            raise ConfigError(f"key file {private_path} is empty, so anyone could sign tokens")
         return secret, secret
     private = public = None
     if private_path:
@@ -157,4 +157,4 @@ def _read(path: str) -> bytes:
     try:
         return Path(path).read_bytes()
     except OSError as error:
-        raise ConfigError(f"the key {path} cannot be read: {error.strerror}") from error
+        raise ConfigError(f"cannot read key file {path}: {error.strerror}") from error

@@ -91,7 +91,7 @@ class Address:
         place = endpoint.removeprefix("https://" if secure else "http://").rstrip("/")
         host, _, port = place.rpartition(":")
         if not host or not port.isdigit() or "/" in host:
-            raise ClientError(f"not an endpoint: {endpoint!r}; write host:port")
+            raise ClientError(f"invalid endpoint {endpoint!r}: expected host:port")
         return cls(host.strip("[]"), int(port), secure)
 
 
@@ -204,7 +204,7 @@ class Connection:
         if not data and not (self._received_any or self._address.secure):
             where = self._address
             raise ConnectionLost(
-                f"{where} closed the connection without an answer; for TLS, write https://{where}"
+                f"{where} closed the connection without a response; for TLS, use https://{where}"
             )
         if not data:
             raise ConnectionLost
@@ -222,7 +222,7 @@ def _answer_or_raise(answer: bytes | None, status: int, text: str) -> bytes:
     if status == Status.OK and answer is not None:
         return answer
     if status == Status.OK:
-        raise CallFailed(Status.INTERNAL, "the call ended without an answer")
+        raise CallFailed(Status.INTERNAL, "the call ended without a response")
     raise CallFailed(status, text)
 
 
@@ -241,5 +241,5 @@ def tls_context(files: ClientFiles | None) -> ssl.SSLContext:
 def describe_error(error: OSError) -> str:
     """Return why a connection failed."""
     if isinstance(error, ssl.SSLError):
-        return f"no TLS connection: {reason_of(error)}"
+        return f"TLS handshake failed: {reason_of(error)}"
     return str(error.strerror or error)

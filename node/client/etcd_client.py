@@ -292,7 +292,7 @@ class EtcdClient:
                         case CallEnded(_, status, text):
                             raise CallFailed(status, text)
         except ConnectionLost as error:
-            raise Unreachable(f"the connection was lost in the middle of {method}") from error
+            raise Unreachable(f"the connection was lost during {method}") from error
         finally:
             connection.close()
 
@@ -329,7 +329,7 @@ class EtcdClient:
         try:
             return self._call(method, request, time.monotonic() + self._timeout)
         except ConnectionLost as lost:
-            text = "the connection was lost before the answer came"
+            text = "the connection was lost before the response arrived"
             raise AnswerLost(f"{text}: {lost}" if str(lost) else text) from lost
 
     def _call(self, method: str, request: bytes, deadline: float) -> bytes:
@@ -375,7 +375,9 @@ class EtcdClient:
             except OSError as error:
                 reasons.append(f"{address}: {describe_error(error)}")
                 self._preferred += 1
-        raise Unreachable("; ".join(reasons) or self._loss or "no endpoint answered in time")
+        raise Unreachable(
+            "; ".join(reasons) or self._loss or "timed out waiting for an endpoint to respond"
+        )
 
     def _reconnect(self, deadline: float) -> Connection:
         """Try to connect until the deadline."""

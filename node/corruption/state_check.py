@@ -75,7 +75,7 @@ WAIT_SECONDS_MAX = 5.0
 WAIT_ALONE_SECONDS = 1.0
 """Longest wait for the verdict if no other member responds."""
 CORRUPT = rpc_pb2.AlarmType.CORRUPT
-REASON = "its state differs from that of the other members; replace it"
+REASON = "its data is inconsistent with the other members; replace it"
 
 
 @dataclass(slots=True)

@@ -117,13 +117,13 @@ def unpack(data: bytes) -> Envelope:
         return Envelope(kind, origin, sequence, data[OVERHEAD_BYTES:], None)
     if form == _BY_MEMBER:
         return Envelope(kind, origin, sequence, data[OVERHEAD_BYTES:], MEMBER)
-    check(form == _BY_USER, f"an envelope of unknown form {form}")
+    check(form == _BY_USER, f"unknown envelope format {form}")
     start = OVERHEAD_BYTES + _CREDENTIAL.size
     check(len(data) >= start, "an entry is too short for its credential")
     revision, length = _CREDENTIAL.unpack_from(data, OVERHEAD_BYTES)
-    check(len(data) >= start + length, "an entry is too short for its user's name")
+    check(len(data) >= start + length, "an entry is too short for its user name")
     try:
         name = data[start : start + length].decode()
     except UnicodeDecodeError as error:
-        raise InvariantViolated(f"an entry's user name is not UTF-8: {error}") from error
+        raise InvariantViolated(f"an entry's user name is not valid UTF-8: {error}") from error
     return Envelope(kind, origin, sequence, data[start + length :], Credential(name, revision))

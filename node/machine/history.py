@@ -58,7 +58,7 @@ def key_value(view: View, record: bytes) -> bytes:
     if record[1] & REFERENCE:
         whole = view.get(REVISION + position_of(record))
         if whole is None:
-            raise InvariantViolated("a current record refers to a revision that is gone")
+            raise InvariantViolated("a current record refers to a missing revision")
         record = whole
     return record[record[0] :]
 

@@ -161,7 +161,7 @@ class Machine:
         self._set_applied_index(index)
         apply = self._apply.get(kind)
         if apply is None:
-            raise InvariantViolated(f"entry {index} is of unknown kind {kind}")
+            raise InvariantViolated(f"entry {index} has unknown type {kind}")
         if self._alarms.cluster_corrupt and kind in KEY_AND_LEASE_REQUESTS:
             return Applied(Corrupt())
         try:
@@ -255,7 +255,7 @@ class Machine:
             case RequestKind.MEMBER_PROMOTE:
                 effects = []
             case _:
-                raise InvariantViolated(f"entry {index} changes members by unknown kind {kind}")
+                raise InvariantViolated(f"entry {index} has unknown membership change type {kind}")
         return Applied(Answer(self.revision, b""), effects)
 
     def compaction_slice(self, records_max: int) -> Sequence[Operation]:

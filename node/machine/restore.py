@@ -164,7 +164,7 @@ def _decoded(stored: bytes) -> kv.KeyValue:
     try:
         return kv.KeyValue.FromString(stored)
     except DecodeError as error:
-        raise SnapshotUnusable(f"a version does not decode: {error}") from error
+        raise SnapshotUnusable(f"failed to decode a key version: {error}") from error
 
 
 def _lease(key: bytes, stored: bytes) -> Operation:
@@ -174,7 +174,7 @@ def _lease(key: bytes, stored: bytes) -> Operation:
     try:
         lease = rpc.LeaseGrantResponse.FromString(stored)
     except DecodeError as error:
-        raise SnapshotUnusable(f"a lease does not decode: {error}") from error
+        raise SnapshotUnusable(f"failed to decode a lease: {error}") from error
     if len(key) != _ID_BYTES:
         raise SnapshotUnusable(f"invalid lease key {key.hex()}")
     ttl = max(lease.ID, TTL_SECONDS_MIN)
@@ -198,7 +198,7 @@ def _decode_named(into: auth.User | auth.Role, name: bytes, stored: bytes) -> No
         into.MergeFromString(stored)
         name.decode()
     except (DecodeError, UnicodeDecodeError) as error:
-        raise SnapshotUnusable(f"a user or role does not decode: {error}") from error
+        raise SnapshotUnusable(f"failed to decode a user or role: {error}") from error
     if not name or into.name != name:
         raise SnapshotUnusable(f"user or role {name!r} contains the name {into.name!r}")
 

@@ -254,11 +254,14 @@ def end_process(error: BaseException, fatal: FatalErrors, reporter: Reporter) ->
     traceback.print_exception(error, file=sys.stderr)
     if isinstance(error, fatal.unreadable):
         reporter.report(
-            "storage_failed", reason=f"the disk refused a read: {describe_failure(error)}"
+            "storage_failed", reason=f"failed to read from disk: {describe_failure(error)}"
         )
         code = EXIT_STORAGE
     elif isinstance(error, fatal.damaged):
-        reporter.report("quarantined", reason=f"found while serving: {describe_failure(error)}")
+        reporter.report(
+            "quarantined",
+            reason=f"data corruption detected while serving: {describe_failure(error)}",
+        )
         code = EXIT_QUARANTINE
     else:
         reporter.report("invariant", reason=f"{type(error).__name__}: {error}")

@@ -22,7 +22,7 @@ def go_duration(text: str) -> float:
     bare = text[1:] if text.startswith(("+", "-")) else text
     parts = _PART.findall(bare)
     if bare != "0" and (not parts or "".join(map("".join, parts)) != bare):
-        raise ValueError(f"{text!r} is not a duration: use 10m, 1h30m, 90s")
+        raise ValueError(f"invalid duration {text!r}: expected a value such as 10m, 1h30m or 90s")
     seconds = sum((float(number) * _UNIT_SECONDS[unit] for number, unit in parts), 0.0)
     return -seconds if text.startswith("-") else seconds
 

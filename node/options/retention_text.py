@@ -25,7 +25,7 @@ def parse_retention(mode: str, text: str) -> float:
         ValueError: the mode or text is invalid; the message shows valid values.
     """
     if mode not in ("periodic", "revision"):
-        raise ValueError(f"auto-compaction-mode {mode!r}: use periodic or revision")
+        raise ValueError(f"invalid auto-compaction-mode {mode!r}: must be periodic or revision")
     retention = -1.0
     if text.isdecimal() and text.isascii():
         retention = int(text) * (HOUR_SECONDS if mode == "periodic" else 1)
@@ -33,6 +33,10 @@ def parse_retention(mode: str, text: str) -> float:
         with suppress(ValueError):
             retention = go_duration(text)
     if not 0 <= retention <= (SECONDS_MAX if mode == "periodic" else 1 << 62):
-        kind = "a number of revisions (1000)" if mode == "revision" else "hours (1) or 10h, 30m, 5s"
-        raise ValueError(f"auto-compaction-retention {text!r}: use {kind}, 0 for never")
+        kind = (
+            "a number of revisions (1000)"
+            if mode == "revision"
+            else "hours (1) or a duration (10h, 30m, 5s)"
+        )
+        raise ValueError(f"invalid auto-compaction-retention {text!r}: use {kind}, or 0 to disable")
     return retention

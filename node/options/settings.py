@@ -49,11 +49,11 @@ class EtcdSettings:
     """The same for all members of a cluster."""
 
     quota_backend_bytes: int = _setting(
-        0, "Largest database; -1 = no limit.", bounds=(-1, BYTES_MAX), default_text="2GiB"
+        0, "Maximum database size; -1 = no limit.", bounds=(-1, BYTES_MAX), default_text="2GiB"
     )
     """Disk space for a node's state; 0 = 2 GiB, negative = no limit."""
     auto_compaction_mode: str = _setting(
-        "periodic", "Unit of the retention: time or revisions.", choices=("periodic", "revision")
+        "periodic", "Retain history by time or by revision count.", choices=("periodic", "revision")
     )
     auto_compaction_retention: str = _setting(
         "0", "History to keep: 1 (hour), 30m, or N revisions.", metavar="TIME|N", default_text="all"
@@ -61,54 +61,54 @@ class EtcdSettings:
     """History to keep: hours (`1`), a duration (`30m`) or a number of revisions; 0 = all."""
     lease_checkpoint_interval_ms: int = _setting(
         300_000,
-        "Time between checkpoints of leases; 0 = off.",
+        "Interval between lease checkpoints; 0 = off.",
         bounds=(1_000, 365 * DAYS_MS),
         may_be_off=True,
     )
     """How often the remaining time of long leases is stored, so that a new leader does not restart
     them with their full TTL; 0 = never, which is etcd's default."""
-    max_request_bytes: int = _setting(1_572_864, "Largest request.", bounds=(1_024, 15 << 20))
+    max_request_bytes: int = _setting(1_572_864, "Maximum request size.", bounds=(1_024, 15 << 20))
     # Counted with etcd's envelope. The store can write at most 15 MiB at once.
-    max_txn_ops: int = _setting(128, "Operations in a transaction.", bounds=(1, 100_000))
+    max_txn_ops: int = _setting(128, "Maximum operations per transaction.", bounds=(1, 100_000))
     max_concurrent_streams: int = _setting(
         ANY_STREAMS,
-        "Concurrent calls of a client.",
+        "Maximum concurrent streams per client.",
         bounds=(1, ANY_STREAMS),
         default_text="no limit",
     )
     """Calls that may be open on one connection."""
     grpc_keepalive_min_time_ms: int = _setting(
-        5_000, "Shortest time between pings of a client.", bounds=(1, DAYS_MS)
+        5_000, "Minimum interval between client pings.", bounds=(1, DAYS_MS)
     )
     grpc_keepalive_interval_ms: int = _setting(
-        7_200_000, "Ping a client that is silent for this time.", bounds=(1_000, 365 * DAYS_MS)
+        7_200_000, "Ping a client after this much idle time.", bounds=(1_000, 365 * DAYS_MS)
     )
     grpc_keepalive_timeout_ms: int = _setting(
-        20_000, "Disconnect it without an answer after this time.", bounds=(1_000, DAYS_MS)
+        20_000, "Close the connection if a ping takes this long.", bounds=(1_000, DAYS_MS)
     )
     watch_progress_notify_interval_ms: int = _setting(
-        600_000, "Time between progress reports of watches.", bounds=(100, DAYS_MS)
+        600_000, "Interval between watch progress notifications.", bounds=(100, DAYS_MS)
     )
     snapshot_count: int = _setting(
         10_000, "Entries to keep in the Raft log.", bounds=(10, 10_000_000)
     )
     """Log entries kept behind the applied index. When there are more, half of them are removed."""
     auth_token: str = _setting(
-        "simple", "simple, or jwt,sign-method=…,priv-key=FILE.", metavar="KIND"
+        "simple", "Token type: simple, or jwt,sign-method=…,priv-key=FILE.", metavar="KIND"
     )
     """`simple`, or `jwt` with comma-separated settings."""
     auth_token_ttl_ms: int = _setting(
-        300_000, "Simple tokens expire if unused for this time.", bounds=(1_000, 365 * DAYS_MS)
+        300_000, "Lifetime of an unused simple token.", bounds=(1_000, 365 * DAYS_MS)
     )
-    bcrypt_cost: int = _setting(10, "Cost of password hashes.", bounds=(4, 31))
+    bcrypt_cost: int = _setting(10, "Bcrypt cost for hashing passwords.", bounds=(4, 31))
     metrics: str = _setting(
-        "basic", "extensive adds the duration of calls.", choices=("basic", "extensive")
+        "basic", "Metrics detail; extensive adds gRPC latency.", choices=("basic", "extensive")
     )
-    cors: str = _setting("*", "Origins of web pages that may connect.", metavar="ORIGINS")
+    cors: str = _setting("*", "Comma-separated origins allowed by CORS.", metavar="ORIGINS")
     """Comma-separated origins whose web pages may read answers over HTTP; * = all."""
     corrupt_check_time_ms: int = _setting(
         60_000,
-        "Time between comparisons of the members' data; 0 = off.",
+        "Interval between corruption checks; 0 = off.",
         bounds=(1_000, 365 * DAYS_MS),
         may_be_off=True,
     )

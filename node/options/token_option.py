@@ -67,9 +67,9 @@ def parse(option: str) -> TokenOption:
                 _refuse_unknown_settings(parsed, SETTINGS)
                 _check_jwt(parsed)
             case _:
-                raise ConfigError("use simple, or jwt with its settings")
+                raise ConfigError("must be simple, or jwt followed by its options")
     except ConfigError as error:
-        raise ConfigError(f"auth-token {option!r}: {error}") from None
+        raise ConfigError(f"invalid auth-token {option!r}: {error}") from None
     return parsed
 
 
@@ -78,9 +78,9 @@ def _parse_settings(pairs: list[str]) -> dict[str, str]:
     for pair in pairs:
         name, _, value = pair.partition("=")
         if not value or "=" in value:
-            raise ConfigError(f"{pair!r} is not name=value")
+            raise ConfigError(f"expected name=value, got {pair!r}")
         if name in settings:
-            raise ConfigError(f"{name} is given twice")
+            raise ConfigError(f"duplicate option {name}")
         settings[name] = value
     return settings
 
@@ -88,15 +88,15 @@ def _parse_settings(pairs: list[str]) -> dict[str, str]:
 def _refuse_unknown_settings(parsed: TokenOption, allowed: tuple[str, ...]) -> None:
     for name in parsed.settings:
         if name not in allowed:
-            raise ConfigError(f"{parsed.kind} has no setting {name}")
+            raise ConfigError(f"unknown option {name} for {parsed.kind}")
 
 
 def _check_jwt(parsed: TokenOption) -> None:
     method = parsed.settings.get("sign-method", "")
     if method not in METHODS:
-        raise ConfigError(f"sign-method is one of {', '.join(sorted(METHODS))}")
+        raise ConfigError(f"sign-method must be one of {', '.join(sorted(METHODS))}")
     keys = PATHS if not method.startswith("HS") else ("priv-key",)
     if not any(name in parsed.settings for name in keys):
-        raise ConfigError(f"{method} needs {' or '.join(keys)}")
+        raise ConfigError(f"{method} requires {' or '.join(keys)}")
     if parsed.ttl_seconds <= 0:
         raise ConfigError("ttl must be positive")

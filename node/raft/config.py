@@ -44,7 +44,7 @@ class RaftConfig:
 
     def __post_init__(self) -> None:
         check(self.id != NO_MEMBER, "member id 0 is reserved")
-        check(self.heartbeat_ticks > 0, "heartbeats need a positive period")
+        check(self.heartbeat_ticks > 0, "the heartbeat interval must be positive")
         check(
             max(self.heartbeat_ticks, self.quiet_heartbeat_ticks) * 2 < self.election_ticks,
             "a follower must be able to miss a heartbeat without campaigning",

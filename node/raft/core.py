@@ -346,7 +346,7 @@ class Core:
         writes, tail = self._in_flight, self._raft.log.tail
         check(
             tail.acknowledged < token.sequence <= tail.issued,
-            "a write completed twice, or was never handed out",
+            "a write completed twice, or was never issued",
         )
         while writes and writes[0].token.sequence <= token.sequence:
             self._complete(writes.popleft())
@@ -451,7 +451,7 @@ class Core:
         check(
             handoff.promised <= raft.log.stable_index
             or not raft.log.tail.still_matches(token, raft.term),
-            "an acknowledgement would leave before its entries are on disk",
+            "an acknowledgement would be sent before its entries are on disk",
         )
         if raft.role is Role.LEADER:
             leader.handle_persisted(raft)

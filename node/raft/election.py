@@ -65,7 +65,7 @@ def campaign_after_leader_loss(raft: Raft) -> None:
     one waits for a few ticks, in which the others notice the loss too. If the leader is alive after
     all, members that hear it refuse the pre-vote, and its next heartbeat is followed again.
     """
-    raft.note(NoteKind.LEADER_LOST, "its connection has ended", raft.leader)
+    raft.note(NoteKind.LEADER_LOST, "its connection was closed", raft.leader)
     successors = [voter for voter in raft.tracker.quorum.members() if voter != raft.leader]
     raft.leader = NO_MEMBER
     if raft.id in successors:
@@ -95,7 +95,7 @@ def describe_obstacle(raft: Raft) -> str | None:
     #12133).
     """
     if raft.role is Role.LEADER:
-        return "leads already"
+        return "already the leader"
     if not raft.tracker.is_voter(raft.id):
         return "not a voter"
     if raft.log.tail.snapshot is not None:

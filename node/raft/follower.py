@@ -94,7 +94,7 @@ def _describe_snapshot_refusal(raft: Raft, meta: SnapshotMeta) -> str | None:
     if meta.index <= raft.log.commit:
         return "not newer than the commit index"
     if raft.id not in members_of(meta.conf):
-        return "its configuration lacks this member"
+        return "this member is not in its configuration"
     if raft.log.matches(meta.index, meta.term):
         raft.log.commit_to(meta.index)
         return "the log already has its entries"

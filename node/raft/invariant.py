@@ -29,13 +29,13 @@ class Invariants:
         """
         log, first_index = raft.log, raft.log.first_index()
         if raft.term < self._term:
-            violated("the term went back")
+            violated("the term decreased")
         if raft.term == self._term and self._vote not in (0, raft.vote):
-            violated("the vote changed in a term")
+            violated("the vote changed within a term")
         if log.commit < self._commit or log.applied < self._applied:
-            violated("the commit or the applied index went back")
+            violated("the commit or the applied index decreased")
         if first_index < self._first_index:
-            violated("compacted entries came back")
+            violated("compacted entries reappeared")
         if first_index - 1 > log.last_index:
             violated("the log ends before it begins")
         if not log.applied <= log.applying <= log.commit <= log.last_index:
@@ -86,4 +86,4 @@ def _verify_leader(raft: Raft) -> None:
             violated(f"match of {member} reached next, or is beyond the last entry")
     own = raft.tracker.progress.get(raft.id)
     if own is not None and own.match > raft.log.stable_index:
-        violated("counting own entries that are not on disk")
+        violated("counting local entries that are not on disk")

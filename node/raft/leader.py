@@ -88,7 +88,7 @@ def handle_conf_change(raft: Raft) -> None:
         raft.become_follower(raft.term, leader=0)
         return
     if not raft.tracker.is_voter(raft.transferee):
-        transfer.abandon(raft, "the target is not a voter any more")
+        transfer.abandon(raft, "the target is no longer a voter")
     # The new quorum may have more entries in common than the old one.
     replication.maybe_commit(raft)
     raft.replicate_due = True
@@ -119,7 +119,7 @@ def _check_disk(raft: Raft, ticks: int) -> None:
     late = raft.stalled_ticks - raft.disk_ticks
     if late - ticks < raft.config.election_ticks <= late:
         target = transfer.best_target(raft)
-        raft.note(NoteKind.DISK_STALLED, "own writes do not complete", target)
+        raft.note(NoteKind.DISK_STALLED, "local disk writes are stalled", target)
         if target:
             transfer.begin(raft, target)
     elif late >= 2 * raft.config.election_ticks:

@@ -148,7 +148,7 @@ class RaftLog:
 
     def append(self, entries: list[Entry]) -> None:
         """Append entries that this leader has created."""
-        check(entries[0].index == self.last_index + 1, "an own append must continue the log")
+        check(entries[0].index == self.last_index + 1, "a local append must continue the log")
         self._extend(entries)
 
     def maybe_append(self, prev_index: int, prev_term: int, entries: list[Entry]) -> int | None:
@@ -170,7 +170,7 @@ class RaftLog:
 
     def restore(self, snapshot: SnapshotMeta) -> None:
         """Replace the whole log by `snapshot`. It becomes the applied state once it is written."""
-        check(snapshot.index > self.commit, "a snapshot must not go back behind the commit")
+        check(snapshot.index > self.commit, "a snapshot must not be older than the commit index")
         self.commit = snapshot.index
         self.conf_indexes = []
         self.tail.restore(snapshot)

@@ -79,4 +79,4 @@ def _describe_lost_quorum(
         return None
     live = sum(active(voter) for voter in new.voters)
     needed = majority(len(new.voters))
-    return None if live >= needed else f"{live} live voters of the {needed} needed afterwards"
+    return None if live >= needed else f"{live} active voters, but the new quorum is {needed}"

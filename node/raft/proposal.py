@@ -46,7 +46,7 @@ def handle_forwarded(raft: Raft, message: Propose) -> None:
         raft.note(NoteKind.MESSAGE_IGNORED, "proposal of unknown kind", message.sender)
         return
     if not _is_new(raft, message):
-        raft.note(NoteKind.MESSAGE_IGNORED, "repeated proposal", message.sender)
+        raft.note(NoteKind.MESSAGE_IGNORED, "duplicate proposal", message.sender)
         return
     if _take(raft, kind, message.data) is Proposed.ACCEPTED:
         replication.await_commit(raft, message.sender, raft.log.last_index)
@@ -99,7 +99,7 @@ def _take_conf_change(raft: Raft, data: Sequence[bytes]) -> Proposed:
         # One change at a time, and none before an entry of the leader's own term is committed.
         # Otherwise, overlapping changes of two leaders could have disjoint majorities (Ongaro,
         # 2015).
-        return _drop(raft, "an earlier change may be under way")
+        return _drop(raft, "an earlier change may still be pending")
     reason = _describe_refusal(raft, data)
     if reason is not None:
         raft.note(NoteKind.PROPOSAL_DROPPED, reason)

@@ -214,7 +214,7 @@ class Raft:
 
     def become_follower(self, term: int, leader: int) -> None:
         """Follow `leader`, or wait for one if it is NO_MEMBER."""
-        check(term >= self.term, "the term must not go back")
+        check(term >= self.term, "the term must not decrease")
         if self.role is not Role.FOLLOWER or term != self.term or leader != self.leader:
             self.note(NoteKind.ROLE_CHANGED, f"follower at term {term}", leader)
         self._reset(term)

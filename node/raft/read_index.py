@@ -41,7 +41,7 @@ def handle_request(raft: Raft, message: ReadIndex) -> None:
         _answer(raft, [ReadRequest(message.sender, message.context)], _newest_commit(raft))
         return
     if not raft.reads.request(message.sender, message.context):
-        raft.note(NoteKind.READS_DROPPED, "too many are pending", message.sender)
+        raft.note(NoteKind.READS_DROPPED, "too many pending reads", message.sender)
 
 
 def round_due(raft: Raft) -> bool:

@@ -208,7 +208,7 @@ def _handle_refusal(raft: Raft, message: AppendReply, progress: Progress) -> Non
         progress.append_due = True
         raft.note(
             NoteKind.PROBE_MOVED,
-            f"refused {message.index}, next is {progress.next}",
+            f"rejected {message.index}, next is {progress.next}",
             message.sender,
         )
 

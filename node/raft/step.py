@@ -56,7 +56,9 @@ def _accept_later_term(raft: Raft, message: Message) -> bool:
     """Adopt the later term if the message requires it. Returns False if the message is ignored."""
     match message:
         case Vote(force=False) | PreVote() if raft.hears_leader():
-            raft.note(NoteKind.VOTE_IGNORED, f"hears leader {raft.leader}", message.sender)
+            raft.note(
+                NoteKind.VOTE_IGNORED, f"leader {raft.leader} is still active", message.sender
+            )
             return False
         case PreVote() | PreVoteReply(granted=True):
             return True
@@ -139,5 +141,7 @@ def _require_role(raft: Raft, message: Message, role: Role) -> bool:
     if raft.role is role:
         return True
     kind = type(message).__name__
-    raft.note(NoteKind.MESSAGE_IGNORED, f"{kind} is not for a {raft.role.name}", message.sender)
+    raft.note(
+        NoteKind.MESSAGE_IGNORED, f"{kind} is unexpected for a {raft.role.name}", message.sender
+    )
     return False

@@ -22,7 +22,7 @@ def request(raft: Raft, transferee: int) -> None:
     elif raft.leader:
         raft.send(TransferLeader(raft.id, raft.leader, raft.term, transferee))
     else:
-        raft.note(NoteKind.TRANSFER, "no leader to ask", transferee)
+        raft.note(NoteKind.TRANSFER, "no known leader", transferee)
 
 
 def begin(raft: Raft, transferee: int) -> None:

@@ -39,7 +39,7 @@ def digest_of(path: Path) -> str:
         body -= DIGEST_BYTES
     digest, ending = sha256(content[:body]), content[body:]
     if ending and digest.digest() != ending:
-        raise ConfigError(f"{path} is damaged: its SHA-256 does not match")
+        raise ConfigError(f"{path} is corrupt: SHA-256 checksum mismatch")
     try:
         if b"key" not in BoltReader(content).buckets():
             raise ConfigError(f"{path} is not an etcd snapshot")
@@ -60,7 +60,7 @@ def seed(path: Path, digest: str, state: Reader) -> Iterable[list[Operation]]:
     try:
         yield from records(BoltReader(_opened(path)).items, state.get)
     except (Damaged, SnapshotUnusable) as error:
-        raise ConfigError(f"{path} cannot be used: {error}") from error
+        raise ConfigError(f"cannot restore from {path}: {error}") from error
 
 
 def _opened(path: Path) -> memoryview:
@@ -74,4 +74,4 @@ def _opened(path: Path) -> memoryview:
         with open(path, "rb") as file:
             return memoryview(mmap.mmap(file.fileno(), 0, prot=mmap.PROT_READ))
     except (OSError, ValueError) as error:
-        raise ConfigError(f"{path} cannot be read: {error}") from error
+        raise ConfigError(f"cannot read {path}: {error}") from error

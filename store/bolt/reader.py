@@ -41,11 +41,11 @@ class BoltReader:
         self._content = memoryview(content)
         meta = _newest_meta(self._content)
         if meta is None:
-            raise Damaged("not a bbolt file, or its meta pages are damaged")
+            raise Damaged("not a bbolt file, or its meta pages are corrupt")
         if meta.pages * meta.page_bytes > len(self._content):
             raise Damaged(
-                f"the file ends after {len(self._content)} bytes of "
-                f"{meta.pages * meta.page_bytes}: it was cut off"
+                f"the file is truncated: it has {len(self._content)} of "
+                f"{meta.pages * meta.page_bytes} bytes"
             )
         self._meta = meta
 
@@ -94,7 +94,7 @@ class BoltReader:
                 continue
             for item in _leaf(page, count):
                 if last is not None and item[1] <= last:
-                    raise Damaged(f"keys do not ascend in page {number}")
+                    raise Damaged(f"keys are out of order in page {number}")
                 last = item[1]
                 yield item
 
@@ -106,7 +106,7 @@ class BoltReader:
         start = number * size
         found, flags, count, overflow = HEADER.unpack_from(self._content, start)
         if found != number or flags not in (BRANCH, LEAF):
-            raise Damaged(f"page {number} has a wrong ID or type")
+            raise Damaged(f"page {number} has an invalid ID or type")
         if number + overflow >= self._meta.pages:
             raise Damaged(f"page {number} extends beyond the file")
         return self._content[start : start + (1 + overflow) * size], flags, count
@@ -133,7 +133,7 @@ def _header(page: memoryview, wanted: int, what: str) -> int:
         raise Damaged(f"{what} is too short")
     _, flags, count, _ = HEADER.unpack_from(page)
     if flags != wanted:
-        raise Damaged(f"{what} has a wrong type")
+        raise Damaged(f"{what} has an invalid type")
     return int(count)
 
 

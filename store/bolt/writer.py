@@ -54,13 +54,13 @@ class BoltWriter:
     def begin(self, name: bytes) -> None:
         """End the current bucket and begin the next one."""
         self._end_bucket()
-        check(not self._buckets or name > self._buckets[-1][0], "buckets come in order", name)
+        check(not self._buckets or name > self._buckets[-1][0], "buckets must be in order", name)
         self._name = name
 
     def add(self, key: bytes, value: bytes) -> None:
         """Add an item to the current bucket."""
         check(bool(self._name), "an item outside of a bucket", key)
-        check(self._last is None or key > self._last, "items come in order", key)
+        check(self._last is None or key > self._last, "items must be in order", key)
         self._add(key, value)
 
     def close(self) -> int:

@@ -246,7 +246,7 @@ class GrpcClient:
             status = status_of_http(answer.http_status)
             text = f"no grpc-status; HTTP status {answer.http_status}"
         elif answer.reader.held and status == Status.OK:
-            status, text = Status.INTERNAL, "an incomplete message"
+            status, text = Status.INTERNAL, "incomplete message"
         self._end(call_id, status, text, metadata)
 
     def _on_data(self, call_id: int, data: bytes, end_stream: bool) -> None:
@@ -261,7 +261,7 @@ class GrpcClient:
             self._connection.reset(call_id, ErrorCode.CANCEL)
             return
         if end_stream:
-            self._end(call_id, Status.INTERNAL, "the answer ended without trailers")
+            self._end(call_id, Status.INTERNAL, "the response ended without trailers")
 
     def _end(
         self,

@@ -345,7 +345,7 @@ class GrpcServer:
             call.message = message
             self._count_partial_bytes(len(message))  # counts until the client ends the request
         else:
-            raise MessageRefused(Status.INTERNAL, "a unary request with several messages")
+            raise MessageRefused(Status.INTERNAL, "unary request has more than one message")
 
     def _inflate(self, message: Compressed) -> bytes:
         """Decompress a message. The total per `receive` is limited, since a few bytes can expand to
@@ -366,11 +366,11 @@ class GrpcServer:
         if call is None:
             return
         if call.reader.held:
-            self._refuse(call_id, call, MessageRefused(Status.INTERNAL, "an incomplete message"))
+            self._refuse(call_id, call, MessageRefused(Status.INTERNAL, "incomplete message"))
         elif not call.head.unary:
             self._events.append(HalfClosed(call_id))
         elif call.message is None:
-            text = "a unary request without a message"
+            text = "unary request has no message"
             self._refuse(call_id, call, MessageRefused(Status.INTERNAL, text))
         else:
             head = call.head

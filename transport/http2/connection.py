@@ -112,7 +112,7 @@ class Http2Connection:
         was. Call this periodically."""
         overdue = not self._closed and self._receiver.is_overdue(now)
         if overdue:
-            self._terminate(ErrorCode.ENHANCE_YOUR_CALM, "a header block was not completed")
+            self._terminate(ErrorCode.ENHANCE_YOUR_CALM, "incomplete header block")
         return overdue
 
     def data_to_send(self) -> bytes:
@@ -233,7 +233,7 @@ class Http2Connection:
     def _buffer_allows(self) -> bool:
         if self._sender.waiting_bytes <= self._limits.send_buffer_bytes_max:
             return True
-        reason = "the peer sends requests but does not read the answers"
+        reason = "the peer sends requests but does not read the responses"
         self._terminate(ErrorCode.ENHANCE_YOUR_CALM, reason)
         return False
 

@@ -113,7 +113,7 @@ def decode_settings(payload: bytes) -> dict[int, int]:
     require_size(len(payload) % _SETTING.size == 0, "SETTINGS")
     values = dict(_SETTING.iter_unpack(payload))
     if values.get(Setting.ENABLE_PUSH, 0) > 1:
-        raise ConnectionViolation(ErrorCode.PROTOCOL_ERROR, "ENABLE_PUSH is neither 0 nor 1")
+        raise ConnectionViolation(ErrorCode.PROTOCOL_ERROR, "ENABLE_PUSH must be 0 or 1")
     if values.get(Setting.INITIAL_WINDOW_SIZE, 0) > WINDOW_MAX:
         raise ConnectionViolation(ErrorCode.FLOW_CONTROL_ERROR, "INITIAL_WINDOW_SIZE too large")
     if not 16_384 <= values.get(Setting.MAX_FRAME_SIZE, 16_384) <= 16_777_215:
@@ -156,4 +156,4 @@ def require_size(condition: bool, name: str) -> None:
         ConnectionViolation: the condition does not hold.
     """
     if not condition:
-        raise ConnectionViolation(ErrorCode.FRAME_SIZE_ERROR, f"{name} of a wrong size")
+        raise ConnectionViolation(ErrorCode.FRAME_SIZE_ERROR, f"{name} has an invalid size")

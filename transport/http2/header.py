@@ -82,7 +82,9 @@ class HeaderDecoder:
         try:
             headers = self._decode_fields(block)
         except (HPACKError, IndexError) as error:
-            raise ConnectionViolation(ErrorCode.COMPRESSION_ERROR, "not HPACK") from error
+            raise ConnectionViolation(
+                ErrorCode.COMPRESSION_ERROR, "invalid HPACK encoding"
+            ) from error
         self._update_cache(block, headers)
         return headers
 
@@ -259,15 +261,15 @@ def _fields_error(headers: Headers, pseudo_allowed: frozenset[bytes]) -> str:
     for name, value in headers:
         short = len(name) + len(value) <= _REMEMBERED_BYTES_MAX
         if not (_is_clean(name, value) if short else _is_clean.__wrapped__(name, value)):
-            return "a field name or value with characters that are not allowed"
+            return "invalid characters in a header name or value"
         if name.startswith(b":"):
             if regular or name in seen or name not in pseudo_allowed:
-                return "a pseudo-header that is misplaced, doubled or unknown"
+                return "misplaced, duplicate or unknown pseudo-header"
             seen.add(name)
             continue
         regular = True
         if name in _CONNECTION_FIELDS or (name == b"te" and value != b"trailers"):
-            return "a connection-specific field"
+            return "connection-specific header not allowed"
     return ""
 
 

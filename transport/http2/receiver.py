@@ -142,7 +142,7 @@ class Receiver:
         expected = self._preface_left
         size = min(len(expected), len(buffer))
         if buffer[:size] != expected[:size]:
-            raise ConnectionViolation(ErrorCode.PROTOCOL_ERROR, "not the HTTP/2 preface")
+            raise ConnectionViolation(ErrorCode.PROTOCOL_ERROR, "invalid HTTP/2 connection preface")
         self._preface_left = expected[size:]
         return buffer[size:]
 
@@ -203,12 +203,12 @@ class Receiver:
     def _dispatch(self, kind: int, flags: int, stream_id: int, payload: bytes) -> None:
         block = self._block
         if block is not None and (kind != CONTINUATION or stream_id != block.stream_id):
-            raise ConnectionViolation(ErrorCode.PROTOCOL_ERROR, "a header block was not completed")
+            raise ConnectionViolation(ErrorCode.PROTOCOL_ERROR, "incomplete header block")
         if not self._settings_seen and (kind != SETTINGS or flags & ACK):
             raise ConnectionViolation(ErrorCode.PROTOCOL_ERROR, "the first frame is not SETTINGS")
         handler = _HANDLERS.get(kind)
         if handler is None:
-            self._limit_rate(self._idle, "too many frames of unknown kinds")
+            self._limit_rate(self._idle, "too many frames of unknown type")
         else:
             handler(self, flags, stream_id, payload)
 
@@ -251,7 +251,9 @@ class Receiver:
         if headers is None:
             raise StreamViolation(stream.id, ErrorCode.FRAME_SIZE_ERROR, LIST_TOO_LARGE)
         if stream.remote_closed:
-            raise StreamViolation(stream.id, ErrorCode.STREAM_CLOSED, "headers after the end")
+            raise StreamViolation(
+                stream.id, ErrorCode.STREAM_CLOSED, "HEADERS after the end of the stream"
+            )
         if stream.head_seen:
             self._take_trailers(stream, block.end_stream, compressed, headers)
         else:
@@ -280,7 +282,7 @@ class Receiver:
     ) -> None:
         fault = trailers_error(headers)
         if fault or not end_stream:
-            reason = fault or "trailers that do not end the stream"
+            reason = fault or "trailers without END_STREAM"
             raise StreamViolation(stream.id, ErrorCode.PROTOCOL_ERROR, reason)
         self._decoder.admit_tail(raw)
 
@@ -294,7 +296,9 @@ class Receiver:
             self._limit_rate(self._idle, "too many frames on closed streams")
             return
         if stream.remote_closed or not stream.head_seen:
-            raise StreamViolation(stream_id, ErrorCode.STREAM_CLOSED, "data outside of the body")
+            raise StreamViolation(
+                stream_id, ErrorCode.STREAM_CLOSED, "DATA outside the message body"
+            )
         data = frame.strip_padding(payload, flags) if flags & frame.PADDED else payload
         end_stream = bool(flags & END_STREAM)
         if not data and not end_stream:
@@ -334,7 +338,7 @@ class Receiver:
         if flags & ACK:
             frame.require_size(not payload, "SETTINGS acknowledgement")
             return
-        self._limit_rate(self._settings, "too many SETTINGS")
+        self._limit_rate(self._settings, "too many SETTINGS frames")
         values = frame.decode_settings(payload)
         self._settings_seen = True
         # Acknowledge first: until then, grpcio counts DATA against the old window.
@@ -349,7 +353,7 @@ class Receiver:
             return
         provoked, self._sender.sent_since_ping = self._sender.sent_since_ping, False
         if not provoked:
-            self._limit_rate(self._pings, "too many PING")
+            self._limit_rate(self._pings, "too many PING frames")
         if self.acknowledges_pings:
             self._sender.control(frame.encode(PING, ACK, 0, payload))
         self._events.append(PingReceived(payload, provoked))
@@ -370,7 +374,7 @@ class Receiver:
     def _on_priority(self, flags: int, stream_id: int, payload: bytes) -> None:
         self._require_stream(stream_id)
         frame.require_size(len(payload) == 5, "PRIORITY")
-        self._limit_rate(self._idle, "too many PRIORITY")
+        self._limit_rate(self._idle, "too many PRIORITY frames")
 
     def _on_push_promise(self, flags: int, stream_id: int, payload: bytes) -> None:
         raise ConnectionViolation(ErrorCode.PROTOCOL_ERROR, "PUSH_PROMISE is disabled")
@@ -387,13 +391,13 @@ class Receiver:
         if not self._client and self._now - stream.opened_at < LASTING_S:
             # Resetting an answered stream is normal: clientv3 does it after each KeepAliveOnce.
             bucket = self._idle if stream.answered else self._resets
-            self._limit_rate(bucket, "too many streams reset")
+            self._limit_rate(bucket, "too many stream resets")
         self._streams.drop(stream)
         self._events.append(StreamReset(stream_id, code, "reset by the peer"))
 
     def _fail_stream(self, violation: StreamViolation) -> None:
         """Reset a stream after a protocol error. Too many of them end the connection."""
-        self._limit_rate(self._resets, "too many streams failed")
+        self._limit_rate(self._resets, "too many stream errors")
         stream_id = violation.stream_id
         stream = self._streams.open.get(stream_id)
         self._streams.reset(stream_id, violation.code)
@@ -405,12 +409,14 @@ class Receiver:
     def _require_connection(self, stream_id: int) -> None:
         if stream_id != 0:
             raise ConnectionViolation(
-                ErrorCode.PROTOCOL_ERROR, "a frame of the connection names a stream"
+                ErrorCode.PROTOCOL_ERROR, "connection-level frame with a nonzero stream ID"
             )
 
     def _require_stream(self, stream_id: int) -> None:
         if stream_id == 0:
-            raise ConnectionViolation(ErrorCode.PROTOCOL_ERROR, "a frame of a stream names none")
+            raise ConnectionViolation(
+                ErrorCode.PROTOCOL_ERROR, "stream-level frame with stream ID 0"
+            )
 
 
 _HANDLERS: Final[dict[int, Callable[[Receiver, int, int, bytes], None]]] = {

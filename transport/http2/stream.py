@@ -66,7 +66,7 @@ class StreamTable:
         if stream_id in self._reset_ids:
             return None
         if self._client or stream_id & 1 == 0:
-            raise ConnectionViolation(ErrorCode.PROTOCOL_ERROR, "a stream id of the wrong side")
+            raise ConnectionViolation(ErrorCode.PROTOCOL_ERROR, "invalid stream ID for this peer")
         if stream_id <= self.last_stream_id:
             raise ConnectionViolation(ErrorCode.STREAM_CLOSED, "headers on a closed stream")
         self.last_stream_id = stream_id
@@ -84,7 +84,7 @@ class StreamTable:
             ConnectionViolation: the ID is zero, belongs to the wrong side, or was not opened yet.
         """
         if stream_id & 1 == 0 or stream_id > self.last_stream_id:
-            raise ConnectionViolation(ErrorCode.PROTOCOL_ERROR, "a frame on an idle stream")
+            raise ConnectionViolation(ErrorCode.PROTOCOL_ERROR, "frame on an idle stream")
 
     def use_window(self, stream: Stream, size: int, *, refill: bool) -> None:
         """Count received DATA against the stream's window. Refill it when half is used.

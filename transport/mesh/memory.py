@@ -50,7 +50,7 @@ class MemoryNetwork:
 
     def join(self, config: MeshConfig) -> MemoryMesh:
         """Start a member. If it runs already, its former incarnation ends as by kill -9."""
-        check(config.incarnation > 0 and config.member_id > 0, "ids are not zero")
+        check(config.incarnation > 0 and config.member_id > 0, "IDs must not be zero")
         former = self._members.get(config.member_id)
         if former is not None:
             former.close()
@@ -145,7 +145,7 @@ class MemoryMesh:
 
     def add_peer(self, peer: int) -> None:
         """Connect to a member. No effect if it is a peer already."""
-        check(peer != self.config.member_id, "a member is not its own peer")
+        check(peer != self.config.member_id, "a member must not be its own peer")
         if peer not in self._peers:
             self._peers.add(peer)
             self._counters.peers[peer] = PeerCounters()
@@ -187,7 +187,9 @@ class MemoryMesh:
     def send(self, to: int, channel: Channel, payload: bytes) -> bool:
         """Send a payload; False = not sent."""
         config = self.config
-        check(len(payload) + HEADER_BYTES <= config.frame_bytes_max, "a payload fits a frame")
+        check(
+            len(payload) + HEADER_BYTES <= config.frame_bytes_max, "a payload must fit in a frame"
+        )
         target = self._network.newest_of(to)
         reason = self._obstacle(to, target, channel)
         if reason is not None or target is None:

@@ -109,7 +109,7 @@ class Mesh:
             PathTooLong: the directory's name is too long for a socket path.
             CannotListen: an address cannot be bound.
         """
-        check(config.incarnation > 0 and config.member_id > 0, "ids are not zero")
+        check(config.incarnation > 0 and config.member_id > 0, "IDs must not be zero")
         self._config = config
         self._routes = routes or UnixRoutes(config.directory, config.member_id)
         self._introduce = introduce
@@ -161,7 +161,7 @@ class Mesh:
     def add_peer(self, peer: int) -> None:
         """Connect to a member. No effect if it is a peer already."""
         config = self._config
-        check(peer != config.member_id, "a member is not its own peer")
+        check(peer != config.member_id, "a member must not be its own peer")
         if peer in self._connections:
             return
         self._counters.peers[peer] = PeerCounters()
@@ -238,7 +238,10 @@ class Mesh:
 
     def send(self, to: int, channel: Channel, payload: bytes) -> bool:
         """Send a payload without blocking; False = not sent, so tell Raft."""
-        check(len(payload) + HEADER_BYTES <= self._config.frame_bytes_max, "a payload fits a frame")
+        check(
+            len(payload) + HEADER_BYTES <= self._config.frame_bytes_max,
+            "a payload must fit in a frame",
+        )
         return self._send(to, channel, payload, None)
 
     def send_damaged(self, to: int, channel: Channel, payload: bytes, bit: int) -> bool:

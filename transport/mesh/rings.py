@@ -201,7 +201,9 @@ def _receive_ring(connection: socket.socket) -> tuple[bytes, RingReader]:
         if not greeting:
             raise EOFError
         if len(descriptors) != count:  # the kernel drops those above the limit of open files
-            raise OSError(errno.EBADF, f"{len(descriptors)} of a ring's {count} files arrived")
+            raise OSError(
+                errno.EBADF, f"received {len(descriptors)} of a ring's {count} file descriptors"
+            )
         ring = RingReader(Descriptors(*descriptors))
         undo.pop_all()
     return greeting, ring

@@ -58,7 +58,7 @@ class CannotListen(TransportError):
 
     def __init__(self, address: str, reason: str) -> None:
         """`reason` is the system's error text."""
-        super().__init__(f"cannot listen at {address}: {reason}")
+        super().__init__(f"cannot listen on {address}: {reason}")
         self.address = address
         self.reason = reason
 
@@ -69,8 +69,8 @@ class ThreadsRefused(TransportError):
     def __init__(self) -> None:
         """The message names the call and the settings that forbid it."""
         super().__init__(
-            "ZeroMQ needs the system call sched_setscheduler, which is forbidden here: allow it in "
-            "the seccomp profile of the container, or in SystemCallFilter= of the systemd unit"
+            "ZeroMQ needs the system call sched_setscheduler, which is blocked: allow it in "
+            "the container's seccomp profile, or in SystemCallFilter= of the systemd unit"
         )
 
 

@@ -52,7 +52,7 @@ class DocumentWriter:
 
     def post(self, document: bytes) -> None:
         """Replace the document. It has at most `DOCUMENT_BYTES_MAX` bytes."""
-        check(len(document) <= DOCUMENT_BYTES_MAX, "the document fits into its region")
+        check(len(document) <= DOCUMENT_BYTES_MAX, "the document must fit in its region")
         self._number += 1
         place = _slot_offset(self._number)
         start = place + _HEAD.size

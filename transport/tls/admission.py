@@ -37,7 +37,7 @@ class Admission:
         """Return why a client is refused after its handshake; "" = it is admitted."""
         certificate = tls.getpeercert()
         if self._hosts and not any(names_host(certificate, host) for host in self._hosts):
-            return "the certificate names no allowed host"
+            return "the certificate does not match any allowed host name"
         if self._revocations is not None and certificate:
             for serial in _serials(tls):
                 if self._revocations.get_revoked_certificate_by_serial_number(serial) is not None:
@@ -60,7 +60,9 @@ def read_revocations(path: str) -> x509.CertificateRevocationList:
     except OSError as error:
         raise BadCertificate(f"cannot read revocation list {path}: {error.strerror}") from error
     except ValueError as error:
-        raise BadCertificate(f"{path} is no revocation list in DER or PEM") from error
+        raise BadCertificate(
+            f"{path} is not a valid revocation list (CRL) in DER or PEM format"
+        ) from error
 
 
 def names_host(certificate: dict[str, Any] | None, host: str) -> bool:

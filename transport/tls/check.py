@@ -41,9 +41,9 @@ def check_handshake(server: ServerFiles, client: ClientFiles, host: str) -> Hand
     server_side = server_context(server).wrap_bio(to_server, to_client, server_side=True)
     arrived = False
     while not arrived:
-        answered = _step(client_side, f"a client at {host} refuses {server.cert_file}")
+        answered = _step(client_side, f"a client connecting to {host} rejects {server.cert_file}")
         arrived = _step(
-            server_side, f"{client.cert or 'a client without a certificate'} is refused"
+            server_side, f"{client.cert or 'a client without a certificate'} is rejected"
         )
         arrived = arrived and answered
     shown = [each.getpeercert() for each in (client_side, server_side)]

@@ -232,7 +232,7 @@ class TlsConnection(asyncio.Protocol, asyncio.Transport):
     def expire(self) -> None:
         """Close at once, because the client was too slow."""
         if not self._established:
-            self._refuse(TIMED_OUT, "no handshake in time")
+            self._refuse(TIMED_OUT, "TLS handshake timed out")
         self.abort()
 
     def _continue_handshake(self) -> None:

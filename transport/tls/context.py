@@ -63,7 +63,7 @@ def _set_versions_and_ciphers(context: ssl.SSLContext, files: ServerFiles) -> No
         context.set_ciphers(":".join(names))
     except ssl.SSLError as error:
         listed = ",".join(files.ciphers)
-        raise BadCertificate(f"OpenSSL has none of the cipher suites {listed}") from error
+        raise BadCertificate(f"OpenSSL supports none of the cipher suites {listed}") from error
 
 
 def client_context(files: ClientFiles) -> ssl.SSLContext:
@@ -86,7 +86,7 @@ def client_context(files: ClientFiles) -> ssl.SSLContext:
         context.load_default_certs()
     if bool(files.cert) != bool(files.key):
         given, lacking = ("certificate", "key") if files.cert else ("key", "certificate")
-        raise BadCertificate(f"the client's {given} was given without its {lacking}")
+        raise BadCertificate(f"the client {given} was specified without its {lacking}")
     if files.cert:
         _load_chain(context, files.cert, files.key)
     return context
@@ -128,10 +128,10 @@ def _load_chain(context: ssl.SSLContext, cert_file: str, key_file: str) -> None:
             context.load_cert_chain(certificate, key, refuse_password)
         except ssl.SSLError as error:
             if error.reason == "KEY_VALUES_MISMATCH":
-                text = f"key {key_file} does not belong to certificate {cert_file}"
+                text = f"key {key_file} does not match certificate {cert_file}"
             else:
                 reason = reason_of(error)
-                text = f"certificate {cert_file} or its key {key_file} is unusable: {reason}"
+                text = f"certificate {cert_file} or its key {key_file} is invalid: {reason}"
             raise BadCertificate(text) from error
         except OSError as error:  # removed since the check above, perhaps to be replaced
             text = f"cannot read certificate {cert_file} or its key {key_file}: {error.strerror}"
@@ -139,13 +139,13 @@ def _load_chain(context: ssl.SSLContext, cert_file: str, key_file: str) -> None:
 
 
 def _load_authorities(context: ssl.SSLContext, path: str) -> None:
-    with _pem_path("authority", path) as authority:
+    with _pem_path("CA certificate", path) as authority:
         try:
             context.load_verify_locations(authority)
         except ssl.SSLError as error:
-            raise BadCertificate(f"authority {path} is unusable: {reason_of(error)}") from error
+            raise BadCertificate(f"CA certificate {path} is invalid: {reason_of(error)}") from error
         except OSError as error:  # removed since the check above
-            raise BadCertificate(f"cannot read authority {path}: {error.strerror}") from error
+            raise BadCertificate(f"cannot read CA certificate {path}: {error.strerror}") from error
 
 
 @contextmanager
