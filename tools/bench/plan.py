@@ -67,15 +67,18 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True):
 
     def __post_init__(self) -> None:
         """Check the values."""
-        _require(bool(self.endpoints), "no endpoints")
-        _require(self.workload in WORKLOADS, f"workloads are {', '.join(WORKLOADS)}")
-        _require(self.clients >= 1 and self.connections >= 0, "no clients")
-        _require(self.total > 0 or self.duration_s > 0, "neither a total nor a duration")
-        _require(1 <= self.key_bytes <= 1024, "keys have 1 to 1024 bytes")
-        _require(self.key_space <= 256 ** min(self.key_bytes, 8), "more keys than the size allows")
+        _require(bool(self.endpoints), "at least one endpoint is required")
+        _require(self.workload in WORKLOADS, f"workload must be one of {', '.join(WORKLOADS)}")
+        _require(self.clients >= 1 and self.connections >= 0, "at least one client is required")
+        _require(self.total > 0 or self.duration_s > 0, "a request count or a duration is required")
+        _require(1 <= self.key_bytes <= 1024, "key size must be 1 to 1024 bytes")
+        _require(
+            self.key_space <= 256 ** min(self.key_bytes, 8),
+            "key space is too large for the key size",
+        )
         random_objects = self.workload == "kubernetes" and self.key_space > 0
-        _require(not random_objects, "objects of Kubernetes have no random keys")
-        _require(self.value_bytes >= 0 and self.key_space >= 0, "sizes are not negative")
+        _require(not random_objects, "the kubernetes workload does not support random keys")
+        _require(self.value_bytes >= 0 and self.key_space >= 0, "sizes must not be negative")
 
     @property
     def connection_count(self) -> int:
@@ -99,14 +102,15 @@ class Requests:
 
     def __init__(self, plan: Plan, key: bytes | None = None) -> None:
         self._keys = keys_of(plan) if key is None else repeat(key)
-        marker = plan.prefix + b"\xff" * plan.key_bytes
-        encoded = _request(plan, marker)
-        if marker not in encoded:  # the request has no key
-            self._keys, self._before, self._after = repeat(b""), b"", encoded
+        size = plan.key_bytes if key is None else len(key)
+        # Any bytes can also occur in a tag, a length or a lease ID, so the key cannot be searched
+        # for. It is where the encodings of two different keys differ.
+        low, high = (_request(plan, plan.prefix + byte * size) for byte in (b"\0", b"\xff"))
+        if low == high:  # the request has no key
+            self._keys, self._before, self._after = repeat(b""), b"", low
             return
-        # Take the last match. Values are zeros, so they never contain the marker.
-        self._before, _, self._after = encoded.rpartition(marker)
-        self._before += plan.prefix
+        start = next(at for at, byte in enumerate(low) if byte != high[at])
+        self._before, self._after = low[:start], low[start + size :]
 
     def encode_next(self) -> bytes:
         """Return the next request."""
@@ -132,7 +136,7 @@ def _request(plan: Plan, key: bytes) -> bytes:
             operation = rpc.RequestOp(request_put=put_request(key, plan.value_bytes))
             return rpc.TxnRequest(success=[operation]).SerializeToString()
         case "kubernetes":
-            raise ValueError("each request depends on the answer to the one before")
+            raise ValueError("each request depends on the previous response")
 
 
 def keys_of(plan: Plan) -> Iterator[bytes]:

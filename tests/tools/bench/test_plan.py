@@ -33,6 +33,36 @@ def test_drawn_keys_stay_in_their_space_and_repeat_with_the_seed() -> None:
     assert keys[:20] == [rpc.RangeRequest.FromString(second.encode_next()).key for _ in range(20)]
 
 
+@pytest.mark.parametrize("workload", ["put", "txn-put"])
+@pytest.mark.parametrize(
+    ("prefix", "key_bytes", "value_bytes"),
+    [(b"", 1, 255), (b"", 2, 32_767), (b"\x12", 1, 255), (b"\xff", 1, 32_767), (b"", 255, 0)],
+)
+def test_request_is_valid_if_a_length_looks_like_the_key(
+    workload: Workload, prefix: bytes, key_bytes: int, value_bytes: int
+) -> None:
+    chosen = plan(workload=workload, prefix=prefix, key_bytes=key_bytes, value_bytes=value_bytes)
+    requests = Requests(chosen)
+
+    for number in range(3):
+        put = rpc.PutRequest(key=prefix + number.to_bytes(key_bytes), value=bytes(value_bytes))
+        txn = rpc.TxnRequest(success=[rpc.RequestOp(request_put=put)])
+        assert requests.encode_next() == (put if workload == "put" else txn).SerializeToString()
+
+
+@pytest.mark.parametrize("lease", [7, 255, 2**63 - 1])
+def test_keep_alive_is_valid_if_the_lease_looks_like_a_key(lease: int) -> None:
+    encoded = Requests(plan(workload="keep-alive", lease=lease, key_bytes=1)).encode_next()
+
+    assert encoded == rpc.LeaseKeepAliveRequest(ID=lease).SerializeToString()
+
+
+def test_key_given_may_have_another_size() -> None:
+    encoded = Requests(plan(key_bytes=8, value_bytes=0), b"abc").encode_next()
+
+    assert encoded == rpc.PutRequest(key=b"abc").SerializeToString()
+
+
 def test_key_given_is_the_only_one() -> None:
     requests = Requests(plan(prefix=b"p/"), b"12345678")
 
