@@ -78,7 +78,7 @@ def api_server(program: str, side: Side) -> Iterator[Client]:
             try:
                 deadline = time.monotonic() + READY_S
                 while KubeClient(*access).text("/readyz")[0] != 200:
-                    assert server.poll() is None, f"{program} has ended"
+                    assert server.poll() is None, f"{program} has exited"
                     assert time.monotonic() < deadline, f"{program} is not ready"
                     time.sleep(0.2)
                 client = Client(*access)

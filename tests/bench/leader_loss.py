@@ -62,9 +62,11 @@ def main(arguments: Sequence[str] | None = None) -> int:
         description=__doc__,
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
-    parser.add_argument("--kills", type=int, default=20, help="killed leaders of each cluster")
-    parser.add_argument("--nodes", type=int, default=NODES, help="members of each cluster")
-    parser.add_argument("--etcd", action="append", default=[], help="as for the comparison")
+    parser.add_argument("--kills", type=int, default=20, help="number of leader kills per cluster")
+    parser.add_argument("--nodes", type=int, default=NODES, help="number of members per cluster")
+    parser.add_argument(
+        "--etcd", action="append", default=[], help="etcd binary, as in tools.bench.compare"
+    )
     parser.add_argument("--json", action="store_true")
     chosen = parser.parse_args(arguments)
     binary, _ = newest_etcd(chosen.etcd)

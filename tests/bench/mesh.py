@@ -2,8 +2,8 @@
 
     python -m tests.bench.mesh [--rounds 3] [--json]
 
-Two processes send a payload back and forth, so each figure covers both directions. Both ways are
-measured in turns, and the output has the medians.
+Two processes send a payload back and forth, so each result covers both directions. The two
+transports are measured alternately, and the output shows the medians.
 """
 
 from __future__ import annotations

@@ -2,7 +2,7 @@
 
     python -m conclave.tools.bench.crowd [--watchers 10000] [--connections 100] [--puts 50] [--json]
 
-It measures this cluster and a real etcd in turns. As in etcd's own client, all watchers of a
+It alternates between conclave and a real etcd. As in etcd's own client, all watchers of a
 connection share a stream. Each put waits until all watchers have received the last one. The run
 fails if a watcher misses an event, or receives it twice or out of order.
 """
@@ -143,7 +143,9 @@ class Crowd:
         for connection, message in self.received:
             response = rpc.WatchResponse.FromString(message)
             if [event.kv.mod_revision for event in response.events] != [revision]:
-                raise BenchFailed(f"a watcher received another event than {revision}: {response}")
+                raise BenchFailed(
+                    f"a watcher received an event other than revision {revision}: {response}"
+                )
             seen.add((connection, response.watch_id))
         if len(seen) != len(self.received):
             raise BenchFailed(f"some watchers received revision {revision} twice")

@@ -2,8 +2,8 @@
 
     python -m conclave.tools.bench.endure [--seconds 600] [--clients 1000] [--json]
 
-Clients put new keys as fast as possible. Once a second, the cluster's status shows how late the
-leader's ticks were. The leader sends its heartbeats in these ticks.
+Clients put new keys as fast as possible. The delay of the leader's ticks, in which it sends
+heartbeats, is read from the cluster status once a second.
 """
 
 from __future__ import annotations
@@ -61,11 +61,11 @@ class Endured(msgspec.Struct, frozen=True, kw_only=True):
         return "\n".join(
             (
                 self.report.line(),
-                f"heartbeats late, p99 of ten seconds   median {median(late):.2f} ms"
+                f"heartbeat delay, p99 over ten seconds   median {median(late):.2f} ms"
                 f"   worst {max(late):.2f} ms",
                 f"elections   {self.elections}",
-                f"memory of the largest member   {memory[0]:.0f} MiB at first"
-                f"   {memory[len(memory) // 2]:.0f} halfway   {memory[-1]:.0f} at last",
+                f"memory of the largest member   {memory[0]:.0f} MiB at the start"
+                f"   {memory[len(memory) // 2]:.0f} halfway   {memory[-1]:.0f} at the end",
             )
         )
 
@@ -117,7 +117,7 @@ def endure(clients: int, seconds: float) -> Endured:
         looks = watch.stop()
         elections = side.client.status()["elections"] - before
     if not looks:
-        raise BenchFailed("the run ended before the first measurement; use more --seconds")
+        raise BenchFailed("the run ended before the first measurement; increase --seconds")
     return Endured(clients=clients, report=report, elections=elections, looks=looks)
 
 

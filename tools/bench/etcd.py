@@ -123,7 +123,7 @@ class EtcdCluster:
         # Before etcd 3.5, etcdctl restored snapshots.
         tool = shutil.which("etcdutl", path=beside) or shutil.which("etcdctl", path=beside)
         if tool is None:
-            raise EtcdUnavailable(f"{beside} has no etcdutl, which restores snapshots")
+            raise EtcdUnavailable(f"etcdutl, which restores snapshots, not found in {beside}")
         self.stop()
         members = range(len(self._client_urls))
         for member in members:
@@ -139,7 +139,7 @@ class EtcdCluster:
         ]
         exit_codes = [process.wait() for process in running]
         if any(exit_codes):
-            raise EtcdUnavailable(f"{tool} did not restore the snapshot")
+            raise EtcdUnavailable(f"{tool} failed to restore the snapshot")
         self.__enter__()
 
     def _founding_flags(self, member: int) -> list[str]:

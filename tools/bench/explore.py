@@ -1,11 +1,11 @@
-"""Measures what one run of `conclave explore` costs beside the user's program.
+"""Measures the overhead of one `conclave explore` run, excluding the user's program.
 
     python -m conclave.tools.bench.explore [--rounds 20] [--no-kubernetes] [--json]
 
 A run is measured as a whole: a new cluster, the proxy, the program's start, one step, the checks,
-and the clean-up. conclave's *own share* leaves out the fault's duration, and the time from each
+and the clean-up. conclave's *overhead* excludes the fault's duration, and the time from each
 start of the program to its first request. A missed target is marked, and does not change the exit
-code. The runs on Kubernetes are those of `tools.bench.explore_kube`.
+code. The Kubernetes runs are defined in `tools.bench.explore_kube`.
 """
 
 from __future__ import annotations
@@ -93,16 +93,14 @@ def main(arguments: Sequence[str] | None = None) -> int:
         results = measure_runs(options.rounds)
         results += [] if options.no_kubernetes else measure_kubernetes(options.rounds)
     except NoProgram as error:
-        print(f"bench: Kubernetes is not measured: {error}", file=sys.stderr)
+        print(f"bench: skipping Kubernetes: {error}", file=sys.stderr)
     except (BenchFailed, ClusterError) as error:
         print(f"bench: {error}", file=sys.stderr)
         return 1
     if options.json:
         print(msgspec.json.encode({"schema": SCHEMA, "rows": results}).decode())
     else:
-        print(
-            f"{'conclave explore':<28} {'runs':>4} {'p50':>10} {'p90':>10} {'own share, p50':>14}"
-        )
+        print(f"{'conclave explore':<28} {'runs':>4} {'p50':>10} {'p90':>10} {'overhead, p50':>14}")
         print("\n".join(result.line() for result in results))
     return 0
 

@@ -78,5 +78,5 @@ def timed(runs: Runs, order: RunOrder, *, without_steps: bool = False) -> tuple[
     if run.symptom is not None:
         raise BenchFailed("\n".join([run.symptom.text, *run.symptom.detail]))
     if order.trial is not None and run.strike is None:
-        raise BenchFailed(f"the fault did not strike: {order.trial}")
+        raise BenchFailed(f"the fault was not injected: {order.trial}")
     return run, Timed(took_s, took_s - others_s(run) - run.steps_s * without_steps)

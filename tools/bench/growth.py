@@ -3,8 +3,8 @@
     python -m conclave.tools.bench.growth [--keys 10000 100000 1000000] [--rounds 3] [--seconds 3]
                                  [--json]
 
-This cluster and a real etcd are filled to each size. Then 100 clients put random existing keys, in
-turns on one cluster and the other.
+conclave and a real etcd are filled to each size. Then 100 clients put random existing keys,
+alternating between the two clusters.
 """
 
 from __future__ import annotations
@@ -76,7 +76,7 @@ def _put(side: Side, size: int, seconds: float, value_bytes: int, seed: int) -> 
         )
     )
     if report.errors:
-        raise BenchFailed(f"{side.name} fails with {size} keys: {dict(report.errors)}")
+        raise BenchFailed(f"{side.name} failed with {size} keys: {dict(report.errors)}")
     print(f"  {side.name:<9} {report.line()}", file=sys.stderr)
     return report.rate, report.p99_ms
 
@@ -88,7 +88,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
         description=__doc__,
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
-    parser.add_argument("--keys", type=int, nargs="+", default=SIZES, help="sizes, ascending")
+    parser.add_argument("--keys", type=int, nargs="+", default=SIZES, help="key counts, ascending")
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--seconds", type=float, default=3.0, help="duration of each measurement")
     parser.add_argument("--value-bytes", type=int, default=100)

@@ -38,8 +38,8 @@ class Interpreter(NamedTuple):
         if self.optimised:
             return f"Python {self.version} with profile-guided optimisation"
         return (
-            f"Python {self.version} without profile-guided optimisation: conclave takes up to twice"
-            " as long as with it"
+            f"Python {self.version} without profile-guided optimisation: conclave may take twice"
+            " as long"
         )
 
 

@@ -75,7 +75,7 @@ class Run:
                         revision = await self._write(connection, update(put, revision))
                 await self._write(connection, delete(key, revision))
         except TimeoutError:
-            self.errors["not answered in time"] += 1
+            self.errors["timed out"] += 1
         except BenchFailed as error:
             self.errors[str(error)] += 1
 
@@ -94,7 +94,7 @@ class Run:
         answer = rpc.TxnResponse.FromString(answer_of(result)[0])
         if not answer.succeeded:
             raise BenchFailed(
-                "an object is left of an earlier run, or was written by another client"
+                "an object is left over from an earlier run or was written by another client"
             )
         if measured:
             self.ended = time.perf_counter()

@@ -210,7 +210,7 @@ async def _measure(plan: Plan, on_progress: Callable[[int], object]) -> Report:
         answered = await _finish(run, finished, plan.patience_s)
         progress.cancel()
         if not answered:
-            run.errors["not answered in time"] += sum(one.in_flight for one in connections)
+            run.errors["timed out"] += sum(one.in_flight for one in connections)
     except (OSError, TimeoutError) as error:
         raise BenchFailed(f"cannot connect: {str(error) or 'timed out'}") from error
     finally:
@@ -243,7 +243,7 @@ def _grant(plan: Plan) -> int:
         with EtcdClient(plan.endpoints, tls=plan.tls, token=plan.token) as client:
             return client.lease_grant(_LEASE_S)
     except ClientError as error:
-        raise BenchFailed(f"no lease: {error}") from error
+        raise BenchFailed(f"failed to grant a lease: {error}") from error
 
 
 def measure(plan: Plan, on_progress: Callable[[int], object] = lambda _: None) -> Report:

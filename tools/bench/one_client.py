@@ -114,7 +114,7 @@ async def measure_one_client(
             await watchers.all_seen()
         return await _write(members, work, seconds, prefix, watchers)
     except (OSError, TimeoutError) as error:
-        raise BenchFailed(f"no answer: {str(error) or 'timed out'}") from error
+        raise BenchFailed(f"no response: {str(error) or 'timed out'}") from error
     finally:
         for member in members:
             member.drop()

@@ -9,6 +9,8 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, Final
 
+from conclave.tools.bench.labels import label_of
+
 PLOT: Final = "ratios.svg"
 SHOWN: Final = {
     "1/s": "rates: right is better",
@@ -60,9 +62,9 @@ def plot(results: Mapping[str, Any]) -> bytes:
             axes.axvline(1.0, color="grey", linewidth=0.8)
             axes.set_xscale("log", base=2)
             axes.xaxis.set_major_formatter("{x:g}×")
-            axes.set_yticks(range(len(figures)), figures)
+            axes.set_yticks(range(len(figures)), [label_of(title) for title in figures])
             axes.set_ylim(len(figures) - 0.5, -0.5)
-            axes.set_title(f"conclave per etcd, {SHOWN[unit]}", loc="left")
+            axes.set_title(f"conclave / etcd, {SHOWN[unit]}", loc="left")
         charts[0, 0].legend(frameon=False)
         drawn = io.BytesIO()
         figure.savefig(drawn, format="svg", metadata={"Date": None})

@@ -1,10 +1,10 @@
-"""Measures what a trace costs: the same load goes directly to a cluster, and through its proxy.
+"""Measures tracing overhead by sending the same load to a cluster directly and through its proxy.
 
     python -m conclave.tools.bench.proxy [--rounds 9] [--seconds 2] [--minutes 1] [--only PART]
                                          [--json]
 
-The parts are `latency`, `load` and `memory`. The first two take turns between both ways, and a
-ratio is the median of "traced per direct" over the rounds. A missed target is marked, and does not
+The parts are `latency`, `load` and `memory`. The first two alternate between both paths, and each
+ratio is the median of traced / direct over all rounds. A missed target is marked, and does not
 change the exit code: a busy machine can be the cause.
 """
 
@@ -220,9 +220,9 @@ def gateway_put_ms(endpoints: Sequence[str], seconds: float) -> float:
                 response = member.getresponse()
                 text = response.read()
             except (OSError, HTTPException) as error:
-                raise BenchFailed(f"no response of the JSON gateway: {error}") from error
+                raise BenchFailed(f"no response from the JSON gateway: {error}") from error
             if response.status != HTTPStatus.OK:
-                raise BenchFailed(f"the JSON gateway refused a put: {text!r}")
+                raise BenchFailed(f"the JSON gateway rejected a put: {text!r}")
             times.append(time.perf_counter() - began)
     return percentile_ms(sorted(times), 0.5)
 
@@ -263,7 +263,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     )
     parser.add_argument("--rounds", type=int, default=9)
     parser.add_argument("--seconds", type=float, default=2.0, help="duration of each measurement")
-    parser.add_argument("--minutes", type=float, default=1.0, help="duration of the part `memory`")
+    parser.add_argument("--minutes", type=float, default=1.0, help="duration of the `memory` part")
     parser.add_argument("--only", choices=PARTS, action="append", help="repeatable; default: all")
     parser.add_argument("--json", action="store_true")
     options = parser.parse_args(arguments)

@@ -32,7 +32,7 @@ def load_scattered(side: Side, keys: int = KEYS) -> float:
             for done in [pool.submit(_write, side, seed, txns) for seed in range(_WRITERS)]:
                 done.result()
     except ClientError as error:
-        raise BenchFailed(f"{side.name} fails under the {TITLE}: {error}") from error
+        raise BenchFailed(f"{side.name} failed under the {TITLE}: {error}") from error
     return txns * _TXN_KEYS * _WRITERS / (time.perf_counter() - began)
 
 

@@ -133,7 +133,7 @@ class Side(AbstractContextManager["Side"]):
                 if client.status().leader:
                     return
             time.sleep(0.001)
-        raise BenchFailed(f"{endpoint} does not serve")
+        raise BenchFailed(f"{endpoint} is not serving")
 
 
 class EtcdSide(Side):

@@ -2,7 +2,7 @@
 
     python -m conclave.tools.bench.volume [--keys 1000000] [--value-bytes 100] [--json]
 
-This cluster and a real etcd are measured one after the other, with the same data. The measurement
+conclave and a real etcd are measured one after the other, with the same data. The measurement
 reads ranges of a thousand keys from one member, then kills and restarts the last member. Memory is
 measured before and after.
 """
@@ -117,7 +117,7 @@ def _read(client: EtcdClient, first: int, keys: int, *, limited: bool = False) -
     answer = client.range(rpc.RangeRequest(key=key(first), range_end=end, limit=limit))
     counted = keys - first if limited else RANGE_KEYS
     if len(answer.kvs) != RANGE_KEYS or answer.count != counted or answer.more != limited:
-        raise BenchFailed(f"a range from {first} has {len(answer.kvs)} keys of {answer.count}")
+        raise BenchFailed(f"a range from {first} returned {len(answer.kvs)} of {answer.count} keys")
 
 
 def _timed(act: Callable[[], None]) -> float:

@@ -19,29 +19,29 @@ LOOP_S = "1s"
 """The containers of a crash loop run for this time."""
 
 
-@click.command("pod", cls=Command, short_help="Let a pod on a fake node fail.")
-@click.option("-n", "--namespace", default="default", show_default=True, help="Of the pod.")
-@click.option("--fail", is_flag=True, help="End its containers now.")
-@click.option("--crash-loop", is_flag=True, help="End them a second after each start.")
+@click.command("pod", cls=Command, short_help="Simulate a pod failure on a fake node.")
+@click.option("-n", "--namespace", default="default", show_default=True, help="Pod namespace.")
+@click.option("--fail", is_flag=True, help="Terminate the pod's containers now.")
+@click.option("--crash-loop", is_flag=True, help="Terminate containers 1 s after each start.")
 @click.option(
-    "--code", type=click.IntRange(0, 255), default=1, show_default=True, help="Their exit code."
+    "--code", type=click.IntRange(0, 255), default=1, show_default=True, help="Container exit code."
 )
-@click.option("--ready/--not-ready", default=None, help="Result of their readiness probe.")
+@click.option("--ready/--not-ready", default=None, help="Set the readiness probe result.")
 @click.option("--evict", is_flag=True, help="Evict the pod from its node.")
-@click.option("--heal", is_flag=True, help="End the crash loop, and be ready.")
+@click.option("--heal", is_flag=True, help="Stop the crash loop and restore readiness.")
 @click.argument("name")
 @pass_session
 def pod_command(session: Session, /, name: str, namespace: str, **chosen: Any) -> None:
-    """Change what a pod on a fake node does. Kubernetes reacts as to a real pod.
+    """Change the behaviour of a pod on a fake node. Kubernetes reacts as it would to a real pod.
 
-    Annotations say the same in the template of a deployment or job: conclave/start-after,
+    To configure all pods of a Deployment or Job, annotate its pod template: conclave/start-after,
     conclave/init-exit-after, conclave/init-exit-code, conclave/exit-after, conclave/exit-code,
     conclave/ready, conclave/stop-after, conclave/evict-after and conclave/logs.
     """
     import asyncio
 
     if not any(value for key, value in chosen.items() if key != "code") and chosen["ready"] is None:
-        raise click.UsageError("use --fail, --crash-loop, --not-ready, --evict or --heal")
+        raise click.UsageError("specify --fail, --crash-loop, --not-ready, --evict or --heal")
     exits = chosen["crash_loop"] or (chosen["fail"] and not chosen["evict"])
     if chosen["code"] != 1 and not exits:
         text = "--code only applies to --crash-loop, and to --fail without --evict"
@@ -77,7 +77,9 @@ async def change(client: KubeClient, path: str, chosen: dict[str, Any]) -> None:
         return
     pod, now = await client.get(path), datetime.now(UTC)
     if pod["status"]["phase"] != "Running":
-        raise Failure(f"the pod does not run: it is {pod['status']['phase']}", code=Exit.CONFLICT)
+        raise Failure(
+            f"pod is not running: its phase is {pod['status']['phase']}", code=Exit.CONFLICT
+        )
     status = (
         evicted_status(pod, now) if chosen["evict"] else exited_status(pod, now, chosen["code"])
     )

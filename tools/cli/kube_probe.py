@@ -20,28 +20,33 @@ if TYPE_CHECKING:
 SERVICES = ("create", "get", "list", "watch", "reconcile")
 
 
-@click.command("probe", cls=Command, short_help="Use the API server in a drill.")
+@click.command("probe", cls=Command, short_help="Probe the API server during a drill.")
 @click.option(
     "--port",
     type=click.IntRange(1, 65_535),
     default=lambda: os.environ.get("PORT"),
-    help="To listen on.  [default: the variable PORT, which services have]",
+    help="Port to listen on.  [default: $PORT, which is set for every service]",
 )
 @click.option(
-    "--replicas", type=click.IntRange(1), default=10, show_default=True, help="Pods of the rollout."
+    "--replicas",
+    type=click.IntRange(1),
+    default=10,
+    show_default=True,
+    help="Number of pods in the rollout.",
 )
 @click.option(
     "--timeout",
     type=duration,
     default="2m",
     show_default=True,
-    help="Time that the rollout may take until `check`.",
+    help="Time that `check` waits for the rollout to complete.",
 )
 @click.option(
     "--object",
     "path",
     metavar="PATH",
-    help="For `reconcile`, such as /apis/example.com/v1/namespaces/default/databases/mine.",
+    help="API path of the object that `reconcile` changes, such as "
+    "/apis/example.com/v1/namespaces/default/databases/mine.",
 )
 @click.option(
     "--field",
@@ -53,23 +58,23 @@ SERVICES = ("create", "get", "list", "watch", "reconcile")
     "--value",
     "values",
     multiple=True,
-    help="A value that the field gets in turns. Give two or more.  [default: 1 and 2]",
+    help="Values to set the field to, in turn. Specify at least two.  [default: 1 and 2]",
 )
 @click.option(
     "--until",
     metavar="FIELD",
-    help="Wait until this field contains the value. A field whose name ends with `generation` has "
-    "to reach the object's generation.  [default: status.observedGeneration]",
+    help="Wait until this field contains the value. A field whose name ends with `generation` "
+    "must reach the object's generation.  [default: status.observedGeneration]",
 )
 @click.option(
     "--until-object",
     metavar="PATH",
-    help="The object that has the field of --until.  [default: the changed object]",
+    help="Object that contains the --until field.  [default: the changed object]",
 )
 @click.option(
     "--until-command",
     metavar="COMMAND",
-    help="Wait until this shell command succeeds. The variable VALUE has the value.",
+    help="Wait until this shell command succeeds. The new value is passed in $VALUE.",
 )
 @click.argument("action", type=click.Choice([*SERVICES, "operator", "rollout", "check"]))
 @pass_session
@@ -86,24 +91,24 @@ def probe_command(
     until_command: str | None,
     action: str,
 ) -> None:
-    """Use the API server as kubectl does. Drill files have these commands.
+    """Send requests to the API server as kubectl does. Use these commands in drill files.
 
-    `create`, `get`, `list` and `watch` are services, which repeat such a request. They answer GET
-    http://127.0.0.1:PORT/ when the API server has answered them.
+    `create`, `get`, `list` and `watch` run as services and repeat that request. Each responds to
+    GET http://127.0.0.1:PORT/ once the API server has responded.
 
-    `reconcile` is a probe of an operator: it changes an object, and waits until the operator has
-    reacted. It exits if the API server does not store the change, or if the condition holds
-    before the change. `operator` is a small example of an operator.
+    `reconcile` probes an operator: it changes an object and waits for the operator to react. It
+    exits if the API server does not store the change, or if the condition is already true before
+    the change. `operator` runs a small example operator.
 
-    `rollout` begins to replace the pods of a deployment. `check` waits until they are replaced,
-    and fails if a write was lost or the watch has missed or repeated an event.
+    `rollout` starts a rolling update of a Deployment. `check` waits for it to complete, and fails
+    if a write was lost or the watch missed or duplicated an event.
     """
     import asyncio
 
     if until_command and (until or until_object):
         raise click.UsageError("--until-command cannot be combined with --until or --until-object")
     if until_object and not until:
-        raise click.UsageError("--until-object needs --until, the field to wait for")
+        raise click.UsageError("--until-object requires --until, the field to wait for")
     client = kube_client(session)
     if action == "check":
         asyncio.run(check(session, client, timeout / 1e3))
@@ -116,7 +121,7 @@ def probe_command(
 
         asyncio.run(operate(client))
     elif port is None:
-        raise click.UsageError(f"{action} needs --port")
+        raise click.UsageError(f"{action} requires --port")
     else:
         from conclave.tools.kube.probe.reconcile import Asked
         from conclave.tools.kube.probe.service import User, serve
@@ -159,5 +164,5 @@ async def check(session: Session, client: KubeClient, timeout_s: float) -> None:
     text = await summary(os.environ)
     if found:
         raise Failure("; ".join(found), code=Exit.VIOLATED, cause=text)
-    text = f"the rollout is complete, the watch has told of each write once; {text}"
+    text = f"the rollout is complete and the watch delivered each write exactly once; {text}"
     session.done({"schema": "conclave/kube-check.v1", "summary": text}, [text])

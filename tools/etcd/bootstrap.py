@@ -54,7 +54,10 @@ def bootstrap(settings: Settings, journal: Journal) -> tuple[DataDirectory, Reco
         OSError: the directory cannot be used.
     """
     if refused := refusal(OF_MEMBER):
-        raise Refused(refused, "use Linux 5.3 or newer, and allow them in the container's profile")
+        raise Refused(
+            refused,
+            "use Linux 5.3 or newer, and allow these calls in the container's seccomp profile",
+        )
     data_dir = DataDirectory(settings.directory)
     data_dir.lock()
     if settings.generated_certs is not None and not settings.generated_certs.exists():
@@ -129,7 +132,7 @@ def _check_one_machine(settings: Settings) -> None:
     others = _peer_addresses(settings) if settings.name in settings.members else []
     if any(each.machine not in ("", machine_id()) for each in _introductions(others)):
         raise Refused(
-            "a member of --initial-cluster runs on another machine",
+            "a member in --initial-cluster is running on another machine",
             "run all containers of a cluster on one machine, or use a real etcd",
         )
 
@@ -180,7 +183,7 @@ def _join(settings: Settings) -> ClusterIdentity:
         refusal = Refused(
             "cannot fetch cluster info from peer urls: could not retrieve cluster information from "
             "the given URLs",
-            "start the members that --initial-cluster names; etcdctl member list shows where",
+            "start the members listed in --initial-cluster; etcdctl member list shows their URLs",
         )
         for introduction in _introductions(_peer_addresses(settings)):
             try:
@@ -220,7 +223,7 @@ def _introductions(addresses: Iterable[str]) -> Iterator[Introduction]:
             try:
                 yield msgspec.json.decode(answer, type=Introduction)
             except msgspec.MsgspecError as error:
-                raise Refused(f"{address} does not answer like a member") from error
+                raise Refused(f"{address} did not respond as a cluster member") from error
 
 
 def _listens(address: str) -> bool:
@@ -233,8 +236,8 @@ def _listens(address: str) -> bool:
             probe.connect(endpoint_of(address, Channel.CONTROL))
     except PermissionError as error:
         raise Refused(
-            f"the sockets {address}.* of a member belong to another account",
-            "start conclave-etcd as the account that ran conclave up",
+            f"the sockets {address}.* of a member belong to another user",
+            "start conclave-etcd as the user that ran conclave up",
         ) from error
     except OSError:
         return False

@@ -69,7 +69,7 @@ def _document(text: str, path: str) -> dict[Any, Any] | Problem:
         line = error.problem_mark.line + 1 if error.problem_mark is not None else 1
         return Problem(f"{path}:{line}: {error.problem}", line)
     if not isinstance(document, dict):
-        return Problem("the configuration file has no keys with values", hint="name: m1")
+        return Problem("the configuration file must be a YAML mapping", hint="name: m1")
     return document
 
 

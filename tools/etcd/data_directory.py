@@ -77,7 +77,7 @@ class DataDirectory:
                 if time.monotonic() > until:
                     raise Refused(
                         f"data directory {self.directory} is in use by process {error.holder}",
-                        "another --data-dir, or stop that process; it may be in another container",
+                        "use another --data-dir, or stop that process (possibly in a container)",
                     ) from error
                 time.sleep(0.01)
 
@@ -100,8 +100,8 @@ class DataDirectory:
             return None
         except (ValueError, KeyError, TypeError, AttributeError) as error:
             raise Refused(
-                f"{self._record} is damaged: {error}",
-                "restore the file, or remove the directory if its data may go",
+                f"{self._record} is corrupt: {error}",
+                "restore the file, or remove the directory if you do not need its data",
             ) from error
 
     def save(self, record: Record) -> None:
@@ -112,14 +112,14 @@ class DataDirectory:
         """Refuse a directory with data of another program."""
         if self.is_of_etcd:
             raise Refused(
-                f"data directory {self.directory} was made by etcd, whose files conclave does not "
-                "read in place",
-                "etcdctl snapshot save FILE on the etcd, then: conclave up --from-snapshot FILE",
+                f"data directory {self.directory} was created by etcd; conclave cannot use etcd's "
+                "files directly",
+                "etcdctl snapshot save FILE against etcd, then: conclave up --from-snapshot FILE",
             )
         if (self.directory / "cluster.json").exists():
             raise Refused(
-                f"data directory {self.directory} is a cluster of `conclave up`",
-                f"conclave up --data {quote(str(self.directory))}, or another --data-dir",
+                f"data directory {self.directory} belongs to a `conclave up` cluster",
+                f"conclave up --data {quote(str(self.directory))}, or use another --data-dir",
             )
 
 
@@ -166,5 +166,5 @@ def _read_identity(document: dict[str, Any]) -> ClusterIdentity:
         ),
     )
     if identity.member_id not in {member.id for member in identity.members}:
-        raise ValueError("the member is not among the members")
+        raise ValueError("the local member is missing from the member list")
     return identity

@@ -159,7 +159,7 @@ def read(
         for flag in (flags[name] for name in sorted(parsed.set_by_user)):
             if flag.use is Use.GONE:
                 facts = {"flag": flag.name, "reason": flag.help}
-                parsed.warnings.append(("flag of a former release has no effect", facts))
+                parsed.warnings.append(("flag was removed from etcd and has no effect", facts))
         unprotected = [flag for flag in changed if flag.use is Use.UNPROTECTED]
         if unprotected:
             named = " ".join(f"--{flag.name}" for flag in unprotected)
@@ -221,7 +221,7 @@ def current_name(name: str) -> str:
 def _note_former_name(name: str, parsed: ParsedFlags) -> None:
     if name in FORMER_NAMES:
         facts = {"flag": name, "use": f"--{FORMER_NAMES[name]}"}
-        parsed.warnings.append(("etcd 3.7 refuses the former name of a flag", facts))
+        parsed.warnings.append(("flag was renamed; etcd 3.7 rejects the old name", facts))
 
 
 def flags_by_variable(flags: Mapping[str, Flag]) -> dict[str, str]:
@@ -264,7 +264,7 @@ def _differs(flag: Flag, parsed: ParsedFlags) -> bool:
 
 def _note_unserved(flag: Flag, parsed: ParsedFlags) -> None:
     if flag.use is Use.REFUSED:
-        raise Refused(f"--{flag.name} is not served: {flag.help}")
+        raise Refused(f"--{flag.name} is not supported: {flag.help}")
     if flag.use is Use.IDLE:
         value = str(parsed.values[flag.name])
         facts = {"flag": flag.name, "value": value, "reason": flag.help}

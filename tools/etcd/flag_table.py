@@ -16,15 +16,13 @@ from conclave.tools.etcd.flag import Flag, Kind, Use
 TEXT, SWITCH, COUNT, NUMBER = Kind.TEXT, Kind.SWITCH, Kind.COUNT, Kind.NUMBER
 SPAN, URLS = Kind.SPAN, Kind.URLS
 LEVELDB = "data is stored in LevelDB, and every write is synced"
-ALWAYS = "always on"
+ALWAYS = "always enabled"
 LOOPBACK = "members use ZeroMQ over loopback, without TLS"
-PEER_PORT_IS_OPEN = (
-    "the peer port takes no certificates, and is open to all accounts of this machine"
-)
-FIXED = "has a fixed value"
-ABSENT = "not served"
-NO_V2 = "the v2 API is gone"
-OTHER_BEGINNING = "name the members with --initial-cluster"
+PEER_PORT_IS_OPEN = "the peer port does not use TLS and is open to all users of this machine"
+FIXED = "not configurable"
+ABSENT = "not supported"
+NO_V2 = "the v2 API has been removed"
+OTHER_BEGINNING = "list the members in --initial-cluster"
 
 
 def _setting(name: str) -> Flag:
@@ -65,14 +63,19 @@ SECTIONS: dict[str, tuple[Flag, ...]] = {
         Flag("name", TEXT, "default", "Name of this member."),
         Flag("data-dir", TEXT, "", "Data directory. Default: NAME.etcd."),
         Flag(
-            "listen-peer-urls", URLS, "http://localhost:2380", "URL to listen on for other members."
+            "listen-peer-urls", URLS, "http://localhost:2380", "URL to listen on for peer traffic."
         ),
-        Flag("listen-client-urls", URLS, "http://localhost:2379", "URLs to listen on for clients."),
-        Flag("listen-client-http-urls", URLS, "", "More URLs to listen on for clients."),
-        Flag("heartbeat-interval", COUNT, "100", "Milliseconds between two heartbeats."),
         Flag(
-            "election-timeout", COUNT, "1000", "Milliseconds without a leader before an election."
+            "listen-client-urls",
+            URLS,
+            "http://localhost:2379",
+            "URLs to listen on for client traffic.",
         ),
+        Flag(
+            "listen-client-http-urls", URLS, "", "Additional URLs to listen on for client traffic."
+        ),
+        Flag("heartbeat-interval", COUNT, "100", "Heartbeat interval, in milliseconds."),
+        Flag("election-timeout", COUNT, "1000", "Election timeout, in milliseconds."),
         _setting("snapshot-count"),
         _setting("quota-backend-bytes"),
         _setting("max-txn-ops"),
@@ -92,13 +95,13 @@ SECTIONS: dict[str, tuple[Flag, ...]] = {
             ("backend-batch-limit", NUMBER, "0"),
         ),
         *_idle(ALWAYS, ("initial-election-tick-advance", SWITCH, "true")),
-        Flag("enable-grpc-gateway", SWITCH, "true", "Serve the JSON gateway."),
+        Flag("enable-grpc-gateway", SWITCH, "true", "Enable the gRPC JSON gateway."),
         *_idle(
             ABSENT,
             ("socket-reuse-port", SWITCH, "false"),
             ("socket-reuse-address", SWITCH, "false"),
         ),
-        *_idle("features are fixed", ("feature-gates", Kind.GATES, "")),
+        *_idle("feature gates are not configurable", ("feature-gates", Kind.GATES, "")),
         *_idle(LOOPBACK, ("raft-read-timeout", SPAN, "5s"), ("raft-write-timeout", SPAN, "5s")),
     ),
     "Clustering": (
@@ -106,26 +109,31 @@ SECTIONS: dict[str, tuple[Flag, ...]] = {
             "initial-advertise-peer-urls",
             URLS,
             "http://localhost:2380",
-            "URLs that are announced to other members.",
+            "Peer URLs to advertise to the rest of the cluster.",
         ),
         Flag(
             "initial-cluster",
             TEXT,
             "default=http://localhost:2380",
-            "NAME=URL of every member, for a new cluster or to join one.",
+            "NAME=URL of every member, for bootstrapping or joining a cluster.",
         ),
         Flag(
             "initial-cluster-state",
             Kind.STATE,
             "new",
-            "new, or existing to join a running cluster.",
+            "Initial cluster state: 'new', or 'existing' to join a running cluster.",
         ),
-        Flag("initial-cluster-token", TEXT, "etcd-cluster", "Makes the IDs of clusters unique."),
+        Flag(
+            "initial-cluster-token",
+            TEXT,
+            "etcd-cluster",
+            "Token that makes cluster and member IDs unique.",
+        ),
         Flag(
             "advertise-client-urls",
             URLS,
             "http://localhost:2379",
-            "URLs that are announced to clients.",
+            "Client URLs to advertise.",
         ),
         *_idle(
             ALWAYS,
@@ -160,28 +168,33 @@ SECTIONS: dict[str, tuple[Flag, ...]] = {
         ),
     ),
     "Security": (
-        Flag("cert-file", TEXT, "", "Certificate for clients."),
-        Flag("key-file", TEXT, "", "Key of the certificate."),
-        Flag("client-cert-auth", SWITCH, "false", "Require a certificate from clients."),
-        Flag("trusted-ca-file", TEXT, "", "CA of the clients' certificates."),
-        Flag("auto-tls", SWITCH, "false", "Generate the certificate for clients."),
+        Flag("cert-file", TEXT, "", "Path to the TLS certificate for client connections."),
+        Flag("key-file", TEXT, "", "Path to the TLS key for client connections."),
+        Flag("client-cert-auth", SWITCH, "false", "Require client certificates."),
+        Flag("trusted-ca-file", TEXT, "", "Path to the CA that verifies client certificates."),
+        Flag("auto-tls", SWITCH, "false", "Use a generated certificate for client connections."),
         _setting("cors"),
         Flag(
             "host-whitelist",
             TEXT,
             "*",
-            "Host names that HTTP clients may use without TLS; * = any.",
+            "Host names that HTTP clients may use without TLS; * allows any.",
         ),
-        Flag("client-crl-file", TEXT, "", "List of revoked certificates of clients."),
+        Flag("client-crl-file", TEXT, "", "Path to the client certificate revocation list."),
         Flag(
             "client-cert-allowed-hostname",
             TEXT,
             "",
-            "Host names, of which a client's certificate must have one; none = any.",
+            "Allowed host names in client certificates; empty allows any.",
         ),
-        Flag("cipher-suites", TEXT, "", "Cipher suites for TLS 1.2, separated by commas."),
-        Flag("tls-min-version", TEXT, "TLS1.2", "TLS1.2 or TLS1.3."),
-        Flag("tls-max-version", TEXT, "", "TLS1.2 or TLS1.3; none = the newest."),
+        Flag("cipher-suites", TEXT, "", "Comma-separated list of TLS 1.2 cipher suites."),
+        Flag("tls-min-version", TEXT, "TLS1.2", "Minimum TLS version: TLS1.2 or TLS1.3."),
+        Flag(
+            "tls-max-version",
+            TEXT,
+            "",
+            "Maximum TLS version: TLS1.2 or TLS1.3; empty means the newest.",
+        ),
         *_idle(
             ABSENT,
             ("client-cert-file", TEXT, ""),
@@ -209,15 +222,20 @@ SECTIONS: dict[str, tuple[Flag, ...]] = {
         Flag("auth-token-ttl", COUNT, "300", "Seconds until an unused simple token expires."),
     ),
     "Profiling and Monitoring": (
-        Flag("listen-metrics-urls", URLS, "", "More URLs for /metrics and health checks."),
+        Flag("listen-metrics-urls", URLS, "", "Additional URLs for /metrics and health checks."),
         *_idle(ABSENT, ("enable-pprof", SWITCH, "false")),
         _setting("metrics"),
     ),
     "Logging": (
-        Flag("log-level", TEXT, "info", "debug, info, warn, error, panic or fatal."),
-        Flag("log-outputs", TEXT, "default", "stderr, stdout or files, separated by commas."),
-        Flag("log-format", TEXT, "json", "json or console."),
-        Flag("logger", TEXT, "zap", "Only zap."),
+        Flag("log-level", TEXT, "info", "Log level: debug, info, warn, error, panic or fatal."),
+        Flag(
+            "log-outputs",
+            TEXT,
+            "default",
+            "Comma-separated log targets: stderr, stdout or file paths.",
+        ),
+        Flag("log-format", TEXT, "json", "Log format: json or console."),
+        Flag("logger", TEXT, "zap", "Only zap is supported."),
         *_idle(
             ABSENT,
             ("enable-log-rotation", SWITCH, "false"),
@@ -238,10 +256,15 @@ SECTIONS: dict[str, tuple[Flag, ...]] = {
             "corrupt-check-time",
             SPAN,
             "0s",
-            "Interval for comparing the members' states; 0s = 1 minute.",
+            "Interval between corruption checks; 0s means 1 minute.",
         ),
         _setting("watch-progress-notify-interval"),
-        Flag("snapshot-catchup-entries", COUNT, "5000", "Log entries to keep for slow followers."),
+        Flag(
+            "snapshot-catchup-entries",
+            COUNT,
+            "5000",
+            "Number of log entries to keep for slow followers.",
+        ),
         *_idle(ALWAYS, ("compact-hash-check-time", SPAN, "1m0s")),
         *_idle(
             LEVELDB,
@@ -265,11 +288,16 @@ SECTIONS: dict[str, tuple[Flag, ...]] = {
     ),
     "Program": (
         Flag("version", SWITCH, "false", "Print the version."),
-        Flag("config-file", TEXT, "", "Configuration file in YAML. It replaces all other flags."),
+        Flag(
+            "config-file",
+            TEXT,
+            "",
+            "Path to a YAML configuration file. If set, all other flags are ignored.",
+        ),
     ),
-    "Former releases": (
+    "Removed from etcd": (
         *_gone(
-            "states are always compared",
+            "corruption checks are always enabled",
             ("experimental-initial-corrupt-check", SWITCH, "false"),
             ("experimental-compact-hash-check-enabled", SWITCH, "false"),
         ),
@@ -279,7 +307,7 @@ SECTIONS: dict[str, tuple[Flag, ...]] = {
             ("experimental-enable-lease-checkpoint-persist", SWITCH, "false"),
         ),
         *_gone(
-            "a member serves while it defragments",
+            "a member keeps serving during defragmentation",
             ("experimental-stop-grpc-service-on-defrag", SWITCH, "false"),
         ),
         *_gone(LEVELDB, ("experimental-txn-mode-write-with-shared-buffer", SWITCH, "true")),
@@ -297,7 +325,7 @@ SECTIONS: dict[str, tuple[Flag, ...]] = {
         *_refused(NO_V2, ("proxy", TEXT, "off")),
         *_gone("use --log-level", ("debug", SWITCH, "false"), ("log-package-levels", TEXT, "")),
         *_gone(
-            "all members have one version",
+            "all members run the same version",
             ("next-cluster-version-compatible", SWITCH, "false"),
         ),
         *_gone(
@@ -331,7 +359,7 @@ NOTES = {
     Use.IDLE: "Has no effect: ",
     Use.UNPROTECTED: "Has no effect: ",
     Use.GONE: "Has no effect: ",
-    Use.REFUSED: "Refused: ",
+    Use.REFUSED: "Not supported: ",
 }
 
 
@@ -349,11 +377,11 @@ def help_lines() -> list[str]:
 USAGE = """Usage:
 
   conclave-etcd [flags]
-    Start one member, with etcd's flags and ETCD_* variables.
+    Start one member, configured by etcd's flags and ETCD_* environment variables.
 
   conclave-etcd --version
-    Show the version of etcd that is served.
+    Show the etcd version that conclave implements.
 
   conclave-etcd -h | --help
-    Show the flags.
+    Show this help.
 """

@@ -79,7 +79,7 @@ def joined_cluster(
         raise Refused(
             f"error validating peerURLs: the cluster has {_listed(known)}, "
             f"--initial-cluster has {_listed(wanted)}",
-            "etcdctl member add NAME --peer-urls=URL, then start with what it prints",
+            "etcdctl member add NAME --peer-urls=URL, then start with the settings it prints",
         )
     initial = tuple(
         sorted(
@@ -92,7 +92,7 @@ def joined_cluster(
     if own.name and own.name != name:
         raise Refused(
             f"member {own.id:x} has already been bootstrapped",
-            "its data directory is gone: etcdctl member remove, then add it again",
+            "its data directory is missing: run etcdctl member remove, then add it again",
         )
     return ClusterIdentity(introduction.cluster_id, own.id, initial)
 
@@ -109,7 +109,7 @@ def check_new(identity: ClusterIdentity, introduction: Introduction) -> None:
     if any(member.id == identity.member_id and member.name for member in introduction.members):
         raise Refused(
             f"member {identity.member_id:x} has already been bootstrapped",
-            "its data directory is gone: etcdctl member remove, then add it again",
+            "its data directory is missing: run etcdctl member remove, then add it again",
         )
 
 
@@ -123,8 +123,8 @@ def check_reachable(initial: Sequence[InitialMember], on_network: bool) -> None:
     for member in initial:
         if not address_of(member.peer_urls, str if on_network else None):
             raise Refused(
-                f"member {member.name} at {','.join(member.peer_urls)} cannot be reached: the "
-                f"members of a cluster run on one machine, and use {way}",
+                f"member {member.name} at {','.join(member.peer_urls)} is unreachable: all "
+                f"members must run on one machine and use {way}",
                 f"use peer URLs such as http://{host}:2380, without TLS",
             )
 
@@ -143,7 +143,7 @@ def check_members(members: Members, name: str) -> None:
     if name not in members:
         raise Refused(
             f'couldn\'t find local name "{name}" in the initial cluster configuration',
-            "--initial-cluster has to name this member: NAME=PEER-URL",
+            "--initial-cluster must include this member: NAME=PEER-URL",
         )
     every = [url.text for urls in members.values() for url in urls]
     if len(set(every)) != len(every):

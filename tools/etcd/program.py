@@ -135,7 +135,7 @@ def start(arguments: Sequence[str], parsed: ParsedFlags, journal: Journal, prepa
     ignored = " ".join(f"--{name}" for name in TLS_ONLY if name in parsed.set_by_user)
     for url in parsed.urls("listen-client-urls") if ignored else ():
         if not url.secure:
-            what = "scheme is http while flags for TLS are set; ignoring them for this URL"
+            what = "scheme is http while TLS flags are set; ignoring them for this URL"
             journal.write("warn", what, {"client-url": url.text, "flags": ignored})
     try:
         settings = prepare(parsed)

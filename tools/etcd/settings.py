@@ -98,7 +98,7 @@ def build_settings(parsed: ParsedFlags, *, peers_on_network: bool = False) -> Se
         )
     peer_address = _peer_address(peers, peers_on_network)
     if peer_address in {url.address for url in client_urls if url.port}:
-        raise Refused(f"{peer_address} cannot serve both clients and members")
+        raise Refused(f"{peer_address} cannot be used for both client and peer traffic")
     name = parsed.text("name")
     directory = Path(parsed.text("data-dir") or f"{name}.etcd")
     generated_certs = _generated_certs_directory(parsed, directory)
@@ -145,22 +145,23 @@ def _peer_address(urls: Sequence[Url], on_network: bool) -> str:
     """
     if len(urls) > 1:
         raise Refused(
-            f"--listen-peer-urls has {len(urls)} URLs, and one is served", "give one URL only"
+            f"--listen-peer-urls has {len(urls)} URLs, but only one is supported",
+            "specify a single URL",
         )
     [url] = urls
     if on_network and url.scheme == "http" and url.port:
         return url.address
     if on_network and url.secure:
         raise Refused(
-            f"--listen-peer-urls {url.text} is not served: members speak to each other without TLS",
-            "write http:// in all URLs of peers, and do not publish their ports",
+            f"--listen-peer-urls {url.text} is not supported: peer traffic does not use TLS",
+            "use http:// in all peer URLs, and do not publish their ports",
         )
     host = "127.0.0.1" if url.host in ANY_ADDRESS else url.host
     address = "" if url.secure else loopback_address(host, url.port or ANY_PORT)
     if not address:
         raise Refused(
-            f"--listen-peer-urls {url.text} is not served: the members of a cluster live on one "
-            "machine, and speak over loopback without TLS",
+            f"--listen-peer-urls {url.text} is not supported: all members must run on one "
+            "machine and communicate over loopback without TLS",
             f"--listen-peer-urls http://127.0.0.1:{url.port or 2380}",
         )
     return address if url.port else f"{address.rpartition(':')[0]}:0"
@@ -229,7 +230,7 @@ def _limits(parsed: ParsedFlags) -> Limits:
         )
         limits.retention()
     except ConfigError as error:
-        raise Refused(str(error), "smaller values") from error
+        raise Refused(str(error), "use smaller values") from error
     except ValueError as error:
         raise Refused(str(error)) from error
     return limits
@@ -293,7 +294,7 @@ def _tls(
         return None
     plain = {url.address for url in urls if not url.secure}
     if both := {url.address for url in secure if url.unix or url.port} & plain:
-        raise Refused(f"client URLs at {min(both)} use one port both with and without TLS")
+        raise Refused(f"client URLs at {min(both)} use the same port with and without TLS")
     crl_file, hosts = parsed.text("client-crl-file"), parsed.text("client-cert-allowed-hostname")
     files = ServerFiles(
         cert_file=str(generated_certs / "server.crt")
@@ -316,10 +317,12 @@ def _tls(
             f"{secure[0].text} with HTTPS scheme"
         )
     if files.client_cert_auth and not files.trusted_ca_file:
-        raise Refused("--client-cert-auth needs --trusted-ca-file, the CA of the clients")
+        raise Refused("--client-cert-auth requires --trusted-ca-file to verify client certificates")
     for flag in ("client-crl-file", "client-cert-allowed-hostname"):
         if parsed.text(flag) and not files.trusted_ca_file:
-            raise Refused(f"--{flag} needs --trusted-ca-file, because clients show no certificate")
+            raise Refused(
+                f"--{flag} requires --trusted-ca-file; without it, clients send no certificate"
+            )
     return files
 
 
@@ -353,7 +356,7 @@ def _metrics_urls(parsed: ParsedFlags, tls: ServerFiles | None) -> tuple[Url, ..
             raise Refused(
                 "client TLS key/cert (--cert-file, --key-file) must be provided for metrics secure "
                 f"url {url.text}",
-                "and client URLs with HTTPS scheme",
+                "set both flags, and use https:// in --listen-client-urls",
             )
     return urls
 

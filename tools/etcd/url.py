@@ -79,7 +79,7 @@ def read_url(text: str) -> Url:
         raise ValueError(f"URL scheme must be http, https, unix, or unixs: {text}")
     if parts.scheme in ("unix", "unixs"):
         if not parts.netloc + parts.path:
-            raise ValueError(f"URL names no unix socket: {text}")
+            raise ValueError(f"URL does not contain a unix socket path: {text}")
         return Url(text, parts.scheme, "", 0, parts.netloc + parts.path)
     try:
         host, port = parts.hostname or "", parts.port

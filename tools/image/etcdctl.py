@@ -47,8 +47,8 @@ def main(arguments: Sequence[str]) -> int:
     if command is None or flags.write_out not in (*SIMPLE, "json", "table"):
         typed = " ".join([*words, *(["-w", flags.write_out] if flags.write_out else [])])
         return _fail(
-            f"the etcdctl of this image has no command {typed!r}. It has {SERVED}. A real "
-            "etcdctl can do the rest, from the host or another container"
+            f"this image's etcdctl does not support {typed!r}. Supported commands: {SERVED}. "
+            "For other commands, run a real etcdctl on the host or in another container"
         )
     try:
         if flags.cluster:

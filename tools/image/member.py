@@ -32,9 +32,9 @@ from conclave.tools.image.variables import OF_ETCD, Variables, member_variables,
 from conclave.transport.tcp_socket import ANY_ADDRESS
 
 IMPORT = (
-    "it stays as it is. To import it: run the former image once more, `etcdctl snapshot save "
-    "FILE`, and start with an empty volume, FILE in /init-snapshot, ETCD_START_FROM_SNAPSHOT=yes "
-    "and ETCD_INIT_SNAPSHOT_FILENAME=FILE"
+    "the data is unchanged. To import it, start the previous image and run `etcdctl snapshot save "
+    "FILE`. Then start this image with an empty volume, FILE in /init-snapshot, "
+    "ETCD_START_FROM_SNAPSHOT=yes and ETCD_INIT_SNAPSHOT_FILENAME=FILE"
 )
 
 
@@ -105,13 +105,13 @@ def _check_data(directory: Path) -> None:
     """Raises Refused if the directory is that of a real etcd, or of another account."""
     with suppress(PermissionError):
         if DataDirectory(directory).is_of_etcd:
-            raise Refused(f"{directory} has the data of a real etcd, in another format", IMPORT)
+            raise Refused(f"{directory} contains etcd data in an incompatible format", IMPORT)
     folder = account.existing(directory)
     owner = folder.stat().st_uid
     if owner != os.geteuid() and not os.access(folder, os.W_OK | os.X_OK):
         raise Refused(
             f"{folder} belongs to uid {owner}, and uid {os.geteuid()} cannot write there",
-            f"start the container with --user {owner}, or give the folder to uid {os.geteuid()}",
+            f"start the container with --user {owner}, or chown this path to uid {os.geteuid()}",
         )
 
 
@@ -120,17 +120,20 @@ def warnings_for(
 ) -> Iterator[tuple[str, dict[str, str]]]:
     """Yield a warning for each setting of the container that may not do what the user expects."""
     if not container.is_in_volume(directory, container.mount_points()):
-        yield "the data is in no volume, and ends with the container", {"data-dir": str(directory)}
+        yield (
+            "data is not on a volume and will be lost when the container is removed",
+            {"data-dir": str(directory)},
+        )
     is_bitnami_data = directory == container.BITNAMI_DATA
     if is_bitnami_data and Path(variables.of_etcd.get("ETCD_DATA_DIR") or directory) != directory:
         yield "ETCD_DATA_DIR has no effect: the data is in the volume", {"data-dir": str(directory)}
     if is_bitnami_data and not (variables.root_password or variables.allows_no_password):
-        yield "ETCD_ROOT_PASSWORD is not set: a new cluster asks for no password", {}
+        yield "ETCD_ROOT_PASSWORD is not set: a new cluster will not require a password", {}
     if file_of(arguments, variables.of_etcd, FLAGS):
         ignored = sorted(OF_ETCD.intersection(variables.of_etcd) - {"ETCD_CONFIG_FILE"})
         if ignored:
             yield (
-                "variables have no effect beside a configuration file",
+                "environment variables are ignored when a configuration file is used",
                 {"names": " ".join(ignored)},
             )
 
@@ -153,8 +156,8 @@ def _data_directory(
     named = member_variables(environment)
     if named and container.has_cluster() and not os.path.exists(directory):
         raise Refused(
-            f"{container.DATA} has a cluster of `conclave up`, and {', '.join(named)} would start "
-            "an empty member instead",
+            f"{container.DATA} contains a `conclave up` cluster, but {', '.join(named)} would "
+            "start an empty member instead",
             "remove these variables, or use another volume",
         )
     return directory

@@ -2,7 +2,7 @@
 and enables authentication.
 
 All members of a cluster do this at once, so each step can be repeated. The attempts end when the
-login succeeds, or when root has another password already.
+login succeeds, or when root already has a different password.
 """
 
 from __future__ import annotations
@@ -20,7 +20,9 @@ PAUSE_S = 0.1
 
 def start_enabling(endpoint: str, password: str, journal: Journal) -> None:
     """Work in the background until authentication is enabled. That needs a quorum."""
-    journal.write("info", "ETCD_ROOT_PASSWORD is set: clients wait until it is in force")
+    journal.write(
+        "info", "ETCD_ROOT_PASSWORD is set: clients are blocked until authentication is enabled"
+    )
     Thread(target=_enable, args=(endpoint, password, journal), daemon=True).start()
 
 
@@ -31,13 +33,13 @@ def _enable(endpoint: str, password: str, journal: Journal) -> None:
                 client.log_in("root", password)
             except CallFailed as error:
                 if "authentication failed" in error.text:
-                    text = "ETCD_ROOT_PASSWORD has no effect: root has another password already"
+                    text = "ETCD_ROOT_PASSWORD has no effect: root already has a different password"
                     journal.write("warn", text, {"hint": "etcdctl user passwd root"})
                     return
                 if "authentication is not enabled" in error.text:
                     _create_root(client, password)
             else:
-                journal.write("info", "authentication is enabled, with ETCD_ROOT_PASSWORD")
+                journal.write("info", "authentication is enabled with ETCD_ROOT_PASSWORD")
                 return
         time.sleep(PAUSE_S)
 

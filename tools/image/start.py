@@ -115,7 +115,7 @@ def _check_up(*, has_own_place: bool) -> None:
         _refuse(f"`conclave up` would not keep its data in {volume}")
     prefixed = (name for name in os.environ if name.startswith("ETCD_"))
     if ignored := sorted({*prefixed, *member_variables(os.environ)}):
-        sys.stderr.write(f"warning: without effect: {', '.join(ignored)}\n")
+        sys.stderr.write(f"warning: ignoring environment variables: {', '.join(ignored)}\n")
 
 
 def _member(arguments: Sequence[str], *, for_others: bool) -> NoReturn:
@@ -133,7 +133,7 @@ def _conclave(arguments: Sequence[str]) -> NoReturn:
 
 def _refuse(reason: str) -> NoReturn:
     sys.stderr.write(
-        f"error: {reason}\n  next: remove the container's command, so that it runs one member as "
-        "an etcd image does; or remove what was meant for that image\n"
+        f"error: {reason}\n  next: remove the container's command to run one member like an "
+        "etcd image, or remove the settings that were meant for an etcd image\n"
     )
     sys.exit(2)

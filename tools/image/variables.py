@@ -29,8 +29,8 @@ SERVED = frozenset(
 )
 NOT_SERVED = {
     "ETCD_DISASTER_RECOVERY": "start from a snapshot with ETCD_START_FROM_SNAPSHOT",
-    "ETCD_ON_K8S": "the members of a cluster run on one machine",
-    "ETCD_CLUSTER_DOMAIN": "name the members in ETCD_INITIAL_CLUSTER",
+    "ETCD_ON_K8S": "all members must run on one machine",
+    "ETCD_CLUSTER_DOMAIN": "list the members in ETCD_INITIAL_CLUSTER",
 }
 """Unsupported variable → advice. Each is refused unless it is empty, `no`, `false` or `0`."""
 OF_FILE = "ETCD_CFG_"
@@ -98,16 +98,16 @@ def read_variables(environment: Mapping[str, str]) -> Variables:
     given = _with_files(environment)
     for name, value in given.items():
         if name in NOT_SERVED and value.lower() not in NO:
-            raise Refused(f"{name} is not served", f"remove it; {NOT_SERVED[name]}")
+            raise Refused(f"{name} is not supported", f"remove it; {NOT_SERVED[name]}")
         if name.startswith(OF_FILE):
-            raise Refused(f"{name} is not served", f"write ETCD_{name.removeprefix(OF_FILE)}")
+            raise Refused(f"{name} is not supported", f"use ETCD_{name.removeprefix(OF_FILE)}")
     password = given.get("ETCD_ROOT_PASSWORD", "")
     asking = [name for name in OF_PASSWORD if name in environment]
     allows_no_password = given.get("ALLOW_NONE_AUTHENTICATION", "").lower() in YES
     if not password and not allows_no_password and asking:
         raise Refused(
-            f"{asking[0]} asks for a password, and there is none",
-            "give ETCD_ROOT_PASSWORD a value, or set ALLOW_NONE_AUTHENTICATION=yes",
+            f"{asking[0]} requires a root password, but none is set",
+            "set ETCD_ROOT_PASSWORD to a non-empty value, or set ALLOW_NONE_AUTHENTICATION=yes",
         )
     of_etcd = {name: value for name, value in given.items() if name not in KNOWN - OF_ETCD}
     mounted = next((path for path in CONFIG_FILES if has_settings(Path(path))), "")
@@ -137,9 +137,12 @@ def _with_files(environment: Mapping[str, str]) -> dict[str, str]:
             try:
                 given[name] = Path(path).read_text().rstrip("\r\n")
             except (OSError, ValueError) as error:
-                raise Refused(f"{variable} cannot be read: {error}", "mount the file") from error
+                raise Refused(f"failed to read {variable}: {error}", "mount the file") from error
             if not given[name]:
-                raise Refused(f"{variable}: {path} is empty", "fill it, or remove the variable")
+                raise Refused(
+                    f"{variable}: {path} is empty",
+                    "write a value to the file, or unset the variable",
+                )
     return given
 
 
@@ -147,5 +150,7 @@ def _snapshot(given: Mapping[str, str]) -> Path | None:
     if given.get("ETCD_START_FROM_SNAPSHOT", "").lower() not in YES:
         return None
     if not (name := given.get("ETCD_INIT_SNAPSHOT_FILENAME")):
-        raise Refused("ETCD_START_FROM_SNAPSHOT has no file", "set ETCD_INIT_SNAPSHOT_FILENAME")
+        raise Refused(
+            "ETCD_START_FROM_SNAPSHOT requires a snapshot file", "set ETCD_INIT_SNAPSHOT_FILENAME"
+        )
     return Path(given.get("ETCD_INIT_SNAPSHOTS_DIR") or "/init-snapshot", name)

@@ -112,7 +112,7 @@ class KubeClient:
                 status = await connection.send(method, path, body, kind)
                 answer = await _whole(connection.content())
         except NETWORK_ERRORS as error:
-            raise Unavailable(_reason(error, f"no answer within {timeout_s:g} s")) from error
+            raise Unavailable(_reason(error, f"no response within {timeout_s:g} s")) from error
         finally:
             if connection is not None:
                 self._put_back(connection)
@@ -144,7 +144,9 @@ class KubeClient:
             async for line in _lines(connection.content()):
                 yield _parsed(line)
         except NETWORK_ERRORS as error:
-            raise Unavailable(_reason(error, "the watch has lost its server")) from error
+            raise Unavailable(
+                _reason(error, "the watch lost its connection to the API server")
+            ) from error
         finally:
             if connection is not None:
                 connection.close()
@@ -174,7 +176,7 @@ async def _whole(content: AsyncIterator[bytes]) -> bytes:
     async for piece in content:
         body += piece
         if len(body) > BODY_BYTES_MAX:
-            raise OSError(f"the answer has more than {BODY_BYTES_MAX >> 20} MiB")
+            raise OSError(f"the response exceeds {BODY_BYTES_MAX >> 20} MiB")
     return bytes(body)
 
 
@@ -189,7 +191,7 @@ async def _lines(content: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
             rest.clear()
         rest += last
         if len(rest) > BODY_BYTES_MAX:
-            raise OSError(f"an event has more than {BODY_BYTES_MAX >> 20} MiB")
+            raise OSError(f"a watch event exceeds {BODY_BYTES_MAX >> 20} MiB")
 
 
 def _checked(status: int, body: bytes) -> Document:
@@ -211,9 +213,9 @@ def _parsed(body: bytes) -> Document:
     try:
         document = json.loads(body)
     except ValueError as error:
-        raise Unavailable(f"the answer is not JSON: {error}") from error
+        raise Unavailable(f"the response is not valid JSON: {error}") from error
     if not isinstance(document, dict):
-        raise Unavailable("the answer is not a JSON object")
+        raise Unavailable("the response is not a JSON object")
     return document
 
 

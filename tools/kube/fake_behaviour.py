@@ -68,13 +68,13 @@ def _seconds(text: str) -> float:
 
 def _exit_code(text: str) -> int:
     if not (text.isdecimal() and int(text) <= EXIT_CODE_MAX):
-        raise ValueError(f"write a number up to {EXIT_CODE_MAX}, not {text!r}")
+        raise ValueError(f"must be a number from 0 to {EXIT_CODE_MAX}, not {text!r}")
     return int(text)
 
 
 def _boolean(text: str) -> bool:
     if text not in {"true", "false"}:
-        raise ValueError(f"write true or false, not {text!r}")
+        raise ValueError(f"must be true or false, not {text!r}")
     return text == "true"
 
 
@@ -125,19 +125,19 @@ def without_effect(pod: Document) -> Iterator[str]:
             name = key.rpartition("/")[2]
             close = name if name in ANNOTATIONS else meant(name, ANNOTATIONS)
             advice = f"did you mean {PREFIX}{close}?" if close else f"use {', '.join(known)}"
-            yield f"{key} is no annotation of fake nodes: {advice}"
+            yield f"unknown annotation {key}: {advice}"
     for key in pod["metadata"].get("labels") or ():
         if key in known:
-            yield f"{key} is a label here: make it an annotation"
+            yield f"{key} must be an annotation, not a label"
     spec = pod["spec"]
     usual = spec.get("restartPolicy", "Always")
     endless = all(each.get("restartPolicy", usual) == "Always" for each in spec["containers"])
     if endless and f"{PREFIX}exit-code" in given and not given.get(f"{PREFIX}exit-after"):
-        yield f"{PREFIX}exit-code does nothing while no container ends: add {PREFIX}exit-after"
+        yield f"{PREFIX}exit-code has no effect unless a container exits: add {PREFIX}exit-after"
     if all(each.get("restartPolicy") == "Always" for each in spec.get("initContainers") or ()):
         for key in known:
             if key in given and key.startswith(f"{PREFIX}init-"):
-                yield f"{key} does nothing: the pod has no init container that ends"
+                yield f"{key} has no effect: the pod has no init container that exits"
 
 
 def outside_template(workload: Document) -> Iterator[str]:
@@ -147,7 +147,7 @@ def outside_template(workload: Document) -> Iterator[str]:
     of_pods = (template.get("metadata") or {}).get("annotations") or {}
     for key in annotations_of(workload):
         if key not in of_pods and _is_meant_for_us(key):
-            yield f"{key} does nothing here: move it to the annotations of the pod template"
+            yield f"{key} has no effect here: move it to the pod template's annotations"
 
 
 def _is_meant_for_us(key: str) -> bool:

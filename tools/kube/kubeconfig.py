@@ -109,9 +109,9 @@ def load_kubeconfig(path: Path) -> Server:
         place = f" {error.filename}" if error.filename and error.filename != str(path) else ""
         text = f"cannot read {path}:{place} {error.strerror or error}"
     except yaml.YAMLError as error:
-        text = f"{path} is no YAML: {' '.join(str(error).split())}"
+        text = f"{path} is not valid YAML: {' '.join(str(error).split())}"
     except (msgspec.ValidationError, ValueError) as error:
-        text = f"{path} is no usable kubeconfig: {error}"
+        text = f"{path} is not a valid kubeconfig: {error}"
     raise BadKubeconfig(text)
 
 
@@ -119,13 +119,13 @@ def _find(entries: Iterable[Named], name: str, kind: str) -> Named:
     for entry in entries:
         if entry.name == name:
             return entry
-    raise ValueError(f"it has no {kind} {name!r}")
+    raise ValueError(f"{kind} {name!r} not found")
 
 
 def _server(cluster: ClusterEntry, user: UserEntry, folder: Path) -> Server:
     url = urlsplit(cluster.server)
     if url.scheme not in {"http", "https"} or not url.hostname or url.path.strip("/"):
-        raise ValueError(f"its server must be https://HOST:PORT, not {cluster.server!r}")
+        raise ValueError(f"server must be https://HOST:PORT, not {cluster.server!r}")
     token = user.token
     if user.token_file and not token:
         token = (folder / user.token_file).read_text().strip()

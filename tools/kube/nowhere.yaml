@@ -1,5 +1,5 @@
-# The kubeconfig of a shell in which `conclave kube env` has failed. Nothing can listen on port 0. An
-# empty KUBECONFIG, or a missing file, would lead some clients to another cluster.
+# KUBECONFIG points to this file when `conclave kube env` fails. Nothing can listen on port 0. With
+# an empty KUBECONFIG or a missing file, some clients would fall back to another cluster.
 apiVersion: v1
 kind: Config
 clusters:

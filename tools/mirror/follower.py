@@ -154,7 +154,7 @@ class Mirror:
         one, other = self._names.prefix, self._names.dest_prefix
         if one.startswith(other) or other.startswith(one):
             prefixes = f"{describe_prefix(one)} and {describe_prefix(other)}"
-            raise SameKeys(f"source and destination share keys: {prefixes} of one cluster")
+            raise SameKeys(f"source and destination overlap: {prefixes} in the same cluster")
 
     # Copy.
 
@@ -218,7 +218,7 @@ class Mirror:
             if answer.canceled:
                 if answer.compact_revision:
                     raise Compacted(self._checkpoint.revision + 1, int(answer.compact_revision))
-                raise WatchEnded(answer.cancel_reason or "the source ended the watch")
+                raise WatchEnded(answer.cancel_reason or "the source closed the watch")
             self._failing_since = 0.0
             if answer.created:
                 self._report_progress()
@@ -260,7 +260,7 @@ class Mirror:
             stored = bytes(kvs[0].value) if kvs else None
             if stored != value or attempts == 1:
                 raise CheckpointConflict(
-                    "another process moved the checkpoint: is there another mirror?"
+                    "another process updated the checkpoint: is a second mirror running?"
                 )
         self._expected, self._checkpoint = value, step.checkpoint
         self._progress.transactions += 1

@@ -121,7 +121,7 @@ class Checkpoint:
                 part,
             )
         except (ValueError, KeyError, TypeError) as error:
-            raise CheckpointConflict(f"the checkpoint cannot be read: {error}") from error
+            raise CheckpointConflict(f"failed to read the checkpoint: {error}") from error
 
 
 @dataclass(frozen=True, slots=True)

@@ -36,24 +36,27 @@ WORKLOADS = (
 )
 
 
-@click.command("bench", cls=Command, short_help="Measure rate and latencies under load.")
+@click.command("bench", cls=Command, short_help="Measure throughput and latency.")
 @click.argument("workload", metavar="[WORKLOAD]", type=click.Choice(WORKLOADS), default="put")
 @click.option(
-    "--clients", type=click.IntRange(1), default=100, show_default=True, help="Concurrent clients."
+    "--clients", type=click.IntRange(1), default=100, show_default=True, help="Number of clients."
 )
 @click.option(
-    "--connections", type=click.IntRange(0), default=0, help="0 = one per client, at most 100."
+    "--connections",
+    type=click.IntRange(0),
+    default=0,
+    help="Number of connections.  [default: one per client, up to 100]",
 )
 @click.option(
     "--total", type=click.IntRange(0), default=10_000, show_default=True, help="Number of requests."
 )
-@click.option("--for", "period", type=duration, default="0", help="Stop after this time.")
+@click.option("--for", "period", type=duration, default="0", help="Stop after this duration.")
 @click.option(
     "--key-size",
     type=size,
     default="8B",
     show_default=True,
-    help="Without the prefix.",
+    help="Key size, excluding the prefix.",
 )
 @click.option(
     "--key-space",
@@ -61,18 +64,18 @@ WORKLOADS = (
     default=0,
     help="Number of random keys.  [default: sequential keys]",
 )
-@click.option("--value-size", type=size, default="256B", show_default=True, help="Size of values.")
-@click.option("--prefix", default="bench/", show_default=True, help="Start of all keys.")
+@click.option("--value-size", type=size, default="256B", show_default=True, help="Value size.")
+@click.option("--prefix", default="bench/", show_default=True, help="Prefix for all keys.")
 @endpoints_option
 @client_tls_options
 @user_options
 @pass_session
 def bench_command(session: Session, /, **options: Any) -> None:
-    """Put load on the cluster, and print rate and latencies.
+    """Run a benchmark against the cluster and print throughput and latency.
 
     WORKLOAD is put, range, range-serializable, txn-put, mixed (nine ranges per put), keep-alive,
-    watch or kubernetes (the writes of its API server). Delete the keys afterwards with: conclave kv
-    del bench/ --prefix
+    watch or kubernetes (an API server's write pattern). Delete the keys afterwards with: conclave
+    kv del bench/ --prefix
     """
     from conclave.cluster.client.permission import check_owned
     from conclave.tools.bench.errors import BenchFailed
@@ -88,7 +91,7 @@ def bench_command(session: Session, /, **options: Any) -> None:
     except ValueError as error:
         raise click.UsageError(str(error)) from error
     except BenchFailed as error:
-        raise Failure(f"the measurement failed: {error}", hint="conclave status") from error
+        raise Failure(f"benchmark failed: {error}", hint="conclave status") from error
     session.result(report.document(), [report.line()])
     check_errors(report)
 

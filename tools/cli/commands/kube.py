@@ -39,16 +39,17 @@ bin_option = click.option(
     "--bin",
     "bin_folder",
     type=PathType(exists=True, file_okay=False, resolve_path=True, path_type=Path),
-    help="Folder of kube-apiserver.  [default: PATH, ~/.local/share/conclave-kubernetes, envtest]",
+    help="Directory that contains kube-apiserver.  "
+    "[default: PATH, ~/.local/share/conclave-kubernetes, envtest]",
 )
 
 
-@click.group("kube", cls=CommandGroup, short_help="A Kubernetes control plane on the cluster.")
+@click.group("kube", cls=CommandGroup, short_help="Run a Kubernetes control plane.")
 def kube_command() -> None:
     """Run a Kubernetes control plane that stores its objects in the cluster.
 
-    Its parts are the services apiserver, controller-manager and scheduler. `status`, `logs`,
-    `kill`, `pause`, `stop`, `start` and `wait` work on them.
+    Its components run as the services apiserver, controller-manager and scheduler. Manage them with
+    `status`, `logs`, `kill`, `pause`, `stop`, `start` and `wait`.
     """
 
 
@@ -61,27 +62,27 @@ kube_command.add_command(pod_command)
 @click.option(
     "--port",
     type=click.IntRange(1, 65_535),
-    help="Port of the API server.  [default: the last one, or a free one]",
+    help="API server port.  [default: the previous port, or a free port]",
 )
 @click.option(
     "--fake-nodes",
     type=click.IntRange(0, FAKE_NODES_MAX),
-    help="Add N nodes that only seem to run pods.  [default: as the last time]",
+    help="Number of fake nodes, which simulate pods.  [default: the previous value]",
 )
 @click.option(
     "--node-timeout",
     type=duration,
-    help="Replace the pods of a lost node after this time.  [default: as Kubernetes, 6 minutes]",
+    help="Time before a failed node's pods are replaced.  [default: 6 minutes, as in Kubernetes]",
 )
 @click.option(
     "--timeout",
     type=duration,
     default="2m",
     show_default=True,
-    help="Give up if the cluster or a part is not ready after this time.",
+    help="Time to wait for the cluster and each component to become ready.",
 )
 @click.option(
-    "--trace", is_flag=True, help="Record the API server's requests, for `conclave trace`."
+    "--trace", is_flag=True, help="Record the API server's requests for `conclave trace`."
 )
 @click.argument("arguments", metavar="[-- FLAG...]", nargs=-1, type=click.UNPROCESSED)
 @pass_session
@@ -95,10 +96,10 @@ def up(
     trace: bool,
     arguments: tuple[str, ...],
 ) -> None:
-    """Start a control plane on the cluster, and return when its API server is ready.
+    """Start a control plane on the cluster and wait until its API server is ready.
 
-    Without a running cluster, one is started as by `conclave up`. Each FLAG goes to kube-apiserver.
-    Parts that run already are left alone.
+    If the cluster is not running, it is started as with `conclave up`. Each FLAG is passed to
+    kube-apiserver. Components that are already running are not restarted.
     """
     from conclave.tools.kube.control_plane.plane import Wanted, running_folders
     from conclave.tools.kube.control_plane.programs import find_all
@@ -118,10 +119,10 @@ def up(
     start(session, wanted)
 
 
-@kube_command.command("down", cls=Command, short_help="End the control plane.")
+@kube_command.command("down", cls=Command, short_help="Stop the control plane.")
 @pass_session
 def down(session: Session) -> None:
-    """End the parts of the control plane. The cluster runs on and keeps the objects."""
+    """Stop the control plane. The cluster keeps running and retains the Kubernetes objects."""
     from conclave.tools.kube.control_plane.plane import end
     from conclave.tools.kube.errors import NoControlPlane
 
@@ -131,7 +132,7 @@ def down(session: Session) -> None:
     if not removed:
         raise NoControlPlane(status["cluster"])
     document = {"schema": "conclave/kube-down.v1", "removed": removed}
-    session.done(document, [f"{' '.join(removed)} ended; the cluster keeps the objects"])
+    session.done(document, [f"{' '.join(removed)} stopped; the objects remain in the cluster"])
 
 
 @kube_command.command(
@@ -144,7 +145,7 @@ def down(session: Session) -> None:
 @unset_option
 @pass_session
 def env(session: Session, shell: str, unset: bool) -> None:
-    """Print the variable for kubectl and other clients, for eval "$(conclave kube env)"."""
+    """Print KUBECONFIG for kubectl and other clients. Use it as: eval "$(conclave kube env)"."""
     if unset:
         document: dict[str, object] = {"schema": "conclave/kube-env.v1", "unset": [VARIABLE]}
         session.source(document, [unset_line(VARIABLE, shell)])
@@ -157,8 +158,8 @@ def env(session: Session, shell: str, unset: bool) -> None:
     path = kubeconfig_here(files, status["cluster"])
     if path != files.kubeconfig:
         session.note(
-            f"{session.err('note:', 'yellow')} the current context of {files.kubeconfig} leads "
-            "elsewhere, so this is another kubeconfig"
+            f"{session.err('note:', 'yellow')} the current context of {files.kubeconfig} points "
+            "to another server, so a separate kubeconfig is used"
         )
     document = {"schema": "conclave/kube-env.v1", "variables": {VARIABLE: str(path)}}
     session.source(document, [export_line(VARIABLE, str(path), shell)])
@@ -167,29 +168,29 @@ def env(session: Session, shell: str, unset: bool) -> None:
 @kube_command.command(
     "kubectl",
     cls=Command,
-    short_help="Run kubectl on the control plane.",
+    short_help="Run kubectl against the control plane.",
     context_settings=CONTEXT_SETTINGS | {"allow_interspersed_args": False},
 )
 @click.argument("arguments", metavar="[ARGUMENT...]", nargs=-1, type=click.UNPROCESSED)
 @pass_session
 def kubectl(session: Session, arguments: tuple[str, ...]) -> None:
-    """Run kubectl on this control plane, whatever KUBECONFIG says.
+    """Run kubectl against this control plane, ignoring KUBECONFIG.
 
-    kubectl is searched beside the API server, then as by `kube up`. Write `--` before the
-    ARGUMENTs if the first is an option.
+    conclave looks for kubectl next to kube-apiserver, then in the directories that `kube up`
+    searches. If the first ARGUMENT is an option, put `--` before it.
     """
     from conclave.tools.kube.control_plane.run import become_kubectl
 
     become_kubectl(connect(session), arguments)
 
 
-@kube_command.command("exec", cls=Command, short_help="Be a part of the control plane.")
+@kube_command.command("exec", cls=Command, short_help="Run one control-plane component.")
 @bin_option
 @click.option(
     "--port",
     type=click.IntRange(1, 65_535),
     default=lambda: os.environ.get("PORT"),
-    help="To listen on.  [default: the variable PORT, which services have]",
+    help="Port to listen on.  [default: $PORT, which is set for every service]",
 )
 @click.argument("part", type=click.Choice([*PARTS, FAKE_NODES]))
 @click.argument("arguments", metavar="[-- FLAG...]", nargs=-1, type=click.UNPROCESSED)
@@ -201,16 +202,17 @@ def execute(
     part: str,
     arguments: tuple[str, ...],
 ) -> None:
-    """Run a part in the foreground. This is the command of its service, also for drill files.
+    """Run one control-plane component in the foreground.
 
-    It finds the program and its arguments. Each FLAG is added to them.
+    Use this as the command of a service in a drill file; `kube up` runs it too. It locates the
+    binary, sets the required flags, and appends each FLAG.
     """
     from conclave.tools.kube.control_plane.run import become, become_fake_nodes
 
     if part == FAKE_NODES:
         become_fake_nodes(connect(session).status(), arguments)
     if port is None:
-        raise click.UsageError("--port is missing")
+        raise click.UsageError("--port is required")
     become(PARTS[part], port, through_own_tap(connect(session).status()), bin_folder, arguments)
 
 

@@ -52,18 +52,18 @@ def end_options(side: str) -> Callable[[Function], Function]:
     return option_group(
         click.option(f"--{side}-cacert", type=FILE, help=f"CA certificate of the {name}."),
         click.option(f"--{side}-cert", type=FILE, help=f"Client certificate for the {name}."),
-        click.option(f"--{side}-key", type=FILE, help="Key of that certificate."),
+        click.option(f"--{side}-key", type=FILE, help=f"Client private key for the {name}."),
         click.option(
             f"--{side}-user",
             metavar="NAME[:PASSWORD]",
             callback=warn_about_ps(variable),
-            help=f"etcd user at the {name}.",
+            help=f"etcd user for the {name}.",
         ),
         click.option(
             f"--{side}-password",
             metavar="TEXT",
             callback=warn_about_ps(variable),
-            help=f"Visible in `ps`; better set {variable}.",
+            help=f"Password. Visible in `ps`; prefer {variable}.",
         ),
     )
 
@@ -71,46 +71,46 @@ def end_options(side: str) -> Callable[[Function], Function]:
 @click.command("mirror", cls=Command, short_help="Copy keys to another etcd continuously.")
 @click.argument("source")
 @click.argument("dest")
-@click.option("--prefix", default="", help="Copy only keys that start with this.")
-@click.option("--dest-prefix", help="Prefix at DEST.  [default: --prefix]")
-@click.option("--no-dest-prefix", is_flag=True, help="Remove the prefix at DEST.")
+@click.option("--prefix", default="", help="Copy only keys with this prefix.")
+@click.option("--dest-prefix", help="Key prefix in DEST.  [default: --prefix]")
+@click.option("--no-dest-prefix", is_flag=True, help="Strip the prefix from keys in DEST.")
 @click.option(
     "--rev",
     type=click.IntRange(0),
     default=0,
-    help="Skip the copy, and follow changes from this revision.",
+    help="Skip the initial copy and follow changes from this revision.",
 )
 @click.option(
     "--max-txn-ops",
     type=click.IntRange(2),
     default=128,
     show_default=True,
-    help="Limit of operations in a transaction at DEST.",
+    help="Maximum number of operations per transaction in DEST.",
 )
-@click.option("--delete-extras", is_flag=True, help="Delete keys that only DEST has.")
+@click.option("--delete-extras", is_flag=True, help="Delete keys that exist only in DEST.")
 @click.option(
     "--on-compaction",
     type=click.Choice(["error", "restart"]),
     default="error",
     show_default=True,
-    help="If SOURCE has compacted the next revision: fail, or copy again.",
+    help="Whether to fail or copy again if SOURCE has compacted the next revision.",
 )
 @click.option(
     "--timeout",
     type=duration,
     default="1m",
     show_default=True,
-    help="Exit if an end is unreachable for this time.",
+    help="Exit if SOURCE or DEST is unreachable for this long.",
 )
 @end_options("source")
 @end_options("dest")
 @pass_session
 def mirror_command(session: Session, /, **options: Any) -> None:
-    """Copy the keys of SOURCE to DEST, then copy each change, until interrupted.
+    """Copy keys from SOURCE to DEST, then mirror every change until interrupted.
 
-    SOURCE and DEST are names of your clusters, or HOST:PORT,… of any etcd. DEST stores the position
-    in a key below conclave.mirror/, so the same command continues where it stopped. Leases are not
-    copied. Keys that only DEST has are kept, unless --delete-extras is given.
+    SOURCE and DEST are cluster names or etcd endpoints (HOST:PORT,…). A checkpoint is stored in
+    DEST under conclave.mirror/, so running the command again resumes the mirror. Leases are not
+    copied. Keys that exist only in DEST are kept unless --delete-extras is set.
     """
     from conclave.tools.mirror.follower import Mirror
 
@@ -135,7 +135,7 @@ def names_of(options: Mapping[str, Any]) -> Names:
     prefix, dest = argument_bytes(options["prefix"]), options["dest_prefix"]
     if options["no_dest_prefix"]:
         if dest is not None:
-            raise click.UsageError("--dest-prefix and --no-dest-prefix exclude each other")
+            raise click.UsageError("--dest-prefix and --no-dest-prefix are mutually exclusive")
         return Names(prefix, b"")
     return Names(prefix, prefix if dest is None else argument_bytes(dest))
 
@@ -150,8 +150,8 @@ def options_of(options: Mapping[str, Any]) -> Options:
 
     if options["on_compaction"] == "restart" and not options["delete_extras"]:
         raise click.UsageError(
-            "--on-compaction restart needs --delete-extras, because DEST may have keys that SOURCE "
-            "has deleted meanwhile"
+            "--on-compaction restart requires --delete-extras, because DEST may contain keys that "
+            "have since been deleted from SOURCE"
         )
     return Options(
         operations_max=options["max_txn_ops"],
@@ -256,7 +256,7 @@ def explained(options: Mapping[str, Any]) -> Iterator[None]:
             str(error),
             code=Exit.CONFLICT,
             cause="the mirror was stopped for longer than the source keeps its history",
-            hint="the same command with --delete-extras --on-compaction restart",
+            hint="rerun the command with --delete-extras --on-compaction restart",
             data={"revision": error.revision, "compact_revision": error.compact_revision},
         ) from error
     except CheckpointConflict as error:
@@ -264,8 +264,8 @@ def explained(options: Mapping[str, Any]) -> Iterator[None]:
         raise Failure(
             str(error),
             code=Exit.CONFLICT,
-            cause="another mirror writes to this destination, or did so before",
-            hint=f"another --dest-prefix, or start over: etcdctl del {quote(shown)}",
+            cause="another mirror writes to this destination, or did so in the past",
+            hint=f"use a different --dest-prefix, or start over: etcdctl del {quote(shown)}",
         ) from error
     except MirrorError as error:
         raise Failure(str(error), code=Exit.CONFLICT) from error
@@ -274,8 +274,8 @@ def explained(options: Mapping[str, Any]) -> Iterator[None]:
         raise call_failure(error.status, error.text, login=login) from error
     except ClientError as error:
         raise Failure(
-            "source or destination cannot be reached",
+            "source or destination is unreachable",
             code=Exit.NOT_RUNNING,
             cause=str(error),
-            hint="the same command again: it continues where it stopped",
+            hint="rerun the command to resume from the checkpoint",
         ) from error

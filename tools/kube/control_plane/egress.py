@@ -47,10 +47,10 @@ TLS_HANDSHAKE: Final = b"\x16"
 """The first byte of a client that speaks TLS."""
 PROXY_VARIABLES: Final = frozenset({"HTTP_PROXY", "HTTPS_PROXY", "ALL_PROXY"})
 """In any letter case. The API server would ask such a proxy for the addresses of pods."""
-ELSEWHERE: Final = "conclave connects Kubernetes to this machine only"
+ELSEWHERE: Final = "conclave only allows Kubernetes to connect to this machine"
 NO_SERVICE: Final = (
-    "no program serves this service; with type ExternalName and externalName localhost, "
-    "it leads to this machine"
+    "nothing is running behind this Service; to route it to this machine, "
+    "use type ExternalName with externalName localhost"
 )
 NO_CONTAINERS: Final = "fake nodes run no containers, so there is nothing to connect to"
 """Must have no colon: kubectl would read the answer as YAML, and print nothing."""

@@ -63,8 +63,8 @@ def read(path: Path, context: str) -> tuple[dict[str, Any], dict[str, Any]] | No
         return None
     except (yaml.YAMLError, KeyError, TypeError, ValueError, OSError) as error:
         raise Conflict(
-            f"{path} is no kubeconfig with a cluster {context!r}, and is not overwritten",
-            hint=f"mv {path} {path}.old, then the same command",
+            f"{path} is not a kubeconfig for cluster {context!r}; refusing to overwrite it",
+            hint=f"mv {path} {path}.old, then rerun the command",
         ) from error
     return document, clusters[context]
 

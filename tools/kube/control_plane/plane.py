@@ -112,14 +112,15 @@ def start(client: ClusterClient, status: StatusDocument, wanted: Wanted) -> Iter
     commands = _commands(status)
     if foreign := [name for name in NAMES if name in known and name not in commands]:
         raise Conflict(
-            f"the cluster has a service {foreign[0]} that is no part of Kubernetes",
-            hint=f"conclave service rm {foreign[0]}, and add it under another name",
+            f"service {foreign[0]} already exists and is not a control-plane component",
+            hint=f"conclave service rm {foreign[0]}, then add it under another name",
         )
     if APISERVER.name in known:
         _check_flags(commands[APISERVER.name], wanted, remembered(files, wanted))
         if wanted.trace and not known[APISERVER.name].get("trace"):
             raise Conflict(
-                "the API server runs without a trace", hint="conclave kube down, then the same"
+                "the API server is already running without --trace",
+                hint="conclave kube down, then rerun the command",
             )
     wanted = remembered(files, wanted)
     write_json(files.folder / CHOSEN, {name: getattr(wanted, name) for name in REMEMBERED})
@@ -170,8 +171,8 @@ def _check_flags(command: Sequence[str], given: Wanted, whole: Wanted) -> None:
     lacks = given.node_timeout_ms and not whole.fake_nodes and not {*EVICTED_AT_ONCE} <= {*has}
     if differs or lacks:
         raise Conflict(
-            f"the API server runs with other flags: {' '.join(has) or 'none'}",
-            hint="conclave kube down, then the same",
+            f"the API server is already running with different flags: {' '.join(has) or 'none'}",
+            hint="conclave kube down, then rerun the command",
         )
 
 

@@ -36,10 +36,10 @@ CONDA_FOLDER: Final = ".local/share/conclave-kubernetes"
 INSTALL: Final = (
     f"micromamba create -y -p ~/{CONDA_FOLDER} -c conda-forge kubernetes-server kubernetes-client"
 )
-RELEASE: Final = "the server binaries of https://kubernetes.io/releases/download"
-HOW_TO_GET: Final = f"{INSTALL} (or conda in its place), or put {RELEASE} on PATH"
+RELEASE: Final = "the server binaries from https://kubernetes.io/releases/download"
+HOW_TO_GET: Final = f"{INSTALL} (conda works too), or put {RELEASE} on PATH"
 MISSED: Final = {
-    "controller-manager": "deployments make no pods, and nothing is collected",
+    "controller-manager": "Deployments create no pods, and garbage collection does not run",
     "scheduler": "without fake nodes, pods stay Pending",
 }
 """What does not work in Kubernetes without each program."""
@@ -104,7 +104,7 @@ def require(program: str, places: Sequence[Path]) -> Path:
     """
     found = find(program, places)
     if found is None:
-        raise NoProgram(f"{program} is not on this machine", hint=HOW_TO_GET)
+        raise NoProgram(f"{program} not found", hint=HOW_TO_GET)
     return found
 
 
@@ -123,18 +123,18 @@ def examine(path: Path) -> Program:
     except OSError as error:
         raise StartFailed(f"cannot run {path}: {error.strerror}", hint=HOW_TO_GET) from error
     except subprocess.TimeoutExpired as error:
-        raise StartFailed(f"{path} --version does not end", hint="--bin DIR") from error
+        raise StartFailed(f"{path} --version timed out", hint="--bin DIR") from error
     told = VERSION.search(answer)
     if told is None:
         shown = answer.splitlines()[0][:80] if answer else "nothing"
         raise StartFailed(
-            f"{path} is no program of Kubernetes: to --version it answers {shown!r}",
+            f"{path} is not a Kubernetes binary: --version printed {shown!r}",
             hint="--bin DIR",
         )
     version = told[0].removeprefix("Kubernetes ")
     if int(told[1]) < MINOR_MIN:
         raise Conflict(
-            f"{path} is Kubernetes {version}, and the oldest that works here is 1.{MINOR_MIN}",
+            f"{path} is Kubernetes {version}, but 1.{MINOR_MIN} or newer is required",
             hint=HOW_TO_GET,
         )
     return Program(path, int(told[1]), version)
@@ -157,17 +157,19 @@ def find_all(
     for part in CLIENTS:
         path = find(part.program, [server.path.parent, *places])
         if path is None:
-            notes.append(f"no {part.program}: {MISSED[part.name]}")
+            notes.append(f"{part.program} not found: {MISSED[part.name]}")
             continue
         program = examine(path)
         # Kubernetes allows these programs to be one minor version older than the API server.
         if server.minor - 1 <= program.minor <= server.minor:
             found[part] = program
         else:
-            versions = f"{program.version} does not fit {server.version} of {APISERVER.program}"
-            notes.append(f"{path} is left out: {versions}")
+            versions = (
+                f"{program.version} is incompatible with {APISERVER.program} {server.version}"
+            )
+            notes.append(f"skipping {path}: {versions}")
     if CONTROLLER_MANAGER not in found:
-        notes.append(f"to get all programs: {INSTALL}")
+        notes.append(f"to install all components: {INSTALL}")
     return found, notes
 
 

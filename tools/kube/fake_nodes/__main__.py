@@ -74,7 +74,7 @@ async def run(
         version = await _version(client, log)
         volumes = Volumes(client, events)
         await volumes.add_class()  # first: once the nodes are ready, users create claims
-        print(f"{names[0]} to {names[-1]} serve Kubernetes {version}", flush=True)
+        print(f"{names[0]} to {names[-1]} registered with Kubernetes {version}", flush=True)
         nodes = Cache(NODES, lambda name: kubelet.look_at_pods_of(name))
         kubelet: Kubelet = Kubelet(client, nodes, machines, events, bind=bind, at_once=at_once)
         heartbeats = Heartbeats(client, nodes, machines, events, version, renew_s)
@@ -104,7 +104,7 @@ def main() -> int:
     """Run the program."""
     parser = argparse.ArgumentParser(
         prog="python -m conclave.tools.kube.fake_nodes",
-        description="Add nodes to a Kubernetes control plane that only seem to run pods.",
+        description="Add fake nodes, which simulate pods, to a Kubernetes control plane.",
     )
     place = parser.add_mutually_exclusive_group(required=True)
     place.add_argument("--directory", type=Path, help="data directory of the cluster")
@@ -114,10 +114,12 @@ def main() -> int:
     parser.add_argument(
         "--bind",
         action="store_true",
-        help="bind waiting pods to nodes; for use without a scheduler",
+        help="bind pending pods to nodes; for use without a scheduler",
     )
     parser.add_argument(
-        "--at-once", action="store_true", help="pods take no time, unless an annotation sets one"
+        "--at-once",
+        action="store_true",
+        help="skip simulated pod delays, except those set by annotations",
     )
     parser.add_argument(
         "--renew", type=float, default=RENEW_S, metavar="SECONDS", help="time between heartbeats"
@@ -127,14 +129,17 @@ def main() -> int:
         type=float,
         default=0.0,
         metavar="SECONDS",
-        help="replace the pods of a broken node after this time",
+        help="time before a failed node's pods are replaced",
     )
     parser.add_argument(
-        "--port", type=int, default=os.environ.get("PORT", 0), help="for commands of conclave"
+        "--port",
+        type=int,
+        default=os.environ.get("PORT", 0),
+        help="port for requests from conclave",
     )
     chosen = parser.parse_args()
     if not 1 <= chosen.nodes <= NODES_MAX:
-        parser.error(f"--nodes is {chosen.nodes}, and must be from 1 to {NODES_MAX}")
+        parser.error(f"--nodes must be from 1 to {NODES_MAX}, not {chosen.nodes}")
     directory = chosen.directory or chosen.kubeconfig.absolute().parent.parent
     try:
         client = KubeClient(own_server(PlaneFiles(directory), directory.name))

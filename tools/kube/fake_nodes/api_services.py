@@ -40,8 +40,8 @@ class ApiServices:
         if is_down and api["spec"].get("service") and not await self._may_be_served(api):
             message = (
                 f"APIService {api['metadata']['name']} stays unavailable, because fake nodes run "
-                "no containers; to serve it from this machine, give its service the type "
-                "ExternalName and the externalName localhost"
+                "no containers; to serve it from this machine, change its Service to type "
+                "ExternalName with externalName localhost"
             )
             await self._events.warn("APIService", api, "NotServed", message)
 
@@ -58,7 +58,7 @@ class ApiServices:
         failure, unserved = holding[DISCOVERY_FAILURE], 0
         for api in [each for each in self._apis.cache.objects.values() if is_named(each, failure)]:
             if await self._may_be_served(api):
-                message = f"the deletion waits for APIService {api['metadata']['name']}"
+                message = f"deletion is waiting for APIService {api['metadata']['name']}"
                 await self._events.warn("Namespace", namespace, "UnavailableAPI", message)
             else:
                 unserved += 1

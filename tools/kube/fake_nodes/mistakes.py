@@ -23,7 +23,7 @@ def in_image(container: Document) -> str:
     """Return why the image has no valid name; "" = it has one."""
     if IMAGE.fullmatch(image := container["image"]):
         return ""
-    return f'"{image}" is no name of an image: write [REGISTRY/]lowercase-path[:TAG][@DIGEST]'
+    return f'"{image}" is not a valid image name: expected [REGISTRY/]lowercase-path[:TAG][@DIGEST]'
 
 
 def in_user(pod: Document, container: Document) -> str:
@@ -40,7 +40,5 @@ def in_probe(container: Document, probe: str) -> str:
     for action in ("httpGet", "tcpSocket"):
         port = ((container.get(probe) or {}).get(action) or {}).get("port")
         if isinstance(port, str) and port not in names:
-            return (
-                f'{probe} of container {container["name"]}: it has no port with the name "{port}"'
-            )
+            return f'{probe} of container {container["name"]}: no port named "{port}"'
     return ""

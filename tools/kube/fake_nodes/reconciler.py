@@ -98,7 +98,7 @@ class Reconciler:
     def work(self) -> str:
         """Return an object that is being handled, or is due soon; "" = none."""
         if not self.cache.listed.is_set():
-            return f"their first list of {self._kind}s"
+            return f"their initial list of {self._kind}s"
         soon = asyncio.get_running_loop().time() + SOON_S
         due = {key for key, timer in self._timers.items() if timer.when() < soon} - self._polled
         keys = self._handling | self._waiting | due

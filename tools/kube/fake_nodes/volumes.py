@@ -100,7 +100,7 @@ class Volumes:
 
     async def _provision(self, claim: Document) -> None:
         if claim["spec"].get("selector"):
-            message = "a claim with a selector binds only to a volume that exists"
+            message = "a claim with a selector can only bind to an existing volume"
             await self._events.warn("PersistentVolumeClaim", claim, "ProvisioningFailed", message)
             return
         storage_class = await self._client.get(f"{CLASSES}/{class_of(claim)}")

@@ -48,5 +48,5 @@ class Work:
                     await asyncio.gather(*(each.poll() for each in self._reconcilers))
         text = "" if self._reconcilers else "the fake nodes are starting"
         if found := next(filter(None, (each.work() for each in self._reconcilers)), ""):
-            text = f"the fake nodes have work with {found}"
+            text = f"the fake nodes are still processing {found}"
         responder.respond(HTTPStatus.OK, body=text.encode())

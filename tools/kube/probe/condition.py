@@ -16,7 +16,7 @@ from conclave.tools.settings.shell_command import shell_command
 
 COMMAND_MS: Final = 10_000.0
 """Time limit of one run of a command."""
-OTHER_WAIT: Final = "name a field that only the operator writes with --until"
+OTHER_WAIT: Final = "set --until to a field that only the operator writes"
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,7 +76,7 @@ class FieldCondition:
         value = self._field.read(self._found)
         if value is None and self._of_generation:
             return (
-                "the field is absent. Many operators never write it: if yours runs, "
+                "the field is not set. Many operators never set it: if yours is running, "
                 "wait for something else with --until or --until-command"
             )
         return f"the field is {shown(value)}"
@@ -85,20 +85,20 @@ class FieldCondition:
         metadata = response["metadata"]
         if self._of_generation and metadata.get("generation", 0) < change.generation:
             cause = (
-                "Labels, annotations and the status usually do not count"
+                "Labels, annotations and the status usually do not affect it"
                 if "generation" in metadata
                 else "This kind of object has no generation"
             )
             raise BadProbe(
-                f"the change of {field} did not raise metadata.generation, so {self._field} "
-                f"cannot show it. {cause}",
-                hint="choose a --field below spec, or wait for the value with --until",
+                f"changing {field} did not increment metadata.generation, so {self._field} "
+                f"cannot reflect the change. {cause}",
+                hint="choose a --field under spec, or wait for the value with --until",
             )
         # Paths such as NAME/scale lead to the same object.
         same = self._found.get("metadata", {}).get("uid") == metadata.get("uid")
         if same and self._holds(change, response):
             raise BadProbe(
-                f"{self._field} changes together with {field}, without an operator",
+                f"{self._field} changes together with {field}, even without an operator",
                 hint=OTHER_WAIT,
             )
 
@@ -124,7 +124,7 @@ class CommandCondition:
         try:
             await ask(self._check, 0, ".", lambda: {**os.environ, "VALUE": text_of(change.value)})
         except CheckTimedOut as error:
-            raise Unavailable(f"--until-command has to exit without waiting: {error}") from error
+            raise Unavailable(f"--until-command must not block: {error}") from error
         except CheckFailed as error:
             return str(error)
         return ""

@@ -39,8 +39,8 @@ class Field:
         dotted = "." + text.removeprefix(".")
         if STEP.sub("", dotted):
             raise BadProbe(
-                f"{text!r} is not a valid path of a field",
-                hint="write it like spec.size, spec.ports[0].port, data[app.conf] or "
+                f"{text!r} is not a valid field path",
+                hint="use a path such as spec.size, spec.ports[0].port, data[app.conf] or "
                 "status.conditions[type=Ready].message",
             )
         return cls(text, tuple(key or inner.strip("'\"") for key, inner in STEP.findall(dotted)))

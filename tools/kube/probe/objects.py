@@ -45,11 +45,11 @@ def rollout_state(found: Document) -> str:
     """Return what a rollout waits for; "" = it is complete. The rules are those of kubectl."""
     status, wanted = found.get("status", {}), found["spec"]["replicas"]
     if status.get("observedGeneration", 0) < found["metadata"]["generation"]:
-        return "the controller manager has not seen the new version"
+        return "the controller manager has not observed the new generation"
     if (updated := status.get("updatedReplicas", 0)) < wanted:
         return f"{updated} of {wanted} new pods exist"
     if (old := status.get("replicas", 0) - updated) > 0:
-        return f"{old} old pods still run"
+        return f"{old} old pods are still running"
     if (ready := status.get("availableReplicas", 0)) < wanted:
         return f"{ready} of {wanted} new pods are available"
     return ""

@@ -27,7 +27,7 @@ async def operate(client: KubeClient) -> None:
             case Changed(thing):
                 await _reconcile(client, thing)
             case Failed(error):
-                print(f"the watch goes on after: {error}", flush=True)
+                print(f"resuming the watch after an error: {error}", flush=True)
             case _:
                 continue
 

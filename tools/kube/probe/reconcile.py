@@ -32,7 +32,7 @@ POLL_S: Final = 0.05
 QUIET_S: Final = 1.0
 """A longer wait is logged, and again at most this often when the probe sees something else."""
 INVALID: Final = (HTTPStatus.BAD_REQUEST, HTTPStatus.UNPROCESSABLE_ENTITY)
-PATH_HINT: Final = "write it like /apis/GROUP/VERSION/namespaces/NAMESPACE/PLURAL/NAME"
+PATH_HINT: Final = "use the form /apis/GROUP/VERSION/namespaces/NAMESPACE/PLURAL/NAME"
 STRINGS: Final = ("metadata", "data")
 """Labels, annotations and the entries of config maps are always strings."""
 
@@ -62,12 +62,12 @@ class Reconcile:
     def __init__(self, client: KubeClient, asked: Asked) -> None:
         if len({*asked.values} - {""}) < max(2, len(asked.values)):
             raise BadProbe(
-                "the probe needs two or more different values that are not empty",
+                "the probe requires at least two distinct, non-empty values",
                 hint="--value 3 --value 5",
             )
         for path in filter(None, (asked.path, asked.until_path)):
             if not path.startswith("/"):
-                raise BadProbe(f"{path!r} is not a valid path of an object", hint=PATH_HINT)
+                raise BadProbe(f"{path!r} is not a valid object path", hint=PATH_HINT)
         self._client = client
         self._asked = asked
         self._field = Field.parse(asked.field)
@@ -110,11 +110,11 @@ class Reconcile:
             current = next((each for each in changes if each.value == stored), None)
             if current is None or not (seen := await self._condition.missing(current)):
                 raise BadProbe(
-                    f"the condition holds before the change of {self._field}, for every value: "
+                    f"the condition is already true for every value before {self._field} changes: "
                     f"{self._condition.describe(changes[0])}",
-                    hint="let the command compare with $VALUE"
+                    hint="make the command compare against $VALUE"
                     if self._asked.until_command
-                    else f"{OTHER_WAIT}, or choose values that it lacks with --value",
+                    else f"{OTHER_WAIT}, or set --value to values that it does not contain",
                 )
             self._log(current, seen)
             await asyncio.sleep(POLL_S)
@@ -137,8 +137,8 @@ class Reconcile:
             if error.status not in INVALID:
                 raise
             raise BadProbe(
-                f"the API server refused {field} = {shown(change.value)} in {path}: {error}",
-                hint="name two valid values with --value, or choose another --field",
+                f"the API server rejected {field} = {shown(change.value)} in {path}: {error}",
+                hint="specify two valid values with --value, or choose another --field",
             ) from error
         prove_stored(path, field, change.value, response)
         self._condition.prove(change, field, response)
@@ -172,8 +172,10 @@ class Reconcile:
         except Refused as error:
             if error.status != HTTPStatus.NOT_FOUND:
                 raise
-            advice = "create it below `setup`: the steps of a drill begin when this probe is ready"
+            advice = "create it in `setup`: a drill's steps only start once this probe is ready"
             raise KubeError(f"{path} does not exist; {advice}") from error
         if "items" in thing and thing.get("kind", "").endswith("List"):
-            raise BadProbe(f"{path} is a list, and the probe changes one object", hint=PATH_HINT)
+            raise BadProbe(
+                f"{path} is a list, but the probe requires a single object", hint=PATH_HINT
+            )
         return {"metadata": {}} | thing

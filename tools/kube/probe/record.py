@@ -56,11 +56,11 @@ def findings(written: Record, watched: Record, existing: Collection[str]) -> Ite
         existing: the names of all objects, from a list that is older than `watched`.
     """
     if lost := written.names.difference(existing):
-        yield f"{len(lost)} acknowledged writes are lost: {_some(lost)}"
+        yield f"{len(lost)} acknowledged writes were lost: {_some(lost)}"
     if missed := set(existing) - watched.names:
-        yield f"the watch has missed {len(missed)} events: {_some(missed)}"
+        yield f"the watch missed {len(missed)} events: {_some(missed)}"
     if watched.repeated:
-        yield f"the watch has repeated {len(watched.repeated)} events: {_some(watched.repeated)}"
+        yield f"the watch duplicated {len(watched.repeated)} events: {_some(watched.repeated)}"
 
 
 def _some(names: Collection[str]) -> str:

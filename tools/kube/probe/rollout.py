@@ -55,7 +55,7 @@ async def begin_rollout(client: KubeClient, replicas: int) -> None:
 
 async def await_rollout(client: KubeClient, timeout_s: float) -> str:
     """Wait until the rollout is complete. Returns what it waits for; "" = it is complete."""
-    deadline_s, backoff, state = time.monotonic() + timeout_s, Backoff(), "it did not begin"
+    deadline_s, backoff, state = time.monotonic() + timeout_s, Backoff(), "it has not started"
     while state and time.monotonic() < deadline_s:
         try:
             state = rollout_state(await client.get(f"{DEPLOYMENTS}/{DEPLOYMENT}"))
@@ -82,7 +82,7 @@ async def read_record(kind: str, ports: Mapping[str, str]) -> Record:
     """
     variable = variable_of(kind)
     if variable not in ports:
-        raise Unavailable(f"there is no service kube-{kind}: {variable} is not set")
+        raise Unavailable(f"service kube-{kind} not found: {variable} is not set")
     service = KubeClient(Server(host=HOST, port=int(ports[variable]), tls=None))
     try:
         return msgspec.convert(await service.get("/record"), Record)

@@ -106,7 +106,7 @@ class User:
         async for change in follow(self._client, f"{CONFIG_MAPS}?{WRITTEN}"):
             if isinstance(change, Failed):
                 self.record.failed += 1
-                print(f"the watch goes on after: {change.error}", flush=True)
+                print(f"resuming the watch after an error: {change.error}", flush=True)
             else:
                 self.record.take(change, time.monotonic())
                 self._notify()

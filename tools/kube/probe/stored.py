@@ -22,8 +22,8 @@ def prove_stored(path: str, field: Field, sent: Any, response: Document) -> None
     if stored == sent:
         return
     if field.steps[0] == "status":
-        cause = "A change of the object does not change its status"
-        hint = "choose a --field below spec"
+        cause = "Updates to an object ignore its status"
+        hint = "choose a --field under spec"
     elif stored is None:
         cause = "The object's schema probably has no such field"
         hint = "choose a --field that `kubectl explain` lists for the object"

@@ -100,11 +100,11 @@ class Access:
             connection.close()
             if idle and not isinstance(error, TimeoutError):  # the part has closed it meanwhile
                 return self.page(part, path, accept)
-            raise Unavailable(f"{part['name']} does not respond: {error}") from error
+            raise Unavailable(f"{part['name']} is not responding: {error}") from error
         if self._idle.setdefault(part["port"], connection) is not connection:
             connection.close()
         if response.status != HTTPStatus.OK:
-            raise Refused(response.status, f"{part['name']} refuses {path}")
+            raise Refused(response.status, f"{part['name']} rejected the request for {path}")
         return text
 
     def _connection(self, part: ServiceDocument) -> HTTPConnection:

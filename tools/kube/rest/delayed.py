@@ -41,14 +41,18 @@ def of_job_pod(pod: Document, now: datetime) -> str:
         return ""
     times = (time_of(each, "lastTransitionTime") for each in conditions_of(pod).values())
     ended = max(filter(None, times), default=None)
-    return f"its job has not counted pod {key_of(pod)}" if _is_recent(ended, now, POD_S) else ""
+    return (
+        f"pod {key_of(pod)} has not been counted by its Job"
+        if _is_recent(ended, now, POD_S)
+        else ""
+    )
 
 
 def of_unbound_pod(pod: Document, now: datetime) -> str:
     """Return the work that the scheduler has with a pod; "" = none."""
     is_new = _is_recent(time_of(pod["metadata"], "creationTimestamp"), now, POD_S)
     if is_new and waits_for_node(pod) and "PodScheduled" not in conditions_of(pod):
-        return f"the scheduler has not placed pod {key_of(pod)}"
+        return f"pod {key_of(pod)} has not been scheduled"
     return ""
 
 

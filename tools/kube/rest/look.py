@@ -83,7 +83,7 @@ class Rest:
                 names = ", ".join(key for key, _ in changes.most_common(NAMED_MAX))
                 reasons = filter(None, (names and f"these objects keep changing: {names}", work))
                 raise WaitTimeout(
-                    f"Kubernetes is not at rest after {timeout_s:g} s: {'; '.join(reasons)}",
+                    f"Kubernetes did not settle within {timeout_s:g} s: {'; '.join(reasons)}",
                     hint="conclave kube kubectl get events -A",
                 )
             time.sleep(POLL_S)
@@ -137,7 +137,7 @@ class Rest:
         if is_starting(manager, metrics):
             return "the controller manager is starting"
         busy = ", ".join(queues.busy_queues(metrics)[:NAMED_MAX])
-        return busy and f"these controllers have work: {busy}"
+        return busy and f"these controllers are still busy: {busy}"
 
     def _delayed_work(self, server: ServiceDocument, objects: Revisions) -> Iterator[str]:
         now = datetime.now(UTC)
@@ -153,7 +153,7 @@ class Rest:
             yield delayed.of_unbound_pod(each, datetime.now(UTC))
         with suppress(Refused):  # one of an earlier release keeps its metrics to itself
             if unbound and queues.has_pods_to_place(self._access.page(part, "/metrics")):
-                yield "the scheduler has pods to place"
+                yield "the scheduler has pods in its queue"
 
     def _cached(self, server: ServiceDocument, query: str) -> list[Document]:
         return self._access.document(server, f"/api/v1/{query}&resourceVersion=0")["items"] or []
