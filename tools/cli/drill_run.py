@@ -53,7 +53,7 @@ def find_drill(session: Session, name: str, *, found: bool = False, kube: bool =
     if name.lower().endswith(".py"):
         drill = read_source(
             Path(name),
-            lambda key: session.note(f"{key} is computed when the drill runs, and is not shown"),
+            lambda key: session.note(f"{key} is not shown because it is computed at run time"),
         )
         return with_kubernetes(drill, kube)
     is_file = name.lower().endswith(FILES) or "/" in name
@@ -290,7 +290,7 @@ def writing(path: Path | str) -> Iterator[None]:
         raise Failure(
             f"cannot write {path}",
             cause=error.strerror or str(error),
-            hint="the same command with a file in an existing folder of yours",
+            hint="choose a path in an existing, writable directory",
         ) from error
 
 

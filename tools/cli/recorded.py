@@ -25,9 +25,9 @@ def directory_of(name: str) -> Path:
             return cluster.directory
     ended = exit_message.read(runtime_root() / name)
     raise Failure(
-        f"there is no cluster {name!r}",
+        f"cluster {name!r} not found",
         code=Exit.NOT_RUNNING,
-        cause=f"its supervisor ended: {ended}" if ended else "",
+        cause=f"its supervisor exited: {ended}" if ended else "",
         hint="conclave up, conclave ls",
     )
 

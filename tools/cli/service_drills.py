@@ -104,7 +104,7 @@ def print_findings(session: Session, service: str, found: Mapping[str, Finding])
         )
     if undecided := [fault for fault, each in found.items() if each.undecided]:
         raise Failure(
-            f"nothing is known about {', '.join(undecided)}",
+            f"inconclusive results for {', '.join(undecided)}",
             code=Exit.VOID,
             hint=f"conclave drill report {quote(found[undecided[0]].report)}",
         )
@@ -113,7 +113,7 @@ def print_findings(session: Session, service: str, found: Mapping[str, Finding])
 def finding_lines(found: Mapping[str, Finding], paint: Paint) -> list[str]:
     """The table: each weakness, whether it was found, its cost, and the usual fix."""
     words = {True: ("FOUND", "red"), False: ("no", "green"), None: ("not tested", "yellow")}
-    titles = ("FAULT", "A CLIENT THAT …", "FOUND", "COST", "USUAL FIX")
+    titles = ("FAULT", "CLIENT WEAKNESS", "FOUND", "IMPACT", "SUGGESTED FIX")
     rows = [
         [
             fault,
@@ -138,10 +138,10 @@ def evidence_lines(found: Mapping[str, Finding]) -> list[str]:
 
 
 def count_text(service: str, found: Mapping[str, Finding]) -> str:
-    """The last line: `db: 1 found, 6 no, 3 not tested (add fresh)`."""
+    """The last line: `db: 1 found, 6 not found, 3 not tested (add fresh)`."""
     results = [each.found for each in found.values()]
     keys = ", ".join(dict.fromkeys(each.needs for each in found.values() if each.needs))
-    counts = f"{results.count(True)} found, {results.count(False)} no"
+    counts = f"{results.count(True)} found, {results.count(False)} not found"
     return f"{service}: {counts}, {results.count(None)} not tested" + (
         f" (add {keys})" if keys else ""
     )
@@ -156,9 +156,9 @@ def cost_text(each: Finding, *, lasting: bool) -> str:
     if each.found is None:
         return short(each.reason, REASON_MAX)
     times = {"no leader": each.no_leader_ms, "stale": each.stale_ms}
-    counts = {"lost": each.lost, "doubled": each.doubled}
+    counts = {"lost": each.lost, "duplicated": each.doubled}
     outages = [
-        "" if each.outage_ms is None else f"{format_measured(each.outage_ms)} out",
+        "" if each.outage_ms is None else f"{format_measured(each.outage_ms)} outage",
         *(f"{name} {format_measured(length_ms)}" for name, length_ms in times.items() if length_ms),
     ]
     others = [

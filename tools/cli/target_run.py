@@ -83,7 +83,9 @@ def open_outside(session: Session, drills: Sequence[Drill], options: Mapping[str
     for line in plan_lines(target, members, limited, abilities, permission):
         session.note(line)
     names = ", ".join(dict.fromkeys(drill.name for drill in drills))
-    confirm(session, f"run {names} on the etcd of {path.name}", options["yes"], "nothing was done")
+    confirm(
+        session, f"run {names} on the etcd of {path.name}", options["yes"], "nothing was changed"
+    )
     if not options["yes"]:  # the question may have been open for long
         members = healthy_members(target, path, drills)
     state = partial(final_state, target, members)
@@ -100,7 +102,7 @@ def healthy_members(target: Target, path: Path, drills: Sequence[Drill]) -> list
     members = survey(target)
     refuse(path, list(troubles(members)), f"conclave target check {quote(str(path))}")
     lacks = (lack_of_room(members, drill.workload) for drill in drills)
-    refuse(path, [*filter(None, lacks)][:1], "lower workload.rate, or compact and defrag the etcd")
+    refuse(path, [*filter(None, lacks)][:1], "lower workload.rate, or compact and defragment etcd")
     return members
 
 
@@ -130,7 +132,7 @@ def refuse(path: Path, reasons: Sequence[str], hint: str) -> None:
     """Raise a `Failure` if there is a reason against drills."""
     if reasons:
         raise Failure(
-            f"no drill on {printable(path.name)}: {reasons[0]}",
+            f"cannot run drills on {printable(path.name)}: {reasons[0]}",
             code=Exit.DEGRADED,
             cause="; ".join(reasons[1:]),
             hint=hint,
@@ -192,12 +194,16 @@ def plan_lines(
             [] if limit_ms is None else [f"clients cannot write for {format_duration(limit_ms)}"]
         )
         limits += [f"{printable(as_written(command))} fails" for command in commands]
-        yield f"  ends early if {' or '.join(limits)}" if limits else "  has no limit (key abort)"
+        yield (
+            f"  aborts if {' or '.join(limits)}"
+            if limits
+            else "  has no abort conditions (key 'abort')"
+        )
     if permission.quorum_loss:
-        yield "faults may take the quorum"
+        yield "faults may cause a loss of quorum"
     if permission.compaction:
-        yield "the history of all keys may be compacted, also that of other clients"
-    yield f"conclave writes only keys below {KEYS.decode()}, and deletes them at the end"
+        yield "the history of all keys may be compacted, including other clients' keys"
+    yield f"conclave writes only keys under {KEYS.decode()}, and deletes them at the end"
     if any(map(runs_programs, drills)):
         yield from program_lines(permission)
     yield history_text(members, drills)
@@ -205,15 +211,15 @@ def plan_lines(
 
 def program_lines(permission: Permission) -> Iterator[str]:
     """Yield what the user's programs may write."""
-    yield f"your programs get endpoints that refuse writes outside of {OWN_KEYS.decode()}"
+    yield f"your programs get endpoints that reject writes outside {OWN_KEYS.decode()}"
     for prefix in permission.prefixes:
-        yield f"  they may also change and delete all keys below {prefix!r}, and that is not undone"
-    yield "  a program that connects to a member's own address can write any key"
+        yield f"  they may also change and delete all keys under {prefix!r}; this is not undone"
+    yield "  a program that connects directly to a member can write any key"
 
 
 def member_rows(target: Target, members: Sequence[LiveMember]) -> list[list[str]]:
     """Return a table of the members."""
-    rows = [["MEMBER", "ROLE", "ENDPOINT", "COMMANDS RUN", "VERSION"]]
+    rows = [["MEMBER", "ROLE", "ENDPOINT", "VIA", "VERSION"]]
     for member in members:
         via = printable(str(target.members[member.name].via))
         rows.append(

@@ -19,7 +19,9 @@ from conclave.tools.settings.click_types import duration
 from conclave.tools.terminal.progress_bar import ProgressBar
 
 
-@click.command("check", cls=Command, short_help="Check that the answers to clients are consistent.")
+@click.command(
+    "check", cls=Command, short_help="Check that the cluster's responses are consistent."
+)
 @click.option(
     "--for", "period", type=duration, default="5s", show_default=True, help="Duration of the load."
 )
@@ -28,10 +30,11 @@ from conclave.tools.terminal.progress_bar import ProgressBar
 @user_options
 @pass_session
 def check_command(session: Session, /, **options: Any) -> None:
-    """Put a light load on the cluster, without faults, and check all answers.
+    """Put a light load on the cluster, without faults, and check every response.
 
-    The checks are linearizability, watches, leases, and equal data on all members. The keys start
-    with drill/ and are deleted afterwards. Exit codes: 0 consistent, 11 inconsistent, 12 undecided.
+    The checks cover linearizability, watches, leases, and identical data on all members. The keys
+    start with drill/ and are deleted afterwards. Exit codes: 0 consistent, 11 inconsistent, 12
+    inconclusive.
     """
     from tempfile import TemporaryDirectory
 
@@ -47,7 +50,7 @@ def check_command(session: Session, /, **options: Any) -> None:
     endpoints, tls, status = destination(session, options)
     check_owned(status, "a second load")
     token = load_token(session, options)
-    drill = with_seed(Drill(name="check", title="A load, and no faults", steps=()))
+    drill = with_seed(Drill(name="check", title="Load without faults", steps=()))
     try:
         with (
             TemporaryDirectory(prefix="conclave-check-") as directory,

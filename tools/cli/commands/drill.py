@@ -28,7 +28,7 @@ from conclave.tools.cli.drill_run import (
     summary,
 )
 from conclave.tools.cli.framework.chosen_cluster import connect
-from conclave.tools.cli.framework.command import CommandGroup, option_group
+from conclave.tools.cli.framework.command import CommandGroup, Function, option_group
 from conclave.tools.cli.framework.completion import complete_service
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session, pass_session
@@ -40,7 +40,7 @@ from conclave.tools.terminal.view.status_view import NONE
 from conclave.tools.terminal.view.table import columns, printable
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Callable, Sequence
 
     from conclave.tools.drill.report.archive import Summary
     from conclave.tools.terminal.view.colour import Paint
@@ -49,29 +49,32 @@ if TYPE_CHECKING:
 WINDOW = "5m"
 drill_argument = click.argument("name", metavar="DRILL", shell_complete=complete_drill)
 found_option = click.option(
-    "--found", is_flag=True, hidden=True, help="Take only drills that belong to this account."
+    "--found",
+    is_flag=True,
+    hidden=True,
+    help="Accept only drill files that this user or root owns.",
 )
 """The dashboard passes `--found` for drill files that no user has named. Drills can run commands,
 so such files have to belong to this user or root."""
 
 
 @click.group(
-    "drill", cls=CommandGroup, short_help="Break the cluster on purpose, and check the effect."
+    "drill", cls=CommandGroup, short_help="Inject faults under load and check the results."
 )
 def drill_command() -> None:
-    """Break a cluster on purpose under load. The report shows outages and lost data."""
+    """Inject faults into a cluster under load. The report shows outages and data loss."""
 
 
-@drill_command.command("ls", short_help="List the built-in drills, and yours.")
+@drill_command.command("ls", short_help="List built-in and custom drills.")
 @click.argument(
-    "folder", metavar="[FOLDER]", required=False, type=PathType(file_okay=False, path_type=Path)
+    "folder", metavar="[DIRECTORY]", required=False, type=PathType(file_okay=False, path_type=Path)
 )
 @found_option
 @pass_session
 def ls_command(session: Session, folder: Path | None, found: bool) -> None:
-    """List the built-in drills, and the YAML files in FOLDER.
+    """List the built-in drills and the YAML files in DIRECTORY.
 
-    Without FOLDER, the files in ./drills are listed if it exists.
+    DIRECTORY defaults to ./drills, if it exists.
     """
     import msgspec
 
@@ -98,14 +101,14 @@ def ls_command(session: Session, folder: Path | None, found: bool) -> None:
 @drill_argument
 @pass_session
 def show_command(session: Session, name: str) -> None:
-    """Print a drill as YAML, for a file of your own."""
+    """Print a drill as YAML, as a starting point for your own."""
     from conclave.tools.drill.plan.file import write_drill
 
     drill = find_drill(session, name)
     session.source(document_of(drill), [write_drill(drill).rstrip()])
 
 
-@drill_command.command("new", short_help="Create a drill of your own.")
+@drill_command.command("new", short_help="Create a drill file.")
 @click.argument("path", metavar="FILE", type=PathType(dir_okay=False, path_type=Path))
 @click.option(
     "--from",
@@ -117,12 +120,12 @@ def show_command(session: Session, name: str) -> None:
 )
 @pass_session
 def new_command(session: Session, path: Path, origin: str) -> None:
-    """Copy a drill to FILE, where you can change it."""
+    """Copy a drill to FILE, where you can edit it."""
     from conclave.tools.drill.plan.file import write_drill
 
     if path.suffix.lower() in (".toml", ".py"):
         raise Failure(
-            f"a new drill is YAML, and {path} would be read as another format",
+            f"cannot create {path}: new drills are YAML, but this extension means another format",
             code=Exit.USAGE,
             hint=f"conclave drill new {quote(str(path.with_suffix('.yaml')))}",
         )
@@ -134,7 +137,7 @@ def new_command(session: Session, path: Path, origin: str) -> None:
             file.write(text)
     except FileExistsError:
         raise Failure(
-            f"{path} already exists", code=Exit.CONFLICT, hint="choose another FILE"
+            f"{path} already exists", code=Exit.CONFLICT, hint="choose a different file name"
         ) from None
     except OSError as error:
         raise Failure(f"cannot write {path}", cause=str(error)) from error
@@ -142,7 +145,7 @@ def new_command(session: Session, path: Path, origin: str) -> None:
     session.done(document, [f"{path} written; next: conclave drill run {quote(str(path))}"])
 
 
-@drill_command.command("validate", short_help="Check a drill for mistakes.")
+@drill_command.command("validate", short_help="Validate a drill without running it.")
 @drill_argument
 @click.option(
     "-n",
@@ -150,11 +153,11 @@ def new_command(session: Session, path: Path, origin: str) -> None:
     type=click.IntRange(1),
     default=3,
     show_default=True,
-    help="Nodes of the cluster.",
+    help="Number of nodes in the cluster.",
 )
 @pass_session
 def validate_command(session: Session, name: str, nodes: int) -> None:
-    """Check the file of a drill, and whether its steps are possible, without running it."""
+    """Check a drill's syntax and whether its steps can work, without running it."""
     from conclave.tools.drill.plan.drill import ClusterPlan
     from conclave.tools.drill.plan.validate import validate_drill, validate_new_cluster
     from conclave.tools.drill.run.cluster import cluster_config, unique_cluster_name
@@ -190,16 +193,20 @@ def schema_command(session: Session) -> None:
     session.result(document, [json.dumps(document, indent=2)])
 
 
+def seed_option(default: str) -> Callable[[Function], Function]:
+    """Return the option `--seed`, with the default that its help names."""
+    return click.option(
+        "--seed", type=click.IntRange(1), help=f"Seed for random choices.  [default: {default}]"
+    )
+
+
 run_options = option_group(
-    click.option(
-        "--seed", type=click.IntRange(1), help="Seed of all random choices.  [default: random]"
-    ),
     click.option("--own", is_flag=True, help="Use a new cluster, even if one is running."),
-    click.option("--dry-run", is_flag=True, help="Print the plan, and do not run it."),
+    click.option("--dry-run", is_flag=True, help="Print the plan without running it."),
     click.option(
         "--report-dir",
         type=PathType(file_okay=False, path_type=Path),
-        help="Folder for reports.  [default: in the cluster's data directory]",
+        help="Directory for reports.  [default: in the cluster's data directory]",
     ),
     click.option(
         "--service",
@@ -207,7 +214,7 @@ run_options = option_group(
         metavar="NAME",
         multiple=True,
         shell_complete=complete_service,
-        help="Judge this service of the cluster too; repeatable.",
+        help="Also check this service of the cluster; repeatable.",
     ),
     click.option("--with", "more", hidden=True, default="{}", help="Services as JSON."),
 )
@@ -222,23 +229,23 @@ def refuse_endpoint_options() -> None:
     context = click.get_current_context()
     if context.get_parameter_source("period") is ParameterSource.COMMANDLINE:
         raise click.UsageError(
-            "--for needs --endpoints; otherwise the drill's steps decide how long it takes"
+            "--for requires --endpoints; otherwise the drill's steps determine its duration"
         )
     for name in ("user", "password", "cacert", "cert", "key_file"):
         if context.params[name] is not None:
             option = name.removesuffix("_file")
             raise click.UsageError(
-                f"--{option} needs --endpoints; for your own clusters it is not necessary"
+                f"--{option} requires --endpoints; clusters that conclave runs do not need it"
             )
 
 
-@drill_command.command("run", short_help="Run a drill; the exit code tells the result.")
+@drill_command.command("run", short_help="Run a drill; the exit code reports the result.")
 @drill_argument
 @click.option(
     "--repeat", type=click.IntRange(1), default=1, show_default=True, help="Number of runs."
 )
 @click.option(
-    "--endpoints", metavar="HOST:PORT,…", help="Any etcd: load and checks, without faults."
+    "--endpoints", metavar="HOST:PORT,…", help="Run only the load and checks, on any etcd."
 )
 @click.option(
     "--for",
@@ -246,52 +253,57 @@ def refuse_endpoint_options() -> None:
     type=duration,
     default="30s",
     show_default=True,
-    help="Duration, with --endpoints.",
+    help="With --endpoints: duration of the load.",
 )
 @click.option(
     "--target",
     type=PathType(dir_okay=False, path_type=Path),
-    help="File of an etcd that others run; see conclave target.",
+    help="Target file of an external etcd; see conclave target.",
 )
-@click.option("--allow-quorum-loss", is_flag=True, help="With --target: steps may take the quorum.")
 @click.option(
-    "--allow-compaction", is_flag=True, help="With --target: steps may compact the history."
+    "--allow-quorum-loss", is_flag=True, help="With --target: allow steps that lose quorum."
+)
+@click.option(
+    "--allow-compaction", is_flag=True, help="With --target: allow steps that compact the history."
 )
 @click.option(
     "--allow-writes",
     "prefixes",
     multiple=True,
     metavar="PREFIX",
-    help="With --target: your programs may write these keys; repeatable.",
+    help="With --target: allow your programs to write under this prefix; repeatable.",
 )
-@click.option("--yes", is_flag=True, help="With --target: do not ask.")
-@click.option("--kube", is_flag=True, help="Give the drill a Kubernetes control plane.")
+@click.option("--yes", is_flag=True, help="With --target: skip the confirmation prompt.")
+@click.option("--kube", is_flag=True, help="Run the drill with a Kubernetes control plane.")
 @client_tls_options
 @user_options
+@seed_option("the drill's seed, or random")
 @run_options
 @found_option
 @pass_session
 def run_command(session: Session, /, name: str, repeat: int, found: bool, **options: Any) -> None:
     """Run a drill on the running cluster, or on a new one if none is running.
 
-    Exit codes: 0 passed, 10 over budget, 11 data lost or inconsistent, 12 undecided, 13 aborted.
-    All faults are ended in any case.
+    Exit codes: 0 passed, 10 over budget, 11 data lost or inconsistent, 12 inconclusive, 13 aborted.
+    Faults are always removed at the end.
     """
     if options["target"] and (options["endpoints"] or options["own"]):
-        raise click.UsageError("--target excludes --endpoints and --own")
+        raise click.UsageError("--target cannot be used with --endpoints or --own")
     if not all(prefix and prefix.isprintable() for prefix in options["prefixes"]):
-        raise click.UsageError("--allow-writes needs the beginning of some keys, such as /shop/")
+        raise click.UsageError("--allow-writes requires a key prefix, such as /shop/")
     if not options["endpoints"]:
         refuse_endpoint_options()
     elif options["services"]:
-        raise click.UsageError("--service needs a cluster of conclave, not --endpoints")
+        raise click.UsageError(
+            "--service cannot be used with --endpoints: it requires a conclave cluster"
+        )
     find = find_drill if options["dry_run"] else find_runnable
     drill = find(session, name, found=found, kube=options["kube"])
     for option in ("target", "endpoints"):
         if options[option] and drill.kubernetes:
             what = "--kube" if options["kube"] else f"the key 'kubernetes' of {name}"
             raise Failure(
-                f"--{option} excludes {what}",
+                f"--{option} cannot be used with {what}",
                 code=Exit.USAGE,
                 cause="a control plane would write to the keys of an external etcd",
                 hint=f"conclave drill run {quote(name)}{' --kube' * options['kube']}",
@@ -304,7 +316,7 @@ def run_command(session: Session, /, name: str, repeat: int, found: bool, **opti
 
 @drill_command.command("chaos", short_help="Inject random faults.")
 @click.option("--for", "period", type=duration, default="1m", show_default=True, help="Duration.")
-@click.option("--faults", metavar="KIND,…", help="Kinds of faults.  [default: all]")
+@click.option("--faults", metavar="KIND,…", help="Fault types to inject.  [default: all]")
 @click.option(
     "--every",
     default="3s..8s",
@@ -317,7 +329,7 @@ def run_command(session: Session, /, name: str, repeat: int, found: bool, **opti
     type=duration,
     default=WINDOW,
     show_default=True,
-    help="Period that is checked at once.",
+    help="Length of each separately checked period.",
 )
 @click.option(
     "-n",
@@ -325,15 +337,16 @@ def run_command(session: Session, /, name: str, repeat: int, found: bool, **opti
     type=click.IntRange(1),
     default=3,
     show_default=True,
-    help="Nodes of a new cluster.",
+    help="Number of nodes, if a new cluster is started.",
 )
+@seed_option("random")
 @run_options
 @pass_session
 def chaos_command(session: Session, /, **options: Any) -> None:
-    """Inject random faults for some time. `conclave drill replay` repeats them.
+    """Inject random faults for a given time. `conclave drill replay` repeats them.
 
-    Longer runs are checked in windows. At the end, memory, files and threads of the cluster are
-    compared with those at the start.
+    Long runs are checked in separate windows. At the end, the cluster's memory, file and thread
+    usage is compared with that at the start.
     """
     from conclave.tools.drill.plan.chaos import KINDS, windows
     from conclave.tools.drill.plan.notation import read_range
@@ -349,7 +362,9 @@ def chaos_command(session: Session, /, **options: Any) -> None:
     chosen = options["faults"].split(",") if options["faults"] else list(KINDS)
     for kind in chosen:
         if kind not in KINDS:
-            raise click.BadParameter(f"{kind!r}: use {', '.join(KINDS)}", param_hint="--faults")
+            raise click.BadParameter(
+                f"unknown fault {kind!r}; use {', '.join(KINDS)}", param_hint="--faults"
+            )
     drills = windows(
         options["seed"] or draw_seed(),
         chosen,
@@ -361,33 +376,35 @@ def chaos_command(session: Session, /, **options: Any) -> None:
     run_all(session, drills, {**options, "seed": None})
 
 
-@drill_command.command("service", short_help="Find the weaknesses of a service.")
+@drill_command.command("service", short_help="Test a service for common etcd client bugs.")
 @click.argument("name", metavar="NAME", shell_complete=complete_service)
 @click.option(
-    "--faults", metavar="FAULT,…", help="Only some of the drills.  [default: all but restore]"
+    "--faults",
+    metavar="FAULT,…",
+    help="Run only the drills for these faults.  [default: all but restore]",
 )
 @click.option(
     "--allowed",
     type=duration,
     default="5s",
     show_default=True,
-    help="Longest acceptable outage. The faults last accordingly.",
+    help="Longest acceptable outage. Fault durations scale with it.",
 )
-@click.option("--seed", type=click.IntRange(1), help="Seed of all random choices.")
-@click.option("--dry-run", is_flag=True, help="Print the drills, and do not run them.")
+@seed_option("random")
+@click.option("--dry-run", is_flag=True, help="Print the drills without running them.")
 @click.option(
     "--report-dir",
     type=PathType(file_okay=False, path_type=Path),
-    help="Folder for reports.  [default: in the cluster's data directory]",
+    help="Directory for reports.  [default: in the cluster's data directory]",
 )
 @pass_session
 def service_command(session: Session, /, name: str, faults: str | None, **options: Any) -> None:
-    """Run the ready-made drills for service NAME of the running cluster.
+    """Run the built-in service drills against service NAME of the running cluster.
 
-    Members are killed, paused, cut off and slowed; the quorum is lost; a watch is cut off while the
-    history is compacted; replicas lose their leases; responses are lost. The table at the end shows
-    which weaknesses the service has, what they cost its users, and the usual fix. A weakness that
-    no key of the service could show is "not tested".
+    The drills kill, pause, disconnect and slow down members, cause quorum loss, compact the history
+    while a watch is disconnected, expire the replicas' leases, and drop responses. The final table
+    lists each weakness, its impact on users, and a suggested fix. A weakness is "not tested" if
+    none of the service's checks can detect it.
 
     Exit codes: 0 none found, 10 found, 12 inconclusive.
     """
@@ -396,24 +413,27 @@ def service_command(session: Session, /, name: str, faults: str | None, **option
 
     chosen = faults.split(",") if faults else []
     if options["allowed"] <= 0:
-        raise click.BadParameter("it has to be more than 0", param_hint="--allowed")
+        raise click.BadParameter("must be greater than 0", param_hint="--allowed")
     for fault in chosen:
         if fault not in WEAKNESSES:
             known = ", ".join(WEAKNESSES)
-            raise click.BadParameter(f"{fault!r}: use {known}", param_hint="--faults")
+            raise click.BadParameter(f"unknown fault {fault!r}; use {known}", param_hint="--faults")
     drill_service(session, connect(session), name, chosen, options)
 
 
-@drill_command.command("replay", short_help="Repeat the run of a report.")
+@drill_command.command("replay", short_help="Replay the run recorded in a report.")
 @click.argument("run", metavar="REPORT", shell_complete=complete_report, default="")
-@click.option("--yes", is_flag=True, help="Run the commands of a report from elsewhere.")
+@click.option("--yes", is_flag=True, help="Skip the confirmation prompt for an imported report.")
+@seed_option("the report's seed")
 @run_options
 @pass_session
 def replay_command(session: Session, /, run: str, yes: bool, **options: Any) -> None:
-    """Repeat the run of a report, with the same random choices.
+    """Replay the run recorded in a report, with the same random choices.
 
-    A drill can run commands. If the report is not in your data folder, they are shown first, and
-    you are asked.
+    The report lists the nodes and delays that were chosen, and --seed does not change them.
+
+    A drill can run commands. If the report is outside your data directory, conclave lists them and
+    asks for confirmation.
     """
     import os
 
@@ -427,8 +447,8 @@ def replay_command(session: Session, /, run: str, yes: bool, **options: Any) -> 
     drill = read_drill(report.plan, f"{report.name}.yaml", os.environ)
     if own is None and not options["dry_run"]:
         for command in programs_of(drill):
-            session.note(f"it runs: {printable(command)}")
-        question = f"repeat the drill of {folder}, which is not in your data folder"
+            session.note(f"the drill runs: {printable(command)}")
+        question = f"replay the drill in {folder}, which is outside your data directory"
         confirm(session, question, yes, "nothing was run")
     run_all(session, [drill], options)
 
@@ -445,8 +465,8 @@ def replay_command(session: Session, /, run: str, yes: bool, **options: Any) -> 
 def report_command(
     session: Session, runs: tuple[str, ...], junit: Path | None, github: bool
 ) -> None:
-    """Print reports. REPORT is the folder of a run, a folder with several runs, or the name of a
-    drill. Default: the newest run."""
+    """Print reports. REPORT is a run's directory, a directory with several runs, or a drill name.
+    The default is the latest run."""
     from conclave.tools.drill.report.archive import find_all, load_report
 
     found = {folder: load_report(folder) for run in runs or ("",) for folder in find_all(run)}
@@ -506,7 +526,7 @@ def reports_lines(runs: Sequence[Summary], paint: Paint) -> list[str]:
     """The table of `drill reports`."""
     if not runs:
         return ["no reports; try: conclave drill run leader-kill"]
-    titles = ("RUN", "CLUSTER", "OUTCOME", "TOOK", "SIZE")
+    titles = ("RUN", "CLUSTER", "OUTCOME", "DURATION", "SIZE")
     rows = [
         [
             printable(run.run),
@@ -522,7 +542,8 @@ def reports_lines(runs: Sequence[Summary], paint: Paint) -> list[str]:
 
 def outcome_text(run: Summary) -> str:
     """The outcome of a run, and whether its report has warnings."""
-    return f"{run.outcome}, with warnings" if run.warnings else run.outcome
+    outcome = "inconclusive" if run.outcome == "void" else run.outcome
+    return f"{outcome}, with warnings" if run.warnings else outcome
 
 
 @drill_command.command("compare", short_help="Compare reports.")
@@ -531,14 +552,15 @@ def outcome_text(run: Summary) -> str:
 @click.option(
     "--fail",
     is_flag=True,
-    help="Exit with code 10 if a figure is worse in B, and with 12 if none can be compared.",
+    help="Exit with code 10 if a metric is worse in B, or 12 if none can be compared.",
 )
 @pass_session
 def compare_command(session: Session, a: str, b: str, fail: bool) -> None:
-    """Compare reports. A and B are folders or names, as for `conclave drill report`; separate
-    several of one side by commas.
+    """Compare reports. A and B are directories or names, as for `conclave drill report`. Use commas
+    to give several for one side.
 
-    A figure is worse if more than chance explains the change. That takes five values on each side.
+    A metric counts as worse only if the change is statistically significant, which requires at
+    least five samples on each side.
     """
     import msgspec
 
@@ -561,15 +583,15 @@ def compare_command(session: Session, a: str, b: str, fail: bool) -> None:
     if is_decided(found):
         return
     void = [
-        f"all runs of {letter} are void ({', '.join(reports[-1].reasons)})"
+        f"all runs of {letter} are inconclusive ({', '.join(reports[-1].reasons)})"
         for letter, reports in zip("AB", sides, strict=True)
         if all(report.exit_code == Exit.VOID for report in reports)
     ]
     if void:
         cause, hint = "\n".join(void), "run the drill again"
     else:
-        cause = "a figure needs five values on each side"
+        cause = "a metric needs at least five samples on each side"
         hint = "use more faults, or conclave drill run --repeat 5"
     if fail:
-        raise Failure("nothing was decided", code=Exit.VOID, cause=cause, hint=hint)
-    session.note(f"nothing was decided: {cause}; {hint}")
+        raise Failure("the comparison is inconclusive", code=Exit.VOID, cause=cause, hint=hint)
+    session.note(f"the comparison is inconclusive: {cause}; {hint}")

@@ -13,20 +13,20 @@ from conclave.tools.settings.click_types import PathType
 from conclave.tools.terminal.view.table import columns, printable
 
 
-@click.group("target", cls=CommandGroup, short_help="Run drills on an etcd of several machines.")
+@click.group("target", cls=CommandGroup, short_help="Run drills on an external etcd cluster.")
 def target_command() -> None:
-    """Drills on an etcd that others run, such as a staging cluster.
+    """Run drills on an external etcd cluster, such as a staging cluster.
 
-    A target file names its members, and the commands that kill, stop and pause them. Then
-    `conclave drill run DRILL --target FILE` runs a drill there.
+    A target file lists the members and the commands that kill, stop and pause them. Use it with
+    `conclave drill run DRILL --target FILE`.
     """
 
 
-@target_command.command("check", short_help="Try a target file, without harm.")
+@target_command.command("check", short_help="Check a target file without injecting faults.")
 @click.argument("path", metavar="FILE", type=PathType(dir_okay=False, path_type=Path))
 @pass_session
 def check_command(session: Session, path: Path) -> None:
-    """Try all endpoints and a harmless form of all commands, and show what each drill could do.
+    """Check all endpoints, dry-run all commands, and show which built-in drills can run.
 
     \b
     members:
@@ -56,7 +56,7 @@ def check_command(session: Session, path: Path) -> None:
     for text in (*warnings(members), *obstacles_of(trials)):
         session.note(f"warning: {printable(text)}")
     rows = member_rows(target, members)
-    rows[0].append("CAN")
+    rows[0].append("ACTIONS")
     for row, trial in zip(rows[1:], trials, strict=True):
         row.append(" ".join(trial.actions) or "-")
     lines = [
@@ -66,7 +66,7 @@ def check_command(session: Session, path: Path) -> None:
         *([""] if found or failures else []),
     ]
     lines += columns(
-        [["DRILL", "POSSIBLE"], *([name, why or "yes"] for name, why in drills.items())]
+        [["DRILL", "SUPPORTED"], *([name, why or "yes"] for name, why in drills.items())]
     )
     document = {
         "schema": "conclave/target-check.v1",
@@ -81,5 +81,5 @@ def check_command(session: Session, path: Path) -> None:
     if found or failures:
         raise Failure(
             f"{printable(path.name)} is not ready for drills: {[*found, *failures][0]}",
-            hint=f"conclave target check {path}, when this is mended",
+            hint=f"fix the problem, then run conclave target check {path}",
         )

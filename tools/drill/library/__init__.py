@@ -23,5 +23,5 @@ def built_in(name: str) -> Drill:
     if name not in NAMES:
         near = meant(name, NAMES)
         hint = f"did you mean {near}?" if near else "conclave drill ls"
-        raise BadDrill(f"there is no drill {name!r}", hint=hint)
+        raise BadDrill(f"drill {name!r} not found", hint=hint)
     return load_drill(FOLDER / f"{name}.yaml")

@@ -1,4 +1,4 @@
-title: Kills, pauses, partitions and lossy links at random times, for half a minute
+title: Random kills, pauses, partitions and lossy links for 30 seconds
 steps:
   - every: 1s..3s
     for: 30s

@@ -1,4 +1,4 @@
-title: Clocks are wrong by a minute and run at different speeds; leases and reads stay correct
+title: Clocks are off by a minute and drift; leases and reads stay correct
 steps:
   - slow: {nodes: leader, clock: +60s, clock_rate: 1.1, for: 8s}
   - slow: {nodes: any-follower, clock: -60s, clock_rate: 0.9, for: 8s}

@@ -1,4 +1,4 @@
-title: A follower is killed and restarted, five times; clients of other nodes are still served
+title: A follower is killed and restarted five times; the other nodes keep serving clients
 repeat: 5
 steps:
   - kill: any-follower

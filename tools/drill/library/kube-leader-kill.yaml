@@ -1,4 +1,4 @@
-title: The leader dies while kubectl is used and a deployment is rolled out
+title: The leader is killed during kubectl requests and a Deployment rollout
 services:
   apiserver:
     run: conclave kube exec apiserver

@@ -1,4 +1,4 @@
-title: An operator goes on after the leader of etcd dies, and after five seconds without a quorum
+title: An operator recovers after the etcd leader is killed, and after five seconds without quorum
 services:
   apiserver:
     run: conclave kube exec apiserver

@@ -1,4 +1,4 @@
-title: All nodes are restarted one by one while kubectl is used, as for an upgrade of etcd
+title: All nodes are restarted one by one during kubectl requests, as in an etcd upgrade
 services:
   apiserver:
     run: conclave kube exec apiserver

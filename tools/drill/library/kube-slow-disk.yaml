@@ -1,4 +1,4 @@
-title: Each sync of the leader's disk takes 50 ms longer; kubectl is slow, but served
+title: Each fsync on the leader takes 50 ms longer; kubectl requests are slow, but succeed
 services:
   apiserver:
     run: conclave kube exec apiserver

@@ -1,4 +1,4 @@
-title: The leader freezes and wakes up in a later term; it must not answer stale reads
+title: The leader is paused and resumes in a later term; it must not serve stale reads
 repeat: 5
 steps:
   - pause: {nodes: leader, for: 3s}

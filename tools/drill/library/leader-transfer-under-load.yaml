@@ -1,4 +1,4 @@
-title: Leadership is transferred ten times under load, with short outages only
+title: Leadership is transferred ten times under load, with only brief outages
 repeat: 10
 steps:
   - transfer

@@ -1,4 +1,4 @@
-title: One message in twenty between all nodes is lost, but no acknowledged write
+title: All links between nodes drop 5% of messages; no acknowledged write is lost
 steps:
   - link: {ways: all, loss: 5%, for: 12s}
   - sleep: 13s

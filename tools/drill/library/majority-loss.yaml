@@ -1,4 +1,4 @@
-title: A majority of the nodes is killed; writes fail until it has restarted
+title: A majority of the nodes is killed; writes fail until quorum is restored
 repeat: 2
 steps:
   - kill: majority

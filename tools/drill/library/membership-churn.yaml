@@ -1,4 +1,4 @@
-title: Nodes are added and removed under load, the leader among them
+title: Nodes are added and removed under load, and finally the leader is removed
 cluster: {nodes: 3}
 steps:
   - repeat: 2

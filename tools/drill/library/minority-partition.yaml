@@ -1,4 +1,4 @@
-title: A minority is isolated, and then catches up without disturbing the majority
+title: A minority is isolated, then catches up without disrupting the majority
 repeat: 3
 steps:
   - partition: {groups: minority, for: 4s}

@@ -1,4 +1,4 @@
-title: The leader receives messages but cannot send any; another node has to take over
+title: The leader can receive messages but not send them; another node must take over
 repeat: 3
 steps:
   - partition: {groups: leader, one_way: true, for: 5s}

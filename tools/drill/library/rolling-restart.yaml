@@ -1,4 +1,4 @@
-title: All nodes are restarted one by one, as for an upgrade; leadership is transferred first
+title: All nodes are restarted one by one, as in an upgrade; leadership is transferred first
 repeat: 2
 steps:
   - restart: {nodes: all, rolling: true}

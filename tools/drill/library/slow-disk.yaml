@@ -1,4 +1,4 @@
-title: Each sync of the leader's disk takes 50 ms longer; writes are slow, but succeed
+title: Each fsync on the leader takes 50 ms longer; writes are slow, but succeed
 repeat: 2
 steps:
   - slow: {nodes: leader, fsync: 50ms, for: 6s}

@@ -1,4 +1,4 @@
-title: A follower is down for longer than the log reaches back, and needs a snapshot
+title: A follower falls behind the leader's compacted log and catches up from a snapshot
 cluster: {nodes: 3, settings: {snapshot-count: 100}}
 repeat: 2
 steps:

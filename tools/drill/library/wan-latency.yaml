@@ -1,4 +1,4 @@
-title: The nodes are 20 ms apart, as between cities; writes are slower, without elections
+title: Links have 20 ms of latency, as between cities; writes slow down, but the leader is stable
 steps:
   - link: {ways: all, delay: 20ms, jitter: 5ms, for: 12s}
   - sleep: 13s

@@ -87,7 +87,7 @@ def chaos_drill(
     """Draw a drill for a cluster with nodes of these names."""
     return Drill(
         name="chaos" if len(kinds) > 1 else kinds[0],
-        title=f"Faults drawn from seed {seed}: {', '.join(kinds)}",
+        title=f"Random faults from seed {seed}: {', '.join(kinds)}",
         seed=seed,
         steps=draw(seed, kinds, every_ms, for_ms, names),
     )

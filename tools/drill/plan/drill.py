@@ -20,15 +20,15 @@ RECOVERY_MS = 15_000.0
 class Workload(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """The load that clients put on the cluster during the drill.
 
-    Each client sends at a fixed rate, without waiting for answers, and never retries. It uses one
-    endpoint. One more writer and one more reader turn to the next endpoint after an error; their
-    outages are what the report calls unavailable.
+    Each client sends requests to one endpoint at a fixed rate. It does not wait for responses and
+    never retries. One extra writer and one extra reader fail over to the next endpoint after an
+    error. The report shows their outages as "unavailable".
     """
 
     writers: int = 4
-    """Clients that write, spread over the endpoints."""
+    """Number of writers, spread across the endpoints."""
     rate: float = 400.0
-    """Writes of all writers together."""
+    """Total write rate of all writers."""
     keys: int = 64
     """Number of keys."""
     value_bytes: int = 128
@@ -36,68 +36,71 @@ class Workload(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
     mix: bool = True
     """Also send transactions, deletions and compare-and-swaps; `false` = plain puts."""
     linearizable: float = 100.0
-    """Linearizable reads."""
+    """Rate of linearizable reads."""
     serializable: float = 50.0
-    """Serializable reads, which a member answers by itself."""
+    """Rate of serializable reads, which a member serves locally."""
     watchers: int = 2
-    """Watchers of all keys. They resume at another endpoint if their stream breaks."""
+    """Number of watchers on all keys. They resume on another endpoint after an error."""
     leases: int = 2
-    """Clients that grant leases, keep them alive and let them end."""
+    """Number of clients that grant leases, keep them alive and let them expire."""
     timeout_ms: float = 1_000.0
-    """A client gives up after this time. The outcome of its request is then unknown."""
+    """Request timeout. The outcome of a request that times out is unknown."""
 
     def __post_init__(self) -> None:
         for name in self.__struct_fields__:
             value = getattr(self, name)
             needed = name in ("keys", "timeout_ms")
             if not isinstance(value, int | float) or value < 0 or (needed and not value):
-                raise BadDrill(f"workload: {name} cannot be {value!r}")
+                raise BadDrill(f"workload: invalid value {value!r} for {name}")
 
 
 class Steady(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """What must hold before the first step. Otherwise, no step runs and the drill is void."""
+    """Preconditions for the first step. If they are not met, the drill is inconclusive.
+
+    No step runs in that case.
+    """
 
     for_ms: float = 2_000.0
-    """The cluster has to be steady for this long."""
+    """The cluster must be steady for this long."""
     write_p99_max_ms: float | None = None
-    """Highest 99th percentile of the latency of writes."""
+    """Maximum p99 write latency."""
     operations_min: float = OPERATIONS_PER_SECOND_MIN
-    """Fewest acknowledged operations."""
+    """Minimum rate of acknowledged operations."""
     patience_ms: float = 15_000.0
-    """Give up after this time."""
+    """How long to wait for a steady cluster."""
 
 
 class Budget(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """What the drill may cost. Without a value, there is no limit.
+    """Limits on the drill's impact. A key that is not set has no limit.
 
     Lost or duplicated writes and stale reads are never allowed and need no budget.
     """
 
     unavailable_max_ms: float | None = None
-    """The longest outage of writes, as seen by the client that fails over."""
+    """Longest write outage, as seen by the client that fails over."""
     unavailable_p50_ms: float | None = None
-    """The median outage of all faults."""
+    """Median outage across all faults."""
     unavailable_total_ms: float | None = None
-    """All outages together."""
+    """Total duration of all outages."""
     recover_max_ms: float | None = None
-    """From the end of a fault until all members have applied what is committed."""
+    """Time from the end of a fault until all members have applied the committed entries."""
     elections_max: int | None = None
-    """Elections for each fault."""
+    """Number of elections per fault."""
     write_p99_max_ms: float | None = None
-    """The 99th percentile of the latency of writes while faults are active."""
+    """p99 write latency while faults are active."""
     failed_max: float | None = None
-    """Share of operations that were not acknowledged."""
+    """Percentage of operations that were not acknowledged."""
 
 
 class Abort(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """When to end the drill early. All its faults are undone at once."""
+    """Conditions that abort the drill. All its faults are then removed immediately."""
 
     unavailable_ms: float | None = None
-    """Clients could not write for this long."""
+    """Abort if clients cannot write for this long."""
     command: tuple[str, ...] = ()
-    """A command of yours, such as a query to your monitoring. Its exit code has to stay 0."""
+    """Abort if this command fails, for example a query to your monitoring system."""
     every_ms: float = 5_000.0
-    """Time between two runs of the command, which is also its time limit."""
+    """Interval between runs of the command, and also its timeout."""
 
 
 class ClusterPlan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -110,59 +113,59 @@ class ClusterPlan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
 
 
 class KubernetesPlan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """A Kubernetes control plane. `kubernetes: true` chooses all defaults.
+    """A Kubernetes control plane. `kubernetes: true` uses the defaults.
 
-    It is ready before `setup`. Its parts are the services `apiserver`, `controller-manager`,
-    `scheduler` and `fake-nodes`, which steps can name. If the cluster has a control plane already,
-    the drill uses that one as it is.
+    It is ready before `setup` runs. Steps can refer to its components as the services `apiserver`,
+    `controller-manager`, `scheduler` and `fake-nodes`. If the cluster already has a control plane,
+    the drill uses it unchanged.
     """
 
     nodes: int = 1
     """Number of fake nodes: `fake-1`, `fake-2` and so on."""
     flags: tuple[str, ...] = ()
-    """More flags for kube-apiserver, such as `--feature-gates=…`."""
+    """Extra flags for kube-apiserver, such as `--feature-gates=…`."""
     bin: str = ""
-    """The directory with the programs of Kubernetes. Default: where `conclave kube up` looks."""
+    """Directory of the Kubernetes binaries. Default: the same as for `conclave kube up`."""
 
 
 class Drill(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """A drill. `steps` is the only key that it needs."""
+    """A drill. `steps` is the only required key."""
 
     name: str
-    """Part of the report's folder name. Default: the name of the file."""
+    """Used in the name of the report directory. Default: the file name."""
     title: str = ""
-    """What the drill shows, in one sentence."""
+    """A one-sentence description."""
     cluster: ClusterPlan | None = None
     """Run the drill on a new cluster. Default: the running cluster."""
     kubernetes: KubernetesPlan | None = None
-    """`true` gives the drill a Kubernetes control plane. Services and steps get its KUBECONFIG."""
+    """`true` adds a Kubernetes control plane. Services and steps get its KUBECONFIG."""
     seed: int = 0
-    """Seed of all random choices; 0 = a new one for each run."""
+    """Seed for random choices. With 0, each run gets a new seed."""
     workload: Workload = Workload()
-    """The load."""
+    """The client load."""
     steady: Steady = Steady()
-    """What must hold before the first step."""
+    """Preconditions for the first step."""
     services: dict[str, ServicePlan] = {}
-    """Your own programs, by name. They run beside the nodes during the drill."""
+    """Your programs, by name. They run alongside the nodes during the drill."""
     setup: tuple[Step, ...] = ()
-    """Commands that prepare the cluster, and steps `exec`, `expect`, `wait` and `sleep`. They run
-    when the cluster and its control plane are up, before the other services start."""
+    """Commands, or `exec`, `expect`, `wait` and `sleep` steps, that prepare the cluster. They run
+    after the cluster and its control plane are up, and before the other services start."""
     repeat: int = 1
-    """How often to run the steps."""
+    """Number of times to run the steps."""
     steps: tuple[Step, ...]
-    """What to do."""
+    """The steps to run, in order."""
     always: tuple[Step, ...] = (Resume(), Heal(), Start())
     """Steps that run at the end, even if the drill fails or is killed."""
     hold_fresh_ms: float = 0.0
-    """The check `fresh` waits with its next value until all replicas have shown the last one, for
-    this long at most. So a lost event stays visible as stale data."""
+    """Maximum time that the `fresh` check waits for all replicas to return its last value before it
+    writes the next one. This keeps a lost event visible as stale data."""
     recovery_ms: float = RECOVERY_MS
-    """After the last step, services have this long to recover, unless their budget allows more.
-    In a search on Kubernetes, objects have this long to become what they were in the clean runs."""
+    """Time for services to recover after the last step, unless their budget allows more. In a
+    search on Kubernetes, the time for objects to reach the same state as in the clean runs."""
     ignore: tuple[str, ...] = ()
     """Objects and fields that a search on Kubernetes does not compare, such as
     `Secret default/db data.password`. Only `conclave explore` uses this key."""
     budget: Budget = Budget()
-    """What the drill may cost."""
+    """Limits on the drill's impact."""
     abort: Abort = Abort()
-    """When to end the drill early."""
+    """Conditions that abort the drill."""

@@ -160,7 +160,7 @@ def read_drill(
         values[name] = as_written(values.get(name, ""))
     if "/" in values["name"] or values["name"].startswith("."):
         raise source.wrong(
-            f"{values['name']!r} cannot be part of a folder name: remove '/' and the first '.'"
+            f"invalid name {values['name']!r}: it must not contain '/' or start with '.'"
         )
     if not values.get("steps"):
         raise source.wrong("'steps' is missing or empty", hint="conclave drill show leader-kill")
@@ -191,10 +191,10 @@ def _kubernetes(source: YamlValue) -> KubernetesPlan | None:
         if name not in known:
             raise inner.unknown("key", key, known)
         if name in values:
-            raise inner.wrong("the number of nodes is given twice")
+            raise inner.wrong("the number of nodes is specified twice")
         values[name] = read_field(known[name], inner)
         if name == "nodes" and values[name] > FAKE_NODES_MAX:
-            raise inner.wrong(f"a control plane has at most {FAKE_NODES_MAX} fake nodes")
+            raise inner.wrong(f"a control plane supports at most {FAKE_NODES_MAX} fake nodes")
     return KubernetesPlan(**values)
 
 
@@ -227,7 +227,7 @@ def _step(items: Items, source: YamlValue) -> Step:
     if len(items) != 1:
         names = ", ".join(items) or "nothing"
         raise source.wrong(
-            f"a step needs exactly one name, found: {names}; check dashes and braces"
+            f"a step must have exactly one name, found: {names}; check dashes and braces"
         )
     ((word, value),) = items.items()
     return _read_simple_step(word, value if word in STEP_TYPES else source)
@@ -271,7 +271,7 @@ def _partition(step: Partition, source: YamlValue) -> Partition:
             groups = tuple((group.strip(),) for group in text.split("/"))
             return msgspec.structs.replace(step, groups=groups)
     if bool(step.groups) == bool(step.shape):
-        raise source.wrong("a partition needs either groups or a shape")
+        raise source.wrong("a partition requires either groups or a shape")
     return step
 
 
@@ -284,7 +284,7 @@ def _read_block_steps(items: Items, source: YamlValue) -> tuple[Step, ...]:
 
 def _parallel(value: YamlValue, items: Items, source: YamlValue) -> Step:
     if items:
-        raise source.wrong(f"{next(iter(items))!r} is not allowed beside 'parallel'")
+        raise source.wrong(f"{next(iter(items))!r} cannot be combined with 'parallel'")
     return Parallel(branches=tuple(map(read_steps, value.elements())))
 
 
@@ -303,7 +303,7 @@ def _every(value: YamlValue, items: Items, source: YamlValue) -> Step:
     """Read `3s..8s`, or one duration."""
     least_ms, most_ms = _parse(value, read_range)
     if "for" not in items:
-        raise source.wrong("'for' is missing: add the whole duration, such as for: 30s")
+        raise source.wrong("'for' is missing: add the total duration, such as for: 30s")
     period = _duration(items.pop("for"))
     body = _read_block_steps(items, source)
     return Every(least_ms=least_ms, most_ms=most_ms, for_ms=period, steps=body)

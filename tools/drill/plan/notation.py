@@ -172,7 +172,7 @@ def _read(annotation: Any, name: str, source: YamlValue) -> Any:
 def _read_number(kind: Any, name: str, text: str, source: YamlValue) -> Any:
     if kind is bool:
         if text.lower() not in ("true", "false"):
-            raise source.wrong(f"{text!r} is not true or false")
+            raise source.wrong(f"expected true or false, got {text!r}")
         return text.lower() == "true"
     quantity = quantity_of(name)
     if kind is int and quantity is PLAIN:

@@ -41,7 +41,7 @@ def drill_schema() -> Schema:
     fields["kubernetes"] = {"anyOf": [{"type": ["boolean", "integer"]}, plane]}
     return {
         "$schema": "https://json-schema.org/draft/2020-12/schema",
-        "title": "A drill of conclave",
+        "title": "conclave drill",
         **_object_schema(fields, ["steps"]),
         "$defs": {"step": _any_step_schema()},
     }

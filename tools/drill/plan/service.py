@@ -146,13 +146,13 @@ def validate_services(plans: Mapping[str, ServicePlan]) -> None:
             settings_of(name, plan)
             if plan.group and plan.trace is not None:
                 raise BadRequest(
-                    f"service {name} is a group, and has no 'trace' of its own",
+                    f"service {name} is a group, so it cannot set 'trace'",
                     hint=f"move 'trace' to its services, such as {plan.group[0]}",
                 )
             if plan.probe is not None and plan.probes:
                 raise BadRequest(
-                    f"service {name} has 'probe' and 'probes'",
-                    hint="move the first one to 'probes', and give it a name",
+                    f"service {name} cannot have both 'probe' and 'probes'",
+                    hint="move 'probe' into 'probes', and give it a name",
                 )
         elif plan not in (
             ServicePlan(budget=plan.budget, trace=plan.trace, restart=each)
@@ -160,5 +160,5 @@ def validate_services(plans: Mapping[str, ServicePlan]) -> None:
         ):
             raise BadRequest(
                 f"service {name} has no 'run', 'container' or 'group'",
-                hint="a service of the cluster takes only 'budget' and 'trace'",
+                hint="an existing service of the cluster accepts only 'budget' and 'trace'",
             )

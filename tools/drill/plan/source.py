@@ -62,7 +62,7 @@ def declared_faults(function: str, keys: Mapping[str, Any]) -> tuple[str, ...] |
     for name in names:
         if name not in known:
             raise BadDrill(
-                f"@drill of {function}: faults: {name!r} is no fault",
+                f"@drill of {function}: faults: unknown fault {name!r}",
                 hint=f"one of: {', '.join(known)}",
             )
     return names
@@ -87,7 +87,7 @@ def read_source(path: Path, on_computed: Callable[[str], None]) -> Drill:
         raise not_python(content, path, error) from error
     found = list(_decorated(tree))
     if len(found) != 1:
-        raise BadDrill(f"{path} defines {len(found)} drills instead of one", hint=HINT)
+        raise BadDrill(f"{path} must define exactly one drill, found {len(found)}", hint=HINT)
     ((function, call),) = found
     named, keys = _Named(_constants(tree)), dict[str, Any]()
     for argument in call.keywords:
@@ -173,10 +173,12 @@ def check_encoding(content: bytes, path: Path) -> None:
         BadDrill: the encoding is the reason why Python cannot read the file.
     """
     if b"\0" in content[:4]:
-        raise BadDrill(f"{path} is UTF-16, and Python reads UTF-8", hint=f"save {path} as UTF-8")
+        raise BadDrill(
+            f"{path} is encoded as UTF-16, but Python requires UTF-8", hint=f"save {path} as UTF-8"
+        )
     if b"\0" in content:
         line = content.count(b"\n", 0, content.index(b"\0")) + 1
-        text = f"{path}:{line}: the line has a NUL byte, as text in UTF-16 has"
+        text = f"{path}:{line}: the line contains a NUL byte; the file may be UTF-16"
         raise BadDrill(text, hint=f"delete it, and save {path} as UTF-8")
     try:
         encoding = tokenize.detect_encoding(io.BytesIO(content).readline)[0]

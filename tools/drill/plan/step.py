@@ -142,7 +142,7 @@ class InjectFault(Command, frozen=True):
 class Partition(api.Partition, InjectFault, frozen=True):
     local_fields: ClassVar[frozenset[str]] = frozenset({"majority_lost"})
     majority_lost: bool = False
-    """Allow a partition in which no group has a majority, so that no write can succeed."""
+    """Allow a partition in which no group has a majority, so that all writes fail."""
 
 
 class Link(api.Link, InjectFault, frozen=True):
@@ -158,14 +158,14 @@ class Failpoint(api.Failpoint, InjectFault, frozen=True):
 
 
 class Heal(Command, frozen=True, kw_only=True):
-    """End faults, and resume paused nodes. Without keys, it ends all faults."""
+    """Remove faults and resume paused nodes. Without keys, all faults are removed."""
 
     # Not from `api.Heal`: a file cannot name faults by their IDs.
     harmful: ClassVar[bool] = False
     nodes: tuple[str, ...] = ()
-    """Only faults of these nodes and services."""
+    """Remove only the faults on these nodes and services."""
     ways: tuple[str, ...] = ()
-    """Only faults of these links."""
+    """Remove only the faults on these links."""
 
 
 class Compact(Step, frozen=True, kw_only=True):
@@ -187,36 +187,36 @@ class Shell(Step, frozen=True, kw_only=True):
 
 
 class Exec(Shell, frozen=True, kw_only=True):
-    """Run a command of yours, with the cluster's environment variables.
+    """Run a shell command with the cluster's environment variables.
 
-    Its exit code has to be 0. The variable `LOCKD_PORT` has the port of a service `lockd`.
+    It must exit with code 0. For a service `lockd`, the variable `LOCKD_PORT` holds its port.
     """
 
     timeout_ms: float = 60_000.0
-    """The command fails after this time, and is killed."""
+    """The command is killed after this time, and the step fails."""
     allow_failure: bool = False
-    """Accept any exit code. `conclave explore` then does not repeat the command after a fault."""
+    """Accept any exit code. `conclave explore` then does not retry the command after a fault."""
 
 
 class Expect(Shell, frozen=True, kw_only=True):
-    """Repeat a command of yours until its exit code is 0. It has the variables of `exec`."""
+    """Retry a shell command until it exits with code 0. It gets the same variables as `exec`."""
 
     timeout_ms: float = 10_000.0
-    """The step fails if the command has not succeeded after this time."""
+    """The step fails if the command has not succeeded within this time."""
 
 
 class Sleep(Step, frozen=True, kw_only=True):
-    """Let the load run for a time."""
+    """Wait while the load continues."""
 
     for_ms: float
-    """How long."""
+    """How long to wait."""
 
     def longest_ms(self) -> float:
         return self.for_ms
 
 
 class Wait(Step, frozen=True, kw_only=True):
-    """Wait for a condition. The drill is aborted if it does not hold in time."""
+    """Wait for a condition. The drill is aborted if the wait times out."""
 
     until: str
     """`new leader`, `compacted` (every voting member has applied the last `compact`), or a
@@ -224,7 +224,7 @@ class Wait(Step, frozen=True, kw_only=True):
     timeout_ms: float = 30_000.0
     """Abort the drill after this time."""
     for_ms: float = 0.0
-    """The condition has to hold for this long without a break."""
+    """The condition must hold continuously for this long."""
 
     def longest_ms(self) -> float:
         return self.timeout_ms
@@ -250,7 +250,7 @@ class Repeat(Step, frozen=True, kw_only=True):
 
 
 class At(Step, frozen=True, kw_only=True):
-    """Run steps at a time after the drill's first step, or at once if that time has passed."""
+    """Run steps at a given time after the drill's first step, or immediately if it has passed."""
 
     at_ms: float
     steps: tuple[Step, ...]
@@ -260,7 +260,7 @@ class At(Step, frozen=True, kw_only=True):
 
 
 class Every(Step, frozen=True, kw_only=True):
-    """Run steps again and again for a time, with random pauses between them."""
+    """Run steps repeatedly for a given time, with a random delay before each round."""
 
     least_ms: float
     most_ms: float

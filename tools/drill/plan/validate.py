@@ -117,7 +117,8 @@ def validate_drill(drill: Drill, names: Sequence[str]) -> None:
     for number, step in enumerate(drill.setup):
         if not isinstance(step, Shell | Wait | Sleep):
             raise BadDrill(
-                f"setup[{number}]: only commands, exec, expect, wait and sleep prepare a drill",
+                f"setup[{number}]: only commands, exec, expect, wait and sleep are allowed "
+                "in 'setup'",
                 hint=f"move {step_name(step)} to 'steps'",
             )
     _check_steps(drill.setup, "setup", expected)
@@ -144,7 +145,7 @@ def validate_new_cluster(drill: Drill, config: ClusterConfig) -> None:
         )
         if unknown := [each for each in (*plan.depends_on, *plan.group) if each not in known]:
             raise BadDrill(
-                f"services: {name} needs {unknown[0]}, which the drill does not have",
+                f"services: {name} requires {unknown[0]}, which the drill does not define",
                 hint=f"add {unknown[0]} to 'services'",
             )
     validate_drill(drill, config.names)
@@ -188,15 +189,15 @@ def refuse_unsupported(
             refuse_unsupported(branch, f"{place}.steps", client_links=client_links, traced=traced)
         if isinstance(step, Link) and step.answer and not _names_only(step.ways, traced):
             raise BadDrill(
-                f"{place} {describe_step(step)}: a real etcd does not support wrong answers,"
-                " except to a traced service",
-                hint="name a service with 'trace: true' (--trace), or use the engine conclave",
+                f"{place} {describe_step(step)}: a real etcd supports injected error "
+                "responses only for a traced service",
+                hint="name a service with 'trace: true' (--trace), or use the conclave engine",
                 data={"key": place},
             )
         if why := _unsupported(step, client_links):
             raise BadDrill(
                 f"{place} {describe_step(step)}: a real etcd does not support {why}",
-                hint="remove the step, or use the engine conclave",
+                hint="remove the step, or use the conclave engine",
                 data={"key": place},
             )
 
@@ -214,17 +215,17 @@ def _unsupported(step: Step, client_links: bool) -> str:
             inner = ("fsync_ms", "disk", "clock_ms", "clock_rate")
             usual = {field.name: field.default for field in fields(Slow)}
             changed = [name for name in inner if getattr(step, name) != usual[name]]
-            return f"a fault of {key_of(changed[0])}" if changed else ""
+            return f"{key_of(changed[0])} faults" if changed else ""
         case Failpoint():
             return "failpoints"
         case Kill(power_loss=True):
-            return "a power loss: it does not record what it has synced"
+            return "power loss: it does not record what it has synced"
         case Link() if step.duplicate or step.corrupt:
             return "duplicated or corrupted data, which TCP repairs"
         case Link() if not client_links and any(CLIENT in re.split("[-:,]", w) for w in step.ways):
-            return "faults on links of clients without `client-links: true`"
+            return "faults on client links without `client-links: true`"
         case Partition() if not client_links and any(CLIENT in group for group in step.groups):
-            return "faults on links of clients without `client-links: true`"
+            return "faults on client links without `client-links: true`"
     return ""
 
 
@@ -263,7 +264,7 @@ def _check_single(step: Step, path: str, expected: ExpectedState) -> None:
             named = [name for names in nodes if names for name in names]
             dead = [name for name in named if name in expected.down]
             if dead and len(dead) == len(named) and all(names is not None for names in nodes):
-                raise BadRequest(f"{dead[0]} is already down since {expected.down[dead[0]]}")
+                raise BadRequest(f"{dead[0]} has been down since {expected.down[dead[0]]}")
             ends = ("restart_after_ms", "rolling", "for_ms")
             if not any(getattr(step, name, None) for name in ends):
                 expected.down.update(dict.fromkeys(named, path))
@@ -284,7 +285,7 @@ def _check_single(step: Step, path: str, expected: ExpectedState) -> None:
             and not expected.members_change
         ):
             raise BadRequest(
-                f"no leader can be elected: {expected.down_since} has ended one of "
+                f"no leader can be elected: {expected.down_since} takes down one of "
                 f"{len(expected.names)} nodes",
                 hint="use three or more nodes: conclave up 3 -c another-name",
             )
@@ -317,7 +318,7 @@ def _check_parameters(step: Step, expected: ExpectedState) -> None:
         case Slow():
             check_slow(step, services[0] if services else "")
         case Promote() | Remove() | Replace() | Failpoint() | Transfer() if services:
-            raise BadRequest(f"{services[0]} is a service, and {step_name(step)} needs a node")
+            raise BadRequest(f"{services[0]} is a service, but {step_name(step)} requires a node")
         case Failpoint():
             check_point(step)
         case Link():
@@ -357,7 +358,7 @@ def _resolve_names(selector: str, expected: ExpectedState) -> list[str] | None:
         if expected.members_change:
             return None
         if selector.partition(".")[0] in expected.services:
-            error.hint = "NAME.leader and NAME.followers need the key 'leads' of the service"
+            error.hint = "NAME.leader and NAME.followers require the service's 'leads' key"
         elif NAME.fullmatch(selector) and not TAKEN_NAME.fullmatch(selector):
             error.hint = f"if it is a service, the drill needs services: {{{selector}: {{}}}}"
             if fnmatchcase(selector, FAKE_NODES_PATTERN):

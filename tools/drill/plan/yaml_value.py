@@ -79,13 +79,13 @@ class YamlValue:
         if self.is_empty:
             return {}
         if not isinstance(self.node, yaml.MappingNode):
-            raise self.wrong("expected keys with values")
+            raise self.wrong("expected a mapping of keys to values")
         values: dict[str, YamlValue] = {}
         for key, value in self.node.value:
             at_key = replace(self, node=key, line=line_of(key))
             name = str(at_key.text())
             if name in values:
-                raise at_key.wrong(f"the key {name!r} appears twice")
+                raise at_key.wrong(f"duplicate key {name!r}")
             path = f"{self.path}.{name}" if self.path else name
             values[name] = replace(at_key, node=value, path=path)
         return values

@@ -124,8 +124,8 @@ def lock_cluster(client: ClusterClient) -> Iterator[Path]:
         claim = Claim(str(folder / LOCK))
     except Claimed as error:
         raise Conflict(
-            f"another drill runs on cluster {client.name!r} (process {error.holder})",
-            hint="wait until it has ended: a cluster runs one drill at a time",
+            f"another drill is running on cluster {client.name!r} (process {error.holder})",
+            hint="wait for it to finish: a cluster runs one drill at a time",
         ) from error
     try:
         yield folder

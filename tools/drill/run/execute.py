@@ -71,9 +71,9 @@ def execute(
     end = f": {text}" if text else ""
     if code is None:
         waited_s = min(timeout_s, round(time.monotonic() - began_s, 1))
-        raise ExecKilled(f"it was killed after {waited_s:g} s{end}")
+        raise ExecKilled(f"killed after {waited_s:g} s{end}")
     if code:
-        raise ExecFailed(f"exit code {code}{end}" if code > 0 else f"signal {-code} ended it{end}")
+        raise ExecFailed(f"exit code {code}{end}" if code > 0 else f"killed by signal {-code}{end}")
     return text.rpartition("\n")[2]
 
 

@@ -35,7 +35,7 @@ def footprint(status: StatusDocument) -> Footprint:
 
 def growth_lines(first: Footprint, last: Footprint) -> list[list[str]]:
     """Return the rows of a table: figure, first and last value. Pure."""
-    rows = [["FIGURE", "FIRST", "LAST"]]
+    rows = [["METRIC", "FIRST", "LAST"]]
     for name in last:
         row = [_text(name, each.get(name)) for each in (first, last)]
         rows.append([name.removesuffix("_bytes").replace("_", " "), *row])

@@ -4,7 +4,8 @@
     python -m conclave.tools.drill.run.gate --runs 500 --seed 1000   seeds 1000 to 1499
 
 Run n is one round of the n-th kind. Twelve runs share a cluster. Only runs that did not pass leave
-a folder. Exit code 1: a run was violated, aborted or over budget, or too many were void.
+a directory. Exit code 1: a run had a violation, was aborted or exceeded its budget, or too many
+runs were inconclusive.
 """
 
 from __future__ import annotations
@@ -74,12 +75,16 @@ def ignore_event(_: float, __: str) -> None:
     """Drop the events of a drill."""
 
 
+def _shown(outcome: str) -> str:
+    return "inconclusive" if outcome == "void" else outcome
+
+
 def line_of(number: int, runs: int, report: Report) -> str:
     """Return a line such as `3/24  passed    pause  seed 3  11 s  gap 812 ms  acked 2120`."""
     gaps = [w.ended_ms - w.began_ms for w in report.windows if w.client == FAILOVER]
     why = f"  {report.reasons[0]}" if report.reasons else ""
     return (
-        f"{number:>{len(str(runs))}}/{runs}  {report.outcome:<8}  {report.name:<10}"
+        f"{number:>{len(str(runs))}}/{runs}  {_shown(report.outcome):<8}  {report.name:<10}"
         f"  seed {report.seed:<6}  {report.duration_ms / 1e3:5.1f} s"
         f"  gap {max(gaps, default=0.0):5.0f} ms  acked {report.operations.acked:>6}{why}"
     )
@@ -89,7 +94,7 @@ def table(reports: list[Report]) -> list[str]:
     """Return a table of kinds and outcomes."""
     counted = Counter((report.name, report.outcome) for report in reports)
     outcomes = [outcome.name.lower() for outcome in Outcome]
-    rows = [["KIND", *map(str.upper, outcomes)]]
+    rows = [["KIND", *(_shown(outcome).upper() for outcome in outcomes)]]
     for kind in sorted({report.name for report in reports}):
         rows.append([kind, *(str(counted[kind, outcome] or "-") for outcome in outcomes)])
     return columns(rows)
@@ -103,7 +108,8 @@ def verdict(reports: list[Report], runs: int) -> tuple[bool, str]:
     good = bad == 0 and void <= VOID_MAX * runs
     return (
         good,
-        f"{counts[Outcome.VIOLATED]} violations, {bad} failed in total, {void} of {runs} void",
+        f"{counts[Outcome.VIOLATED]} violations, {bad} failed in total, {void} of {runs} "
+        "inconclusive",
     )
 
 

@@ -40,7 +40,7 @@ def require_programs(plan: KubernetesPlan | None, running: ClusterClient | None)
     if folder is not None and not os.path.isdir(folder):
         raise BadDrill(
             f"kubernetes.bin: {folder!r} is not a directory",
-            hint="name the directory of kube-apiserver, or remove 'bin'",
+            hint="specify the directory that contains kube-apiserver, or remove 'bin'",
         )
     find_with_preset(None if folder is None else Path(folder).resolve())
 
@@ -65,7 +65,7 @@ def control_plane(
             say("starting Kubernetes")
             _start(plan, client)
         else:
-            say("using the cluster's control plane, with its own nodes and flags")
+            say("using the cluster's existing control plane, with its nodes and flags")
             client.resume(names)
             client.start(names)
         yield is_new

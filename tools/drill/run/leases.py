@@ -35,7 +35,9 @@ def user_leases(
                 etcd.lease_time_to_live(each, keys=True) for each in etcd.leases()[:LEASES_MAX]
             ]
     except ClientError as error:
-        raise NotSteady(f"the cluster does not respond: {error}", hint="conclave status") from error
+        raise NotSteady(
+            f"the cluster is not responding: {error}", hint="conclave status"
+        ) from error
     return [each for each in leases if not any(key.startswith(KEYS) for key in each.keys)]
 
 

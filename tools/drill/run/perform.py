@@ -221,7 +221,9 @@ class Performer:
             if not all_running(self._cluster.status()):
                 return
             if waited_s > SERVED_S:
-                raise StepFailed(f"clients cannot write, {waited_s:.0f} s after the previous fault")
+                raise StepFailed(
+                    f"clients still cannot write {waited_s:.0f} s after the previous fault"
+                )
             self._sleep(POLL_MS)
 
     def _do(self, step: Command, status: StatusDocument) -> None:
@@ -315,7 +317,9 @@ class Performer:
         """
         last = self.compactions[-1].request if self.compactions else None
         if not isinstance(last, Compaction):
-            raise StepFailed("no step has compacted", hint="add the step compact before it")
+            raise StepFailed(
+                "no earlier step has run a compaction", hint="add a compact step before it"
+            )
         status, deadline_s = self._cluster.status(), time.monotonic() + timeout_ms / 1e3
         for endpoint in endpoints_of(status):
             with open_client(status, [endpoint], token=self._cluster.token()) as client:
@@ -359,7 +363,7 @@ class Performer:
             self._sleep(1e3 * min(next(pauses_s), end_s - time.monotonic()))
             if (left_s := round(end_s - time.monotonic(), 1)) <= 0:
                 raise ExecFailed(
-                    f"no success within {step.timeout_ms / 1e3:g} s: {failure.message}"
+                    f"did not succeed within {step.timeout_ms / 1e3:g} s: {failure.message}"
                 )
 
     def _every(self, step: Every, random: Random) -> list[Step]:

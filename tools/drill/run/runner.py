@@ -130,7 +130,7 @@ def _set_up(drill: Drill, client: ClusterClient, on_progress: OnProgress) -> Non
     try:
         performer.perform(drill.setup, Random(drill.seed))  # noqa: S311
     except (ExecFailed, StepFailed) as error:
-        hint = error.hint or "correct the key 'setup' of the drill"
+        hint = error.hint or "fix the drill's 'setup' steps"
         raise StepFailed(f"setup: {error.message}", hint=hint) from error
 
 
@@ -207,7 +207,7 @@ def _run_steps(
             say(f"aborted: {result.aborted}")
         except BaseException as error:
             result.aborted, result.interruption = INTERRUPTED, error
-            say("interrupted; interrupt again to end without a report")
+            say("interrupted; interrupt again to exit without a report")
         finally:
             performer.stop()
             last = undo(client, drill.always, names, clock.now_ms, say)
@@ -295,11 +295,12 @@ def unsteady_reason(steady: Steady, status: StatusDocument, live: Live) -> str:
         return f"it is {state_text(status['state'])}"
     if live.acked_per_s < steady.operations_min:
         return (
-            f"{live.acked_per_s:.0f} operations per second, {steady.operations_min:.0f} are needed"
+            f"{live.acked_per_s:.0f} operations per second, at least {steady.operations_min:.0f} "
+            "required"
         )
     bound_ms, found_ms = steady.write_p99_max_ms, live.write_p99_ms
     if bound_ms is not None and (found_ms is None or found_ms > bound_ms):
-        return f"the p99 latency of writes is {found_ms or 0:.0f} ms, above {bound_ms:g} ms"
+        return f"p99 write latency is {found_ms or 0:.0f} ms, above {bound_ms:g} ms"
     return ""
 
 
@@ -322,7 +323,7 @@ def _require_cluster(client: ClusterClient) -> None:
     try:
         client.ping()
     except NotRunning as error:
-        raise StepFailed("the cluster ended during the drill", hint="conclave ls") from error
+        raise StepFailed("the cluster stopped during the drill", hint="conclave ls") from error
 
 
 def _not_recovered(client: ClusterClient) -> str:

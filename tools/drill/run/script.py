@@ -93,7 +93,7 @@ def load_script(path: Path) -> Script:
             check_encoding(path.read_bytes(), path)
         raise BadDrill(f"cannot run {path}: {type(error).__name__}: {error}") from error
     if len(scripts) != 1:
-        text = f"{path} defines {len(scripts)} drills instead of one"
+        text = f"{path} must define exactly one drill, found {len(scripts)}"
         raise BadDrill(text, hint=HINT)
     return scripts[0]
 

@@ -45,7 +45,7 @@ def ended_service(plans: Mapping[str, ServicePlan], status: StatusDocument) -> s
     for row in rows_of(plans, status).values():
         for each in replica_rows(row, status):
             if each["state"] in ENDED and each["exit"] is not None:
-                return f"service {each['name']} has ended: {exit_reason(each['exit'])}"
+                return f"service {each['name']} has exited: {exit_reason(each['exit'])}"
     return ""
 
 
@@ -56,9 +56,9 @@ def service_trouble(plans: Mapping[str, ServicePlan], status: StatusDocument) ->
             if each["state"] != "running":
                 return f"service {each['name']} is {each['state']}"
         if row["available"] and not row["probes"]:
-            return f"service {name} has not answered its first probe yet"
+            return f"service {name} has not responded to its first probe yet"
         if row["available"] is False:
-            return f"service {name} does not answer its probe: {row['outages'][-1]['error']}"
+            return f"service {name} is failing its probe: {row['outages'][-1]['error']}"
     return ""
 
 
@@ -100,7 +100,7 @@ def failing_probe(answers: Sequence[ProbeAnswer], now_ms: float, needed: int) ->
         if known and known - len(good_ms) >= FAILED_MAX * known:
             return f"has failed {known - len(good_ms)} of its last {known} {what}"
         if known < needed:
-            return f"has answered only {known} {what}"
+            return f"has responded to only {known} {what}"
     return ""
 
 
@@ -110,7 +110,11 @@ def unkept(
     """Return which promise a service has not been seen to keep since a moment; "" = none."""
     name, keys, leaders = row["name"], row.get("promises", []), row.get("leaders", [])
     if "leads" in keys and len(leaders) != 1:
-        return f"{' and '.join(leaders)} lead" if leaders else "no replica leads"
+        return (
+            f"{' and '.join(leaders)} are leaders at the same time"
+            if leaders
+            else "no replica is the leader"
+        )
     if not {"writes", "fresh"} & {*keys}:
         return ""
     found = client.service_promises(name, since_ms)
@@ -123,7 +127,8 @@ def unkept(
     for each in replica_rows(row, status) if "fresh" in keys else ():
         if each["name"] not in fresh and each["state"] not in ENDED:
             return (
-                f"{each['name']} does not answer with the value of 'fresh'{errors.get('fresh', '')}"
+                f"{each['name']} does not return the value that 'fresh' "
+                f"wrote{errors.get('fresh', '')}"
             )
     return ""
 
@@ -178,14 +183,14 @@ def _silent_replica(
     answered = {name for name, _, _ in client.service_promises(row["name"], since_ms)["fresh"]}
     for each in replica_rows(row, status):
         if each["name"] not in answered and each["state"] not in ENDED:
-            return f"{each['name']} did not answer 'fresh' any more after the last fault had ended"
+            return f"{each['name']} did not respond to 'fresh' after the last fault ended"
     return ""
 
 
 def _last_error(row: ServiceDocument, probe: str, client: ClusterClient) -> str:
     """Return what a service that does not answer a probe did last."""
     outages = row["outages"]
-    why = outages[-1]["error"] if outages and outages[-1]["ended_ms"] is None else "no answer"
+    why = outages[-1]["error"] if outages and outages[-1]["ended_ms"] is None else "no response"
     if probe in row.get("promises", []):
         why = client.service_promises(row["name"], 0.0)["errors"].get(probe, why)
-    return f"it did not answer any more after the last fault had ended: {why}"
+    return f"it did not respond after the last fault ended: {why}"

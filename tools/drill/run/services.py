@@ -162,7 +162,7 @@ def rows_of(plans: Mapping[str, ServicePlan], status: StatusDocument) -> dict[st
     for name in plans:
         if name not in rows:
             raise NoSuchNode(
-                f"the cluster has no service {name!r}",
+                f"service {name!r} not found in the cluster",
                 hint=f"add 'run' to the drill's service {name}, or start it: conclave service add",
             )
     return {name: rows[name] for name in plans}

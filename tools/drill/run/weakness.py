@@ -48,11 +48,13 @@ def subject_of(client: ClusterClient, service: str, allowed_ms: float) -> Subjec
     status = client.status()
     row = service_rows(status).get(service)
     if row is None:
-        raise NoSuchNode(f"the cluster has no service {service!r}", hint="conclave service add")
+        raise NoSuchNode(
+            f"service {service!r} not found in the cluster", hint="conclave service add"
+        )
     keys = {*row.get("promises", []), *(["probe"] if row["available"] is not None else [])}
     if not keys:
         raise BadRequest(
-            f"service {service} has no probe that measures what its users get",
+            f"service {service} has no probe to measure its availability",
             hint=f"conclave service rm {service}, then conclave service add … --probe URL",
         )
     keys |= {"replicas"} if len(row.get("replicas", [])) > 1 else set()

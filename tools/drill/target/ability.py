@@ -62,10 +62,10 @@ AS_ETCD: Final = frozenset({"engine", "leader-loss", "client-links"})
 """Settings that only make a local cluster resemble a real etcd, so a target does not need them."""
 SIGNALS: Final = ("sigkill", "kill")
 NEVER: Final[Mapping[type[Step], str]] = {
-    **dict.fromkeys((Add, Promote, Remove, Replace), "the members of a target stay as they are"),
-    Failpoint: "a real etcd has none",
-    Slow: "a target has no command for it",
-    Link: "a target can only cut a member off: partition",
+    **dict.fromkeys((Add, Promote, Remove, Replace), "a target's membership cannot be changed"),
+    Failpoint: "a real etcd does not support failpoints",
+    Slow: "not supported on a target",
+    Link: "a target supports only isolating a member; use partition",
 }
 """Steps that no target can do, and why."""
 
@@ -84,7 +84,7 @@ def refuse_impossible(
     """
     if drill.kubernetes:
         raise BadDrill(
-            "kubernetes: a control plane would write to the keys of the target",
+            "kubernetes: a control plane would write to the target's keys",
             hint="conclave drill run, without --target",
         )
     plan = drill.cluster or ClusterPlan(nodes=len(members))
@@ -92,13 +92,13 @@ def refuse_impossible(
     if needed or plan.nodes != len(members):
         settings = ", ".join(sorted(needed)) or f"{plan.nodes} nodes"
         raise BadDrill(
-            f"the drill needs a cluster of its own ({settings})",
+            f"the drill requires a dedicated cluster ({settings})",
             hint=f"conclave drill run {drill.name}, without --target",
         )
     for name, service in drill.services.items():
         if part_of(service):
             raise BadDrill(
-                f"services.{name}: a control plane would write to the keys of the target",
+                f"services.{name}: a control plane would write to the target's keys",
                 hint="conclave drill run, without --target",
             )
     if isinstance(drill, Script) and (
@@ -106,24 +106,24 @@ def refuse_impossible(
     ):
         raise BadDrill(
             f"faults: the target has no command for {', '.join(sorted(lacking))}",
-            hint="conclave target check shows what the target can do",
+            hint="conclave target check shows what the target supports",
         )
     for path, step in _steps_of(drill):
         if isinstance(step, Compact) and not compaction:
             raise BadDrill(
-                f"{path} compact: other clients may need the history of the keys",
+                f"{path} compact: other clients may need the key history",
                 hint=COMPACTION_HINT,
                 data={"key": path},
             )
         if why := _impossible(step, members, drill.services):
             raise BadDrill(
                 f"{path} {describe_step(step)}: {why}",
-                hint="conclave target check shows what the target can do",
+                hint="conclave target check shows what the target supports",
                 data={"key": path},
             )
         if not quorum_loss and _takes_quorum(step, members):
             raise BadDrill(
-                f"{path} {describe_step(step)}: the cluster would lose its quorum",
+                f"{path} {describe_step(step)}: the cluster would lose quorum",
                 hint="--allow-quorum-loss, if no client needs the cluster",
                 data={"key": path},
             )
@@ -153,13 +153,13 @@ def _impossible(step: Step, members: Abilities, services: Collection[str]) -> st
         return NEVER[type(step)]
     match step:
         case Kill(power_loss=True):
-            return "a target has no command for a power loss"
+            return "power loss is not supported on a target"
         case Kill() if step.signal.lower() not in SIGNALS:
-            return f"a target can be killed and stopped, but not get {step.signal}"
+            return f"a target supports kill and stop, but not the signal {step.signal}"
         case Partition() if step.one_way or step.shape:
-            return "a target can only cut whole members off"
+            return "a target supports only isolating whole members"
         case Partition() if any(len(_hit(group, members)) != 1 for group in step.groups):
-            return "each group has to be one member, because `cut` separates it from all others"
+            return "each group must be a single member, because `cut` isolates it from all others"
     action = ACTION.get(type(step), "")
     if not action:
         return ""

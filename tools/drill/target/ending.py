@@ -40,13 +40,13 @@ def state_of(
     troubles, repairs = list[str](), list[str]()
     for member in after:
         if member.error:
-            troubles.append(f"{member.name} does not serve: {member.error}")
+            troubles.append(f"{member.name} is unavailable: {member.error}")
             repairs += _undo_commands(target, member.name)
     if any(each.listed and each.listed.keys() != {old.id for old in before} for each in after):
-        troubles.append("the cluster has other members than before")
+        troubles.append("the cluster's membership has changed")
         repairs.append(etcdctl(target, "member list"))
     alarms = sorted({alarm for member in after for alarm in member.alarms})
-    troubles += [f"there is an alarm: {alarm}" for alarm in alarms]
+    troubles += [f"active alarm: {alarm}" for alarm in alarms]
     if "NOSPACE" in alarms:
         revision = max(member.revision for member in after)
         repairs.append(
@@ -58,7 +58,7 @@ def state_of(
     counted = [member for member in after if member.keys is not None]
     left = _left_keys(before, counted)
     if left:
-        troubles.append(f"{len(left)} keys of the drill are left")
+        troubles.append(f"{len(left)} of the drill's keys were not deleted")
         repairs += [
             etcdctl(target, f"del --prefix {each}") for each in sorted({*map(folder_of, left)})
         ]

@@ -43,83 +43,84 @@ HINT: Final = EXAMPLES[FileKind.TARGET]
 
 
 class Member(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """A member, and the commands that act on its process. A preset writes them: `unit`, `container`
-    or `pod`. Own commands complete or replace those of the preset. They run in `/bin/sh`,
-    or in bash if that is the login shell of `ssh HOST`."""
+    """A member and the commands that control its process. A preset (`unit`, `container` or `pod`)
+    provides the commands. Custom commands extend or override the preset. They run in `/bin/sh`, or
+    in bash if that is the login shell of `ssh HOST`."""
 
     endpoint: str
-    """Where clients connect, such as `https://a.staging.example:2379`."""
+    """The client URL, such as `https://a.staging.example:2379`."""
     via: str
     """Where the commands run: `ssh HOST`, or `local` for this machine."""
     sudo: bool = False
-    """Run the commands by `sudo -n`."""
+    """Run the commands with `sudo -n`."""
     unit: str = ""
-    """The member is this service of systemd."""
+    """The member's systemd unit."""
     container: str = ""
-    """The member is this container of docker, or `podman:NAME`."""
+    """The member's Docker container, or `podman:NAME`."""
     pod: str = ""
-    """The member is this pod. It needs `kubernetes`."""
+    """The member's pod. Requires `kubernetes`."""
     check: str = ""
-    """A harmless command: exit code 0 = the process exists. Own commands need it. If it prints
-    the process ID, a quick restart is noticed sooner."""
+    """A read-only command that exits with code 0 if the process exists. Required with custom
+    commands. If it prints the process ID, quick restarts are detected sooner."""
     kill: str = ""
-    """Ends the process at once, as `kill -9` does."""
+    """Kills the process immediately, like `kill -9`."""
     stop: str = ""
-    """Ends the process in good order."""
+    """Stops the process gracefully."""
     start: str = ""
-    """Starts the process. It undoes `kill` and `stop`, and does no harm if the process runs."""
+    """Starts the process, undoing `kill` and `stop`. Must be safe to run on a running process."""
     start_timeout_ms: float | None = None
-    """The process has to run within this time after `start`. Default: 30s, and 330s for a pod or
-    `start: "true"`, because the kubelet waits up to five minutes."""
+    """The process must be running within this time after `start`. Default: 30s, or 330s for a pod
+    or `start: "true"`, because the kubelet backs off for up to five minutes."""
     pause: str = ""
-    """Suspends the process."""
+    """Pauses the process."""
     resume: str = ""
-    """Undoes `pause`. It does no harm if the process is not suspended."""
+    """Undoes `pause`. Must be safe to run if the process is not paused."""
     cut: str = ""
     """Cuts the network between this member and the others."""
     restore: str = ""
-    """Undoes `cut`. It does no harm if the network is not cut."""
+    """Undoes `cut`. Must be safe to run if the network is not cut."""
 
 
 class Tls(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """Certificates of the client. Relative paths begin at the folder of the file."""
+    """Client TLS files. Relative paths are resolved from the target file's directory."""
 
     cacert: str = ""
-    """The authorities of the members. Default: those of this machine."""
+    """CA bundle for verifying the members. Default: the system's trusted CAs."""
     cert: str = ""
-    """The client's certificate."""
+    """The client certificate."""
     key: str = ""
-    """Its key."""
+    """The client certificate's private key."""
 
 
 class Kubernetes(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """The cluster of the pods. All keys are needed, so that no current context decides."""
+    """The Kubernetes cluster that runs the pods. All keys are required, so that the current kubectl
+    context is never used by accident."""
 
     kubeconfig: str
-    """Path on the machine where the commands run."""
+    """Path of the kubeconfig on the machine where the commands run."""
     context: str
-    """Its context."""
+    """The kubeconfig context."""
     namespace: str
     """The namespace of the pods."""
 
 
 class Target(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """An etcd that others run."""
+    """An external etcd cluster."""
 
     members: dict[str, Member]
     """All members of the cluster, by the names that steps and reports use."""
     tls: Tls | None = None
-    """Certificates, if the endpoints begin with `https://`."""
+    """TLS files, for `https://` endpoints."""
     user: str = ""
-    """The etcd user, if authentication is on."""
+    """The etcd user, if authentication is enabled."""
     password: str = ""
     """The user's password, as a variable: `"${ETCD_PASSWORD}"`."""
     password_file: str = ""
-    """Or a file that has the password."""
+    """A file that contains the password, instead of `password`."""
     kubernetes: Kubernetes | None = None
-    """Where the pods are, for members with `pod`."""
+    """The Kubernetes cluster, for members with `pod`."""
     abort: Abort = Abort()
-    """When to end each drill early, and undo all faults at once."""
+    """Conditions that abort a drill and remove all its faults immediately."""
 
 
 def load_target(path: Path, variables: Mapping[str, str] = os.environ) -> Target:
@@ -153,29 +154,31 @@ def read_target(text: str, file: str, variables: Mapping[str, str]) -> Target:
     _check_members(found, items["members"])
     if found.password and not isinstance(found.password, FilledText):
         raise items["password"].wrong(
-            "a password does not belong in this file",
+            "do not store a password in this file",
             hint='password: "${ETCD_PASSWORD}", or password_file: FILE',
         )
     if found.user and bool(found.password) == bool(found.password_file):
-        raise items["user"].wrong("a user needs either 'password' or 'password_file'")
+        raise items["user"].wrong("'user' requires either 'password' or 'password_file'")
     return found
 
 
 def _check_members(target: Target, source: YamlValue) -> None:
     rows = source.items()
     if len(rows) > NODES_MAX:
-        raise source.wrong(f"{len(rows)} members are too many: a target has at most {NODES_MAX}")
+        raise source.wrong(f"too many members ({len(rows)}): a target supports at most {NODES_MAX}")
     seen: dict[str, str] = {}
     for name, row in rows.items():
         member, keys = target.members[name], row.items()
         if not NAME.fullmatch(name) or name in RESERVED:
-            raise row.wrong(f"{name!r} cannot be a name: use a-z 0-9 - _, and no word of selectors")
+            raise row.wrong(
+                f"invalid name {name!r}: use a-z 0-9 - _, and no reserved word such as leader"
+            )
         try:
             address = str(Address.parse(member.endpoint))
         except ClientError as error:
             raise keys["endpoint"].wrong(str(error)) from error
         if address in seen:
-            raise keys["endpoint"].wrong(f"{seen[address]} has this endpoint too")
+            raise keys["endpoint"].wrong(f"{seen[address]} has the same endpoint")
         seen[address] = name
         _check_via(member, keys["via"])
         _check_commands(target, member, row)
@@ -188,14 +191,15 @@ def _check_via(member: Member, source: YamlValue) -> None:
         raise source.wrong(f"{member.via!r}: {error}") from error
     if words != [LOCAL] and not (len(words) > 1 and words[0] == "ssh"):
         raise source.wrong(
-            f"{member.via!r} is no machine", hint=f"via: ssh HOST, or via: {LOCAL} for this machine"
+            f"{member.via!r} is neither an ssh command nor {LOCAL}",
+            hint=f"via: ssh HOST, or via: {LOCAL} for this machine",
         )
 
 
 def _check_commands(target: Target, member: Member, row: YamlValue) -> None:
     presets = [name for name in PRESETS if getattr(member, name)]
     if len(presets) > 1:
-        raise row.wrong(f"use one of {' and '.join(presets)}")
+        raise row.wrong(f"use only one of {' and '.join(presets)}")
     if member.container:
         try:
             container_preset(member.container)
@@ -203,12 +207,16 @@ def _check_commands(target: Target, member: Member, row: YamlValue) -> None:
             raise row.items()["container"].wrong(str(error)) from error
     if member.pod and target.kubernetes is None:
         raise row.items()["pod"].wrong(
-            "a pod needs 'kubernetes' with kubeconfig, context and namespace", hint=HINT
+            "'pod' requires 'kubernetes' with kubeconfig, context and namespace", hint=HINT
         )
     if not presets and not member.check:
         own = next((name for name in ACTIONS if getattr(member, name)), "")
-        text = f"{own!r} needs 'check', a harmless command" if own else "nothing acts on it"
-        raise row.wrong(text, hint="add unit, container, pod, or own commands with check")
+        text = (
+            f"{own!r} requires 'check', a read-only command"
+            if own
+            else "the member has no commands"
+        )
+        raise row.wrong(text, hint="add unit, container or pod, or custom commands with check")
 
 
 def _with_absolute_paths(target: Target, folder: Path) -> Target:

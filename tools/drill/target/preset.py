@@ -67,7 +67,7 @@ def unit_preset(unit: str) -> Preset:
         "pause": f"systemctl kill --signal=SIGSTOP {name}",
         "resume": f"systemctl kill --signal=SIGCONT {name}",
     }
-    transient = "systemd forgets a transient unit when it ends"
+    transient = "systemd removes a transient unit when it stops"
     return Preset(
         commands,
         f"systemctl show --property=Transient {name}",
@@ -87,7 +87,7 @@ def container_preset(reference: str) -> Preset:
     """
     read = REFERENCE.fullmatch(reference)
     if read is None:
-        raise ValueError(f"{reference!r} is no container: write NAME or podman:NAME")
+        raise ValueError(f"invalid container {reference!r}: use NAME or podman:NAME")
     engine, name = read[1] or ENGINES[0], read[2]
     found = commands_of(Container(engine, "", name, False, False, 0))
     return Preset(
@@ -124,12 +124,12 @@ def pod_obstacle(answer: str) -> str:
         pod, _ = json.JSONDecoder().raw_decode(answer, answer.index("{"))
         metadata, spec = pod["metadata"], pod["spec"]
     except (ValueError, KeyError):
-        return "kubectl has not described the pod"
+        return "kubectl did not return the pod"
     if "kubernetes.io/config.mirror" in metadata.get("annotations", {}):
-        return "this is a static pod: only its own machine can stop it"
+        return "this is a static pod, which can only be stopped on its node"
     owners = metadata.get("ownerReferences", ())
     if not any(each["kind"] == "StatefulSet" and each.get("controller") for each in owners):
-        return "no stateful set owns the pod, so it would not be created again"
+        return "the pod is not owned by a StatefulSet, so it would not be recreated"
     return _data_obstacle(spec)
 
 
@@ -148,11 +148,11 @@ def _data_obstacle(spec: Mapping[str, Any]) -> str:
         nearest = max(mounts, key=lambda mount: len(mount["mountPath"]), default=None)
         volume = volumes[nearest["name"]] if nearest else {}
         if LASTING_VOLUMES.isdisjoint(volume):
-            place = "an emptyDir" if "emptyDir" in volume else "no lasting volume"
-            return f"its data in {folder} are in {place}, and would be deleted with the pod"
+            place = "an emptyDir" if "emptyDir" in volume else "ephemeral storage"
+            return f"its data in {folder} is in {place}, and would be deleted with the pod"
     kinds = {kind for volume in volumes.values() for kind in volume}
     if not named and ("emptyDir" in kinds or LASTING_VOLUMES.isdisjoint(kinds)):
-        return "it names no --data-dir, and its data may be in an emptyDir or in the container"
+        return "it does not set --data-dir, so its data may be in an emptyDir or in the container"
     return ""
 
 

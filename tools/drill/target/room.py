@@ -46,8 +46,8 @@ def lack_of_room(members: Sequence[LiveMember], workload: Workload) -> str:
         return ""
     fullest = min(members, key=room_bytes)
     return (
-        f"the database of {fullest.name} is {format_bytes(room_bytes(fullest))} below its quota, "
-        f"and the load needs {format_bytes(2 * needed)}"
+        f"{fullest.name}'s database has only {format_bytes(room_bytes(fullest))} free below its "
+        f"quota, but the load needs {format_bytes(2 * needed)}"
     )
 
 
@@ -57,9 +57,9 @@ def history_text(members: Sequence[LiveMember], drills: Sequence[Drill]) -> str:
     most = sum(bytes_per_s(drill.workload) * _longest_s(drill) for drill in drills)
     allowance = allowance_bytes(members)
     return (
-        f"the load adds up to {format_bytes(fastest)} of history each second, "
+        f"the load adds up to {format_bytes(fastest)} of history per second, "
         f"{format_bytes(min(most, allowance))} at most; "
-        f"{format_bytes(min(map(room_bytes, members)))} are free below the quota"
+        f"{format_bytes(min(map(room_bytes, members)))} is free below the quota"
     )
 
 

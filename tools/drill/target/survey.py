@@ -80,7 +80,7 @@ def troubles(members: list[LiveMember]) -> Iterator[str]:
     """Yield what is wrong with the cluster, or with its target file. Pure."""
     for member in members:
         if member.error:
-            yield f"{member.name} does not answer at {member.endpoint}: {member.error}"
+            yield f"{member.name} is unavailable at {member.endpoint}: {member.error}"
     answered = [member for member in members if not member.error]
     if not answered:
         return
@@ -88,7 +88,7 @@ def troubles(members: list[LiveMember]) -> Iterator[str]:
     ids: dict[int, str] = {}
     for member in answered:
         if member.cluster != first.cluster:
-            yield f"{member.name} belongs to another cluster than {first.name}"
+            yield f"{member.name} and {first.name} belong to different clusters"
         if member.id in ids:
             yield f"{member.name} and {ids[member.id]} are the same member"
         ids[member.id] = member.name
@@ -96,13 +96,13 @@ def troubles(members: list[LiveMember]) -> Iterator[str]:
         listed = max((member.listed for member in answered), key=len)  # a learner lists none
         for number in listed.keys() - ids.keys():
             name = listed[number] or f"{number:x}"
-            yield f"the cluster has a member {name!r} that the target file lacks"
+            yield f"cluster member {name!r} is missing from the target file"
     if not any(member.leads for member in answered):
-        yield "no member leads"
+        yield "the cluster has no leader"
     if lock := max(member.lock for member in answered):
         yield another_drill(lock)
     for alarm in sorted({alarm for member in answered for alarm in member.alarms}):
-        yield f"there is an alarm: {alarm}"
+        yield f"active alarm: {alarm}"
 
 
 def warnings(members: list[LiveMember]) -> Iterator[str]:
@@ -110,12 +110,15 @@ def warnings(members: list[LiveMember]) -> Iterator[str]:
     keys = sorted({key for member in members for key in member.keys or ()} - {LOCK_KEY})
     if foreign := [key.decode(errors="replace") for key in keys if not key.startswith(KEYS)]:
         more = " …" if len(foreign) > KEYS_SHOWN else ""
-        yield f"keys of others below drill/ stay untouched: {' '.join(foreign[:KEYS_SHOWN])}{more}"
+        yield (
+            "other clients' keys under drill/ are not touched: "
+            f"{' '.join(foreign[:KEYS_SHOWN])}{more}"
+        )
     for folder in sorted({folder_of(key) for key in keys if key.startswith(KEYS)})[:KEYS_SHOWN]:
-        yield f"another load has keys there; if it has ended: etcdctl del --prefix {folder}"
+        yield f"found keys from another run; if it has finished, run etcdctl del --prefix {folder}"
     for member in members:
         if not member.error and not member.quota_bytes:
-            yield f"{member.name} does not tell its quota; etcd's default of 2 GiB is assumed"
+            yield f"{member.name} does not report its quota; assuming etcd's default of 2 GiB"
         if member.version in LOSSY:
             yield (
                 f"{member.name} runs etcd {member.version}, which can lose data when it is killed "
@@ -205,7 +208,7 @@ def _with_status(member: LiveMember, status: rpc.StatusResponse, target: Target)
         quota_bytes=max(0, status.dbSizeQuota) or _quota_bytes(target, member.endpoint),
         revision=status.header.revision,
         alarms=tuple(alarms_of(status)),
-        error="" if status.leader else "it knows no leader",
+        error="" if status.leader else "it has no leader",
     )
 
 

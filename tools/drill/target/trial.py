@@ -58,7 +58,9 @@ def failures_of(trials: Sequence[Trial]) -> Iterator[str]:
 
 def obstacles_of(trials: Sequence[Trial]) -> Iterator[str]:
     """Yield the members that must not end."""
-    return (f"{each.name} must not end: {each.obstacle}" for each in trials if each.obstacle)
+    return (
+        f"{each.name} cannot be stopped safely: {each.obstacle}" for each in trials if each.obstacle
+    )
 
 
 async def _try_member(target: Target, name: str) -> Trial:
@@ -69,9 +71,9 @@ async def _try_member(target: Target, name: str) -> Trial:
         await shell.run(with_sudo(member, commands["check"]))
     except CommandFailed as failure:
         if failure.code in (None, NO_ANSWER):
-            why = f"no answer by {member.via}: {failure.reason}"
+            why = f"no response via {member.via}: {failure.reason}"
         else:
-            why = f"it says that the member does not run: {failure.reason}"
+            why = f"the member is not running: {failure.reason}"
         return Trial(name=name, failures={"check": why})
     harmless = {
         action: harmless_command(commands[action])
@@ -106,7 +108,7 @@ async def _failures(shell: Shell, member: Member, harmless: Mapping[str, str]) -
     )
     lines = (await shell.run(with_sudo(member, script), bytes_max=ANSWER_BYTES_MAX)).splitlines()
     found = (line.removeprefix(FAILED).partition(" ") for line in lines if line.startswith(FAILED))
-    return {action: why or "it fails" for action, _, why in found}
+    return {action: why or "the command failed" for action, _, why in found}
 
 
 async def _obstacle(shell: Shell, member: Member, preset: Preset) -> str:
@@ -116,4 +118,4 @@ async def _obstacle(shell: Shell, member: Member, preset: Preset) -> str:
         question = with_sudo(member, preset.question)
         return preset.obstacle(await shell.run(question, bytes_max=ANSWER_BYTES_MAX))
     except CommandFailed as failure:
-        return f"it is not known whether it would return: {failure.reason}"
+        return f"cannot determine whether it would restart: {failure.reason}"
