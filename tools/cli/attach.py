@@ -73,7 +73,7 @@ def show_until_end(session: Session, client: ClusterClient) -> None:
     if last.get("type") != LAST_EVENT or "reason" in last:
         cause = str(last.get("reason", "")) or exit_message.read(client.runtime)
         raise Failure(
-            "the supervisor ended unexpectedly", cause=cause, hint="conclave up, conclave doctor"
+            "the supervisor exited unexpectedly", cause=cause, hint="conclave up, conclave doctor"
         )
 
 
@@ -91,7 +91,7 @@ def end(session: Session, client: ClusterClient, *, gently: bool) -> None:
     """Stop the cluster, or kill it. It may have ended already."""
     with contextlib.suppress(NotRunning):
         if gently:
-            session.note("stopping the cluster; Ctrl-C again kills it")
+            session.note("stopping the cluster; press Ctrl-C again to kill it")
             client.down(timeout_ms=10_000)
         else:
             client.kill(["all"])

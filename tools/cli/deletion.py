@@ -63,8 +63,8 @@ def confirm(session: Session, question: str, yes: bool, no: str = "nothing was d
         raise Failure(
             f"--yes is required to {question}",
             code=Exit.USAGE,
-            cause="there is no terminal to ask for confirmation",
-            hint="the same command with --yes",
+            cause="cannot prompt for confirmation in non-interactive mode",
+            hint="rerun with --yes",
         )
     if not click.confirm(printable(f"{question[0].upper()}{question[1:]}?"), err=True):
-        raise Failure(no, cause="the answer was no")
+        raise Failure(no, cause="canceled at the prompt")

@@ -17,7 +17,7 @@ from conclave.tools.settings.click_types import whole_duration
 from conclave.tools.terminal.view.fault_view import changed_lines
 
 for_option = click.option(
-    "--for", "for_ms", type=whole_duration, help="End the fault after this time."
+    "--for", "for_ms", type=whole_duration, help="Remove the fault after this duration."
 )
 
 

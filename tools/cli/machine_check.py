@@ -54,7 +54,9 @@ COMPILED = {"pyzmq": "zmq", "msgspec": "msgspec", "uvloop": "uvloop"}
 OPEN_FILES_WANTED = 4_096
 """Enough for three nodes with a thousand clients each."""
 MEMORY_WANTED = 512 << 20
-KERNEL_FIX = "use Linux 5.3 or newer, and allow them in the container's seccomp profile"
+KERNEL_FIX = (
+    "use Linux 5.3 or newer, and allow these system calls in the container's seccomp profile"
+)
 DISK_WANTED = 1 << 30
 SOCKET_NAME_LONGEST = 18
 """Length of the longest socket name, such as `0f05c52de56452bf.2`: a member's ID and a digit."""
@@ -131,7 +133,7 @@ def check_kernel(calls: Sequence[tuple[str, bool]]) -> Finding:
     """The kernel has the system calls that the supervisor needs."""
     missing = [name for name, present in calls if not present]
     if missing:
-        return Finding("kernel", "fail", f"no {', '.join(missing)}", KERNEL_FIX)
+        return Finding("kernel", "fail", f"missing {', '.join(missing)}", KERNEL_FIX)
     return Finding("kernel", "ok", f"Linux {os.uname().release}")
 
 
@@ -139,7 +141,7 @@ def check_loopback(refusal: str) -> Finding:
     """Nodes and clients on this machine can reach each other."""
     if refusal:
         return Finding("loopback", "fail", refusal, LOOPBACK_FIX)
-    return Finding("loopback", "ok", "127.0.0.1 can be reached")
+    return Finding("loopback", "ok", "127.0.0.1 is reachable")
 
 
 def check_open_files(soft: int, hard: int) -> Finding:
@@ -150,7 +152,7 @@ def check_open_files(soft: int, hard: int) -> Finding:
     fix = f"ulimit -n {OPEN_FILES_WANTED}"
     if not reachable:
         fix = f"raise the hard limit of {hard} in /etc/security/limits.conf, then {fix}"
-    return Finding("open files", "warn", f"limit {soft} is low for many clients", fix)
+    return Finding("open files", "warn", f"limit {soft} is too low for many clients", fix)
 
 
 def check_memory(available: int) -> Finding:
@@ -175,8 +177,10 @@ def check_shared_memory(size: int) -> Finding:
     except OSError as error:
         reason = with_limit(error.strerror or str(error))
         fix = "allow memfd_create in the sandbox, or provide more memory"
-        return Finding("shared memory", "fail", f"no {format_bytes(size)}: {reason}", fix)
-    return Finding("shared memory", "ok", f"{format_bytes(size)} available for a link's ring")
+        return Finding(
+            "shared memory", "fail", f"cannot allocate {format_bytes(size)}: {reason}", fix
+        )
+    return Finding("shared memory", "ok", f"{format_bytes(size)} available for a ring buffer")
 
 
 def check_limits(limits: Iterable[Limit]) -> list[Finding]:
@@ -195,19 +199,19 @@ def check_runtime_directory(path: Path) -> Finding:
         return Finding(
             "runtime directory",
             "fail",
-            f"{path}: socket paths have up to {longest} bytes, the kernel takes {SOCKET_PATH_MAX}",
+            f"{path}: socket paths need up to {longest} bytes; the limit is {SOCKET_PATH_MAX}",
             "set XDG_RUNTIME_DIR to a short path, or choose a shorter cluster name",
         )
     home = nearest_existing(path)
     if not (home.is_dir() and os.access(home, os.W_OK)):
-        detail = f"{home} is not a folder that can be written"
+        detail = f"{home} is not a writable directory"
         return Finding("runtime directory", "fail", detail, "set XDG_RUNTIME_DIR")
     if home == path and home.stat().st_uid != os.getuid():
         return Finding(
             "runtime directory",
             "fail",
-            f"{path} belongs to uid {home.stat().st_uid}",
-            "set XDG_RUNTIME_DIR to a directory of your own",
+            f"{path} is owned by uid {home.stat().st_uid}",
+            "set XDG_RUNTIME_DIR to a directory that you own",
         )
     return Finding("runtime directory", "ok", f"{path} (socket paths ≤ {longest} bytes)")
 
@@ -230,7 +234,7 @@ def check_ports(ports: Iterable[int], holder: Callable[[int], str], name: str = 
     if set(held.values()) == {f"cluster {name}"}:
         return Finding("ports", "ok", f"{', '.join(map(str, held))} are used by this cluster")
     users = ", ".join(f"{port} by {user}" for port, user in held.items())
-    detail = f"in use: {users}; a new cluster takes other ports"
+    detail = f"in use: {users}; a new cluster will use other ports"
     if all(user.startswith("cluster ") for user in held.values()):
         return Finding("ports", "ok", detail)
     return Finding("ports", "warn", detail, "stop that program to use etcd's default ports")
@@ -269,7 +273,7 @@ def port_holder(port: int, clusters: Sequence[KnownCluster]) -> str:
         with suppress(Conflict, OSError):
             if port in (recall(cluster.directory / "ports.json") or ()):
                 return f"cluster {cluster.name}"
-    return "a process of another user"
+    return "another user's process"
 
 
 def check_stale(stale: Sequence[str]) -> Finding:
@@ -278,8 +282,8 @@ def check_stale(stale: Sequence[str]) -> Finding:
         return Finding(
             "stale clusters",
             "warn",
-            f"their supervisor ended unexpectedly: {', '.join(stale)}",
-            f"conclave up -c {stale[0]} to start again, or conclave rm -c {stale[0]}",
+            f"supervisor exited unexpectedly: {', '.join(stale)}",
+            f"conclave up -c {stale[0]} to restart it, or conclave rm -c {stale[0]}",
         )
     return Finding("stale clusters", "ok", "none")
 
@@ -359,8 +363,8 @@ def check_certificates(tls: ClusterTls, data: Path, host: str, now: float) -> Fi
     until = time.strftime("%Y-%m-%d", time.gmtime(certificates.not_after))
     if certificates.not_after - now < CERTIFICATE_DAYS_LEFT * 86_400:
         renewal = f"conclave down, rm -r {quote(str(data / 'tls'))}, conclave up"
-        fix = renewal if tls.own else "replace the files: the nodes read them again"
-        return Finding("certificates", "warn", f"the first one expires on {until}", fix)
+        fix = renewal if tls.own else "replace the files; the nodes reload them automatically"
+        return Finding("certificates", "warn", f"the earliest expires on {until}", fix)
     return Finding("certificates", "ok", f"valid until {until}")
 
 
@@ -371,12 +375,12 @@ def check_clients(cluster: ClusterConfig) -> Finding:
     except BadRequest as error:
         return Finding("clients", "fail", error.message, error.hint)
     if not reach.host:
-        return Finding("clients", "ok", "programs of this machine only")
+        return Finding("clients", "ok", "local clients only")
     if not is_known(reach.host):
-        fix = "conclave up --advertise HOST, with a name that clients elsewhere know"
-        return Finding("clients", "warn", f"this machine does not know the name {reach.host}", fix)
+        fix = "conclave up --advertise HOST, with a name that remote clients can resolve"
+        return Finding("clients", "warn", f"cannot resolve host {reach.host}", fix)
     if reach.follows_bridges and not reach.guests_only:
-        text = "containers, at the bridges that exist when the cluster starts"
+        text = "containers on the bridge networks that exist when the cluster starts"
         return Finding("clients", "ok", text)
     return Finding("clients", "ok", f"via {reach.host}: {OPEN_TO[open_to(cluster)]}")
 

@@ -49,7 +49,7 @@ stop_timeout_option = click.option(
     type=whole_duration,
     default="10s",
     show_default=True,
-    help="Send SIGKILL to nodes that still run after this time.",
+    help="Time to wait for a graceful shutdown before sending SIGKILL.",
 )
 member_timeout_option = click.option(
     "--timeout",
@@ -57,7 +57,7 @@ member_timeout_option = click.option(
     type=whole_duration,
     default="30s",
     show_default=True,
-    help="Give up after this time.",
+    help="Maximum time to wait.",
 )
 
 
@@ -98,12 +98,12 @@ def report_interruption(
     code = Exit(interruption.code) if isinstance(interruption, Terminated) else Exit.INTERRUPTED
     failure = Failure(f"{command} was interrupted", code=code, hint="conclave status")
     if (affected := report_of(interruption)) is None:
-        failure.cause = "the supervisor has not reported which nodes are done"
+        failure.cause = "the supervisor did not report which nodes were completed"
     else:
         lines = report_lines(affected)
         if restart_after_ms and affected["done"]:
             delay = format_duration(restart_after_ms)
-            lines.append(f"the supervisor starts each killed node {delay} after its kill")
+            lines.append(f"the supervisor restarts each node {delay} after it was killed")
         failure.cause = "\n".join(lines)
         failure.data = {"done": affected["done"], "failed": affected["failed"]}
         if session.json:

@@ -23,8 +23,8 @@ SECTIONS = {
     "Faults": ("partition", "link", "slow", "failpoint", "heal", "faults"),
     "Drills": ("drill", "explore", "target"),
     "Data": ("kv", "snapshot", "mirror", "bench", "check"),
-    "Look": ("logs", "trace", "events", "history", "metrics", "top", "dashboard"),
-    "Tool": ("doctor", "completion", "version"),
+    "Observability": ("logs", "trace", "events", "history", "metrics", "top", "dashboard"),
+    "Other": ("doctor", "completion", "version"),
 }
 """Headings and order of `--help`."""
 MODULES = {name: "nodes" for name in SECTIONS["Nodes"] if name not in ("transfer", "add")}
@@ -52,8 +52,8 @@ conclave = Root(
     ALIASES,
     MODULES,
     name=PROGRAM,
-    help="A local, crash-proof, etcd-compatible cluster in one command.",
-    epilog="A first tour: conclave up · conclave status · conclave kill leader · conclave down",
+    help="A local etcd-compatible cluster for fault injection and resilience testing.",
+    epilog="Get started: conclave up · conclave status · conclave kill leader · conclave down",
     invoke_without_command=True,
     callback=click.pass_context(show_help),
     params=[

@@ -27,10 +27,10 @@ shell_option = click.option(
     type=click.Choice(SHELLS),
     default="sh",
     show_default=True,
-    help="Syntax of the output.",
+    help="Shell syntax to use for the output.",
 )
 unset_option = click.option(
-    "--unset", is_flag=True, help="Print commands that remove the variables."
+    "--unset", is_flag=True, help="Print commands that unset the variables."
 )
 
 

@@ -36,7 +36,7 @@ class PathType(click.Path):
         if not os.fspath(value):
             self.fail("the path is empty", param, ctx)
         if value == "-" and not self.allow_dash and sys.stderr.isatty():
-            click.echo("warning: '-' is not stdin or stdout here, but the file ./-", err=True)
+            click.echo("warning: '-' is treated as the file ./-, not as stdin or stdout", err=True)
         return super().convert(value, param, ctx)
 
 
@@ -64,7 +64,7 @@ offset = click_type("offset", parse_offset)
 """Milliseconds with a sign."""
 size = click_type("size", parse_size)
 """Bytes."""
-share = click_type("share", parse_share)
+share = click_type("percent", parse_share)
 """A number from 0 to 1."""
 throughput = click_type("throughput", parse_throughput)
 """Bytes per second."""

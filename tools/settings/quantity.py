@@ -52,9 +52,9 @@ def parse_duration(text: str) -> float:
         return 0.0
     if BARE.fullmatch(text):
         number = text.lstrip("-")
-        raise ValueError(f"{text!r} has no unit: write {number}s for seconds or {number}ms")
+        raise ValueError(f"{text!r} has no unit: use {number}s for seconds or {number}ms")
     if not DURATION.fullmatch(text):
-        raise ValueError(f"{text!r} is not a duration: write for example 250ms, 2s, 1m30s, 1h")
+        raise ValueError(f"{text!r} is not a duration: use a value such as 250ms, 2s, 1m30s or 1h")
     parts = DURATION_PART.findall(text)
     milliseconds = sum(float(number) * MILLISECONDS[unit] for number, unit in parts)
     if milliseconds > DURATION_MS_MAX:
@@ -80,10 +80,10 @@ def parse_size(text: str) -> int:
         return 0
     if BARE.fullmatch(text):
         number = text.lstrip("-")
-        raise ValueError(f"{text!r} has no unit: write {number}B for bytes or {number}KiB")
+        raise ValueError(f"{text!r} has no unit: use {number}B for bytes or {number}KiB")
     matched = SIZE.fullmatch(text)
     if matched is None:
-        raise ValueError(f"{text!r} is not a size: write for example 256B, 64KiB, 1.5MB, 2GiB")
+        raise ValueError(f"{text!r} is not a size: use a value such as 256B, 64KiB, 1.5MB or 2GiB")
     count = float(matched[1]) * BYTES[matched[2]]
     if count > SIZE_MAX:
         raise ValueError(f"{text[:20]!r} is too large")
@@ -147,10 +147,10 @@ def parse_share(text: str) -> float:
     text = text.strip()
     matched = SHARE.fullmatch(text)
     if text != "0" and matched is None:
-        raise ValueError(f"{text!r} is not a share: write for example 5% or 0.1%")
+        raise ValueError(f"{text!r} is not a percentage: use a value such as 5% or 0.1%")
     share = float(matched[1]) / 100 if matched else 0.0
     if share > 1:
-        raise ValueError(f"{text!r} is too much: the maximum is 100%")
+        raise ValueError(f"{text!r} is too large: the maximum is 100%")
     return share
 
 
@@ -163,7 +163,7 @@ def parse_rate(text: str) -> float:
     text = text.strip()
     matched = RATE.fullmatch(text)
     if text != "0" and matched is None:
-        raise ValueError(f"{text!r} is not a rate: write for example 400/s")
+        raise ValueError(f"{text!r} is not a rate: use a value such as 400/s")
     return float(matched[1]) if matched else 0.0
 
 
@@ -177,5 +177,5 @@ def parse_throughput(text: str) -> int:
         return parse_size(f"{matched[1]}{BITS_UNITS[matched[2]]}") // 8
     size, slash, second = text.strip().rpartition("/")
     if text.strip() != "0" and (not slash or second.strip() != "s"):
-        raise ValueError(f"{text!r} is not a size per second: write for example 64KiB/s or 1MB/s")
+        raise ValueError(f"{text!r} is not a bandwidth: use a value such as 64KiB/s or 1MB/s")
     return parse_size(size or "0")

@@ -36,7 +36,7 @@ class _Loader(yaml.SafeLoader):
         try:
             node.value = node.value.encode("utf-16", "surrogatepass").decode("utf-16")
         except UnicodeDecodeError:
-            problem = "an escape from \\ud800 to \\udfff is half of a character, and stands alone"
+            problem = "unpaired surrogate escape (\\ud800 to \\udfff)"
             raise BadYaml(problem, line_of(node)) from None
         return node
 
@@ -58,7 +58,7 @@ def parse_yaml(text: str, *, aliases: bool = True) -> yaml.Node | None:
         if problem.startswith("but "):  # the context has the start of the sentence
             problem = f"{error.context}, {problem}"
         if mark is not None and text[mark.index : mark.index + 1] == "\t":
-            problem = f"the line has a tab in column {mark.column + 1}; type spaces instead"
+            problem = f"the line has a tab in column {mark.column + 1}; use spaces instead"
         raise BadYaml(f"invalid YAML: {problem}", line) from error
     except yaml.reader.ReaderError as error:
         line = text.count("\n", 0, error.position) + 1
@@ -102,7 +102,7 @@ def _check_size(root: yaml.Node) -> None:
         node = waiting.pop()
         seen += 1
         if seen > NODES_MAX:
-            raise BadYaml("aliases make this larger than a file may be", line_of(node))
+            raise BadYaml("the document is too large after expanding aliases", line_of(node))
         if isinstance(node, yaml.SequenceNode):
             waiting += node.value
         elif isinstance(node, yaml.MappingNode):

@@ -13,11 +13,11 @@ from conclave.tools.terminal.view.table import printable
 
 
 @click.command("add", cls=Command, short_help="Add a node to the cluster.")
-@click.option("--learner", is_flag=True, help="Keep it a learner, without a vote.")
+@click.option("--learner", is_flag=True, help="Add the node as a learner (non-voting member).")
 @member_timeout_option
 @pass_session
 def add_command(session: Session, learner: bool, timeout_ms: int) -> None:
-    """Add a node, and wait until it has the data and a vote."""
+    """Add a node, and wait until it has caught up and become a voting member."""
     added = connect(session).add(learner=learner, timeout_ms=timeout_ms)
     took = format_duration(added["ms"])
     line = f"add → {added['node']} at {added['client']}, {added['role']} ({took})"

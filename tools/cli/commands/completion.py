@@ -21,11 +21,11 @@ SHELLS = ("bash", "zsh", "fish")
 @click.command("completion", cls=Command, short_help="Set up tab completion for your shell.")
 @click.argument("shell", type=click.Choice(SHELLS), required=False)
 @click.option(
-    "--install", is_flag=True, help="Write the script to the folder where the shell looks for it."
+    "--install", is_flag=True, help="Install the script in the shell's completion directory."
 )
 @pass_session
 def completion_command(session: Session, shell: str | None, install: bool) -> None:
-    """Print the completion script of SHELL (default: yours), or install it."""
+    """Print or install the completion script for SHELL (default: your login shell)."""
     chosen = shell or own_shell(os.environ)
     script = completion_script(chosen)
     document: dict[str, object] = {"schema": "conclave/completion.v1", "shell": chosen}
@@ -41,7 +41,7 @@ def completion_command(session: Session, shell: str | None, install: bool) -> No
             f"cannot write {path}: {error.strerror}",
             hint=f"conclave completion {chosen} > FILE, and source FILE in your shell",
         ) from error
-    note = [f"written to {path}; it works in new shells", *after_install(chosen, path)]
+    note = [f"written to {path}; start a new shell to use it", *after_install(chosen, path)]
     session.result({**document, "path": str(path)}, note)
 
 
@@ -55,7 +55,7 @@ def own_shell(environment: Mapping[str, str]) -> str:
     if name in SHELLS:
         return name
     raise Failure(
-        "name the shell",
+        "cannot detect a supported shell",
         code=Exit.USAGE,
         cause=f"SHELL is {name or 'not set'}",
         hint="conclave completion bash, zsh or fish",
@@ -68,7 +68,7 @@ def completion_script(shell: str) -> str:
 
     kind = get_completion_class(shell)
     if kind is None:
-        raise Failure(f"there is no completion for {shell}", code=Exit.USAGE)
+        raise Failure(f"completion is not supported for {shell}", code=Exit.USAGE)
     return kind(conclave, {}, PROGRAM, COMPLETE_VARIABLE).source()
 
 

@@ -20,24 +20,29 @@ FOLDER = Path("drills")
 """The usual folder of the user's drills."""
 
 
-@click.command("dashboard", cls=Command, short_help="Show the cluster live in your browser.")
-@click.option("--port", type=click.IntRange(0, 65_535), help="Port of the page; 0 = any free port.")
-@click.option("--no-open", is_flag=True, help="Print the address, and open no browser.")
+@click.command(
+    "dashboard", cls=Command, short_help="Open a live cluster dashboard in your browser."
+)
+@click.option(
+    "--port", type=click.IntRange(0, 65_535), help="Port to listen on; 0 picks a free port."
+)
+@click.option("--no-open", is_flag=True, help="Print the URL instead of opening a browser.")
 @click.option(
     "--drills",
     type=PathType(exists=True, file_okay=False, path_type=Path),
-    metavar="FOLDER",
-    help="Your own drills (YAML), which the page can run.  [default: ./drills if it exists]",
+    metavar="DIRECTORY",
+    help="Directory of drill files (YAML) that the dashboard can run.  [default: ./drills if it "
+    "exists]",
 )
-@click.option("--close", is_flag=True, help="Stop serving the page.")
+@click.option("--close", is_flag=True, help="Stop serving the dashboard.")
 @pass_session
 def dashboard_command(
     session: Session, port: int | None, no_open: bool, drills: Path | None, close: bool
 ) -> None:
-    """Let the supervisor serve a web page on loopback, and open it.
+    """Serve a web dashboard on the loopback interface, and open it in a browser.
 
-    The address works for one browser, once, within ten minutes. After a restart of the cluster, the
-    page is served again.
+    The URL can be used once, by one browser, and expires after ten minutes. The dashboard is served
+    again after the cluster restarts.
     """
     client = connect(session)
     offered = None if close else drills or (FOLDER if FOLDER.is_dir() else None)
@@ -45,7 +50,7 @@ def dashboard_command(
         try:
             os.close(open_trusted(offered))
         except Untrusted as error:  # drills can run commands
-            session.note(f"the drills in {offered} are left out: {error.strerror}")
+            session.note(f"ignoring the drills in {offered}: {error.strerror}")
             offered = None
     directory = os.getcwd() if offered else None
     answer = client.call(

@@ -29,12 +29,13 @@ MARKS: Mapping[str, tuple[str, str]] = {
 }
 
 
-@click.command("doctor", cls=Command, short_help="Check this machine, and suggest fixes.")
+@click.command("doctor", cls=Command, short_help="Diagnose this machine and suggest fixes.")
 @click.option("--data", type=PathType(file_okay=False), help="Data directory to check.")
 @pass_session
 def doctor_command(session: Session, data: str | None) -> None:
     """Check Python, packages, limits, ports, memory, directories, disk and running supervisors.
-    Nothing is changed.
+
+    This command makes no changes.
     """
     from conclave.cluster.client.client import known_clusters
     from conclave.cluster.directories.known_clusters import describe
@@ -57,7 +58,7 @@ def doctor_command(session: Session, data: str | None) -> None:
     if failed:
         raise Failure(
             f"checks failed: {', '.join(failed)}",
-            hint="apply the fixes above, then conclave doctor",
+            hint="apply the fixes above, then rerun conclave doctor",
         )
 
 

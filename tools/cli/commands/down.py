@@ -18,26 +18,26 @@ from conclave.tools.settings.click_types import duration
 @click.command(
     "down",
     cls=Command,
-    short_help="Stop a cluster, and keep its data.",
+    short_help="Stop a cluster and keep its data.",
     context_settings={**CONTEXT_SETTINGS, "allow_extra_args": True},
 )
 @click.option("--wipe", is_flag=True, help="Also delete the data, except drill reports.")
-@click.option("--yes", is_flag=True, help="Delete without asking.")
-@click.option("--all", "every", is_flag=True, help="Stop all clusters of this user.")
+@click.option("--yes", is_flag=True, help="Do not prompt for confirmation.")
+@click.option("--all", "every", is_flag=True, help="Stop all of the current user's clusters.")
 @click.option(
     "--timeout",
     type=duration,
     default="10s",
     show_default=True,
-    help="Send SIGKILL to nodes that still run after this time.",
+    help="Time to wait for a graceful shutdown before sending SIGKILL.",
 )
 @pass_session
 def down_command(session: Session, wipe: bool, yes: bool, every: bool, timeout: float) -> None:
-    """Stop all nodes and the supervisor. The data is kept, unless --wipe is given."""
+    """Stop all nodes and the supervisor. The data is kept unless --wipe is set."""
     if extra := click.get_current_context().args:
         name = quote(extra[0])
         raise Failure(
-            f"down takes no argument, and got {name}",
+            f"down takes no arguments, got {name}",
             code=Exit.USAGE,
             hint=f"for a cluster: conclave down -c {name}; for a node: conclave stop {name}",
         )

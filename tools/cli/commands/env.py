@@ -49,23 +49,23 @@ endpoints, etcdctl would use port 2379 of this machine."""
     type=click.Choice(PLACES),
     default=PLACES[0],
     show_default=True,
-    help="Where the program runs that gets the variables.",
+    help="Where the client runs: on this host, in a container, or on another machine.",
 )
 @click.option(
     "--trace",
     metavar="NAME",
     shell_complete=complete_trace,
-    help="Print endpoints that record requests, for `conclave trace NAME`.",
+    help="Print endpoints that record requests for `conclave trace NAME`.",
 )
 @pass_session
 def env_command(session: Session, shell: str, unset: bool, place: str, trace: str | None) -> None:
-    """Print environment variables of the cluster, for eval "$(conclave env)".
+    """Print the cluster's environment variables. Use as: eval "$(conclave env)"
 
-    The endpoints of --trace stay open until `conclave trace NAME --close`. Those for this machine
-    also close when the cluster stops.
+    Endpoints opened by --trace stay open until you run `conclave trace NAME --close`. Endpoints for
+    this host also close when the cluster stops.
     """
     if trace is not None and place == "network":
-        raise click.UsageError("--trace records only programs and containers of this machine")
+        raise click.UsageError("--trace supports only programs and containers on this machine")
     # A shell may still have the endpoints of an earlier --trace.
     stale = {ENDPOINTS} & {*os.environ} if not {"CONCLAVE_SERVICE", TRACED} & {*os.environ} else ()
     if unset:
@@ -88,7 +88,9 @@ def env_command(session: Session, shell: str, unset: bool, place: str, trace: st
         variables[ENDPOINTS] = variables["ETCDCTL_ENDPOINTS"]
     reach = status.get("reach")
     if place == "network" and reach and reach["open_to"] == "containers":
-        session.note("note: other machines are refused; for them: conclave up --listen ADDRESS")
+        session.note(
+            "note: other machines are refused; to allow them: conclave up --listen ADDRESS"
+        )
     lines = [export_line(*pair, shell) for pair in variables.items()]
     # TLS variables of another cluster would keep etcdctl from connecting to this one.
     left = [name for name in TLS_VARIABLES if name in os.environ and name not in variables]

@@ -18,14 +18,16 @@ from conclave.tools.terminal.view.event_view import event_line, wanted
 
 
 @click.command("events", cls=Command, short_help="Print events, such as exits and elections.")
-@click.option("-f", "--follow", is_flag=True, help="Continue with new events.")
-@click.option("--since", type=duration, help="Only events of this last period, such as 5m.")
+@click.option("-f", "--follow", is_flag=True, help="Stream new events as they occur.")
+@click.option(
+    "--since", type=duration, help="Only show events newer than this duration, such as 5m."
+)
 @click.option(
     "--after",
     type=click.IntRange(0),
     default=0,
     metavar="SEQ",
-    help="Only events after this sequence number.",
+    help="Only show events after this sequence number.",
 )
 @click.option(
     "--type",
@@ -33,9 +35,9 @@ from conclave.tools.terminal.view.event_view import event_line, wanted
     multiple=True,
     metavar="TYPE",
     shell_complete=complete_event_type,
-    help="Only this type, such as leader.elected or 'node.*'; repeatable.",
+    help="Only show this event type, such as leader.elected or 'node.*'. Can be repeated.",
 )
-@click.option("-n", "--lines", type=click.IntRange(1), help="Only this number of past events.")
+@click.option("-n", "--lines", type=click.IntRange(1), help="Number of recent events to show.")
 @click.pass_context
 def events_command(
     ctx: click.Context,
@@ -45,7 +47,7 @@ def events_command(
     types: tuple[str, ...],
     lines: int | None,
 ) -> None:
-    """Print events, oldest first, also while the cluster is stopped."""
+    """Print cluster events, oldest first. Also works when the cluster is stopped."""
     session = ctx.ensure_object(Session)
     moment = moment_before(since)
     name = chosen_name(session)

@@ -16,7 +16,9 @@ from conclave.tools.settings.click_types import duration
 from conclave.tools.terminal.view.table import columns
 
 
-@click.command("failpoint", cls=Command, short_help="Crash, delay or fail nodes at a code point.")
+@click.command(
+    "failpoint", cls=Command, short_help="Inject a crash, delay or error at a failpoint."
+)
 @click.argument(
     "words",
     metavar="NODE... POINT=ACTION | ls",
@@ -24,14 +26,14 @@ from conclave.tools.terminal.view.table import columns
     required=True,
     shell_complete=complete_failpoint,
 )
-@click.option("--count", type=click.IntRange(min=1), help="Act only this many times.")
+@click.option("--count", type=click.IntRange(min=1), help="Trigger at most this many times.")
 @for_option
 @pass_session
 def failpoint_command(session: Session, /, words: tuple[str, ...], **params: Any) -> None:
-    """Act whenever nodes reach a failpoint. `conclave failpoint ls` lists the failpoints.
+    """Trigger ACTION whenever the nodes reach a failpoint.
 
-    ACTION is `panic` (the process ends at once), `sleep:200ms` (it waits) or `error` (the disk
-    operation fails).
+    ACTION is `panic` (the process exits immediately), `sleep:200ms` (the process sleeps) or `error`
+    (the disk operation fails). `conclave failpoint ls` lists the failpoints.
     """
     if words == ("ls",):
         list_failpoints(session)
@@ -51,7 +53,9 @@ def parse_failpoint(text: str) -> dict[str, Any]:
     if sleep is not None:
         return {"point": point, "action": "sleep", "sleep_ms": duration(sleep[1] or sleep[2])}
     if action not in ("panic", "error"):
-        raise click.BadParameter(f"{text!r}: write POINT=panic, POINT=error or POINT=sleep:200ms")
+        raise click.BadParameter(
+            f"{text!r}: expected POINT=panic, POINT=error or POINT=sleep:200ms"
+        )
     return {"point": point, "action": action}
 
 

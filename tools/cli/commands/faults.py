@@ -13,6 +13,6 @@ from conclave.tools.terminal.view.fault_view import fault_lines
 @click.command("faults", cls=Command, short_help="List active faults.")
 @pass_session
 def faults_command(session: Session) -> None:
-    """List active faults: since when, for how long, and how often each had an effect (HITS)."""
+    """List active faults, with their age, remaining time and number of times triggered (HITS)."""
     document = connect(session).faults()
     session.result(document, fault_lines(document["faults"], document["now_ms"], session.out))

@@ -12,16 +12,21 @@ from conclave.tools.cli.framework.session import Session, pass_session
 from conclave.tools.cli.node_actions import joined
 
 
-@click.command("heal", cls=Command, short_help="End faults, and resume paused nodes.")
+@click.command("heal", cls=Command, short_help="Remove faults and resume paused nodes.")
 @click.argument("words", metavar="[LINK|NODE|SERVICE]...", nargs=-1, shell_complete=complete_link)
 @click.option(
-    "--fault", "faults", type=int, multiple=True, help="Id from `conclave faults`; repeatable."
+    "--fault",
+    "faults",
+    type=int,
+    multiple=True,
+    help="Fault ID from `conclave faults`. Can be repeated.",
 )
 @pass_session
 def heal_command(session: Session, words: tuple[str, ...], faults: tuple[int, ...]) -> None:
-    """End the faults of links, nodes and services. Default: end all, and resume paused nodes.
+    """Remove the faults on the given links, nodes and services.
 
-    Nodes that are down stay down: start them with `conclave start down`.
+    Without arguments, remove all faults and resume paused nodes. Nodes that are down are not
+    restarted: use `conclave start down`.
     """
     links = [word for word in words if is_link(word)]
     nodes = joined([word for word in words if not is_link(word)])

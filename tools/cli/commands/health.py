@@ -1,4 +1,4 @@
-"""`conclave health`: whether all is well, and if not, why."""
+"""`conclave health`: the cluster's health, with reasons."""
 
 from __future__ import annotations
 
@@ -13,13 +13,14 @@ from conclave.tools.terminal.view.health_view import health_lines
 EXITS = {"healthy": Exit.DONE, "degraded": Exit.PARTLY_DONE, "unavailable": Exit.DEGRADED}
 
 
-@click.command("health", cls=Command, short_help="Tell whether all is well, and if not, why.")
+@click.command("health", cls=Command, short_help="Check the cluster's health.")
 @click.pass_context
 def health_command(ctx: click.Context) -> None:
-    """Print the health of the cluster, how many more members may fail, and the reasons.
+    """Print the cluster's health, the reasons for it, and how many more failures it tolerates.
 
-    The exit code is 0 if it is healthy, 5 if it is degraded (it serves, but a member is not
-    healthy, a link is cut or an alarm is raised), and 6 if it is unavailable.
+    The exit code is 0 if the cluster is healthy, 5 if it is degraded, and 6 if it is unavailable. A
+    degraded cluster still serves requests, but a member is unhealthy, a link is cut or an alarm is
+    active.
     """
     session = ctx.ensure_object(Session)
     health = connect(session).health()

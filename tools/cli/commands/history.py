@@ -14,10 +14,10 @@ from conclave.tools.cli.recorded import recorded_events
 from conclave.tools.terminal.view.event_view import history_lines
 
 
-@click.command("history", cls=Command, short_help="List past leaders, and why each one ended.")
+@click.command("history", cls=Command, short_help="List past leaders and why leadership changed.")
 @pass_session
 def history_command(session: Session) -> None:
-    """List the leaders of the cluster, oldest first, also while it is stopped."""
+    """List the cluster's leaders, oldest first. Also works when the cluster is stopped."""
     client = connect(session)
     try:
         document = client.history()

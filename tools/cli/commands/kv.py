@@ -34,19 +34,19 @@ TARGETS = {
     "VALUE": "VALUE",
 }
 """Sort targets: etcdctl's name → the API's name."""
-WATCH_ENDED = "the server ended the watch"
+WATCH_ENDED = "the server canceled the watch"
 
 
 @click.group("kv", cls=CommandGroup, short_help="Read, write and watch keys.")
 def kv_command() -> None:
-    """Read, write and watch keys, with the flags of etcdctl."""
+    """Read, write and watch keys, using the same flags as etcdctl."""
 
 
 key_options = option_group(
     click.argument("key"),
     click.argument("range_end", required=False),
-    click.option("--prefix", is_flag=True, help="All keys that start with KEY."),
-    click.option("--from-key", is_flag=True, help="KEY and all keys after it."),
+    click.option("--prefix", is_flag=True, help="Match all keys with the prefix KEY."),
+    click.option("--from-key", is_flag=True, help="Match all keys greater than or equal to KEY."),
 )
 
 
@@ -63,7 +63,7 @@ class Format(click.Choice):  # type: ignore[type-arg]  # click 8.1 has no Choice
 
 output_options = option_group(
     click.option(
-        "-w", "--write-out", type=Format(kv_output.FORMATS), help="Output format of etcdctl."
+        "-w", "--write-out", type=Format(kv_output.FORMATS), help="Output format, as in etcdctl."
     ),
     click.option("--hex", "in_hex", is_flag=True, help="Print keys, values and IDs in hex."),
 )
@@ -72,9 +72,11 @@ output_options = option_group(
 @kv_command.command("get", cls=Command, short_help="Read keys.")
 @key_options
 @click.option(
-    "--rev", type=click.IntRange(0), default=0, help="Read at this revision.  [default: newest]"
+    "--rev", type=click.IntRange(0), default=0, help="Read at this revision.  [default: latest]"
 )
-@click.option("--limit", type=click.IntRange(0), default=0, help="Largest number of keys; 0 = all.")
+@click.option(
+    "--limit", type=click.IntRange(0), default=0, help="Maximum number of results; 0 = no limit."
+)
 @click.option("--order", type=click.Choice(ORDERS, case_sensitive=False), help="Sort order.")
 @click.option(
     "--sort-by", type=click.Choice(list(TARGETS), case_sensitive=False), help="Sort target."
@@ -84,29 +86,31 @@ output_options = option_group(
     type=click.Choice(["l", "s"]),
     default="l",
     show_default=True,
-    help="Linearizable or serializable.",
+    help="Linearizable (l) or serializable (s).",
 )
 @click.option(
-    "--min-create-rev", type=click.IntRange(0), default=0, help="Only keys created since then."
+    "--min-create-rev", type=click.IntRange(0), default=0, help="Minimum create revision."
 )
 @click.option(
-    "--max-create-rev", type=click.IntRange(0), default=0, help="Only keys created until then."
+    "--max-create-rev", type=click.IntRange(0), default=0, help="Maximum create revision."
 )
 @click.option(
-    "--min-mod-rev", type=click.IntRange(0), default=0, help="Only keys changed since then."
+    "--min-mod-rev", type=click.IntRange(0), default=0, help="Minimum modification revision."
 )
 @click.option(
-    "--max-mod-rev", type=click.IntRange(0), default=0, help="Only keys not changed after then."
+    "--max-mod-rev", type=click.IntRange(0), default=0, help="Maximum modification revision."
 )
-@click.option("--stream", is_flag=True, help="Read in parts, which needs etcd 3.7 or conclave.")
-@click.option("--keys-only", is_flag=True, help="Do not print values.")
+@click.option(
+    "--stream", is_flag=True, help="Stream the results in chunks. Requires etcd 3.7 or conclave."
+)
+@click.option("--keys-only", is_flag=True, help="Print only the keys.")
 @click.option("--count-only", is_flag=True, help="Print only the number of keys.")
-@click.option("--print-value-only", is_flag=True, help="Do not print keys.")
+@click.option("--print-value-only", is_flag=True, help="Print only the values.")
 @output_options
 @connection_options
 @pass_session
 def get_command(session: Session, /, **options: Any) -> None:
-    """Print keys and values, each on a line. The exit code is 0 also if no key is found."""
+    """Print keys and values on separate lines. The exit code is 0 even if no key is found."""
     form = form_of(session, options)
     if options["print_value_only"] and form not in ("", "simple"):
         raise click.UsageError("--print-value-only is only for --write-out=simple")
@@ -157,12 +161,10 @@ def range_request(options: dict[str, Any]) -> RangeRequest:
 @kv_command.command("put", cls=Command, short_help="Write a key.")
 @click.argument("key")
 @click.argument("value", required=False)
-@click.option(
-    "--lease", default="0", metavar="HEX", help="Lease id: the key is deleted with the lease."
-)
-@click.option("--prev-kv", is_flag=True, help="Print the previous value.")
-@click.option("--ignore-value", is_flag=True, help="Keep the value, and change the lease.")
-@click.option("--ignore-lease", is_flag=True, help="Keep the lease, and change the value.")
+@click.option("--lease", default="0", metavar="HEX", help="ID of the lease to attach to the key.")
+@click.option("--prev-kv", is_flag=True, help="Print the previous key-value pair.")
+@click.option("--ignore-value", is_flag=True, help="Update the key using its current value.")
+@click.option("--ignore-lease", is_flag=True, help="Update the key using its current lease.")
 @output_options
 @connection_options
 @pass_session
@@ -196,14 +198,16 @@ def put_command(session: Session, /, **options: Any) -> None:
 @kv_command.command("del", cls=Command, short_help="Delete keys.")
 @key_options
 @click.option(
-    "--range", is_flag=True, help="No effect: etcdctl waits for 2 s before it deletes a range."
+    "--range",
+    is_flag=True,
+    help="Ignored. In etcdctl, this skips the 2 s delay before deleting a range.",
 )
-@click.option("--prev-kv", is_flag=True, help="Print the previous value.")
+@click.option("--prev-kv", is_flag=True, help="Print the previous key-value pair.")
 @output_options
 @connection_options
 @pass_session
 def del_command(session: Session, /, **options: Any) -> None:
-    """Delete keys, and print how many were deleted."""
+    """Delete keys and print the number deleted."""
     from conclave.node.proto import rpc
 
     key, range_end = one_range(options)
@@ -225,21 +229,23 @@ def del_command(session: Session, /, **options: Any) -> None:
     write(kv_view.pair_chunks(answer.prev_kvs), options["in_hex"])
 
 
-@kv_command.command("watch", cls=Command, short_help="Print changes of keys.")
+@kv_command.command("watch", cls=Command, short_help="Watch keys for changes.")
 @key_options
 @click.option(
     "--rev", type=click.IntRange(0), default=0, help="Start at this revision.  [default: now]"
 )
-@click.option("--prev-kv", is_flag=True, help="Print the previous value, too.")
+@click.option("--prev-kv", is_flag=True, help="Also print the previous key-value pair.")
 @click.option(
-    "--progress-notify", is_flag=True, help="Print the revision now and then while nothing changes."
+    "--progress-notify",
+    is_flag=True,
+    help="Print periodic progress notifications while there are no events.",
 )
-@click.option("--count", type=click.IntRange(1), help="Exit after this number of events.")
+@click.option("--count", type=click.IntRange(1), help="Exit after this many events.")
 @output_options
 @connection_options
 @pass_session
 def watch_command(session: Session, /, **options: Any) -> None:
-    """Print changes as they happen, until interrupted. With --json, each event is a line."""
+    """Print changes as they happen, until interrupted. With --json, print one event per line."""
     from conclave.node.proto import rpc
 
     key, range_end = one_range(options)
@@ -305,7 +311,7 @@ def one_range(options: dict[str, Any]) -> tuple[bytes, bytes]:
     key, end = argument_bytes(options["key"]), options["range_end"]
     ways = [end is not None, options["prefix"], options["from_key"]]
     if sum(ways) > 1:
-        raise click.UsageError("RANGE_END, --prefix and --from-key exclude each other")
+        raise click.UsageError("RANGE_END, --prefix and --from-key are mutually exclusive")
     if not key and not any(ways[1:]):
         raise click.UsageError("KEY is empty; use '' --prefix for all keys")
     end_bytes = None if end is None else argument_bytes(end)
@@ -317,7 +323,7 @@ def value_of(options: dict[str, Any]) -> bytes:
     value = options["value"]
     if options["ignore_value"]:
         if value is not None:
-            raise click.UsageError("VALUE and --ignore-value exclude each other")
+            raise click.UsageError("VALUE and --ignore-value are mutually exclusive")
         return b""
     return sys.stdin.buffer.read() if value in (None, "-") else argument_bytes(value)
 
@@ -341,7 +347,7 @@ def form_of(session: Session, options: dict[str, Any]) -> str:
         click.UsageError: `--json` was given, too.
     """
     if options["write_out"] and session.json:
-        raise click.UsageError("--json and --write-out exclude each other")
+        raise click.UsageError("--json and --write-out are mutually exclusive")
     return options["write_out"] or ""
 
 
@@ -359,7 +365,7 @@ def watch_failure(reason: str, compact_revision: int) -> Failure:
     """The failure of a watch that the server ended."""
     if compact_revision:
         return Failure(
-            f"{WATCH_ENDED}: revisions before {compact_revision} are compacted",
+            f"{WATCH_ENDED}: revisions before {compact_revision} have been compacted",
             code=Exit.CONFLICT,
             cause=reason,
             hint=f"--rev {compact_revision}",

@@ -26,19 +26,21 @@ SUPERVISOR = "supervisor"
 NODE_COLOURS = ("cyan", "green", "yellow", "red")
 
 
-@click.command("logs", cls=Command, short_help="Print log lines of all nodes by time.")
+@click.command("logs", cls=Command, short_help="Print the nodes' logs, merged by time.")
 @click.argument("nodes", metavar="[NODE]...", nargs=-1, shell_complete=complete_selector)
-@click.option("-f", "--follow", is_flag=True, help="Continue with new lines.")
+@click.option("-f", "--follow", is_flag=True, help="Stream new log lines.")
 @click.option(
     "-n",
     "--lines",
     type=click.IntRange(0),
     default=100,
     show_default=True,
-    help="Number of lines.",
+    help="Number of recent lines to show.",
 )
-@click.option("--since", type=duration, help="Only lines of this last period, such as 5m.")
-@click.option("--grep", metavar="REGEX", help="Only lines that match the regular expression.")
+@click.option(
+    "--since", type=duration, help="Only show lines newer than this duration, such as 5m."
+)
+@click.option("--grep", metavar="REGEX", help="Only show lines that match this regular expression.")
 @click.pass_context
 def logs_command(
     ctx: click.Context,
@@ -48,9 +50,9 @@ def logs_command(
     since: float | None,
     grep: str | None,
 ) -> None:
-    """Print the last log lines of nodes, also while the cluster is stopped.
+    """Print the nodes' most recent log lines. Also works when the cluster is stopped.
 
-    Default: all nodes. NODE may also be a service or `supervisor`.
+    NODE can also be a service or `supervisor`. The default is all nodes.
     """
     session = ctx.ensure_object(Session)
     passes = line_filter(grep, moment_before(since))
@@ -100,9 +102,9 @@ def logs_on_disk(name: str, nodes: Sequence[str]) -> dict[str, Path]:
     missing = [node for node in chosen if node not in found]
     if missing or not chosen:
         raise Failure(
-            f"no logs of {' '.join(missing) or 'any node'} in the stopped cluster {name!r}",
+            f"no logs found for {' '.join(missing) or 'any node'} in stopped cluster {name!r}",
             code=Exit.NOT_RUNNING,
-            cause="a stopped cluster has no roles: use the names of nodes" if found else "",
+            cause="a stopped cluster has no roles; use node names" if found else "",
             hint=f"conclave logs {' '.join(found)}" if found else "conclave up",
         )
     return {node: found[node] for node in chosen}

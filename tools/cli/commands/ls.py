@@ -26,7 +26,7 @@ ANSWER_MS = 1_000
 @click.command("ls", cls=Command, short_help="List your clusters.")
 @pass_session
 def ls_command(session: Session) -> None:
-    """List clusters. A cluster is running, stopped, or stale: its supervisor ended unexpectedly."""
+    """List clusters. Each is running, stopped, or stale (its supervisor exited unexpectedly)."""
     rows = [known_document(session, known) for known in known_clusters()]
     session.result({"schema": "conclave/ls.v1", "clusters": rows}, known_lines(session, rows))
 
@@ -70,7 +70,7 @@ def known_lines(session: Session, rows: list[dict[str, Any]]) -> list[str]:
     if not rows:
         return ["no clusters; try: conclave up"]
     paint = session.out
-    titles = ("NAME", "STATE", "HEALTH", "NODES", "LEADER", "UP", "PORTS", "DATA")
+    titles = ("NAME", "STATE", "HEALTH", "NODES", "LEADER", "UPTIME", "PORTS", "DATA")
     table = [[paint(title, "bold") for title in titles]]
     for row in rows:
         ports = ",".join(endpoint.rpartition(":")[2] for endpoint in row["endpoints"])

@@ -11,10 +11,10 @@ from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.session import Session, pass_session
 
 
-@click.command("metrics", cls=Command, short_help="Print metrics in the format of Prometheus.")
+@click.command("metrics", cls=Command, short_help="Print metrics in Prometheus format.")
 @pass_session
 def metrics_command(session: Session) -> None:
-    """Print the metrics of supervisor and nodes. With --json, they are a list of samples."""
+    """Print supervisor and node metrics. With --json, print them as a list of samples."""
     text = connect(session).metrics()
     session.result(metrics_document(text) if session.json else {}, text.splitlines())
 

@@ -43,43 +43,42 @@ def signal_name(text: str) -> str:
         name = text.upper()
         return signal.Signals[name if name.startswith("SIG") else f"SIG{name}"].name
     except (KeyError, ValueError):
-        raise click.BadParameter(f"there is no signal {text!r}", param_hint="--signal") from None
+        raise click.BadParameter(f"unknown signal {text!r}", param_hint="--signal") from None
 
 
 force_option = click.option(
-    "--force", is_flag=True, help="With --rolling: go on although the quorum will be lost."
+    "--force", is_flag=True, help="With --rolling, continue even if quorum would be lost."
 )
 start_command = _command(
     "start",
     "Start nodes that are down.",
-    "Start nodes and services. Those that already run are left alone.",
+    "Start nodes and services. Any that are already running are skipped.",
     click.option(
-        "--wait/--no-wait", default=True, show_default=True, help="Wait until they serve."
+        "--wait/--no-wait", default=True, show_default=True, help="Wait until they are ready."
     ),
 )
 stop_command = _command(
     "stop",
-    "Shut nodes down in good order.",
-    "Shut nodes and services down with SIGTERM. A leader first hands leadership over.",
+    "Stop nodes gracefully.",
+    "Stop nodes and services with SIGTERM. The leader transfers leadership before it exits.",
     stop_timeout_option,
 )
 restart_command = _command(
     "restart",
-    "Stop nodes and start them again.",
-    "Stop nodes and services as `conclave stop` does, and start them. Those that are down are "
-    "started.\n\n"
-    "--rolling takes nodes that are down, then followers, then the leader, unless you name the "
-    "nodes in another order. It refuses a node if the others are not a healthy quorum. Ctrl-C "
-    "stops it after the current node.",
+    "Restart nodes.",
+    "Stop nodes and services gracefully, then start them again. Any that are down are started.\n\n"
+    "--rolling restarts nodes that are down first, then followers, then the leader, unless you "
+    "list the nodes in a different order. It refuses to restart a node if the others do not form "
+    "a healthy quorum. Ctrl-C stops after the current node.",
     click.option(
-        "--rolling", is_flag=True, help="One by one: wait for each until it has caught up."
+        "--rolling", is_flag=True, help="Restart one node at a time, waiting for each to catch up."
     ),
     force_option,
     stop_timeout_option,
 )
 kill_command = _command(
     "kill",
-    "Kill nodes with SIGKILL, as a crash would.",
+    "Kill nodes with SIGKILL to simulate a crash.",
     "Kill nodes and services. They cannot flush data or notify clients and peers.",
     click.option(
         "--signal",
@@ -92,61 +91,68 @@ kill_command = _command(
         "--restart-after",
         "restart_after_ms",
         type=whole_duration,
-        help="Start the nodes again after this time.",
+        help="Restart the nodes after this duration.",
     ),
-    click.option("--power-loss", is_flag=True, help="Also drop written data that was not synced."),
-    click.option("--rolling", is_flag=True, help="One by one: wait for each until it is back."),
+    click.option(
+        "--power-loss", is_flag=True, help="Also discard writes that were not synced to disk."
+    ),
+    click.option(
+        "--rolling", is_flag=True, help="Kill one node at a time, waiting for each to recover."
+    ),
     click.option(
         "--gap",
         "gap_ms",
         type=whole_duration,
         default="0",
-        help="One by one, with this pause between two nodes.",
+        help="Kill one node at a time, with this delay between nodes.",
     ),
     force_option,
 )
 pause_command = _command(
     "pause",
-    "Freeze nodes with SIGSTOP.",
-    "Freeze nodes and services. They keep sockets and files open, but do not answer.",
-    click.option("--for", "for_ms", type=whole_duration, help="Resume the nodes after this time."),
+    "Pause nodes with SIGSTOP.",
+    "Pause nodes and services. Their sockets and files stay open, but they stop responding.",
+    click.option(
+        "--for", "for_ms", type=whole_duration, help="Resume the nodes after this duration."
+    ),
 )
 resume_command = _command(
     "resume",
-    "Continue paused nodes.",
-    "Continue paused nodes and services with SIGCONT. Those that run are left alone.",
+    "Resume paused nodes.",
+    "Resume paused nodes and services with SIGCONT. Any that are not paused are skipped.",
 )
 defrag_command = _command(
     "defrag",
-    "Rewrite the databases of nodes, to free space.",
-    "Rewrite the databases of nodes without their unused space, one node after the other.\n\n"
-    "A real etcd answers no request meanwhile.",
+    "Defragment node databases to free disk space.",
+    "Defragment node databases to free disk space, one node at a time.\n\n"
+    "With --engine etcd, a node does not serve requests while it is being defragmented.",
     click.option(
         "--timeout",
         "timeout_ms",
         type=whole_duration,
         default="2m",
         show_default=True,
-        help="Give up after this time.",
+        help="Maximum time to wait.",
     ),
 )
 promote_command = _command(
     "promote",
-    "Turn learners into voters.",
-    "Give learners a vote as soon as they have caught up. Voters are left alone.",
+    "Promote learners to voting members.",
+    "Promote learners to voting members once they have caught up. Voting members are skipped.",
     member_timeout_option,
 )
 remove_command = _command(
     "remove",
-    "Remove nodes from the cluster for good.",
-    "Remove nodes one by one, whether they run or not.\n\n"
-    "Their files are moved to the folder removed/ in the cluster's data directory.",
+    "Permanently remove nodes from the cluster.",
+    "Remove nodes one at a time, whether or not they are running.\n\n"
+    "Their files are moved to removed/ in the cluster's data directory.",
     member_timeout_option,
 )
 replace_command = _command(
     "replace",
-    "Replace nodes by new, empty ones.",
-    "Replace nodes, for example after damage. The new nodes copy the data from the others.\n\n"
-    "The other nodes must be a quorum.",
+    "Replace nodes with new, empty ones.",
+    "Replace nodes, for example after data corruption. New nodes copy the data from their "
+    "peers.\n\n"
+    "The remaining nodes must form a quorum.",
     member_timeout_option,
 )

@@ -17,7 +17,9 @@ from conclave.tools.cli.node_actions import joined
 SHAPES = [(shape,) for shape in get_args(PartitionShape)]
 
 
-@click.command("partition", cls=Command, short_help="Cut the links between groups of nodes.")
+@click.command(
+    "partition", cls=Command, short_help="Partition the network between groups of nodes."
+)
 @click.argument(
     "groups",
     metavar="NODE...[/NODE...]",
@@ -29,11 +31,13 @@ SHAPES = [(shape,) for shape in get_args(PartitionShape)]
 @for_option
 @pass_session
 def partition_command(session: Session, /, groups: tuple[str, ...], **params: Any) -> None:
-    """Cut the links between groups of nodes, such as `minority` or `n1 n2/n3`.
+    """Partition the network between groups of nodes, such as `minority` or `n1 n2/n3`.
 
-    Nodes in no group form another one. A group can have services, such as `lockd n1`, or `client`
-    for all etcd clients. Instead of groups, name a shape: in a `ring`, each node
-    reaches a different majority; in a `bridge`, one node reaches both halves.
+    Nodes that are not listed form a separate group. A group can include services, as in `lockd n1`,
+    or `client` for all etcd clients.
+
+    You can specify a shape instead of groups. In a `ring`, each node reaches a different majority.
+    In a `bridge`, one node reaches both halves.
     """
     shape = groups[0] if groups in SHAPES else None
     cut = () if shape else groups_of(groups)
@@ -51,5 +55,5 @@ def groups_of(words: Sequence[str]) -> list[tuple[str, ...]]:
         raise click.BadParameter(f"{links[0]} is a link: use conclave link {links[0]} --block")
     groups = [joined(group.split()) for group in " ".join(words).split("/")]
     if not all(groups):
-        raise click.BadParameter("a group is empty: write for example n1 n2/n3")
+        raise click.BadParameter("a group is empty: expected groups such as n1 n2/n3")
     return groups

@@ -17,13 +17,13 @@ STOP_TIMEOUT_MS = 1_000
 
 @click.command("rm", cls=Command, short_help="Delete a cluster and its data.")
 @click.argument("victim", metavar="[NAME]", required=False, shell_complete=complete_cluster)
-@click.option("--force", is_flag=True, help="Stop the cluster first if it runs.")
-@click.option("--yes", is_flag=True, help="Delete without asking.")
+@click.option("--force", is_flag=True, help="Stop the cluster first if it is running.")
+@click.option("--yes", is_flag=True, help="Do not prompt for confirmation.")
 @pass_session
 def rm_command(session: Session, victim: str | None, force: bool, yes: bool) -> None:
-    """Delete the data of a stopped cluster, except drill reports.
+    """Delete a stopped cluster's data, except drill reports.
 
-    `conclave remove` takes a node out of its cluster, and `conclave service rm` a service.
+    To remove a node, use `conclave remove`. To remove a service, use `conclave service rm`.
     """
     if not victim and session.cluster is None:
         session.require_settings()  # they may name the cluster
@@ -32,14 +32,14 @@ def rm_command(session: Session, victim: str | None, force: bool, yes: bool) -> 
     if known is not None:
         if known.state == "running" and not force:
             raise Failure(
-                f"cluster {name!r} runs (supervisor {known.pid})",
+                f"cluster {name!r} is running (supervisor {known.pid})",
                 code=Exit.CONFLICT,
                 hint=f"conclave down -c {name}, or conclave rm -c {name} --force",
             )
         confirm_deletion(session, f"{name} in {known.directory}", yes)
         take_down(name, wipe=True, timeout=STOP_TIMEOUT_MS)
     document = {"schema": "conclave/rm.v1", "cluster": name, "removed": known is not None}
-    session.done(document, [f"{name} removed" if known else f"there is no cluster {name}"])
+    session.done(document, [f"{name} removed" if known else f"cluster {name} not found"])
     if victim and known is None:
         session.note(
             f"  for a node: conclave remove {name}; for a service: conclave service rm {name}"

@@ -58,25 +58,27 @@ Tracing = contextlib.AbstractContextManager[dict[str, str] | None]
     params=[option for option in up_options() if option.name not in NOT_HERE],
     sections={"Drill": ("drill", "service", "probe", "budget"), **OPTION_SECTIONS},
     context_settings=CONTEXT_SETTINGS | {"allow_interspersed_args": False},
-    short_help="Run a command with a cluster of its own.",
+    short_help="Run a command against a temporary cluster.",
 )
 @click.option(
     "--drill",
     metavar="DRILL",
     shell_complete=complete_drill,
-    help="Run this drill at the same time.",
+    help="Run this drill while CMD is running.",
 )
-@click.option("--service", is_flag=True, help="CMD is a service: end it after the drill.")
-@probe_option("Repeat this to measure outages of the service.")
+@click.option(
+    "--service", is_flag=True, help="Treat CMD as a service, and stop it after the drill."
+)
+@probe_option("Health check that runs periodically to measure service outages.")
 @click.option(
     "--budget",
     "limits",
     metavar="NAME=LIMIT",
     multiple=True,
-    help="What the drill may cost users of the service: unavailable_max=1s, failed_max=1%.",
+    help="Maximum acceptable impact on the service, such as unavailable_max=1s or failed_max=1%.",
 )
-@click.option("--trace", is_flag=True, help="Print the requests of CMD on stderr when it exits.")
-@click.option("--kube", is_flag=True, help="Start a Kubernetes control plane, and set KUBECONFIG.")
+@click.option("--trace", is_flag=True, help="Print CMD's requests to stderr when it exits.")
+@click.option("--kube", is_flag=True, help="Start a Kubernetes control plane and set KUBECONFIG.")
 @click.argument("command", metavar="[--] CMD...", nargs=-1, required=True, type=click.UNPROCESSED)
 @click.pass_context
 def run_command(
@@ -91,26 +93,27 @@ def run_command(
     kube: bool,
     **options: Any,
 ) -> None:
-    """Start a cluster, run CMD with its endpoints in the environment, and stop the cluster.
+    """Start a cluster, run CMD with the endpoints in its environment, and stop the cluster.
 
-    The exit code is that of CMD. The cluster is new, and its data is deleted at the end. With
-    -c NAME, the cluster NAME is used: it keeps its data, and keeps running if it ran before.
+    The command exits with CMD's exit code. By default, it creates a new cluster and deletes the
+    data afterwards. With -c NAME, it uses that cluster, keeps its data, and leaves it running if it
+    was already running.
 
-    With --drill, the drill breaks the cluster while CMD uses it. CMD may take longer than the
-    drill. If CMD succeeds, the exit code is that of the drill.
+    With --drill, the drill injects faults while CMD uses the cluster. CMD may run longer than the
+    drill. If CMD succeeds, the command exits with the drill's exit code.
 
-    A program that never ends is a service: use --service, --probe, or {port} as an argument of CMD,
-    which stands for a free port. It runs until the drill has ended. The report shows its outages.
-    The drill fails if the service ends earlier, does not answer any more after the last fault, or
-    exceeds a --budget.
+    To run a long-running program as a service, use --service or --probe, or pass {port} as an
+    argument to CMD ({port} is replaced with a free port). The service runs until the drill
+    finishes, and the report shows its outages. The drill fails if the service exits early, does not
+    respond after the last fault, or exceeds a --budget.
     """
     require_program(command[0])
     session = ctx.ensure_object(Session)
     if drill is None and (service or probes or limits):
-        raise click.UsageError("--service, --probe and --budget need --drill")
+        raise click.UsageError("--service, --probe and --budget require --drill")
     judged = drill is not None and (service or probes or has_port(command))
     if limits and not probes and not has_port(command):
-        raise click.UsageError("--budget needs --probe, which measures what users notice")
+        raise click.UsageError("--budget requires --probe to measure the service's availability")
     plan = None if drill is None else find_drill(session, drill, kube=kube)
     more = ["--kube"] * kube
     if drill is not None and judged:
@@ -139,8 +142,8 @@ def run_command(
                 commands,
                 environment,
                 lambda: session.note(
-                    f"the drill has ended, and {printable(command[0])} still runs; "
-                    "Ctrl-C ends it, and --service ends such a program with its drill"
+                    f"the drill has finished, but {printable(command[0])} is still running; "
+                    "press Ctrl-C to stop it, or use --service to stop it with the drill"
                 ),
                 own_variables,
             )
@@ -191,9 +194,9 @@ def require_program(name: str) -> None:
     if shutil.which(name) is None:
         there = os.path.exists(name) and "/" in name
         raise Failure(
-            f"{name} cannot be executed" if there else f"there is no program {name!r}",
+            f"{name} is not executable" if there else f"command not found: {name!r}",
             code=Exit.NO_PROGRAM if there else Exit.NOT_FOUND,
-            hint="the form is conclave run [OPTIONS] -- CMD...",
+            hint="conclave run [OPTIONS] -- CMD...",
         )
 
 
@@ -251,7 +254,7 @@ def drill_command(name: str, drill: Drill, *options: str) -> list[str]:
 
     if drill.cluster is not None:
         raise Failure(
-            f"drill {name!r} starts a cluster of its own, so `conclave run` cannot use it",
+            f"drill {name!r} starts its own cluster, so `conclave run` cannot use it",
             code=Exit.USAGE,
             hint=f"conclave drill new FILE --from {quote(name)}, then remove `cluster` from FILE",
         )

@@ -1,4 +1,4 @@
-"""`conclave slow`: slow processors and disks, full disks, wrong clocks."""
+"""`conclave slow`: slow CPUs and disks, full disks, wrong clocks."""
 
 from __future__ import annotations
 
@@ -13,22 +13,28 @@ from conclave.tools.cli.node_actions import nodes_argument
 from conclave.tools.settings.click_types import duration, offset, share
 
 
-@click.command("slow", cls=Command, short_help="Slow a node, fill its disk, or skew its clock.")
+@click.command("slow", cls=Command, short_help="Inject CPU, disk or clock faults.")
 @nodes_argument
-@click.option("--cpu", type=share, help="Limit to this share of a core, such as 20%.")
-@click.option("--fsync", "fsync_ms", type=duration, help="Delay each disk sync by this time.")
-@click.option("--disk-full", "disk", flag_value="full", help="Writes fail: no space left.")
-@click.option("--disk-error", "disk", flag_value="error", help="Writes fail: I/O error.")
+@click.option(
+    "--cpu", type=share, help="Limit CPU usage to this percentage of one core, such as 20%."
+)
+@click.option("--fsync", "fsync_ms", type=duration, help="Delay each fsync by this duration.")
+@click.option(
+    "--disk-full", "disk", flag_value="full", help="Fail writes with 'no space left on device'."
+)
+@click.option("--disk-error", "disk", flag_value="error", help="Fail writes with an I/O error.")
 @click.option("--clock", "clock_ms", type=offset, help="Shift the wall clock, such as +5s or -5s.")
-@click.option("--clock-rate", type=click.FloatRange(0.1, 10), help="1.1 = 10% too fast.")
+@click.option(
+    "--clock-rate", type=click.FloatRange(0.1, 10), help="Clock speed factor; 1.1 runs 10% fast."
+)
 @for_option
 @pass_session
 def slow_command(session: Session, /, **params: Any) -> None:
-    """Slow nodes down, make their disks fail, or skew their clocks. Restarts do not end this.
+    """Slow down nodes, make their disks fail, or skew their clocks.
 
-    Services, such as lockd, can be limited with --cpu only.
+    These faults persist across node restarts. Services support only --cpu.
     """
     if params["cpu"] in (0, 1):
-        reason = "the share must be above 0% and below 100%; conclave pause takes all time"
+        reason = "must be above 0% and below 100%; for 0%, use conclave pause"
         raise click.BadParameter(reason, param_hint="--cpu")
     change_faults(session, "slow", **params)

@@ -26,9 +26,9 @@ STDOUT = ("-", "/dev/stdout", "/dev/fd/1")
 
 @click.group("snapshot", cls=CommandGroup, short_help="Save or restore an etcd snapshot.")
 def snapshot_command() -> None:
-    """Save the data to a file, and replace those of a running cluster by a file's.
+    """Save a snapshot to a file, or restore a running cluster from one.
 
-    `conclave up --from-snapshot` and `etcdutl snapshot restore` take the same files.
+    The files also work with `conclave up --from-snapshot` and `etcdutl snapshot restore`.
     """
 
 
@@ -39,17 +39,17 @@ def snapshot_command() -> None:
 def save_command(session: Session, /, **options: Any) -> None:
     """Save keys, history, leases and users to FILE.
 
-    An existing FILE is replaced only if the snapshot is complete. `-` is stdout. On a terminal or
-    with --json, where stdout cannot take a snapshot, `-` is a file of that name.
+    An existing FILE is replaced only after the snapshot is complete. Use `-` to write to stdout. If
+    stdout is a terminal or --json is set, `-` is treated as a file name.
     """
     path, to_stdout = Path(options["file"]), options["file"] in STDOUT
     is_text = session.json or sys.stdout.isatty()
     if is_text and options["file"] == "-":
         to_stdout = False
-        session.note("warning: a terminal cannot take a snapshot, so it is saved to the file ./-")
+        session.note("warning: cannot write a snapshot to a terminal; saving to the file ./-")
     elif is_text and to_stdout:
         raise Failure(
-            "a snapshot is binary, so it cannot go to a terminal or stand beside JSON",
+            "cannot write a binary snapshot to a terminal, or to stdout with --json",
             code=Exit.USAGE,
             hint="conclave snapshot save FILE, or conclave snapshot save - | gzip > FILE.gz",
         )
@@ -65,28 +65,29 @@ def save_command(session: Session, /, **options: Any) -> None:
     )
 
 
-@snapshot_command.command("restore", cls=Command, short_help="Replace the data by those of FILE.")
+@snapshot_command.command(
+    "restore", cls=Command, short_help="Restore the cluster's data from FILE."
+)
 @click.argument("file", type=PathType(exists=True, dir_okay=False, path_type=Path))
-@click.option("--yes", is_flag=True, help="Replace the data without asking.")
+@click.option("--yes", is_flag=True, help="Do not prompt for confirmation.")
 @pass_session
 def restore_command(session: Session, file: Path, yes: bool) -> None:
-    """Replace keys, history, leases and users of a running cluster by those of FILE.
+    """Replace a running cluster's keys, history, leases and users with the snapshot in FILE.
 
-    All nodes restart, so connections and watches end. Revisions are those of FILE.
+    All nodes restart, which closes client connections and watches. Revisions are restored from the
+    snapshot.
     """
     client = connect(session)
     status = client.status()
-    confirm(session, f"replace all data of {client.name} by those of {file}", yes)
+    confirm(session, f"replace all data in {client.name} with the snapshot {file}", yes)
     from conclave.cluster.management.snapshot_import import imported
 
     with imported(status, file.absolute()) as name:
         done = client.restore(name)
     restarted = done["restarted"]
-    lines = [f"{client.name} has the data of {file}"]
+    lines = [f"{client.name} restored from {file}"]
     if restarted:
-        lines.append(
-            f"  started again, because they keep a copy of the data: {' '.join(restarted)}"
-        )
+        lines.append(f"  restarted because they cache the data: {' '.join(restarted)}")
     document = {"schema": RESTORE_SCHEMA, "path": str(file), "ms": done["ms"]}
     session.done(document | {"restarted": restarted}, lines)
 
@@ -114,8 +115,8 @@ def save(pieces: Iterable[bytes], path: Path) -> tuple[int, str]:
     """
     if path.exists() and not path.is_file():
         raise Failure(
-            f"cannot write {path}: a device or pipe cannot be checked and replaced",
-            hint="the name of a new file, or - for stdout",
+            f"cannot write {path}: not a regular file",
+            hint="use a regular file, or - for stdout",
         )
     from conclave.node.errors import ConfigError
     from conclave.node.storage.restore import digest_of
@@ -136,11 +137,11 @@ def save(pieces: Iterable[bytes], path: Path) -> tuple[int, str]:
     except OSError as error:
         reason = (error.strerror or str(error)).lower()
         raise Failure(
-            f"cannot write {path}: {reason}", hint="the same command with another FILE"
+            f"cannot write {path}: {reason}", hint="rerun with a different FILE"
         ) from error
     except ConfigError as error:
         raise Failure(
-            "the received snapshot is damaged", cause=str(error), hint="the same command again"
+            "the received snapshot is corrupt", cause=str(error), hint="rerun the command"
         ) from error
     finally:
         with suppress(OSError):

@@ -27,22 +27,38 @@ if TYPE_CHECKING:
     type=duration,
     is_flag=False,
     flag_value="1s",
-    metavar="[EVERY]",
-    help="Repeat every second, or EVERY such as 5s.",
+    metavar="[INTERVAL]",
+    help="Refresh every second, or at an interval such as 5s.",
 )
 @click.option(
     "-o",
     "--output",
     type=click.Choice(["table", "wide"]),
     default="table",
-    help="wide adds terms and links.",
+    help="Output format. wide adds each node's term and leader, and a table of links.",
 )
 @click.pass_context
 def status_command(ctx: click.Context, watch: float | None, output: str) -> None:
     """Show the state of the cluster and its nodes.
 
-    The exit code is 0 while the cluster serves (READY), and 6 while it is unavailable.
-    `conclave health` also fails for a degraded cluster, which still serves.
+    The exit code is 0 if the cluster is serving requests (READY), and 6 if it is unavailable. To
+    also detect a degraded cluster, use `conclave health`.
+
+    The table has these columns, among others. `-` means unknown or not applicable.
+
+    \b
+    ROLE           Raft role, such as leader, follower or learner
+    STATE          Process state; uppercase states need attention
+    HEALTH         healthy, degraded or unavailable
+    TERM, LEADER   The node's view of the term and the leader (-o wide)
+    APPLIED        Index of the last log entry that the node applied
+    LAG            Committed entries that the node has not applied yet
+    HEARTBEAT AGE  Time since the last heartbeat from the leader
+    RTT            Heartbeat round-trip time; for the leader, its worst link
+    FSYNC p99      99th percentile of disk sync latency
+    CPU, RSS       Percentage of one core, and resident memory
+    CLIENT         Address that clients connect to
+    FAULTS         Active faults and alarms
     """
     session = ctx.ensure_object(Session)
     client = connect(session)

@@ -15,23 +15,28 @@ from conclave.tools.settings.click_types import duration
 from conclave.tools.terminal.view.colour import TEXT_ALONE
 
 
-@click.command("top", cls=Command, short_help="Show the cluster live, with keys to break it.")
-@click.option(
-    "--refresh", type=duration, default="250ms", show_default=True, help="Time between updates."
+@click.command(
+    "top", cls=Command, short_help="Monitor the cluster and inject faults interactively."
 )
-@click.option("--read-only", is_flag=True, help="Disable the keys that change the cluster.")
+@click.option(
+    "--refresh", type=duration, default="250ms", show_default=True, help="Refresh interval."
+)
+@click.option("--read-only", is_flag=True, help="Disable the shortcuts that modify the cluster.")
 @pass_session
 def top_command(session: Session, refresh: float, read_only: bool) -> None:
-    """Show nodes, links and events live. Keys act on the selected node or link: ? lists them."""
+    """Show a live view of nodes, links and events.
+
+    Keyboard shortcuts act on the selected node or link. Press ? to list them.
+    """
     if session.json or not (sys.stdin.isatty() and sys.stdout.isatty()):
         raise Failure(
-            "conclave top needs a terminal",
+            "conclave top requires a terminal",
             code=Exit.USAGE,
-            hint="conclave status --watch; add --json for programs",
+            hint="conclave status --watch; add --json for machine-readable output",
         )
     if os.environ.get("TERM", "") in TEXT_ALONE:
         raise Failure(
-            "conclave top needs a terminal that can move its cursor",
+            "conclave top requires a terminal with cursor movement",
             cause=f"TERM is {os.environ.get('TERM', '')!r}",
             code=Exit.USAGE,
             hint="conclave status, or set TERM",

@@ -12,14 +12,14 @@ from conclave.tools.settings.click_types import duration
 from conclave.tools.settings.quantity import format_duration
 
 
-@click.command("transfer", cls=Command, short_help="Move leadership to another node.")
+@click.command("transfer", cls=Command, short_help="Transfer leadership to another node.")
 @click.argument("to", metavar="[TO]", required=False, shell_complete=complete_node)
 @click.option(
-    "--timeout", type=duration, default="5s", show_default=True, help="Give up after this time."
+    "--timeout", type=duration, default="5s", show_default=True, help="Maximum time to wait."
 )
 @pass_session
 def transfer_command(session: Session, to: str | None, timeout: float) -> None:
-    """Move leadership to node TO. Default: the follower with the most complete log."""
+    """Transfer leadership to node TO (default: the most up-to-date follower)."""
     done = connect(session).transfer(to, timeout_ms=int(timeout))
     took = format_duration(done.get("ms") or 0)
     line = f"transfer → {done.get('to')} (term {done.get('term')}, {took})"

@@ -44,7 +44,7 @@ SETTLED = ("directory", "ephemeral", "first_leader", "unsafe_no_fsync")
 def up_command(ctx: click.Context, /, **options: Any) -> None:
     """Start a cluster of N nodes, and wait until its leader has committed a write.
 
-    If the cluster already runs with these settings, nothing changes.
+    If the cluster is already running with the same settings, this command does nothing.
     """
     session = ctx.ensure_object(Session)
     config = cluster_config(created_name(session), options)
@@ -60,7 +60,7 @@ def up_command(ctx: click.Context, /, **options: Any) -> None:
     timeout_s, retain = options["timeout"] / 1_000, options["retain"]
     launched = launch_cluster(session, config, timeout_s=timeout_s, retain=retain, owner=owner)
     if ended:
-        session.note(f" ! the last supervisor ended: {ended}")
+        session.note(f" ! the previous supervisor exited: {ended}")
     status = launched.status or ClusterClient(config.name).status()
     if launched.already_up and options["attach"]:
         check_visible(config.name, status)
@@ -93,10 +93,10 @@ def check_visible(name: str, status: StatusDocument) -> None:
     with ClusterClient(name).supervisor_process() as supervisor:
         if not supervisor.pid:
             raise Failure(
-                f"cluster {name!r} already runs in another container",
+                f"cluster {name!r} is already running in another container",
                 code=Exit.CONFLICT,
-                cause=f"both have the data directory {status['directory']}",
-                hint="stop that container first, or give this one a volume of its own",
+                cause=f"both containers use the data directory {status['directory']}",
+                hint="stop that container first, or use a separate volume for this one",
             )
 
 
@@ -117,8 +117,9 @@ def check_settings(wanted: ClusterConfig, status: StatusDocument) -> None:
     ]
     if others:
         raise Failure(
-            f"cluster {status['cluster']!r} already runs with another {' and '.join(others)}",
+            f"cluster {status['cluster']!r} is already running with different settings: "
+            f"{', '.join(others)}",
             code=Exit.CONFLICT,
             cause="nodes read their settings only when they start",
-            hint="conclave down, then the same command",
+            hint="conclave down, then rerun this command",
         )

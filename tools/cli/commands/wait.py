@@ -13,7 +13,7 @@ from conclave.tools.settings.click_types import duration
 from conclave.tools.settings.quantity import format_duration
 
 
-@click.command("wait", cls=Command, short_help="Wait until a condition holds.")
+@click.command("wait", cls=Command, short_help="Wait for a condition.")
 @click.argument(
     "condition", metavar="COND...", nargs=-1, required=True, shell_complete=complete_condition
 )
@@ -22,18 +22,25 @@ from conclave.tools.settings.quantity import format_duration
     type=duration,
     default="30s",
     show_default=True,
-    help="Give up after this time, with exit code 4.",
+    help="Maximum time to wait. On timeout, the exit code is 4.",
 )
 @click.option(
-    "--for", "period", type=duration, default="0", help="The condition must hold for this time."
+    "--for",
+    "period",
+    type=duration,
+    default="0",
+    help="Require the condition to hold for this duration.",
 )
 @pass_session
 def wait_command(
     session: Session, condition: tuple[str, ...], timeout: float, period: float
 ) -> None:
-    """Wait until COND holds: healthy, ready, leader, no-leader, converged, down, node n2=paused,
-    service NAME=running, term>7 or event TYPE. Write 'term>7' in quotes, because `>` is a
-    redirection."""
+    """Wait until the condition COND is met.
+
+    COND is healthy, ready, leader, no-leader, converged, down, node n2=paused, service
+    NAME=running, term>7 or event TYPE. Quote 'term>7', because the shell treats `>` as a
+    redirection.
+    """
     text = " ".join(condition)
     try:
         met = connect(session).wait(text, timeout_ms=int(timeout), for_ms=int(period))

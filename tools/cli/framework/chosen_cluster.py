@@ -50,7 +50,8 @@ def checked_name(name: str) -> str:
         raise Failure(
             f"{name!r} is not a valid cluster name",
             code=Exit.USAGE,
-            cause="a name has up to 32 characters of a-z 0-9 - _ and starts with a letter or digit",
+            cause="names must be at most 32 characters (a-z 0-9 - _) and start with a letter or "
+            "digit",
             hint="conclave ls",
         )
     return name
@@ -63,7 +64,7 @@ def sole_running(known: Sequence[KnownCluster]) -> str:
         return running[0]
     if running and DEFAULT not in running:
         raise Failure(
-            "several clusters are running: choose one",
+            "multiple clusters are running; specify one",
             code=Exit.USAGE,
             cause=f"running: {', '.join(running)}",
             hint=f"-c {running[0]}, or export CONCLAVE_CLUSTER={running[0]}",

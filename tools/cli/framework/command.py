@@ -78,7 +78,7 @@ def common_options() -> list[click.Option]:
             metavar="NAME",
             callback=stored("cluster"),
             shell_complete=complete_cluster,
-            help="Name of the cluster.  [default: the only running one, else 'default']",
+            help="Cluster name.  [default: the only running cluster, otherwise 'default']",
             **shared,
         ),
         click.Option(
@@ -86,21 +86,21 @@ def common_options() -> list[click.Option]:
             is_flag=True,
             default=None,
             callback=stored("json"),
-            help="Print JSON: the result on stdout, errors on stderr.",
+            help="Print results as JSON on stdout, and errors as JSON on stderr.",
             **shared,
         ),
         click.Option(
             ["--color", "colour"],
             type=click.Choice(["auto", "always", "never"]),
             callback=stored("colour"),
-            help="Use colours.  [default: auto, see NO_COLOR and FORCE_COLOR]",
+            help="When to use color; auto respects NO_COLOR and FORCE_COLOR.  [default: auto]",
             **shared,
         ),
         click.Option(
             ["-v", "--verbose"],
             count=True,
             callback=stored("verbosity"),
-            help="Print more; -vv also tracebacks.",
+            help="Print more detail; -vv also prints tracebacks.",
             **shared,
         ),
         click.Option(
@@ -246,7 +246,7 @@ class UnknownCommand(click.UsageError):
 
     def __init__(self, name: str, ctx: click.Context) -> None:
         typed = name if ctx.parent is None else f"{ctx.info_name} {name}"
-        super().__init__(f"there is no command {typed!r}", ctx)
+        super().__init__(f"unknown command {typed!r}", ctx)
 
 
 class Group(click.Group):
@@ -444,8 +444,8 @@ class Root(Settable, Group):
                 mistake = Failure(
                     f"unknown key {name!r} in table [service]",
                     code=Exit.USAGE,
-                    cause="[service] has options of the command `conclave service`",
-                    hint=f"for a service of yours, write [services.{name}]",
+                    cause="[service] holds options for the `conclave service` command",
+                    hint=f"to define a service, use [services.{name}]",
                 )
                 session.ignore_setting(mistake)
 
@@ -483,9 +483,9 @@ def defaults_from(
         value = defaults.get(option.name or "")
         if isinstance(value, dict) or (isinstance(value, list) and not option.multiple):
             mistake = Failure(
-                f"{option_name(option)!r} in {place} takes one value, not {value}",
+                f"{option_name(option)!r} in {place} must be a single value, got {value}",
                 code=Exit.USAGE,
-                cause="conclave.toml or config.toml has this setting",
+                cause="the setting comes from conclave.toml or config.toml",
             )
             on_mistake(mistake)
             del defaults[option.name or ""]
@@ -502,7 +502,7 @@ def table_of(parent: click.Context | None, name: str | None, on_mistake: OnMista
         mistake = Failure(
             f"{name!r} is a command: its settings must be a table",
             code=Exit.USAGE,
-            hint=f"write [{name}] on a line, and below it option = value",
+            hint=f"add a [{name}] header, followed by option = value lines",
         )
         on_mistake(mistake)
         return {}

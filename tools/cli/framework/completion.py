@@ -22,16 +22,16 @@ SELECTORS = {
     "all": "all nodes",
     "leader": "the current leader",
     "followers": "all followers",
-    "learners": "members without a vote",
+    "learners": "non-voting members",
     "any": "a random node",
     "any-follower": "a random follower",
-    "minority": "as many nodes as the cluster can lose",
-    "majority": "one node more than the cluster can lose",
+    "minority": "the most nodes that can fail without losing quorum",
+    "majority": "the fewest nodes whose failure loses quorum",
     "others": "all nodes except the leader",
     "running": "running nodes",
     "paused": "paused nodes",
-    "down": "nodes and services without a process",
-    "oldest": "the node that has run longest",
+    "down": "nodes and services that are not running",
+    "oldest": "the node with the longest uptime",
     "lagging": "the node that is furthest behind",
 }
 SHAPES = {
@@ -40,20 +40,20 @@ SHAPES = {
 }
 LINKS = {
     "all": "all links between nodes",
-    "leader-followers": "links of the leader, in both directions",
-    "leader:followers": "links of the leader, for messages that it sends",
+    "leader-followers": "the leader's links, in both directions",
+    "leader:followers": "the leader's outgoing links",
 }
 CONDITIONS = {
-    "healthy": "all members are well",
+    "healthy": "all members are healthy",
     "ready": "a leader has committed a write",
     "leader": "there is a leader",
     "no-leader": "there is no leader",
     "converged": "all running nodes have applied all committed entries",
     "down": "no node is running",
-    "node": "such as node n2=paused",
-    "service": "such as service lockd=running",
-    "term": "such as term>7",
-    "event": "such as event leader.elected",
+    "node": "for example, node n2=paused",
+    "service": "for example, service lockd=running",
+    "term": "for example, term>7",
+    "event": "for example, event leader.elected",
 }
 EVENT_TYPES = (
     "cluster.*",

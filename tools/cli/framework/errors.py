@@ -21,7 +21,7 @@ from conclave.tools.terminal.signals import Terminated
 
 PROGRAM = "conclave"
 ORIGINS: Mapping[ParameterSource | None, str] = {
-    ParameterSource.ENVIRONMENT: "the value comes from a variable (env | grep CONCLAVE_)",
+    ParameterSource.ENVIRONMENT: "the value comes from the environment (env | grep CONCLAVE_)",
     ParameterSource.DEFAULT_MAP: "the value comes from conclave.toml or config.toml",
 }
 """The `cause` of a usage error, by the source of a wrong value that the user has not typed."""
@@ -83,19 +83,19 @@ def failure_behind(error: BaseException, session: Session) -> Failure:
     if isinstance(error, FileNotFoundError) and working_directory() is None:
         return Failure(
             "the working directory was deleted, so a relative path cannot be resolved",
-            hint="cd, then the same command with an absolute path",
+            hint="change to an existing directory, or use an absolute path",
         )
     if isinstance(error, OSError) and concerns_output(error):
         discard(sys.stdout)
         return Failure(
-            f"cannot write the output: {error.strerror}", hint="write it to another place"
+            f"cannot write the output: {error.strerror}", hint="redirect the output elsewhere"
         )
     if isinstance(error, OSError) and error.filename and error.errno in KNOWN:
         return failure_from(refusal(error, Path(os.fsdecode(error.filename))), session)
     return Failure(
         f"unexpected {type(error).__name__}: {error}",
-        cause="this is a defect in conclave, not a mistake of yours",
-        hint="the same command with -vv prints a traceback for a bug report",
+        cause="this is a bug in conclave",
+        hint="rerun with -vv to get a traceback for a bug report",
     )
 
 

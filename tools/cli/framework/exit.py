@@ -36,24 +36,23 @@ class Exit(IntEnum):
 MEANINGS: Mapping[Exit, str] = {
     Exit.DONE: "success",
     Exit.FAILED: "the command failed",
-    Exit.USAGE: "wrong usage, or a mistake in a file",
-    Exit.NOT_RUNNING: "no such cluster or node, or it is not running",
-    Exit.TIMED_OUT: "the time limit was reached",
+    Exit.USAGE: "invalid usage, or an invalid file",
+    Exit.NOT_RUNNING: "the cluster or node was not found, or is not running",
+    Exit.TIMED_OUT: "the command timed out",
     Exit.PARTLY_DONE: "some nodes or requests failed; `conclave health`: degraded",
-    Exit.DEGRADED: "the cluster is not ready, for example without a quorum; "
+    Exit.DEGRADED: "the cluster is not ready, for example because quorum is lost; "
     "`conclave health`: unavailable",
-    Exit.CONFLICT: "the state of the cluster does not allow the command",
+    Exit.CONFLICT: "the command conflicts with the cluster's current state",
     Exit.BUDGET: "a drill exceeded its budget",
-    Exit.VIOLATED: "a drill or check found lost, repeated or stale data; "
-    "`conclave explore` has a finding",
-    Exit.VOID: "a drill or check is void: it shows nothing about the cluster; "
-    "`conclave explore` is inconclusive",
-    Exit.ABORTED: "a drill was aborted, and its faults were ended",
+    Exit.VIOLATED: "a drill or check found lost, duplicated or stale data; "
+    "`conclave explore` reported a finding",
+    Exit.VOID: "a drill, a check or `conclave explore` was inconclusive",
+    Exit.ABORTED: "a drill was aborted, and its faults were removed",
     Exit.NO_PROGRAM: "`conclave run`: the file is not executable",
-    Exit.NOT_FOUND: "`conclave run`: there is no such program",
+    Exit.NOT_FOUND: "`conclave run`: the command was not found",
     Exit.HUNG_UP: "the terminal was closed (SIGHUP)",
     Exit.INTERRUPTED: "interrupted by Ctrl-C (SIGINT)",
-    Exit.PIPE_CLOSED: "the reader of the output has ended, as in `conclave events -f | head -1`",
+    Exit.PIPE_CLOSED: "the output pipe was closed, as in `conclave events -f | head -1`",
     Exit.TERMINATED: "terminated (SIGTERM)",
 }
 

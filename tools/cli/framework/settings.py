@@ -101,7 +101,7 @@ def read_toml(path: Path) -> Settings:
         raise Failure(
             f"{path} is nested too deeply",
             code=Exit.USAGE,
-            cause="a settings file has keys, and tables of keys",
+            cause="a settings file may contain only keys and tables of keys",
             hint=f"edit {path}",
         ) from error
     except tomllib.TOMLDecodeError as error:
@@ -160,7 +160,7 @@ def named_by_parameter(
             mistake = Failure(
                 f"unknown key {key!r} in {place}" + (f"; did you mean {near}?" if near else ""),
                 code=Exit.USAGE,
-                cause="conclave.toml or config.toml has a key that is no option",
+                cause="a key in conclave.toml or config.toml does not match any option",
                 hint=f"use one of: {', '.join(sorted(names))}",
             )
             on_mistake(mistake)

@@ -27,12 +27,14 @@ UNAVAILABLE = 14
 """gRPC status codes. They are defined here, because importing the codec would be slow."""
 LOGIN_MS = 5_000
 endpoints_option = click.option(
-    "--endpoints", metavar="HOST:PORT,…", help="Use this etcd instead of a cluster."
+    "--endpoints",
+    metavar="HOST:PORT,…",
+    help="Connect to these etcd endpoints instead of a conclave cluster.",
 )
 connection_options = option_group(
     endpoints_option,
     click.option(
-        "--timeout", type=duration, default="5s", show_default=True, help="Give up after this time."
+        "--timeout", type=duration, default="5s", show_default=True, help="Request timeout."
     ),
     user_options,
     client_tls_options,
@@ -60,7 +62,7 @@ def connected(session: Session, options: Mapping[str, Any]) -> Iterator[EtcdClie
         raise call_failure(error.status, error.text, status_command(options)) from error
     except ClientError as error:
         raise Failure(
-            "no endpoint answers",
+            "no endpoint is reachable",
             code=Exit.NOT_RUNNING,
             cause=str(error),
             hint=status_command(options),
@@ -105,7 +107,7 @@ def call_failure(
     """
     data = {"grpc_status": status}
     if status == DEADLINE_EXCEEDED:
-        cause = "no leader, no quorum, or a node that is paused"
+        cause = "the cluster has no leader or no quorum, or a node is paused"
         code = Exit.TIMED_OUT
     elif status == UNAVAILABLE:
         cause = "the cluster has no leader or no quorum"

@@ -26,7 +26,7 @@ def probe_option(purpose: str) -> Callable[[Function], Function]:
         metavar="CHECK",
         multiple=True,
         callback=lambda _context, _option, texts: read_probes(texts),
-        help=f"{purpose} Repeatable as NAME=CHECK.",
+        help=f"{purpose} For multiple probes, repeat as NAME=CHECK.",
     )
 
 
@@ -45,9 +45,11 @@ def read_probes(texts: Sequence[str]) -> dict[str, str]:
         if len(texts) == 1 and not (named and URL.match(named[2])):
             return {"": text}
         if named is None:
-            raise click.BadParameter(f"{text!r}: several probes need names, such as read={text}")
+            raise click.BadParameter(
+                f"{text!r}: multiple probes must be named, such as read={text}"
+            )
         if named[1] in found:
-            raise click.BadParameter(f"two probes have the name {named[1]!r}")
+            raise click.BadParameter(f"duplicate probe name {named[1]!r}")
         found[named[1]] = named[2]
     return found
 

@@ -22,9 +22,9 @@ if TYPE_CHECKING:
 
 
 client_tls_options = option_group(
-    click.option("--cacert", type=FILE, help="CA certificate of the servers."),
-    click.option("--cert", type=FILE, help="Client certificate."),
-    click.option("--key", "key_file", type=FILE, help="Key of the client certificate."),
+    click.option("--cacert", type=FILE, help="CA certificate used to verify the servers."),
+    click.option("--cert", type=FILE, help="Client TLS certificate."),
+    click.option("--key", "key_file", type=FILE, help="Private key for the client certificate."),
 )
 
 

@@ -29,7 +29,7 @@ def warn_about_ps(variable: str) -> Callable[[click.Context, click.Parameter, An
         holds = value is not None and (name.endswith("password") or ":" in value)
         session = ctx.ensure_object(Session)
         if typed and holds and session.draws and not ctx.resilient_parsing:
-            session.note(f"hint: `ps` shows this password to all users; {variable} hides it")
+            session.note(f"hint: `ps` shows this password to all users; set {variable} instead")
         return value
 
     return warn
@@ -40,13 +40,13 @@ user_options = option_group(
         "--user",
         metavar="NAME[:PASSWORD]",
         callback=warn_about_ps(PASSWORD),
-        help=f"etcd user; the password comes from {PASSWORD} or a prompt.",
+        help=f"etcd user. Without a password, reads {PASSWORD} or prompts.",
     ),
     click.option(
         "--password",
         metavar="TEXT",
         callback=warn_about_ps(PASSWORD),
-        help=f"Visible in `ps`; better set {PASSWORD}.",
+        help=f"Password for --user. Visible in `ps`; prefer {PASSWORD}.",
     ),
 )
 
@@ -63,11 +63,11 @@ def read_login(options: Mapping[str, Any], variable: str = PASSWORD) -> tuple[st
     user, password = options["user"], options["password"]
     if user is None:
         if password is not None:
-            raise click.UsageError("--password needs --user")
+            raise click.UsageError("--password requires --user")
         return None
     name, colon, typed = (user, "", "") if password is not None else user.partition(":")
     if not name:
-        raise click.UsageError("--user has no name: write NAME or NAME:PASSWORD")
+        raise click.UsageError("--user is missing a name: use NAME or NAME:PASSWORD")
     if password is None:
         password = typed if colon else os.environ.get(variable)
     if password is None:

@@ -65,23 +65,23 @@ def up_options() -> list[click.Parameter]:
         click.Option(
             ["--engine"],
             type=click.Choice(get_args(EngineName)),
-            help="Program of the nodes: conclave or the real etcd.",
+            help="Server to run on each node: conclave or a real etcd binary.",
         ),
         click.Option(
             ["--etcd", "etcd_path"],
             metavar="PATH",
             type=FILE,
-            help="Path of etcd, for --engine etcd.",
+            help="Path to the etcd binary, for --engine etcd.",
         ),
         click.Option(
             ["--client-links/--no-client-links"],
             default=None,
-            help="Allow faults between clients and nodes, for --engine etcd.",
+            help="With --engine etcd, enable faults between clients and nodes.",
         ),
         click.Option(
             ["-a", "--attach"],
             is_flag=True,
-            help="Print events until Ctrl-C, which stops the cluster.",
+            help="Stay in the foreground and print events. Ctrl-C stops the cluster.",
         ),
         click.Option(["--data"], type=DIRECTORY, help="Data directory."),
         click.Option(
@@ -95,7 +95,7 @@ def up_options() -> list[click.Parameter]:
             type=duration,
             default="30s",
             show_default=True,
-            help="Give up if the cluster is not ready after this time.",
+            help="Maximum time to wait for the cluster to become ready.",
         ),
         click.Option(
             ["--retain"],
@@ -103,23 +103,24 @@ def up_options() -> list[click.Parameter]:
             help="Keep the nodes running if the cluster does not become ready.",
         ),
         click.Option(
-            ["--ports"], metavar="auto|BASE", help="First port, or auto for any free ones."
+            ["--ports"], metavar="auto|BASE", help="First port to use, or auto to pick free ports."
         ),
         click.Option(
             ["--listen"],
             metavar="ADDRESS",
             multiple=True,
-            help="More addresses for clients: of this machine, 0.0.0.0 for all, or containers.",
+            help="Additional address to listen on for clients: a local address, 0.0.0.0 for all "
+            "interfaces, or `containers`.",
         ),
         click.Option(
             ["--advertise"],
             metavar="HOST[:PORT]",
-            help="What clients elsewhere connect to.  [default: the first --listen]",
+            help="Address to advertise to remote clients.  [default: the first --listen]",
         ),
         click.Option(
             ["--open-to-network/--no-open-to-network"],
             default=None,
-            help="Let other machines read and write without a user or a certificate.",
+            help="Allow other machines to read and write without authentication.",
         ),
         click.Option(
             ["--restart-policy"],
@@ -127,23 +128,26 @@ def up_options() -> list[click.Parameter]:
             help="When to restart nodes that exit.",
         ),
         click.Option(
-            ["--leader", "first_leader"], metavar="NODE", help="Node that becomes the first leader."
+            ["--leader", "first_leader"],
+            metavar="NODE",
+            help="Node to elect as the initial leader.",
         ),
         click.Option(
             ["--leader-loss"],
             type=click.Choice(get_args(LeaderLoss)),
-            help="Replace a dead leader fast, or after 1 to 2 s as etcd.  [default: fast]",
+            help="How soon a failed leader is replaced: fast, or after 1 to 2 s like etcd.  "
+            "[default: fast]",
         ),
         click.Option(
             ["--transport"],
             type=click.Choice(get_args(Transport)),
-            help="How the log travels between nodes.  [default: shared-memory]",
+            help="Transport for log replication.  [default: shared-memory]",
         ),
         click.Option(
             ["--from-snapshot", "seed_path"],
             metavar="FILE",
             type=FILE,
-            help="Start with the data of an etcd snapshot.",
+            help="Initialize the data from an etcd snapshot.",
         ),
         *tls_options(),
         *limit_options(),
@@ -216,7 +220,7 @@ def size_of(options: Mapping[str, Any]) -> int | None:
     """The number of nodes: `up 5` and `up -n 5` mean the same."""
     size, nodes = options["size"], options["nodes"]
     if size is not None and nodes is not None and size != nodes:
-        raise click.UsageError(f"{size} nodes and -n {nodes} contradict each other")
+        raise click.UsageError(f"conflicting node counts: {size} and -n {nodes}")
     chosen = size if size is not None else nodes
     return None if chosen is None else int(chosen)
 
@@ -242,4 +246,6 @@ def port_base(text: str | None) -> int | None:
         return None if text is None else ANY_PORTS
     if text.isdecimal() and 1024 <= int(text) <= 65_535:
         return int(text)
-    raise click.BadParameter(f"{text!r} is neither auto nor a port", param_hint="--ports")
+    raise click.BadParameter(
+        f"{text!r} must be auto or a port from 1024 to 65535", param_hint="--ports"
+    )

@@ -51,13 +51,14 @@ def limit_options() -> list[click.Parameter]:
             ["--heartbeat-interval"],
             type=tick_time,
             metavar="MS",
-            help="Time between heartbeats.  [default: 50; etcd 100]",
+            help="Time between heartbeats.  [default: 50; etcd: 100]",
         ),
         click.Option(
             ["--election-timeout"],
             type=tick_time,
             metavar="MS",
-            help="Time without a leader until an election.  [default: 500; etcd 1000]",
+            help="Time without a heartbeat before a follower starts an election.  [default: 500; "
+            "etcd: 1000]",
         ),
         *map(_option, SETTINGS),
     ]
@@ -107,7 +108,7 @@ def chosen_ticks(options: Mapping[str, Any], tick_ms: int) -> dict[str, int]:
             continue
         if given < tick_ms:
             raise click.BadParameter(
-                f"{given:g} ms is too short: use {tick_ms} ms or more",
+                f"{given:g} ms is too short: the minimum is {tick_ms} ms",
                 param_hint="--" + name.replace("_", "-"),
             )
         chosen[field] = round(given / tick_ms)

@@ -18,7 +18,7 @@ def tls_options() -> list[click.Parameter]:
     """New instances of the options."""
     return [
         click.Option(
-            ["--tls/--no-tls", "own"], default=None, help="Use TLS, with generated certificates."
+            ["--tls/--no-tls", "own"], default=None, help="Enable TLS with generated certificates."
         ),
         click.Option(
             ["--client-cert-auth/--no-client-cert-auth"],
@@ -26,18 +26,18 @@ def tls_options() -> list[click.Parameter]:
             help="Require client certificates.",
         ),
         click.Option(
-            ["--cert-file"], type=FILE, help="Certificate of the nodes, instead of a generated one."
+            ["--cert-file"], type=FILE, help="Server certificate to use instead of a generated one."
         ),
-        click.Option(["--key-file"], type=FILE, help="Key of --cert-file."),
+        click.Option(["--key-file"], type=FILE, help="Private key for --cert-file."),
         click.Option(
             ["--trusted-ca-file"],
             type=FILE,
-            help="CA of client certificates, which are then required.",
+            help="CA used to verify client certificates. Makes client certificates required.",
         ),
         click.Option(
-            ["--client-cert-file"], type=FILE, help="Client certificate for conclave's own tools."
+            ["--client-cert-file"], type=FILE, help="Client certificate for conclave commands."
         ),
-        click.Option(["--client-key-file"], type=FILE, help="Key of --client-cert-file."),
+        click.Option(["--client-key-file"], type=FILE, help="Private key for --client-cert-file."),
     ]
 
 
