@@ -41,10 +41,11 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
 def _parse(arguments: Sequence[str] | None) -> argparse.Namespace:
     parser = argparse.ArgumentParser(
-        prog="python -m conclave.tools.check", description="judge a history"
+        prog="python -m conclave.tools.check",
+        description="check a recorded history for consistency",
     )
-    parser.add_argument("file", help="the history: JSON lines, optionally compressed with gzip")
-    parser.add_argument("--expiry-grace-ms", type=int, help="how long a lease may outlive its time")
+    parser.add_argument("file", help="history file: JSON lines, optionally gzip-compressed")
+    parser.add_argument("--expiry-grace-ms", type=int, help="how long a lease may outlive its TTL")
     return parser.parse_args(arguments)
 
 

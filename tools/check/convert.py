@@ -264,7 +264,7 @@ def _step_response(step: rpc_pb2.ResponseOp) -> TxnOperationResponse:
         case "response_txn":
             return _operation_response(step.response_txn, 0)
         case _:
-            raise InvariantViolated("an operation of a transaction has no answer")
+            raise InvariantViolated("a transaction operation has no response")
 
 
 def key_value(kv: kv_pb2.KeyValue) -> KeyValue:

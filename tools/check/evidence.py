@@ -94,7 +94,7 @@ class Evidence:
         """Describe what reads and watches saw of a revision."""
         shown = self.shown_by_reads.get(revision, []) + self.shown_by_watches.get(revision, [])
         return sorted(
-            {describe_kv(kv) if kv else f"{describe_bytes(key)} gone" for key, kv in shown}
+            {describe_kv(kv) if kv else f"{describe_bytes(key)} deleted" for key, kv in shown}
         )
 
     def _agrees_with_watches(self, revision: int, changes: tuple[Change, ...]) -> bool:
@@ -132,7 +132,7 @@ class Evidence:
         other = self.written.setdefault(revision, operation)
         if other is not operation:
             text = (
-                f"two writes took revision {revision}: "
+                f"two writes have revision {revision}: "
                 f"{describe_operation(other)}; {describe_operation(operation)}"
             )
             self.clashes.append(Finding("unique revision", text, (other.id, operation.id)))

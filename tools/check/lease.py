@@ -57,7 +57,7 @@ def check_leases(
     if expiry_grace_ns is not None:
         findings += _late_expiry(history, lives, expiry_grace_ns)
     if timeline is None:
-        return judge(CHECK, findings, "the order of writes is not known" if lives else "")
+        return judge(CHECK, findings, "the order of writes is unknown" if lives else "")
     findings += _early_expiry(timeline, Sightings(history), lives)
     return judge(CHECK, findings)
 
@@ -71,7 +71,7 @@ def _early_expiry(
         if life is None or first is None or first.at_ns >= life.promised_ns:
             continue
         text = (
-            f"lease {life.lease} had ended by revision {moment.revision}, seen by "
+            f"lease {life.lease} had expired by revision {moment.revision}, seen by "
             f"{describe_sighting(first)}; {_describe_promise(life)}"
         )
         yield Finding("early expiry", text, _renewal_ids(life))
@@ -166,7 +166,7 @@ def _late_expiry(history: History, lives: dict[int, LeaseLife], grace_ns: int) -
             if life is None or due_ns is None or operation.start_ns <= due_ns + grace_ns:
                 continue
             text = (
-                f"{describe_kv(kv)} was still there in {describe_operation(operation)}; "
+                f"{describe_kv(kv)} still existed in {describe_operation(operation)}; "
                 f"{_describe_promise(life)}"
             )
             yield Finding("late expiry", text, (operation.id, *_renewal_ids(life)))
@@ -182,7 +182,7 @@ def _kvs_read_now(operation: Operation) -> tuple[KeyValue, ...]:
 
 def _describe_promise(life: LeaseLife) -> str:
     renewal = "" if life.renewal is None else f", by {describe_operation(life.renewal)}"
-    return f"it was promised until {describe_time(life.promised_ns)}{renewal}"
+    return f"the lease was valid until {describe_time(life.promised_ns)}{renewal}"
 
 
 def _renewal_ids(life: LeaseLife) -> tuple[int, ...]:

@@ -109,7 +109,7 @@ def check_linearizability(
         elif stuck is not None:
             findings.append(_describe(key, stuck))
     keys = ", ".join(map(describe_bytes, undecided))
-    note = f"{keys}: not decided within {configurations_max} configurations" if undecided else ""
+    note = f"{keys}: inconclusive after {configurations_max} configurations" if undecided else ""
     return judge(CHECK, findings, note)
 
 
@@ -299,6 +299,7 @@ def _describe(key: bytes, stuck: Stuck) -> Finding:
     operations = [call.operation for call in stuck.calls if call.operation is not None]
     shown = "; ".join(describe_operation(each) for each in operations[:_STUCK_SHOWN_MAX])
     text = (
-        f"no order explains key {describe_bytes(key)}: {state} can be followed by none of {shown}"
+        f"key {describe_bytes(key)} is not linearizable: {state} cannot be followed by any of "
+        f"{shown}"
     )
     return Finding("order per key", text, tuple(each.id for each in operations))

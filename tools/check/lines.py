@@ -75,7 +75,7 @@ def load_history(path: Path | str) -> History:
             with gzip.open(file) as lines:
                 return read_history(lines)
         except (EOFError, zlib.error, gzip.BadGzipFile) as error:
-            raise HistoryInvalid(f"the compressed file is damaged: {error}") from error
+            raise HistoryInvalid(f"the compressed file is corrupt: {error}") from error
 
 
 def read_history(lines: Iterable[bytes]) -> History:
@@ -113,10 +113,10 @@ def collect(records: Iterable[Record]) -> History:
 
 def _validate(operation: Operation, known: dict[int, Operation]) -> None:
     if operation.id in known:
-        raise HistoryInvalid(f"two operations have the id {operation.id}")
+        raise HistoryInvalid(f"duplicate operation ID {operation.id}")
     answered = operation.response is not None
     if answered != (operation.outcome == "ok") or (answered and operation.end_ns is None):
-        raise HistoryInvalid(f"operation {operation.id}: outcome and response do not fit")
+        raise HistoryInvalid(f"operation {operation.id}: outcome and response do not match")
     if operation.end_ns is not None and operation.end_ns < operation.start_ns:
         raise HistoryInvalid(f"operation {operation.id} ends before it starts")
 
@@ -125,9 +125,9 @@ def _records(lines: Iterator[bytes]) -> Iterator[Record]:
     try:
         header = _HEADER_DECODER.decode(next(lines, b"").removeprefix(BOM_UTF8))
     except msgspec.MsgspecError as error:
-        raise HistoryInvalid(f"not a history: {error}", 1) from None
+        raise HistoryInvalid(f"invalid history file: {error}", 1) from None
     if header.schema != SCHEMA:
-        raise HistoryInvalid(f"schema {header.schema!r} is not {SCHEMA!r}", 1)
+        raise HistoryInvalid(f"unsupported schema {header.schema!r}, expected {SCHEMA!r}", 1)
     for number, line in enumerate(lines, start=2):
         if not line.endswith(b"\n"):
             return  # the writer was killed in its last line

@@ -87,7 +87,7 @@ def _check_baseline(history: History) -> Iterator[Finding]:
         if history.baseline.shared and may_be_old(operation.request):
             continue  # a lagging member may lack other programs' writes from before the baseline
         if operation.response is not None and operation.response.revision < lowest:
-            text = f"the store began at revision {lowest}; {describe_operation(operation)}"
+            text = f"the store started at revision {lowest}; {describe_operation(operation)}"
             yield Finding("revision below the first", text, (operation.id,))
 
 
@@ -101,7 +101,7 @@ def _check_real_time(history: History, sightings: Sightings) -> Iterator[Finding
         if response.revision >= before.revision + writes:
             continue
         text = (
-            f"revision {before.revision} had been shown before, by {describe_sighting(before)}; "
+            f"revision {before.revision} was already observed by {describe_sighting(before)}; "
             f"then {describe_operation(operation)}"
         )
         ids = [operation.id]
@@ -124,7 +124,7 @@ def _check_compactions(history: History) -> Iterator[Finding]:
                     _compacted_revision(each) > revision and not _begins_after(each, operation)
                     for each in asked
                 ):
-                    text = f"no client had compacted it; {describe_operation(operation)}"
+                    text = f"no client had compacted this revision; {describe_operation(operation)}"
                     yield Finding("refused without compaction", text, (operation.id,))
             case Range(revision=revision, serializable=False) if revision and operation.response:
                 yield from _answered_late(operation, revision, asked)

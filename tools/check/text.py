@@ -100,7 +100,7 @@ def describe_request(request: Request) -> str:
         case LeaseKeepAlive():
             return f"keep lease {request.lease} alive"
         case LeaseTimeToLive():
-            return f"ask for the time of lease {request.lease}"
+            return f"get TTL of lease {request.lease}"
 
 
 def _describe_txn(txn: Txn) -> str:
@@ -130,14 +130,14 @@ def _describe_answer(response: Response) -> str:
         case PutResponse():
             return "" if response.prev_kv is None else f"before: {describe_kv(response.prev_kv)}"
         case RangeResponse():
-            shown = ", ".join(map(describe_kv, response.kvs[:3])) or "no key shown"
+            shown = ", ".join(map(describe_kv, response.kvs[:3])) or "no keys returned"
             more = f" and {len(response.kvs) - 3} more" if len(response.kvs) > 3 else ""
             return f"{shown}{more}, count {response.count}"
         case DeleteRangeResponse():
             return f"{response.deleted} deleted"
         case TxnResponse():
             answers = "; ".join(map(describe_response, response.responses)) or "nothing"
-            return f"{'succeeded' if response.succeeded else 'not succeeded'} ({answers})"
+            return f"{'succeeded' if response.succeeded else 'comparison failed'} ({answers})"
         case LeaseResponse():
             return f"lease {response.lease}, ttl {response.ttl} s"
         case _:

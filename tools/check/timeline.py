@@ -248,7 +248,7 @@ class _Search:
 
     def _contradiction(self) -> Contradiction:
         if self._furthest is None:
-            raise InvariantViolated("a search that ends has met something")
+            raise InvariantViolated("the search ended without a contradiction")
         return self._furthest
 
     def _note_contradiction(self, revision: int, finding: Finding) -> None:
@@ -256,13 +256,11 @@ class _Search:
             self._furthest = Contradiction(finding, revision)
 
     def _note_mismatch(self, answered: Operation, expected: Response | None, revision: int) -> None:
-        right = "a refusal" if expected is None else describe_response(expected) or "no prev_kv"
-        text = (
-            f"at revision {revision} the right answer was {right}; {describe_operation(answered)}"
-        )
+        right = "an error" if expected is None else describe_response(expected) or "no prev_kv"
+        text = f"at revision {revision}, expected {right}; {describe_operation(answered)}"
         maker = self._expected_writer(answered)
         if maker is not None:
-            text += f"; the last change there: {describe_operation(maker)}"
+            text += f"; last change: {describe_operation(maker)}"
         ids = (answered.id,) if maker is None else (answered.id, maker.id)
         self._note_contradiction(revision, Finding("state at revision", text, ids))
 
@@ -276,7 +274,7 @@ class _Search:
 
     def _note_left(self, revoke: Operation, key: bytes, revision: int) -> None:
         kv = describe_kv(self._space.at(key, revision))
-        text = f"after {describe_operation(revoke)} its key was still there: {kv}"
+        text = f"after {describe_operation(revoke)} its key still existed: {kv}"
         self._note_contradiction(revision, Finding("revoke removes keys", text, (revoke.id,)))
 
     def _note_unexplained(self, revision: int) -> None:
@@ -285,8 +283,8 @@ class _Search:
         shown = self._evidence.shown_at(revision)
         text = f"no acknowledged write has revision {revision}"
         if shown:
-            text += f", which showed {', '.join(shown)}"
-        text += f"; none of the {len(unused)} writes without an answer explains it"
+            text += f", which contained {', '.join(shown)}"
+        text += f"; none of the {len(unused)} writes without a response explains it"
         ids = tuple(each.id for each in unused[:_PENDING_SHOWN_MAX])
         if first is not None and isinstance(first.source, Operation):
             ids = (first.source.id, *ids)
@@ -317,5 +315,5 @@ def _expected_response(operation: Operation, draft: Draft) -> Response | None:
 def _comparable(operation: Operation) -> Response:
     response = operation.response
     if response is None:
-        raise InvariantViolated("only answered operations are compared with the model")
+        raise InvariantViolated("only operations with a response are compared with the model")
     return strip(response, operation.request)

@@ -1,7 +1,7 @@
 """The watch check: each watch shows exactly the requested changes, once and in order.
 
     announced      a watch has no records before its created response or after its cancellation
-    filtered       all events belong to its range and kinds, and none is older than its start
+    filtered       all events belong to its range and kinds, and none precedes the start revision
     ordered        revisions ascend over all responses
     unique         no key appears twice at one revision
     atomic         the events of one revision come in one response
@@ -55,7 +55,7 @@ def check_watches(history: History, timeline: Timeline | None) -> Verdict:
         ]
     findings += _check_resumption(spans)
     if timeline is None:
-        return judge(CHECK, findings, "the order of writes is not known" if spans else "")
+        return judge(CHECK, findings, "the order of writes is unknown" if spans else "")
     for span in spans:
         findings += _check_completeness(span, timeline, history)
     return judge(CHECK, findings)
@@ -75,18 +75,20 @@ def _check_order(span: WatchSpan) -> Iterator[Finding]:
     last, canceled = 0, False
     for record in span.records:
         if canceled:
-            yield _finding(span, "announced", f"a record after its end, {_when(record.at_ns)}")
+            yield _finding(
+                span, "announced", f"a response after the watch ended, {_when(record.at_ns)}"
+            )
         canceled = canceled or isinstance(record, WatchCanceled)
         if not isinstance(record, WatchResponse) or not record.events:
             continue
         first = record.events[0].kv.mod_revision
         if first == last:
-            yield _finding(span, "atomic", f"revision {last} came in two responses")
+            yield _finding(span, "atomic", f"revision {last} was split across two responses")
         for event in record.events:
             yield from _check_events(span, event, last, seen)
             last = max(last, event.kv.mod_revision)
         if record.revision < last:
-            text = f"header revision {record.revision} below its event of revision {last}"
+            text = f"header revision {record.revision} is lower than its event's revision {last}"
             yield _finding(span, "ordered", text)
 
 
@@ -95,13 +97,13 @@ def _check_events(
 ) -> Iterator[Finding]:
     revision = event.kv.mod_revision
     if revision < span.start:
-        yield _finding(span, "filtered", f"{_describe(event)} is older than its start")
+        yield _finding(span, "filtered", f"{_describe(event)} precedes the start revision")
     if not span.wants(event.kv.key, _state(event)):
-        yield _finding(span, "filtered", f"{_describe(event)} is not what it asked for")
+        yield _finding(span, "filtered", f"{_describe(event)} does not match the watch request")
     if (event.kv.key, revision) in seen:
-        yield _finding(span, "unique", f"{_describe(event)} came twice")
+        yield _finding(span, "unique", f"{_describe(event)} was delivered twice")
     elif revision < last:
-        yield _finding(span, "ordered", f"{_describe(event)} came after revision {last}")
+        yield _finding(span, "ordered", f"{_describe(event)} was delivered after revision {last}")
     seen.add((event.kv.key, revision))
 
 
@@ -113,11 +115,11 @@ def _check_progress(span: WatchSpan) -> Iterator[Finding]:
         revisions = [event.kv.mod_revision for event in record.events]
         if not revisions:
             if record.revision < delivered:
-                text = f"progress to {record.revision} after an event of revision {delivered}"
+                text = f"progress notification {record.revision} after revision {delivered}"
                 yield _finding(span, "bookmarkable", text)
             marked = max(marked, record.revision)
         elif min(revisions) <= marked:
-            text = f"an event of revision {min(revisions)} after progress to {marked}"
+            text = f"an event at revision {min(revisions)} after progress notification {marked}"
             yield _finding(span, "bookmarkable", text)
         delivered = max([delivered, *revisions])
 
@@ -134,10 +136,10 @@ def _check_cancellation(span: WatchSpan, history: History) -> Iterator[Finding]:
             for each in history.operations
         )
         if not compacted:
-            text = f"canceled for revision {record.compact_revision}, to which no client compacted"
+            text = f"canceled by compaction to {record.compact_revision}, which no client requested"
             yield _finding(span, "compacted", text)
         elif record.compact_revision <= span.start:
-            text = f"canceled for compaction to {record.compact_revision}, which it did not need"
+            text = f"canceled by compaction to {record.compact_revision}, which does not affect it"
             yield _finding(span, "compacted", text)
 
 
@@ -149,7 +151,9 @@ def _check_resumption(spans: list[WatchSpan]) -> Iterator[Finding]:
         for earlier, later in pairwise(sequence):
             # Compacted events are gone. The client resumes after them.
             if later.start > max(earlier.delivered + 1, earlier.compacted):
-                text = f"the watch before it had shown only what is up to {earlier.delivered}"
+                text = (
+                    f"the previous watch delivered events only up to revision {earlier.delivered}"
+                )
                 yield _finding(later, "resumable", text)
 
 
@@ -159,7 +163,7 @@ def _check_completeness(span: WatchSpan, timeline: Timeline, history: History) -
         shown[event.kv.mod_revision].append(event)
     due = (revision for revision in timeline.moments if span.start <= revision <= span.horizon)
     if not timeline.happened(span.horizon):
-        yield _finding(span, "reliable", f"revision {span.horizon} never happened")
+        yield _finding(span, "reliable", f"revision {span.horizon} does not exist")
     for revision in sorted({*shown, *due}):
         if revision <= history.baseline.revision:
             continue
@@ -181,9 +185,9 @@ def _compare(
     extra = [_describe_change(each) for each in got if each not in wanted]
     text = f"at revision {moment.revision} "
     if missing or extra:
-        text += f"missing: {', '.join(missing) or 'none'}; wrong: {', '.join(extra) or 'none'}"
+        text += f"missing: {', '.join(missing) or 'none'}; unexpected: {', '.join(extra) or 'none'}"
     else:
-        text += "the events came in another order than the changes"
+        text += "the events were delivered out of order"
     yield _finding(span, "reliable", text, moment)
 
 
@@ -196,7 +200,7 @@ def _compare_previous(
         return
     if event.prev_kv is None and _may_be_compacted(previous, history):
         return
-    before = f"{describe_kv(event.prev_kv)} before it, not {describe_kv(right)}"
+    before = f"prev_kv {describe_kv(event.prev_kv)}, expected {describe_kv(right)}"
     text = f"{_describe(event)} with {before}"
     yield _finding(span, "reliable", text, moment)
 

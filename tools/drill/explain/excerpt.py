@@ -20,17 +20,17 @@ ROWS_MAX: Final = 120
 FINDINGS_MAX: Final = 8
 """Findings of one service."""
 MARKS: Final = {
-    "two-leaders": ("two replicas say that they lead", "only one replica leads"),
-    "no-leader": ("no replica leads", "a replica leads again"),
+    "two-leaders": ("two replicas claim to be leader (split brain)", "only one leader remains"),
+    "no-leader": ("no replica is leader", "a replica is leader again"),
     "stale": ("etcd commits a value that the service does not serve", "the last stale response"),
     "outage": ("the outage begins", "the outage ends"),
     "lost": (
         "conclave sends write {}",
-        "write {} is over; it was acknowledged, but is not listed later",
+        "write {} completes; it is acknowledged, but later missing",
     ),
     "duplicated": (
         "conclave sends write {}",
-        "write {} is over; the service later lists it more than once",
+        "write {} completes; the service later lists it more than once",
     ),
 }
 """The words for the beginning and the end of a finding. Other kinds have rows already."""

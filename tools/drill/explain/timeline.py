@@ -165,7 +165,7 @@ def _states(service: Recorded) -> Iterator[Entry]:
     result = service.result
     for span in result.spans:
         if span.kind == "leader":
-            entry = mark(span.began_ms, "state", "says that it leads", span.replicas[0])
+            entry = mark(span.began_ms, "state", "claims to be leader", span.replicas[0])
             yield entry._replace(
                 until_ms=span.began_ms + span.length_ms(service.report.duration_ms)
             )

@@ -29,9 +29,9 @@ def busy_machine(environment: Mapping[str, Any]) -> str:
     load = environment["load_peak"]
     if load > LOAD_MAX * processors:
         several = "" if processors == 1 else "s"
-        return f"the machine was too busy: load {load:.0f} on {processors} processor{several}"
+        return f"the machine was too busy: load {load:.0f} on {processors} CPU{several}"
     if late_ms > LATE_MAX_MS:
-        return f"the machine was too busy: clients waited {late_ms:.0f} ms for a processor"
+        return f"the machine was too busy: clients waited {late_ms:.0f} ms for a CPU"
     return ""
 
 
@@ -46,7 +46,7 @@ def killed_nodes(events: Sequence[Mapping[str, Any]]) -> str:
     if not killed:
         return ""
     were = "was" if len(killed) == 1 else "were"
-    return f"{', '.join(killed)} {were} killed from outside, perhaps because memory ran out"
+    return f"{', '.join(killed)} {were} killed externally, possibly by the OOM killer"
 
 
 def node_cannot_run(events: Sequence[Mapping[str, Any]]) -> bool:
@@ -61,7 +61,7 @@ def node_cannot_run(events: Sequence[Mapping[str, Any]]) -> bool:
 def replaced_data(events: Iterable[Mapping[str, Any]]) -> str:
     """Return that an older state replaced the data during the run; "" = none did."""
     if any(event["type"] == "cluster.restored" for event in events):
-        return "the cluster's data were replaced by an older state during the run"
+        return "the cluster's data was rolled back to an older state during the run"
     return ""
 
 
@@ -69,9 +69,7 @@ def exited_proxy(report: Report) -> str:
     """Return that the proxy exited while the drill's programs used it; "" = it did not."""
     used = report.target or any(each.trace and each.trace.traced for each in report.services)
     if used and any(event["type"] == "proxy.exited" for event in report.events):
-        return (
-            "the proxy exited during the run, which broke the connections of the drill's programs"
-        )
+        return "the proxy exited during the run, which broke the connections of the drill's clients"
     return ""
 
 

@@ -29,12 +29,12 @@ LATE_MS: Final = 250.0
 supervisor observes them, perhaps later than the clients."""
 
 # The values of `Failover.note`.
-REGAINED: Final = "the leader was back before an election"
-NOT_ELECTED: Final = "no leader was elected until the end of the run"
-NOT_COMMITTED: Final = "no write was committed until the end of the run"
-NOT_SERVED: Final = "no write of the client was acknowledged until the end of the run"
-UNRELATED: Final = "the fault did not hit the leader, and its outage ended before the election"
-SEEN_LATE: Final = "the election was seen late, so its moments are upper bounds"
+REGAINED: Final = "the leader recovered before an election"
+NOT_ELECTED: Final = "no leader was elected before the end of the run"
+NOT_COMMITTED: Final = "no write was committed before the end of the run"
+NOT_SERVED: Final = "no client write was acknowledged before the end of the run"
+UNRELATED: Final = "the fault did not affect the leader, and its outage ended before the election"
+SEEN_LATE: Final = "the election was observed late, so its times are upper bounds"
 
 
 class Moments(NamedTuple):

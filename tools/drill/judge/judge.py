@@ -153,7 +153,7 @@ def judge_run(run: Run, history: History) -> Report:
     # The members of a target do not depend on the speed of this machine.
     certain = run.refused or run.target is not None
     left = [
-        Reason(Outcome.ABORTED, f"the target is not as it was found: {text}")
+        Reason(Outcome.ABORTED, f"the target was not restored to its initial state: {text}")
         for text in (run.target.troubles if run.target else ())
     ]
     reasons = [
@@ -241,11 +241,11 @@ def _warnings(injections: Sequence[Injection]) -> Iterator[str]:
     """
     for number, fault in enumerate((each for each in injections if each.harmful), 1):
         if fault.warning:
-            yield f"fault {number} left ways open: {fault.warning}"
+            yield f"fault {number} did not block all traffic: {fault.warning}"
         if fault.idle and fault.between_members:
-            yield f"fault {number} was in place, but no message used its links: {fault.text}"
+            yield f"fault {number} was active, but no messages crossed its links: {fault.text}"
         elif fault.idle:
-            yield f"fault {number} impaired nothing: {fault.text}"
+            yield f"fault {number} had no effect: {fault.text}"
 
 
 def _all_budget_lines(run: Run, report: Report, slower: float = 1.0) -> tuple[BudgetLine, ...]:
@@ -299,8 +299,8 @@ def _unchecked(run: Run, history: History, verdict: Verdict) -> CheckResult | No
     compared = max(comparable.values(), default=0)
     if compared >= asked:
         return None
-    why = run.recording.note or "they have compacted their history differently"
-    note = f"{compared} of {asked} members gave a hash to compare: {why}"
+    why = run.recording.note or "they are compacted to different revisions"
+    note = f"{compared} of {asked} members returned a comparable hash: {why}"
     return CheckResult(name=verdict.check, result="unchecked", note=note)
 
 
@@ -324,7 +324,7 @@ def _violations(report: Report) -> Iterator[Reason]:
     operations = report.operations
     counts = {
         "acknowledged writes were lost": operations.lost,
-        "writes took effect twice": operations.duplicated,
+        "writes were applied twice": operations.duplicated,
         "linearizable reads were stale": operations.stale,
     }
     for what, count in counts.items():
@@ -385,13 +385,13 @@ def _void_reasons(run: Run, report: Report) -> Iterator[Reason]:
     if rate < needed and not run.void:
         texts.append(
             f"too little traffic{when}: {rate:.0f} operations per second were "
-            f"acknowledged, {needed:.0f} are needed"
+            f"acknowledged, but {needed:.0f} are needed"
         )
     faults = [each for each in report.injections if each.harmful]
     # Followers send each other nothing. A cut between them is a test all the same.
     missed = [each for each in faults if not each.between_members]
     if missed and all(each.idle for each in faults):
-        texts.append(f"no fault impaired anything, such as {missed[0].text}")
+        texts.append(f"no fault had any effect (for example, {missed[0].text})")
     if not run.recording.settled:
         texts.append(f"the final state is not known: {run.recording.note}")
     texts += [f"{each.name}: {each.note}" for each in report.checks if each.result == "unknown"]

@@ -56,7 +56,7 @@ def with_known_outcomes(history: History) -> History:
 
 
 def compaction_gap(history: History) -> str:
-    """Name the revisions that another program compacted before the clients saw them; "" = none.
+    """Name the revisions that another client compacted before the clients saw them; "" = none.
 
     A compaction is harmless while a client watches. If it comes while all watches are broken or
     behind, the changes that they had not yet received are lost.
@@ -69,7 +69,7 @@ def compaction_gap(history: History) -> str:
     if not limits - own - {0} or (final_state.final and final_state.since == first):
         return ""
     last = max(limits) if final_state.since == first else final_state.since
-    return f"another program compacted revisions {first} to {last - 1} before clients had seen them"
+    return f"another client compacted revisions {first} to {last - 1} before they were observed"
 
 
 def _watched_until(history: History, final_state: FinalState) -> Iterator[WatchRecord]:

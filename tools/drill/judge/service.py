@@ -259,7 +259,7 @@ def _silent_outages(
             yield ServiceOutage(
                 began_ms=began_ms,
                 ended_ms=until_ms,
-                error=f"no answer for {(last_ms - began_ms) / 1e3:.1f} s",
+                error=f"no response for {(last_ms - began_ms) / 1e3:.1f} s",
                 injection=_cause(injections, last_ms),
                 probe=probe,
             )
@@ -312,7 +312,7 @@ def is_death(event: Mapping[str, Any]) -> bool:
 def _reason(death: Mapping[str, Any], service: str) -> str:
     detail = f": {death['detail']}" if death["detail"] else ""
     subject = "it" if death["node"] == service else death["node"]
-    return f"{subject} ended by itself ({ending(cast(Exit, death))}){detail}"
+    return f"{subject} exited unexpectedly ({ending(cast(Exit, death))}){detail}"
 
 
 def writes_check(service: ServiceRun, result: ServiceResult) -> Iterator[CheckResult]:
@@ -322,15 +322,17 @@ def writes_check(service: ServiceRun, result: ServiceResult) -> Iterator[CheckRe
         return
     if writes is None:
         yield CheckResult(
-            name=name, result="unknown", note=f"no list: {service.promises.list_error}"
+            name=name,
+            result="unknown",
+            note=f"failed to list writes: {service.promises.list_error}",
         )
         return
-    wrong = {"acknowledged writes were lost": writes.lost, "writes were doubled": writes.doubled}
+    wrong = {"acknowledged writes were lost": writes.lost, "writes were duplicated": writes.doubled}
     findings = [
         f"{len(ids)} {what}: {' '.join(map(str, ids[:IDS_SHOWN]))}{' …' * (len(ids) > IDS_SHOWN)}"
         for what, ids in wrong.items()
         if ids
     ]
     if writes.lost and len(writes.lost) == writes.acked:
-        findings[0] += " (that is all: does 'list' print one id on each line?)"
+        findings[0] += " (all of them; check that 'list' prints one ID per line)"
     yield CheckResult(name=name, result="violated" if findings else "ok", findings=tuple(findings))

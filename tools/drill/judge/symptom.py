@@ -36,14 +36,14 @@ round trip under the fault `slow` (0.45 in each direction)."""
 SAMPLE_MIN: Final = 20
 """With fewer requests, the time before the first fault is too short to compare with."""
 
-STEP_DOWN: Final = "lead only while the lease is known to be alive, and step down when it is not"
+STEP_DOWN: Final = "act as leader only while the lease is known to be valid; otherwise step down"
 CAMPAIGN: Final = "when the lease has expired, grant a new one and campaign again"
 RENEW: Final = "renew the lease through another member before it expires"
-RESUME: Final = "after a break, read all keys again, or resume the watch from its last revision"
-SWITCH: Final = "all endpoints, a time limit or keep-alive, and 'require leader'"
-RETRY: Final = "connect again after an error, and retry with a short pause"
-ACKNOWLEDGE: Final = "acknowledge a write only after etcd has"
-COMPARE: Final = "after a timeout, read before writing again, or write with a comparison"
+RESUME: Final = "after a disconnect, reread all keys or resume the watch from its last revision"
+SWITCH: Final = "use all endpoints, a timeout or keepalive, and 'require leader'"
+RETRY: Final = "reconnect after an error, and retry with a short backoff"
+ACKNOWLEDGE: Final = "acknowledge a write only after etcd has acknowledged it"
+COMPARE: Final = "after a timeout, read before retrying the write, or use compare-and-swap"
 SURVIVE: Final = "handle the error in its log, or restart it (--restart on-failure)"
 Effect = ServiceOutage | ServiceSpan | Window
 
@@ -178,7 +178,7 @@ def _broken_guarantees(seen: Observation) -> Iterator[Symptom]:
     if (result.two_leaders_max_ms or 0.0) > TWO_LEADERS_MS:
         length = format_measured(result.two_leaders_max_ms)
         yield Symptom(
-            f"two replicas led for {length} (split brain)", STEP_DOWN, "two-leaders", certain=True
+            f"two leaders (split brain) for {length}", STEP_DOWN, "two-leaders", certain=True
         )
     if writes and writes.lost:
         text = f"it lost {len(writes.lost)} of its acknowledged writes"
@@ -199,14 +199,14 @@ def _leaderless(seen: Observation) -> Iterator[Symptom]:
         return
     gaps = seen.spans("no-leader")
     if seen.weakness.hands_over and _lost_its_turn(seen):
-        text = "a waiting replica did not take over after its own lease expired"
+        text = "a waiting replica did not take over after its lease expired"
         yield Symptom(text, CAMPAIGN, "no-leader")
     elif "no-leader" in seen.result.lasting:
-        yield Symptom("no replica led again after the last fault", CAMPAIGN, "no-leader")
+        yield Symptom("no replica became leader after the last fault", CAMPAIGN, "no-leader")
     # Until a long lease has expired, the best client cannot take over.
     elif how_long := _too_long(seen, gaps, _grace_ms(seen), whole=seen.subject.outlasts_lease):
         remedy = CAMPAIGN if seen.weakness.lasting else RENEW
-        yield Symptom(f"no replica led {how_long}", remedy, "no-leader")
+        yield Symptom(f"it had no leader {how_long}", remedy, "no-leader")
 
 
 def _lost_its_turn(seen: Observation) -> bool:
@@ -227,7 +227,7 @@ def _deposed(seen: Observation) -> Iterator[Symptom]:
         for span in () if seen.renewed_leases(fault) else seen.spans("leader"):
             if span.began_ms < fault.at_ms < seen.end_ms(span) < seen.end_ms(fault):
                 text = f"{span.replicas[0]} lost its lease and its leadership during '{fault.text}'"
-                text += ", although the other members served"
+                text += ", although the other members were available"
                 yield Symptom(text, RENEW, "deposed", cause=fault)
 
 
@@ -291,7 +291,7 @@ def _too_long(
     if whole and weakness.in_turn and subject.tolerates_one:
         for fault in _long_faults(seen):
             if _ends_only_with(fault, effects, seen):
-                return f"until the end of '{fault.text}', although the other members served"
+                return f"until the end of '{fault.text}', although the other members were available"
     return ""
 
 
@@ -325,11 +325,11 @@ def _costs(
     noise = 2 * sqrt(usual * (1 - usual) / max(1, _requests(calm)))
     failed = sum(each.scattered or 0 for each in struck) / _requests(struck)
     if failed > usual + noise + FAILED_MAX:
-        yield f"{failed:.0%} of its requests failed during the faults, and {usual:.0%} before"
+        yield f"{failed:.0%} of its requests failed during the faults, up from {usual:.0%}"
     usual_ms = max((each.p50_ms for each in before), default=0.0)
     p99_ms = max(each.p99_ms for each in struck)
     if p99_ms > usual_ms + WAIT_MAX * seen.subject.allowed_ms:
-        yield f"requests took {format_measured(p99_ms)}, and {format_measured(usual_ms)} before"
+        yield f"requests took {format_measured(p99_ms)}, up from {format_measured(usual_ms)}"
 
 
 def _requests(phases: Sequence[ServicePhase]) -> int:

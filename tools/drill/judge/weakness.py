@@ -30,7 +30,7 @@ STALL_MS: Final = 2_500.0
 NEEDED_FOR: Final = {
     "fresh": "if it serves data from etcd",
     "writes": "if it stores its users' data in etcd",
-    "leads": "if it holds a lock or leads",
+    "leads": "if it holds a lock or elects a leader",
 }
 """Which services can have a key."""
 
@@ -76,11 +76,13 @@ def not_testable(fault: str, subject: Subject, *, named: bool) -> Finding | None
     if weakness.hands_over and not subject.lease_ms:
         return Finding(reason="it holds no lease")
     if fault == "restore" and not subject.snapshot:
-        return Finding(reason="a real etcd cannot be restored while it runs")
+        return Finding(reason="a real etcd cannot be restored while it is running")
     if missing and fault in ("leader-cut", "restore"):
         return _lacking(Finding(), missing, subject)
     if weakness.hands_over and subject.lease_ms > LEASE_MS_MAX and not named:
-        return Finding(reason=f"a lease lasts {subject.lease_ms / 1e3:g} s: --faults {fault}")
+        return Finding(
+            reason=f"its lease TTL is {subject.lease_ms / 1e3:g} s: use --faults {fault}"
+        )
     if fault in ("kill", "pause", "isolate") and not subject.tolerates_one:
         return Finding(reason=f"it needs {TOLERANT_SIZE} members")
     if weakness.in_turn and len(subject.nodes) == 1:
@@ -98,11 +100,13 @@ def verdict(trial: Trial, report: Report) -> Finding:
     if any(each.certain for each in wrong):
         return _found(cost, wrong[0])
     if seen.faults and all(each.idle for each in seen.faults):
-        return Finding(reason="the fault met none of its traffic")
+        return Finding(reason="the fault did not affect its traffic")
     if why := _inconclusive(report, has_symptoms=bool(wrong)):
         return Finding(undecided=True, reason=why, log=result.log)
     if wrong and (stall_ms := seen.stall_ms()) > STALL_MS:
-        why = f"etcd itself did not serve for {format_measured(stall_ms)}; is the machine too busy?"
+        why = (
+            f"etcd itself was unavailable for {format_measured(stall_ms)}; is the machine too busy?"
+        )
         return Finding(undecided=True, reason=why)
     missing = weakness.missing(subject.keys)
     # Without replicas to compare, a service that gave its lock to another program looks down.
@@ -111,14 +115,16 @@ def verdict(trial: Trial, report: Report) -> Finding:
         return _lacking(cost, missing, subject)
     if wrong:
         busy = busy_machine(report.environment)
-        doubt = "; the machine was busy, so repeat this drill" if busy else ""
+        doubt = "; the machine was busy, so rerun this drill" if busy else ""
         return _found(cost, wrong[0]._replace(text=wrong[0].text + doubt))
     if result.silent_leader:
-        return Finding(reason=f"'leads' of {result.silent_leader} timed out while another led")
+        return Finding(
+            reason=f"'leads' of {result.silent_leader} timed out while another replica was leader"
+        )
     if why := _without_effect(seen):
         return replace(cost, reason=why)
     if seen.fault == "isolate" and "fresh" not in subject.keys and _serves_without_leader(seen):
-        reason = "its checks pass without a leader of etcd; it needs 'fresh'"
+        reason = "its checks pass while etcd has no leader; it needs 'fresh'"
         return replace(cost, needs="fresh", reason=reason)
     shown = "fresh" in subject.keys or (not trial.blind and {"probe", "writes"} & {*subject.keys})
     if weakness.needs == ANY_KEY and not shown and (hidden := _hidden(cost, subject)):
@@ -197,7 +203,7 @@ def _without_effect(seen: Observation) -> str:
     if seen.fault == "compaction":
         effects: list[Effect] = [*result.outages, *seen.spans("stale")]
         behind = (e.began_ms < seen.end_ms(last) and seen.end_ms(e) > last.at_ms for e in effects)
-        return "" if any(behind) else "the cut kept no change from it"
+        return "" if any(behind) else "it missed no update while disconnected"
     if seen.fault == "answer":
         met = (each.probe == "writes" and each.injection == last.number for each in result.phases)
         return "" if any(met) and not last.idle else "none of its writes lost its response"
@@ -206,7 +212,7 @@ def _without_effect(seen: Observation) -> str:
         followers = {n for each in strikes if seen.election_ms(each) is None for n in each.nodes}
         for node in seen.subject.nodes:
             if node not in followers:
-                return f"{node} was not struck as a follower"
+                return f"no fault was injected into {node} as a follower"
     return ""
 
 
@@ -226,7 +232,7 @@ def _hidden(cost: Finding, subject: Subject) -> Finding | None:
     would have shown it. A leader needs no member until its lease expires."""
     if not (subject.elects and subject.lease_ms):
         key = "replicas" if "leads" in subject.keys and subject.lease_ms else "fresh"
-        reason = f"its checks pass without etcd; it needs '{key}', or a probe that asks etcd"
+        reason = f"its checks pass without etcd; it needs '{key}', or a probe that queries etcd"
         return replace(cost, needs=key, reason=reason)
     if subject.outlasts_lease:
         return None
@@ -240,6 +246,6 @@ def _lacking(cost: Finding, key: str, subject: Subject) -> Finding:
     """Return the result for a service without a key. Its other keys show what kind of service it
     is: one that only leads has no data to declare."""
     if key in ("fresh", "writes") and {*subject.keys} <= {"leads", "replicas"}:
-        return replace(cost, reason="it declares only an election, and no data")
+        return replace(cost, reason="it has only a leader check, and no data checks")
     reason = ", ".join(filter(None, [f"it needs '{key}'", NEEDED_FOR.get(key)]))
     return replace(cost, needs=key, reason=reason)

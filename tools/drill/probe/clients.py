@@ -204,7 +204,7 @@ class Clients:
                 if answer.message is not None:
                     return rpc.RangeResponse.FromString(answer.message).header.revision
             await asyncio.sleep(IDLE_S)
-        raise NoLoad(f"no endpoint answers a read: {answer.error}")
+        raise NoLoad(f"failed to read from any endpoint: {answer.error}")
 
     async def _wait_watches(self) -> None:
         """Wait a short time for all watches."""

@@ -70,7 +70,7 @@ class FinalRead:
             async with asyncio.timeout(patience_s):
                 last = await self._last_write(value)
         except (TimeoutError, Refused):
-            self.missing.append("no write was acknowledged at the end")
+            self.missing.append("the final write was not acknowledged")
             for watcher in watchers:
                 watcher.finish(0)
             await self.delete_keys()  # a full database refuses puts, but no deletion
@@ -121,12 +121,12 @@ class FinalRead:
                     await asyncio.sleep(AGAIN_S)
                 self._recorder.write(await self._hash(connection, last))
         except TimeoutError:
-            self.missing.append(f"{connection.endpoint} did not answer the final read")
+            self.missing.append(f"{connection.endpoint} did not respond to the final read")
         except Refused as refusal:
-            self.missing.append(f"{connection.endpoint} refused the final read: {refusal}")
+            self.missing.append(f"{connection.endpoint} rejected the final read: {refusal}")
         except Compacted:
             self.missing.append(
-                f"another program compacted the final state of {connection.endpoint}"
+                f"another client compacted the final state of {connection.endpoint}"
             )
 
     async def _hash(self, connection: ProbeConnection, last: int) -> HashReport:

@@ -140,11 +140,15 @@ class Probe:
             self._socket.sendall(encode(question) + b"\n")
             reply = decode_reply.decode(self._answers.readline())
         except (OSError, msgspec.DecodeError) as error:
-            raise NoLoad(f"the probe does not answer: {self._last_log_line() or error}") from error
+            raise NoLoad(
+                f"the workload process is not responding: {self._last_log_line() or error}"
+            ) from error
         if isinstance(reply, Trouble):
-            raise NoLoad(f"the load could not start: {reply.reason}", hint="conclave status")
+            raise NoLoad(f"failed to start the workload: {reply.reason}", hint="conclave status")
         if not isinstance(reply, kind):
-            raise NoLoad(f"the probe answered {type(reply).__name__} instead of {kind.__name__}")
+            raise NoLoad(
+                f"the workload process sent {type(reply).__name__} instead of {kind.__name__}"
+            )
         return reply
 
     def _last_log_line(self) -> str:

@@ -91,7 +91,7 @@ class Recorder:
         self.open += 1
         now_ns = monotonic_ns()
         sent = SentOperation(self._next_id, client, connection.endpoint, intended_ns, now_ns)
-        answer = CallResult(None, "too many calls under way", sent=False, at_ns=now_ns)
+        answer = CallResult(None, "too many requests in flight", sent=False, at_ns=now_ns)
         self._answered(sent, request, lambda _: None, answer)
 
     async def request(

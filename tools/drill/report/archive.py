@@ -29,7 +29,7 @@ from conclave.tools.terminal.view.event_view import parse_time
 
 UNFINISHED_S: Final = 3_600.0
 """A run without a report counts as unfinished after this time without a write to its folder."""
-ELSEWHERE: Final = "conclave drill run --report-dir FOLDER, or export XDG_DATA_HOME=FOLDER"
+ELSEWHERE: Final = "conclave drill run --report-dir DIR, or export XDG_DATA_HOME=DIR"
 
 
 class Summary(msgspec.Struct, frozen=True, kw_only=True):
@@ -80,7 +80,7 @@ def new_folder(root: Path, name: str, began: datetime) -> Path:
         str(root).encode()
     except UnicodeEncodeError:
         raise BadDrill(
-            f"cannot keep reports in {root}: that path is not UTF-8",
+            f"cannot store reports in {root}: the path is not valid UTF-8",
             hint=ELSEWHERE,
         ) from None
     stem = f"{began:%Y%m%d-%H%M%S}-{name}"
@@ -93,11 +93,11 @@ def new_folder(root: Path, name: str, began: datetime) -> Path:
             continue
         except OSError as error:
             raise BadDrill(
-                f"cannot keep reports in {root}: {error.strerror}",
+                f"cannot store reports in {root}: {error.strerror}",
                 hint=ELSEWHERE,
             ) from error
         return folder
-    raise BadDrill(f"{root} already has 1,000 runs of this name and second")
+    raise BadDrill(f"{root} already has 1,000 runs with this name and timestamp")
 
 
 def roots() -> dict[Path, str | None]:
@@ -203,7 +203,7 @@ def find(text: str) -> Path:
         folder for folder in known if text in folder.name
     ]
     if not matches:
-        raise BadDrill(f"there is no report of {text or 'any drill'}", hint="conclave drill run")
+        raise BadDrill(f"no report found for {text or 'any drill'}", hint="conclave drill run")
     return matches[-1]
 
 
@@ -222,7 +222,7 @@ def load_own(folder: Path) -> Report | None:
     except Untrusted:
         return None
     except (OSError, msgspec.MsgspecError) as error:
-        raise BadDrill(f"{path} is not a report: {error}") from error
+        raise BadDrill(f"{path} is not a valid report: {error}") from error
 
 
 def handle(folder: Path) -> str:
@@ -256,4 +256,4 @@ def load_report(folder: Path) -> Report:
     try:
         return decode_report(read_found(path, REPORT_BYTES_MAX, any_owner=True))
     except (OSError, msgspec.MsgspecError) as error:
-        raise BadDrill(f"{path} is not a report: {error}") from error
+        raise BadDrill(f"{path} is not a valid report: {error}") from error

@@ -66,11 +66,11 @@ class Injection(msgspec.Struct, frozen=True, kw_only=True):
     """One executed step that acted on the cluster."""
 
     number: int
-    """From 1, ordered by time."""
+    """Sequence number, starting at 1."""
     verb: str
     """The command: kill, pause, partition, start, heal, …"""
     text: str
-    """With the selected nodes: "kill leader → n1"."""
+    """The step and the nodes that it selected: "kill leader → n1"."""
     nodes: tuple[str, ...]
     """The affected nodes."""
     harmful: bool
@@ -80,32 +80,32 @@ class Injection(msgspec.Struct, frozen=True, kw_only=True):
     ended_ms: float | None = None
     """When the fault ended; None = it lasted until the end of the run."""
     idle: bool = False
-    """The fault impaired nothing: it met no message, connection, write or failpoint."""
+    """The fault had no effect: it affected no message, connection, write or failpoint."""
     between_members: bool = False
-    """The fault was in place on links between members, and on no other."""
+    """The fault was active only on links between members."""
     warning: str = ""
-    """Which ways between services a partition has left open."""
+    """The connections between services that a partition did not block."""
 
 
 class Window(msgspec.Struct, frozen=True, kw_only=True):
-    """A time in which one client was not served.
+    """An outage of one client.
 
     It begins when the first failed or late operation was due. It ends with the first success after
     which three more operations succeed. If all operations succeeded, it is the longest time without
-    an answer.
+    a response.
     """
 
     client: str
     """"failover", or the endpoint that the client is bound to."""
     kind: Literal["write", "read"]
-    """Which operations were not served."""
+    """The type of operation that was unavailable."""
     began_ms: float
     """When the first failed or late operation was due."""
     ended_ms: float
-    """When the client was served again."""
+    """When the client's operations succeeded again."""
     injection: int | None = None
-    """The fault that caused it: the one that took the leader, else the last one before it
-    began."""
+    """The fault that caused it: the one that removed the leader, otherwise the last one before the
+    outage."""
 
     @property
     def length_ms(self) -> float:
@@ -124,108 +124,108 @@ def gaps_of(windows: Iterable[Window], injection: int) -> list[Window]:
 
 
 class Failover(msgspec.Struct, frozen=True, kw_only=True):
-    """The consequences of one fault. Each duration counts from the end of the one before."""
+    """The impact of one fault. Each phase starts when the previous one ends."""
 
     injection: int
     """The number of the fault."""
     elections: int
-    """Elections that it caused."""
+    """The number of elections that the fault caused."""
     detect_ms: float | None = None
-    """From the fault until a member campaigns."""
+    """From the fault until a member starts an election."""
     elect_ms: float | None = None
     """Until a leader is elected."""
     commit_ms: float | None = None
-    """Until an entry of its term is committed."""
+    """Until the new leader commits an entry in its term."""
     client_ms: float | None = None
-    """Until the client that fails over is served again."""
+    """Until writes succeed again for the client that fails over."""
     unavailable_ms: float = 0.0
-    """The longest outage of writes that the fault caused or prolonged for this client."""
+    """The longest write outage that the fault caused or prolonged for this client."""
     recover_ms: float | None = None
     """From the end of the fault until all members are ready and have applied all writes."""
     note: str = ""
-    """Why a part of its failover is missing, or is only an upper bound."""
+    """Why a phase is missing or is only an upper bound."""
 
 
 class LoadFigures(msgspec.Struct, frozen=True, kw_only=True):
-    """Acknowledged operations of one kind in one phase. Latencies count from when they were due."""
+    """Acknowledged operations of one kind in one phase. Latency includes queueing time."""
 
     phase: Phase
     """Before, during or after the faults."""
     kind: Literal["write", "read"]
     """The kind of operation."""
     rate: float
-    """Per second."""
+    """Operations per second."""
     p50_ms: float
-    """Half of the operations were faster."""
+    """Median latency."""
     p90_ms: float
-    """90 % were faster."""
+    """90th percentile latency."""
     p99_ms: float
-    """99 % were faster."""
+    """99th percentile latency."""
     p999_ms: float
-    """99.9 % were faster."""
+    """99.9th percentile latency."""
     max_ms: float
-    """The slowest operation."""
+    """Maximum latency."""
 
 
 class Operations(msgspec.Struct, frozen=True, kw_only=True):
     """Counts of operations. Each is either acknowledged, failed or unknown."""
 
     acked: int
-    """Succeeded."""
+    """Operations that succeeded."""
     failed: int
-    """Refused, without effect."""
+    """Operations that were rejected and not applied."""
     unknown: int
-    """Without an answer."""
+    """Operations that received no response."""
     unknown_applied: int
-    """Unknown operations that took effect."""
+    """Unknown operations that were applied."""
     lost: int
-    """Acknowledged writes that are not in the store."""
+    """Acknowledged writes that are missing from the store."""
     duplicated: int
-    """Writes that took effect twice."""
+    """Writes that were applied twice."""
     stale: int
-    """Linearizable reads older than what a client was shown before they began."""
+    """Linearizable reads that returned older data than a client had already seen."""
 
 
 class Slice(msgspec.Struct, frozen=True, kw_only=True):
     """A short interval of the run, for plots."""
 
     at_ms: float
-    """Its beginning."""
+    """Start time."""
     acked: int
     """Operations that succeeded."""
     failed: int
-    """Including operations without an answer."""
+    """Operations that failed or received no response."""
     p50_ms: float | None
     """The median latency; None = no operation succeeded."""
     p99_ms: float | None
-    """99 % were faster."""
+    """99th percentile latency."""
 
 
 class CheckResult(msgspec.Struct, frozen=True, kw_only=True):
-    """The result of one check of `tools.check`."""
+    """The result of one check."""
 
     name: str
-    """The checked promise."""
+    """The name of the check."""
     result: Literal["ok", "violated", "unknown", "unchecked"]
-    """"unknown": the check could not decide. "unchecked": the members did not give what it
-    needs."""
+    """"unknown": the check was inconclusive. "unchecked": the members did not return the data
+    that it needs."""
     findings: tuple[str, ...] = ()
-    """What it found, one text each."""
+    """One message for each violation."""
     note: str = ""
-    """Why it could not decide, or what it left out."""
+    """Why the check was inconclusive, or what it skipped."""
 
 
 class BudgetLine(msgspec.Struct, frozen=True, kw_only=True):
     """One limit of the budget."""
 
     name: str
-    """As in the drill file."""
+    """The key in the drill file."""
     limit: str
-    """The largest value that is allowed."""
+    """The maximum allowed value."""
     found: str
-    """Both as text with a unit: "1.5s", "2"."""
+    """The measured value. Like `limit`, it is a string with its unit: "1.5s", "2"."""
     kept: bool
-    """Whether the limit was kept."""
+    """Whether the value was within the limit."""
 
     @property
     def exceeded(self) -> bool:
@@ -234,10 +234,10 @@ class BudgetLine(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ServiceOutage(msgspec.Struct, frozen=True, kw_only=True):
-    """A time in which a service did not answer its probe."""
+    """A period in which a service failed its probe."""
 
     began_ms: float
-    """When the first probe without a good answer was sent."""
+    """When the first failed probe was sent."""
     ended_ms: float | None
     """None = it lasted until the end of the run."""
     error: str
@@ -247,7 +247,7 @@ class ServiceOutage(msgspec.Struct, frozen=True, kw_only=True):
     probe: str = ""
     """The name of the probe, if the service has several."""
     log: tuple[str, ...] = ()
-    """The service's log lines around its beginning."""
+    """The service's log lines around the start of the outage."""
 
     def length_ms(self, run_ended_ms: float) -> float:
         """Return its duration. An outage that lasts counts until the end of the run."""
@@ -255,35 +255,35 @@ class ServiceOutage(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ServicePhase(msgspec.Struct, frozen=True, kw_only=True):
-    """How the users of one probe were served for a time."""
+    """The request metrics of one probe in one phase."""
 
     probe: str = ""
-    """Its name; "" = the service has one probe."""
+    """The name of the probe; "" = the service has one probe."""
     phase: Phase
     """Before the first fault, while a fault was active, or after it, until the next one."""
     injection: int | None = None
-    """The fault."""
+    """The number of the fault."""
     requests: int
-    """Requests that its users sent."""
+    """Requests sent."""
     failed: int
-    """Requests that were refused, answered with an error, or not answered in time."""
+    """Requests that were refused, returned an error, or timed out."""
     scattered: int | None = None
-    """Those of the failed requests that were not sent during the phase's longest outage."""
+    """Failed requests that were sent outside the phase's longest outage."""
     p50_ms: float
-    """How long users waited for an answer or a failure."""
+    """Median latency, including failed requests."""
     p99_ms: float
-    """99 % of them waited less."""
+    """99th percentile of the same latency."""
 
 
 class ServiceSpan(msgspec.Struct, frozen=True, kw_only=True):
-    """A time in which a replica led, two or none did, or a replica answered with old data."""
+    """A period with one leader, two leaders (split brain), no leader, or stale data."""
 
     kind: SpanKind
-    """Which of these."""
+    """The state during the period."""
     replicas: tuple[str, ...] = ()
-    """The replicas that led, or were stale."""
+    """The replicas that were leaders or served stale data."""
     began_ms: float
-    """For stale data, the first commit that the answers lacked."""
+    """Start time. For stale data, the time of the first commit that the responses lacked."""
     ended_ms: float | None
     """None = it lasted until the end of the run."""
     injection: int | None = None
@@ -300,80 +300,80 @@ class ServiceWrites(msgspec.Struct, frozen=True, kw_only=True):
     """The writes through a service, and what it listed after it had recovered."""
 
     acked: int
-    """Their command ended with exit code 0."""
+    """Writes whose command exited with code 0."""
     unanswered: int
-    """All others. They may be listed or not."""
+    """All other writes. They may or may not be listed."""
     lost: tuple[int, ...]
-    """Acknowledged ids that are not listed."""
+    """Acknowledged IDs that are not listed."""
     doubled: tuple[int, ...]
-    """Ids that are listed more than once."""
+    """IDs that are listed more than once."""
 
 
 class ServiceTrace(msgspec.Struct, frozen=True, kw_only=True):
     """Which requests of a service were recorded."""
 
     traced: tuple[str, ...] = ()
-    """The replicas whose requests passed the proxy."""
+    """The replicas whose requests went through the proxy."""
     untraced: tuple[str, ...] = ()
     """The other replicas."""
     records: int = 0
     """The number of its records in `file`."""
     file: str = ""
-    """The whole trace, beside the report, with the objects of `conclave trace --json`; "" = it is
-    empty."""
+    """The file with the full trace, next to the report, in the format of `conclave trace --json`;
+    "" = the trace is empty."""
     hint: str = ""
     """How to trace the other replicas."""
 
 
 class TraceRow(msgspec.Struct, frozen=True, kw_only=True):
-    """One thing that happened around a finding."""
+    """A request or event around a finding."""
 
     at_ms: float
-    """When the request was sent; negative = before the load began. A log line may have been written
-    up to 0.2 s earlier."""
+    """When the request was sent; negative = before the workload started. A log line may have been
+    written up to 0.2 s earlier."""
     kind: RowKind
-    """`request`: a record of the trace. `finding`: its beginning or end. `state`: a replica starts,
-    exits or leads, or has not renewed a lease."""
+    """`request`: a record of the trace. `finding`: its start or end. `state`: a replica starts,
+    exits, becomes leader, or fails to renew a lease."""
     replica: str = ""
-    """"" = the row concerns all replicas."""
+    """"" = the row applies to all replicas."""
     member: str = ""
-    """The member that got the request."""
+    """The member that received the request."""
     verb: str = ""
     """As in `conclave trace`."""
     key: str = ""
     """The key of the request."""
     text: str
-    """The rest of the request with its response, or the words of another row."""
+    """The rest of the request with its response, or the message of any other row."""
     outcome: str = ""
-    """Of a request: ok, error, pending, cancelled or broken."""
+    """For a request: ok, error, pending, cancelled or broken."""
     took_ms: float | None = None
     """The time until that outcome."""
     count: int = 1
-    """The number of equal requests in this row."""
+    """The number of identical requests in this row."""
     weight: int = 0
-    """How much the row says about the finding, from 0 to 100."""
+    """The relevance of the row to the finding, from 0 to 100."""
 
 
 class ServiceFinding(msgspec.Struct, frozen=True, kw_only=True):
-    """A reason for which a service did not pass, with the requests around it."""
+    """A reason why a service did not pass, with the requests around it."""
 
     kind: FindingKind
-    """`lost` and `duplicated` concern a write. `degraded`: requests failed or were slow during a
-    fault. `deposed`: the leader lost its lease during a fault of one member."""
+    """`lost` and `duplicated` refer to a write. `degraded`: requests failed or were slow during a
+    fault. `deposed`: the leader lost its lease while one member was faulty."""
     replicas: tuple[str, ...] = ()
-    """The replicas that led, were stale or exited."""
+    """The replicas that were leaders, served stale data, or exited."""
     write: int | None = None
-    """The id of the write."""
+    """The ID of the write."""
     began_ms: float
-    """When it began."""
+    """Start time."""
     ended_ms: float | None
     """None = it lasted until the end of the run."""
     injection: int | None = None
     """The fault that caused it."""
     rows: tuple[TraceRow, ...] = ()
-    """In order of time. Empty if the service has no trace."""
+    """In chronological order. Empty if the service has no trace."""
     left_out: int = 0
-    """The number of lighter rows around it that are not in `rows`."""
+    """The number of less relevant rows that are omitted from `rows`."""
 
     def shortened(self, rows_max: int, weight_min: int = 0) -> ServiceFinding:
         """Return it with the heaviest rows. Among equal ones, those nearest to its beginning
@@ -387,55 +387,55 @@ class ServiceFinding(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ServiceResult(msgspec.Struct, frozen=True, kw_only=True):
-    """What the drill cost the users of one service. With several probes, the worst one counts."""
+    """The impact of the drill on one service. With several probes, the worst one counts."""
 
     name: str
     """The service."""
     outcome: Literal["passed", "budget", "died", "down"]
-    """`budget`: an outage was too long. `died`: it ended by itself for good. `down`: it runs, and
-    did not answer any more at the end."""
+    """`budget`: an outage was too long. `died`: it exited and was not restarted. `down`: it was
+    running but not responding at the end."""
     reason: str = ""
-    """How it died, or what it answered last."""
+    """How the service exited, or its last response."""
     unavailable_max_ms: float
     """The longest outage."""
     unavailable_total_ms: float
-    """All outages together."""
+    """The total duration of all outages."""
     failed_share: float | None = None
     """Fraction of failed requests in the run, from 0 to 1. Failures before the first fault do not
-    count. None = not measured, as for the other metrics of requests."""
+    count. None = not measured, as for the other request metrics."""
     failed_worst_second: float | None = None
-    """The highest share within a second."""
+    """The highest fraction of failed requests in any one second."""
     p50_ms: float | None = None
-    """How long users waited while faults were active."""
+    """Median request latency while faults were active."""
     p99_ms: float | None = None
-    """99 % of them waited less."""
+    """99th percentile of the same latency."""
     phases: tuple[ServicePhase, ...] = ()
-    """The same before, during and after each fault."""
+    """Request metrics before, during and after each fault."""
     probes: int
     """Probes that were sent."""
     failed: int
-    """Probes without an answer in time."""
+    """Probes that failed or timed out."""
     log: tuple[str, ...] = ()
-    """The log lines before it died."""
+    """The last log lines before the service exited."""
     outages: tuple[ServiceOutage, ...] = ()
-    """In order of time."""
+    """In chronological order."""
     replicas: tuple[str, ...] = ()
     """The services of a group."""
     restarts: int = 0
-    """How often it ended by itself, and was started again."""
+    """The number of restarts after unexpected exits."""
     silent_leader: str = ""
-    """A running replica whose check `leads` timed out while it may have been a second leader. Two
+    """A running replica whose `leads` check timed out while it may have been a second leader. Two
     leaders are then not tested."""
     two_leaders_max_ms: float | None = None
-    """The longest time with two leaders. None = not tested, as for the next three."""
+    """The longest time with two leaders (split brain). None = not tested, as for the next three."""
     no_leader_max_ms: float | None = None
     """The longest time without a leader."""
     stale_max_ms: float | None = None
-    """The longest time from a commit until an answer that still lacked it."""
+    """The longest time from a commit to a response that still lacked it."""
     writes: ServiceWrites | None = None
-    """Which writes it has lost or doubled."""
+    """The writes that were lost or duplicated."""
     spans: tuple[ServiceSpan, ...] = ()
-    """Its leaders and its stale data, in order of time."""
+    """Periods of leadership and of stale data, in chronological order."""
     trace: ServiceTrace | None = None
     """Which of its requests were recorded."""
     findings: tuple[ServiceFinding, ...] = ()
@@ -451,24 +451,24 @@ class MemberState(msgspec.Struct, frozen=True, kw_only=True):
     """A member of a target after a drill."""
 
     name: str
-    """As in the target file."""
+    """The name in the target file."""
     role: str
-    """leader, follower or learner; "" = it does not serve."""
+    """leader, follower or learner; "" = the member is not serving."""
 
 
 class TargetState(msgspec.Struct, frozen=True, kw_only=True):
-    """An etcd that others run, after a drill."""
+    """The state of an external etcd cluster after a drill."""
 
     members: tuple[MemberState, ...]
     """All members."""
     alarms: tuple[str, ...] | None
-    """Such as NOSPACE; None = not checked, because no member answers."""
+    """Active alarms, such as NOSPACE; None = not checked, because no member responded."""
     keys_left: int | None
-    """Keys that the drill has written and could not delete; None = not checked."""
+    """Keys that the drill wrote and could not delete; None = not checked."""
     troubles: tuple[str, ...] = ()
-    """What is not as it was found."""
+    """Differences from the state before the drill."""
     repairs: tuple[str, ...] = ()
-    """Commands that mend it."""
+    """Commands that repair the target."""
 
 
 class Report(msgspec.Struct, frozen=True, kw_only=True):
@@ -479,42 +479,42 @@ class Report(msgspec.Struct, frozen=True, kw_only=True):
     name: str
     """The name of the drill."""
     title: str = ""
-    """What the drill shows."""
+    """The description of the drill."""
     outcome: str
-    """passed, budget, violated, void or aborted."""
+    """passed, budget, violated, void (shown as INCONCLUSIVE) or aborted."""
     exit_code: int
     """The exit code of `conclave drill run`."""
     reasons: tuple[str, ...] = ()
     """Why the drill did not pass, the most important reason first."""
     warnings: tuple[str, ...] = ()
-    """Faults that did less than their step says."""
+    """Faults that had no effect, or only a partial one."""
     seed: int
-    """It determines all random choices."""
+    """The seed of all random choices."""
     engine: Literal["conclave", "etcd"] = "conclave"
     """The program that the nodes ran."""
     leader_loss: Literal["fast", "etcd", ""] = ""
-    """How the members replaced a dead leader, as `conclave up --leader-loss`. Never "" in reports:
-    older ones get the only value that their engine had."""
+    """How the members replaced a dead leader, as `conclave up --leader-loss`. A report without
+    this key is read with the default of its engine, so the value is never ""."""
     nodes: int
     """Number of nodes."""
     endpoints: dict[str, str] = {}
     """The name of the node at each endpoint."""
     began: str
-    """RFC 3339, UTC."""
+    """Start time in RFC 3339 format, UTC."""
     duration_ms: float
-    """From the beginning of the load to its end."""
+    """The duration of the workload."""
     environment: dict[str, Any] = {}
-    """Versions, kernel, processors, load, and settings of the cluster."""
+    """Versions, kernel, CPUs, system load, and cluster settings."""
     plan: str = ""
     """The executed drill as YAML, with every random choice written out."""
     probe_interval_ms: float
-    """Time between two writes of one client. Outages are not measured more precisely."""
+    """The interval between two writes of one client, and so the resolution of outages."""
     stall_ms: float = 100.0
-    """An answer that took longer counts as an outage. The limit is lower without a leader."""
+    """A slower response counts as an outage. The limit is lower without a leader."""
     injections: tuple[Injection, ...] = ()
     """All steps that acted on the cluster."""
     failovers: tuple[Failover, ...] = ()
-    """The consequences of each fault."""
+    """The impact of each fault."""
     windows: tuple[Window, ...] = ()
     """The outages of all clients."""
     operations: Operations
@@ -522,19 +522,19 @@ class Report(msgspec.Struct, frozen=True, kw_only=True):
     load: tuple[LoadFigures, ...] = ()
     """Rates and latencies before, during and after the faults."""
     slices: tuple[Slice, ...] = ()
-    """The course of the run."""
+    """The time series of the run."""
     checks: tuple[CheckResult, ...] = ()
     """The results of all checks."""
     budget: tuple[BudgetLine, ...] = ()
-    """The name of a service and a dot precede the names of its limits."""
+    """The limits and their measured values. A service's limits are named `SERVICE.LIMIT`."""
     services: tuple[ServiceResult, ...] = ()
-    """What the drill cost the users of services."""
+    """The impact of the drill on each service."""
     events: tuple[dict[str, Any], ...] = ()
     """The supervisor's events, as in events.jsonl, with `at_ms`."""
     logs: dict[str, tuple[str, ...]] = {}
     """Log lines around faults, by node."""
     target: TargetState | None = None
-    """The state in which the drill has left an etcd that others run."""
+    """The state of the external etcd cluster after the drill."""
 
     def __post_init__(self) -> None:
         if not self.leader_loss:

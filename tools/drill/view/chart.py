@@ -155,7 +155,7 @@ def service_svg(report: Report, colours: Colours = COLOURS, width: int = WIDTH) 
     pen, rows = Pen(report.duration_ms, colours, width), service_lanes(report)
     parts = [part for place, row in enumerate(rows) for part in _lane(pen, place * LANE, row)]
     parts += pen.seconds(0, LANE * len(rows), faults(report))
-    title = "Faults, and the leaders, outages and stale data of services, over time"
+    title = "Timeline of faults and of service leaders, outages and stale data"
     return _svg(width, LANE * len(rows) + AXIS, title, parts, colours)
 
 
@@ -195,7 +195,7 @@ def timeline_svg(report: Report, colours: Colours = COLOURS, width: int = WIDTH)
     parts += _load(pen, top, course(report, POINTS_MAX))
     parts += pen.seconds(top, top + LOAD, faults(report))
     parts += pen.legend(top - 5, [("acked/s", "load"), ("failed/s", "gap")])
-    title = "Faults, leaders, campaigns and outages of each client above the load, over time"
+    title = "Timeline of faults, leaders, elections, client outages and throughput"
     return _svg(width, top + LOAD + AXIS, title, parts, colours)
 
 

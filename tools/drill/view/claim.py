@@ -34,10 +34,10 @@ MEANINGS: Final[Mapping[str, str]] = {
     "void": "The run is inconclusive.",
     "aborted": "A step failed, the drill was interrupted, or a target needs repair.",
 }
-NO_WRITES: Final = "the load had no acknowledged writes"
-NO_WRITERS: Final = "the load had no writers"
+NO_WRITES: Final = "the workload had no acknowledged writes"
+NO_WRITERS: Final = "the workload had no writers"
 NO_FINAL_STATE: Final = "the final state is not known"
-"""The beginning of a reason of a void run."""
+"""The beginning of a reason of an inconclusive run. Stored reports contain these words."""
 OF_ANSWERS: Final = frozenset({"revision", "linearizability", "watch", "lease", "cross-check"})
 """The checks of the responses to conclave's own load."""
 OF_FAULTS: Final = frozenset({"unavailable_p50", "recover_max", "elections_max", "write_p99_max"})
@@ -69,7 +69,7 @@ def _kept_writes(report: Report) -> Iterator[str]:
     if report.outcome not in ("passed", "budget"):
         return
     if count_claim(report, "lost").tone == OK:
-        yield "No acknowledged write of conclave's own load was lost."
+        yield "No acknowledged write of the built-in workload was lost."
     for service in report.services:
         if service.writes and service.writes.acked and not service.writes.lost:
             yield f"No acknowledged write of {service.name} was lost."
@@ -77,7 +77,7 @@ def _kept_writes(report: Report) -> Iterator[str]:
 
 def _untested(report: Report) -> Iterator[str]:
     if not _has_acked(report, "write"):
-        yield "writes of conclave's own load"
+        yield "writes of the built-in workload"
     for service in report.services:
         tested = {
             "outages": service.probes > 0,
@@ -108,11 +108,11 @@ def count_claim(report: Report, name: str) -> Claim:
         return Claim(UNCHECKED, NO_WRITES)
     if name == "stale":
         reads = _has_acked(report, "read")
-        return Claim(OK) if reads else Claim(UNCHECKED, "the load had no linearizable reads")
+        return Claim(OK) if reads else Claim(UNCHECKED, "the workload had no linearizable reads")
     if any(reason.startswith(NO_FINAL_STATE) for reason in report.reasons):
         return Claim(UNDECIDED, NO_FINAL_STATE)
     if any(each.name == "revision" and each.result != "ok" for each in report.checks):
-        return Claim(UNDECIDED, "the check of revisions did not pass")
+        return Claim(UNDECIDED, "the revision check did not pass")
     return Claim(OK)
 
 
@@ -129,9 +129,9 @@ def check_claim(report: Report, check: CheckResult) -> Claim:
     if check.name in OF_ANSWERS and not report.operations.acked:
         return Claim(UNCHECKED, "no operation was acked")
     if check.name == "lease" and _is_turned_off(report, "leases"):
-        return Claim(UNCHECKED, "the load had no leases")
+        return Claim(UNCHECKED, "the workload had no leases")
     if check.name == "watch" and _is_turned_off(report, "watchers"):
-        return Claim(UNCHECKED, "the load had no watchers")
+        return Claim(UNCHECKED, "the workload had no watchers")
     if check.name in OF_ANSWERS - {"lease"} and not _has_acked(report, "write"):
         return Claim(UNCHECKED, NO_WRITES)
     return Claim(OK, check.note)
@@ -149,24 +149,24 @@ def _service_claim(report: Report, service: ServiceResult) -> Claim:
     if service.outcome != "passed":
         own = (reason for reason in report.reasons if service.name in reason)
         return Claim(OVER_BUDGET, next(own, service.reason))
-    return _if_completed(report, OK, "it kept running, and exceeded no limit")
+    return _if_completed(report, OK, "it kept running and stayed within its limits")
 
 
 def budget_claim(report: Report, line: BudgetLine) -> Claim:
     """Return the state of a limit."""
     if line.found == UNKNOWN:
-        return Claim(UNDECIDED, "it was not measured")
+        return Claim(UNDECIDED, "not measured")
     if not line.kept:
-        return Claim(BROKEN, f"{line.found} is more than {line.limit}")
+        return Claim(BROKEN, f"{line.found} exceeds {line.limit}")
     if "." in line.name:
         return _if_completed(report, KEPT)
     if line.name.startswith(("unavailable_", "write_")) and not measures_outages(report):
         return Claim(UNCHECKED, NO_WRITERS)
     faults = [each for each in report.injections if each.harmful]
     if line.name in OF_FAULTS and not report.failovers:
-        return Claim(UNCHECKED, "there was no fault")
+        return Claim(UNCHECKED, "no fault was injected")
     if line.name == "recover_max" and all(each.ended_ms is None for each in faults):
-        return Claim(UNCHECKED, "no fault has ended")
+        return Claim(UNCHECKED, "no fault ended during the run")
     if report.outcome in ("void", "aborted") and all(each.idle for each in faults):
         return Claim(UNCHECKED, "no fault took effect")
     return Claim(KEPT)
@@ -177,7 +177,7 @@ def _if_completed(report: Report, tone: Tone, why: str = "") -> Claim:
     if report.outcome == "void":
         return Claim(UNDECIDED, "the run is inconclusive")
     if report.outcome == "aborted" or any(each.name == "exec" for each in report.checks):
-        return Claim(UNDECIDED, "the drill was not completed")
+        return Claim(UNDECIDED, "the drill did not complete")
     return Claim(tone, why)
 
 

@@ -23,7 +23,7 @@ import msgspec
 from conclave.tools.drill.report.document import Failover, Outcome, Report, ServiceResult
 from conclave.tools.drill.view.claim import measures_outages
 from conclave.tools.drill.view.figure import count_text
-from conclave.tools.drill.view.word import NONE, plural
+from conclave.tools.drill.view.word import NONE, outcome_name, plural
 from conclave.tools.settings.quantity import format_measured
 from conclave.tools.terminal.view.colour import PLAIN, Paint
 from conclave.tools.terminal.view.table import columns, printable
@@ -125,7 +125,7 @@ def compare_reports(a: Sequence[Report], b: Sequence[Report]) -> Comparison:
         ValueError: a set is empty.
     """
     if not a or not b:
-        raise ValueError("nothing to compare: each side needs a report")
+        raise ValueError("nothing to compare: each side needs at least one report")
     sides, notes = (side(a), side(b)), tuple(differences(a, b))
     a, b = ([one for one in reports if one.exit_code != Outcome.VOID] for reports in (a, b))
     others = {name: values for name, _, values in samples(b)}
@@ -242,10 +242,9 @@ def side(reports: Sequence[Report]) -> Side:
 
 
 EXPLAINED: Final = {
-    "engine": "; a real etcd is another program, so outages and times differ without any change "
-    "of yours",
-    "leader loss": "; after the death of a leader, clients wait 0.1 s with fast, and 1 to 2 s with "
-    "etcd",
+    "engine": "; the engines are different programs, so outages and latencies differ even if your "
+    "service is unchanged",
+    "leader loss": "; leader failover takes 0.1 s with fast, and 1 to 2 s with etcd",
 }
 """What a different condition means for the figures."""
 
@@ -257,40 +256,40 @@ def differences(a: Sequence[Report], b: Sequence[Report]) -> list[str]:
         ("engine", lambda report: report.engine),
         ("leader loss", lambda report: report.leader_loss),
         ("nodes", lambda report: report.nodes),
-        ("processors", lambda report: report.environment.get("processors", NONE)),
+        ("CPUs", lambda report: report.environment.get("processors", NONE)),
     )
     notes = []
     for name, of in facts:
         left, right = (sorted({str(of(one)) for one in reports}) for reports in (a, b))
         if left != right:
             notes.append(
-                f"{name}: {', '.join(left)} against {', '.join(right)}{EXPLAINED.get(name, '')}"
+                f"{name}: {', '.join(left)} vs. {', '.join(right)}{EXPLAINED.get(name, '')}"
             )
     void = [sum(one.exit_code == Outcome.VOID for one in reports) for reports in (a, b)]
     if any(void):
-        notes.append(f"void runs, which are left out: {void[0]} against {void[1]}")
+        notes.append(f"inconclusive runs (excluded): {void[0]} vs. {void[1]}")
     return notes
 
 
 def comparison_lines(comparison: Comparison, paint: Paint = PLAIN) -> list[str]:
     """Return the comparison as text."""
-    titles = ["", "A", "B", "values", "change", f"{comparison.confidence:.0%} interval", ""]
+    titles = ["", "A", "B", "samples", "change", f"{comparison.confidence:.0%} interval", ""]
     rows = [[paint(title, "dim") for title in titles]]
     rows += [change_row(one, paint) for one in comparison.changes]
     return [
         side_line("A", comparison.a),
         side_line("B", comparison.b),
         *(paint(printable(f"differs: {note}"), "yellow") for note in comparison.notes),
-        *(columns(rows) if comparison.changes else ["no figure is known on both sides"]),
+        *(columns(rows) if comparison.changes else ["no metric was measured on both sides"]),
     ]
 
 
 def side_line(letter: str, side: Side) -> str:
-    """Return a line such as `A  leader-kill (etcd)  5 reports: passed 5  own load: lost 0 …`."""
-    outcomes = ", ".join(f"{name} {count}" for name, count in side.outcomes.items())
+    """Return a line such as `A  leader-kill (etcd)  5 reports: passed 5  workload: lost 0 …`."""
+    outcomes = ", ".join(f"{outcome_name(name)} {count}" for name, count in side.outcomes.items())
     outcomes += f", {plural(side.warnings, 'warning')}" if side.warnings else ""
     noun = "report" if side.reports == 1 else "reports"
-    counts = f"own load: lost {side.lost}  duplicated {side.duplicated}  stale {side.stale}"
+    counts = f"workload: lost {side.lost}  duplicated {side.duplicated}  stale {side.stale}"
     return printable(
         f"{letter}  {side.name} ({side.engine})  {side.reports} {noun}: {outcomes}  {counts}"
     )
@@ -300,7 +299,7 @@ def change_row(change: Change, paint: Paint) -> list[str]:
     """Return the row of a figure. A change that is not significant is marked as such, however
     large."""
     if change.low is None or change.high is None:
-        between, said = NONE, "too few values"
+        between, said = NONE, "too few samples"
     else:
         between = (
             f"{written(change.low, change.unit, '+')} … {written(change.high, change.unit, '+')}"

@@ -67,12 +67,14 @@ from conclave.tools.terminal.view.status_view import number
 
 BROKEN: Final = Tone("", "✗", "red")
 """The state of a count that should be 0."""
-REFUSED: Final = "failed and unknown operations break no promise: they were never acked"
+REFUSED: Final = "failed and unknown operations were never acked, so they violate no guarantee"
 COUNTS: Final = {
-    "lost": "acked, but not in the store",
-    "duplicated": "took effect twice",
-    "stale": "reads older than a write that was acked before them",
+    "lost": "acked, but missing from the store",
+    "duplicated": "applied twice",
+    "stale": "reads that missed an earlier acked write",
 }
+CHECK_LABELS: Final = {"cross-check": "checkers agree"}
+"""How checks are shown whose names in report.json do not explain themselves."""
 PLAN: Final = "The executed drill"
 
 
@@ -82,7 +84,7 @@ def verdict(report: Report) -> Verdict:
     facts = (
         f"seed {report.seed}",
         plural(count, "fault"),
-        plural(report.nodes, "node") + (" of etcd" if report.engine == "etcd" else ""),
+        plural(report.nodes, "node") + (" (etcd)" if report.engine == "etcd" else ""),
         format_measured(report.duration_ms),
     )
     return Verdict(
@@ -101,8 +103,8 @@ def sections(report: Report) -> list[Section]:
     """Return all sections. Those without content stay empty and are not shown."""
     of_etcd, folded = " (etcd)" if report.services else "", load_is_folded(report)
     load = [
-        Section("cost", f"Cost{of_etcd}", cost(report), folded),
-        Section("promises", f"Promises{of_etcd}", promises(report), folded),
+        Section("cost", f"Impact{of_etcd}", cost(report), folded),
+        Section("promises", f"Guarantees{of_etcd}", promises(report), folded),
         Section("faults", f"Faults{of_etcd}", fault_blocks(report), folded),
         Section("timeline", f"Timeline{of_etcd}", timeline(report), folded),
     ]
@@ -141,7 +143,7 @@ def load_summary(report: Report) -> str:
     """Return the line that stands for the folded sections."""
     longest = longest_outage(report) if measures_outages(report) else NONE
     outage = "" if longest == NONE else f"longest outage {longest}, "
-    return f"etcd under conclave's own load: {outage}no check failed"
+    return f"etcd under the built-in workload: {outage}no check failed"
 
 
 def highlights(report: Report) -> list[Highlight]:
@@ -173,7 +175,7 @@ def etcd_highlights(report: Report) -> list[Highlight]:
         Highlight(
             "not acked",
             number(done.failed + done.unknown),
-            f"{number(done.unknown)} unknown, of which {number(done.unknown_applied)} took effect",
+            f"{number(done.unknown)} unknown, of which {number(done.unknown_applied)} applied",
         ),
     ]
 
@@ -181,7 +183,7 @@ def etcd_highlights(report: Report) -> list[Highlight]:
 def count_highlight(report: Report) -> Highlight:
     """Return the sum of the counts that should be 0. A sum of 0 names only the tested counts."""
     done = report.operations
-    below = f"of {number(done.acked)} acked in conclave's own load"
+    below = f"of {number(done.acked)} acked in the built-in workload"
     if broken := done.lost + done.duplicated + done.stale:
         return Highlight(listed([*COUNTS], "or"), number(broken), below, "red")
     if tested := [name for name in COUNTS if count_claim(report, name).tone == OK]:
@@ -204,7 +206,7 @@ def perspective(figure: Figure) -> str:
     if figure.over_faults is None:
         return "not caused by a fault"
     low, middle, high = figure.over_faults
-    usual = "at each fault" if low == high else f"half within {figure.write(middle)}"
+    usual = "for every fault" if low == high else f"median {figure.write(middle)}"
     limits = [line.limit for line in figure.budget if "_max" in line.name]
     return usual + (f" · budget {limits[0]}" if limits else "")
 
@@ -231,12 +233,10 @@ def cost(report: Report) -> list[Block]:
     others = [limit_item(report, line) for line in other_budget(report) if "." not in line.name]
     return [
         Note(
-            "the figures below are those of etcd, under conclave's own load"
-            if report.services
-            else ""
+            "the results below are for etcd under the built-in workload" if report.services else ""
         ),
         Note("" if report.services else leader_loss_note(report.leader_loss)),
-        Table("figures", [Column(title, title in titles[1:4]) for title in titles], rows),
+        Table("metrics", [Column(title, title in titles[1:4]) for title in titles], rows),
         Note(slow_note(report)),
         Items("budget", others),
     ]
@@ -254,13 +254,13 @@ def promises(report: Report) -> list[Block]:
     applied = f"({number(done.unknown_applied)} applied)"
     counts = [
         Item(f"{number(done.acked)} acked", meaning="succeeded"),
-        Item(f"{number(done.failed)} failed", meaning="refused, without effect"),
-        Item(f"{number(done.unknown)} unknown {applied}", meaning="without an answer"),
+        Item(f"{number(done.failed)} failed", meaning="rejected and not applied"),
+        Item(f"{number(done.unknown)} unknown {applied}", meaning="no response"),
     ]
     return [
         Items("operations", counts),
         Note(REFUSED if done.failed or done.unknown else ""),
-        Items("promises", [count_item(report, name) for name in COUNTS]),
+        Items("guarantees", [count_item(report, name) for name in COUNTS]),
         Items("checks", [check_item(report, check) for check in own_checks(report)]),
     ]
 
@@ -276,7 +276,8 @@ def count_item(report: Report, name: str) -> Item:
 
 def check_item(report: Report, check: CheckResult) -> Item:
     """Return the result of a check with its findings."""
-    return Item(check.name, *check_claim(report, check), check.findings)
+    label = CHECK_LABELS.get(check.name, check.name)
+    return Item(label, *check_claim(report, check), check.findings)
 
 
 def fault_blocks(report: Report) -> list[Block]:
@@ -294,7 +295,7 @@ def fault_blocks(report: Report) -> list[Block]:
     ]
     outages = measures_outages(report)
     rows = [fault_row(f"{place:>{places}}", fault, outages=outages) for place, fault in numbered]
-    legend = "Times with a + count from the fault, recover counts from its end."
+    legend = "Times with a + are measured from the start of the fault, recover from its end."
     return [
         Table("faults", columns, rows),
         *(
@@ -331,7 +332,8 @@ def service_blocks(report: Report) -> list[Block]:
     titles = ("service", "outage", "fault", "served", "cluster", "first error")
     rows = [Row(cells) for cells in service_rows(report)]
     legend = (
-        "Served and cluster: how long after the fault the service and the cluster served again."
+        "served, cluster: time from the fault until the service and the cluster served requests"
+        " again"
     )
     requests = [
         Row(cells, phase.p99_ms + 1e6 * phase.failed / phase.requests)
@@ -351,11 +353,11 @@ def service_blocks(report: Report) -> list[Block]:
         Note(leader_loss_note(report.leader_loss) if report.services else ""),
         Chart(services=True),
         *fault_sentences(report),
-        Table("outages of services", [Column(title) for title in titles], rows),
-        Note(legend if rows else "", Depth.REPORT),
+        Table("service outages", [Column(title) for title in titles], rows),
+        Note(legend if any(each.outages for each in report.services) else ""),
         Items("failed", [Item(text) for text in failure_texts(report)]),
         Table(
-            "times of requests to services",
+            "service latencies",
             [Column("service"), Column("fault"), *(Column(title, True) for title in measures)],
             requests,
         ),
@@ -394,7 +396,7 @@ def timeline(report: Report) -> list[Block]:
     ]
     measures = ("rate", "p50", "p90", "p99", "p99.9", "max")
     interval = format_measured(report.probe_interval_ms)
-    finest = f"Outages are measured to within {interval}, the time between "
+    finest = f"Outages are measured to within {interval}, the interval between "
     return [
         Chart(),
         Table(
@@ -405,7 +407,7 @@ def timeline(report: Report) -> list[Block]:
         ),
         Table(
             "outages",
-            [Column("client"), Column("kind"), Column("began", True), Column("length", True)],
+            [Column("client"), Column("kind"), Column("start", True), Column("duration", True)],
             gaps,
             Depth.EVIDENCE,
             folded=True,

@@ -38,7 +38,7 @@ def event_table(report: Report) -> Table:
     ]
     return Table(
         "events",
-        [Column("at", number=True), Column("event"), Column("node"), Column("facts")],
+        [Column("at", number=True), Column("event"), Column("node"), Column("details")],
         rows,
         Depth.EVIDENCE,
         whole="events.jsonl",

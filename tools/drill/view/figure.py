@@ -41,21 +41,21 @@ def count_text(count: float | None) -> str:
 ROWS: tuple[tuple[str, str, Callable[[Failover], float | None], bool], ...] = (
     (
         "unavailable",
-        "the longest outage of writes for a client that fails over",
+        "longest write outage for a client that fails over",
         lambda found: found.unavailable_ms,
         False,
     ),
-    ("detect", "from the fault to the first campaign", lambda found: found.detect_ms, True),
-    ("elect", "until there is a leader", lambda found: found.elect_ms, True),
-    ("commit", "until an entry of its term is committed", lambda found: found.commit_ms, True),
-    ("client", "until that client is served", lambda found: found.client_ms, True),
+    ("detect", "from the fault until an election starts", lambda found: found.detect_ms, True),
+    ("elect", "until a leader is elected", lambda found: found.elect_ms, True),
+    ("commit", "until it commits an entry in its term", lambda found: found.commit_ms, True),
+    ("client", "until the client's writes succeed again", lambda found: found.client_ms, True),
     (
         "recover",
         "from the end of the fault until all members have applied all writes",
         lambda found: found.recover_ms,
         False,
     ),
-    ("elections", "for each fault", lambda found: found.elections, False),
+    ("elections", "per fault", lambda found: found.elections, False),
 )
 
 
@@ -86,7 +86,7 @@ def slow_note(report: Report) -> str:
     if report.stall_ms <= FAST_MS:
         return ""
     return (
-        f"while a leader served, only answers slower than {format_measured(report.stall_ms)} "
+        f"with a leader, only responses slower than {format_measured(report.stall_ms)} "
         "count as an outage"
     )
 

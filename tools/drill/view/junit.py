@@ -15,7 +15,7 @@ from xml.etree import ElementTree
 from conclave.tools.drill.report.document import Outcome, Report
 from conclave.tools.drill.view.claim import Claim, budget_claim, check_claim, meaning
 from conclave.tools.drill.view.text import report_lines
-from conclave.tools.drill.view.word import fit
+from conclave.tools.drill.view.word import fit, outcome_name
 
 Result = Literal["failure", "error", "skipped"]
 OUTCOMES: Final[dict[int, Result]] = {Outcome.BUDGET: "failure", Outcome.VIOLATED: "failure"}
@@ -69,7 +69,8 @@ def suite_of(report: Report) -> Suite:
 def cases_of(report: Report) -> list[Case]:
     """Return the cases of a drill. The first is its outcome, and has the whole duration."""
     result = OUTCOMES.get(report.exit_code, "error") if report.exit_code else None
-    message = f"{report.outcome}: {report.reasons[0] if report.reasons else meaning(report)}"
+    cause = report.reasons[0] if report.reasons else meaning(report)
+    message = f"{outcome_name(report.outcome)}: {cause}"
     return [
         Case("outcome", result, message, "\n".join(report.reasons), report.duration_ms),
         *(case_of(f"budget {line.name}", budget_claim(report, line)) for line in report.budget),

@@ -135,7 +135,7 @@ def table(block: Table) -> str:
 def lanes_text(block: Lanes) -> str:
     """Return the rows around a finding as a table. Faults and problems are bold."""
     finding = block.finding.shortened(ROWS_MAX)
-    rows = [["at", "replica", "member", "request, or what happened"], ["---:", *["---"] * 3]]
+    rows = [["at", "replica", "member", "request or event"], ["---:", *["---"] * 3]]
     for row in finding.rows:
         text, bold = plain(row_text(row), TRACE_ROW_MAX), is_problem(row) or row.kind == "fault"
         cells = (moment(row.at_ms), plain(row.replica), plain(row.member))

@@ -66,7 +66,7 @@ def html_page(report: Report) -> str:
     )
     parts = [(one, section_html(report, one)) for one in shown if not one.folded]
     if folded := [section_html(report, one) for one in shown if one.folded]:
-        load = Section("load", "Load of conclave itself", ())
+        load = Section("load", "Built-in workload", ())
         parts.append((load, section(load.name, load.title, details(load_summary(report), *folded))))
     return whole_page(
         found,
@@ -96,9 +96,9 @@ def whole_page(
     body = [
         Html('<a class="skip" href="#content">Skip to the report</a>'),
         top,
-        element("nav", *anchors, aria_label="Parts of the report"),
+        element("nav", *anchors, aria_label="Report sections"),
         element("main", content, id="content"),
-        element("footer", "For programs: ", json, ", ", element("code", schema), "."),
+        element("footer", "Machine-readable: ", json, ", ", element("code", schema), "."),
     ]
     return f"<!doctype html>\n{element('html', head(found), element('body', *body), lang='en')}\n"
 
@@ -235,7 +235,7 @@ def cell_html(cell: Cell) -> Html:
 def filters(events: Sequence[Row]) -> Html:
     """Return the filters by kind and text. They stay hidden until the script runs."""
     kinds = Counter(str(row.cells[1]) for row in events)
-    choices = [element("option", f"all kinds ({number(len(events))})", value="")]
+    choices = [element("option", f"all types ({number(len(events))})", value="")]
     choices += [
         element("option", f"{kind} ({number(count)})", value=kind)
         for kind, count in sorted(kinds.items())
@@ -243,7 +243,7 @@ def filters(events: Sequence[Row]) -> Html:
     return join(
         [
             Html('<form id="filter" hidden>'),
-            element("label", "Kind ", element("select", *choices, id="kind")),
+            element("label", "Type ", element("select", *choices, id="kind")),
             element("label", "Contains ", Html('<input type="search" id="words">')),
             element("output", id="shown"),
             Html("</form>"),

@@ -191,7 +191,7 @@ class ReplayBuilder:
             self.leaderships[term] = here
         elif line.peer and term in self.leaderships:
             began = self.leaderships[term]
-            leader, text = self.steps[began].node, f"leads term {term}"
+            leader, text = self.steps[began].node, f"is the leader in term {term}"
             self.messages.append(
                 Message(sender=leader, to=line.node, text=text, sent=began, arrived=here)
             )

@@ -61,7 +61,7 @@ def failure_texts(report: Report) -> list[str]:
         for service in report.services
         if service.failed_share is not None
         for text in (
-            f"{service.name} {share(service.failed_share)} in the run",
+            f"{service.name} {share(service.failed_share)} overall",
             f"{service.name} {share(service.failed_worst_second or 0.0)} in the worst second",
         )
     ]
@@ -80,7 +80,7 @@ def service_logs(report: Report) -> list[tuple[str, Sequence[str]]]:
     found: list[tuple[str, Sequence[str]]] = []
     for service in report.services:
         if service.log:
-            found.append((f"log of {service.name} when it ended", service.log))
+            found.append((f"log of {service.name} when it exited", service.log))
         for one in shown_outages(service, report):
             if one.log and one.log != service.log:
                 length, began = (

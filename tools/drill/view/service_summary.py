@@ -25,6 +25,8 @@ SPANS: Final[Mapping[str, str]] = {
     "no-leader": "no leader",
     "stale": "stale data",
 }
+FINDING_NAMES: Final[Mapping[str, str]] = {**SPANS, "two-leaders": "two leaders (split brain)"}
+"""The same for figures and sentences, which have more room than the row of a chart."""
 SERVICES_MAX: Final = 4
 SENTENCES_MAX: Final = 10
 TEXT_MAX: Final = 80
@@ -33,18 +35,16 @@ TEXT_MAX: Final = 80
 def highlights_of(service: ServiceResult) -> Iterator[Highlight]:
     """Yield the figures of a service that were measured."""
     if service.probes:
-        failed = (
-            f"{number(service.failed)} of {plural(service.probes, 'request')} failed in the run"
-        )
+        failed = f"{number(service.failed)} of {plural(service.probes, 'request')} failed"
         yield Highlight("longest outage", format_measured(service.unavailable_max_ms), failed)
     if (writes := service.writes) is not None and (writes.acked or writes.doubled):
-        counts = f"{number(len(writes.lost))} lost, {number(len(writes.doubled))} doubled"
+        counts = f"{number(len(writes.lost))} lost, {number(len(writes.doubled))} duplicated"
         colour = "red" if writes.lost or writes.doubled else ""
         yield Highlight("writes", counts, f"of {number(writes.acked)} acked", colour)
     longest = (service.two_leaders_max_ms, service.no_leader_max_ms, service.stale_max_ms)
-    for (kind, name), length_ms in zip(SPANS.items(), longest, strict=True):
+    for (kind, name), length_ms in zip(FINDING_NAMES.items(), longest, strict=True):
         if length_ms is not None:
-            below = "until the end" if kind in service.lasting else "at the longest"
+            below = "until the end of the run" if kind in service.lasting else "longest period"
             yield Highlight(name, format_measured(length_ms), below)
 
 
@@ -63,7 +63,7 @@ def service_figures(service: ServiceResult) -> Items:
         Item(f"{each.label} {each.value}", meaning=each.below) for each in highlights_of(service)
     ]
     if service.restarts:
-        items.append(Item(f"ended, and was back after {plural(service.restarts, 'restart')}"))
+        items.append(Item(f"exited, recovered after {plural(service.restarts, 'restart')}"))
     figures = {
         "leads": service.no_leader_max_ms,
         "writes": service.writes if has_acked_writes(service) else None,
@@ -97,14 +97,14 @@ def _no_effect(report: Report, fault: Injection) -> str:
         checked = {
             "outage": service.probes > 0,
             "second leader": service.two_leaders_max_ms is not None,
-            "time without a leader": service.no_leader_max_ms is not None,
+            "leaderless period": service.no_leader_max_ms is not None,
             # Short times of stale data have no span, so their fault is not known.
             "stale data": service.stale_max_ms == 0,
         }
         if absent := [name for name, done in checked.items() if done]:
             sentences.append(f"{short(service.name, TEXT_MAX)} had no {listed(absent, 'or')}")
     if sentences and fault.idle:
-        return "it impaired nothing"
+        return "it had no effect"
     return "; ".join(sentences[:SERVICES_MAX])
 
 
@@ -115,8 +115,8 @@ def _effects(report: Report, fault: Injection) -> str:
         longest: dict[str, float] = {}
         earlier: list[str] = []
         effects: list[tuple[str, ServiceOutage | ServiceSpan]] = [
-            *((f"no answer{f' to {e.probe}' if e.probe else ''}", e) for e in service.outages),
-            *((SPANS[e.kind], e) for e in service.spans if e.kind in SPANS),
+            *((f"an outage{f' of {e.probe}' if e.probe else ''}", e) for e in service.outages),
+            *((FINDING_NAMES[e.kind], e) for e in service.spans if e.kind in SPANS),
         ]
         for name, effect in effects:
             length_ms = effect.length_ms(report.duration_ms)

@@ -26,16 +26,16 @@ OUTCOMES: Final[Mapping[str, Tone]] = {
     "passed": Tone("PASSED", "✓", "green"),
     "budget": Tone("OVER BUDGET", "✗", "yellow"),
     "violated": Tone("VIOLATED", "✗", "red"),
-    "void": Tone("VOID", "?", "yellow"),
+    "void": Tone("INCONCLUSIVE", "?", "yellow"),
     "aborted": Tone("ABORTED", "✗", "yellow"),
 }
 RESULTS: Final[Mapping[str, Tone]] = {
     "ok": Tone("ok", "✓", "green"),
     "violated": Tone("VIOLATED", "✗", "red"),
-    "unknown": Tone("undecided", "?", "yellow"),
+    "unknown": Tone("inconclusive", "?", "yellow"),
     "unchecked": Tone("not checked", "?", "yellow"),
 }
-KEPT: Final = Tone("kept", "✓", "green")
+KEPT: Final = Tone("met", "✓", "green")
 BROKEN: Final = Tone("exceeded", "✗", "red")
 
 

@@ -27,13 +27,15 @@ def state_lines(state: TargetState) -> list[str]:
 def _items(state: TargetState) -> list[Item]:
     good, unchecked = RESULTS["ok"], RESULTS["unchecked"]
     items = [
-        Item(f"{each.name} {each.role or 'does not serve'}", good if each.role else WRONG)
+        Item(f"{each.name} {each.role or 'not serving'}", good if each.role else WRONG)
         for each in state.members
     ]
     if state.alarms is None:
         items.append(Item("alarms", unchecked))
     else:
-        items += [Item(f"alarm {name}", WRONG) for name in state.alarms] or [Item("no alarm", good)]
+        items += [Item(f"alarm {name}", WRONG) for name in state.alarms] or [
+            Item("no alarms", good)
+        ]
     if state.keys_left is None:
         return [*items, Item("keys", unchecked)]
     return [*items, Item(f"{state.keys_left} keys left", WRONG if state.keys_left else good)]

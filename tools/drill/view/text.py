@@ -58,13 +58,13 @@ def report_lines(report: Report, paint: Paint = PLAIN) -> list[str]:
         text = f"warning: {short(warning, REASON_MAX)}"
         lines += [paint(line, "yellow") for line in wrapped(text, "  ")]
     if (more := len(report.warnings) - REASONS_MAX) > 0:
-        lines.append(f"  {plural(more, 'warning')} more in the report")
+        lines.append(f"  {plural(more, 'more warning')} in the report")
     for section in (each for each in sections(report) if not each.folded):
         summary = [block for block in section.blocks if block.depth is Depth.SUMMARY]
         blocks, hidden = few_logs(summary, LOGS_MAX)
         for block in blocks:
             lines += block_lines(report, block, paint)
-        lines += [f"  {plural(hidden, 'log')} more in the report"] if hidden else []
+        lines += [f"  {plural(hidden, 'more log')} in the report"] if hidden else []
     return [*lines, load_summary(report)] if load_is_folded(report) else lines
 
 
@@ -73,7 +73,7 @@ def headlines(report: Report, paint: Paint = PLAIN) -> list[str]:
 
     leader-kill  ✓ PASSED  seed 42  5 faults  3 nodes  32.0 s
 
-    leader-kill  ? VOID  the machine was too busy: load 18 on 2 processors
+    leader-kill  ? INCONCLUSIVE  the machine was too busy: load 18 on 2 CPUs
       seed 42  5 faults  3 nodes  32.0 s
     """
     found = verdict(report)
@@ -150,7 +150,7 @@ def table_lines(table: Table, paint: Paint) -> list[str]:
         ]
         for place, row in enumerate(rows)
     ]
-    more = [f"  {number(hidden)} {table.name} more in the report"] if hidden else []
+    more = [f"  {number(hidden)} more {table.name} in the report"] if hidden else []
     return [*columns(written), *more]
 
 
@@ -237,7 +237,7 @@ def lanes_lines(lanes: Lanes, paint: Paint) -> list[str]:
             shown = paint(part, "red") if is_problem(row) else part
             lines.append(f"{' ' * len(head) if place else head}{shown}")
     more = left_out_text(finding)
-    return [*lines, paint(f"  {more}; report.html shows more", "dim")] if more else lines
+    return [*lines, paint(f"  {more}; see report.html", "dim")] if more else lines
 
 
 def flowing(label: str, items: Sequence[str]) -> list[str]:

@@ -63,15 +63,15 @@ def _remarks(service: ServiceResult) -> Iterator[str]:
         return
     if trace.records:
         records = plural(trace.records, "record")
-        yield f"The whole trace of {service.name} is in {trace.file} beside the report ({records})."
+        yield f"The full trace of {service.name} is in {trace.file} next to the report ({records})."
     elif trace.traced:
         yield (
-            f"The trace of {service.name} is empty. Its program probably does not take its"
-            " endpoints from ETCDCTL_ENDPOINTS, or it does not use etcd itself."
+            f"The trace of {service.name} is empty. The service probably does not read its"
+            " endpoints from ETCDCTL_ENDPOINTS, or does not connect to etcd directly."
         )
     if trace.untraced:
         names = listed(trace.untraced, "and") if trace.traced else service.name
-        yield f"The requests of {names} were not recorded. To see them: {trace.hint}"
+        yield f"The requests of {names} were not traced. To trace them: {trace.hint}"
 
 
 def gist(finding: ServiceFinding) -> ServiceFinding:
@@ -113,4 +113,4 @@ def is_problem(row: TraceRow) -> bool:
 
 def left_out_text(finding: ServiceFinding) -> str:
     """Return how many rows around a finding are not shown; "" = none."""
-    return f"{plural(finding.left_out, 'row')} left out" if finding.left_out else ""
+    return f"{plural(finding.left_out, 'row')} omitted" if finding.left_out else ""

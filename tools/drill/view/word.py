@@ -39,7 +39,7 @@ def clipped(text: str, length_max: int = TEXT_MAX) -> str:
     """Return the beginning of a text, and how many characters are missing."""
     if len(text) <= length_max:
         return text
-    return f"{text[:length_max]}… ({number(len(text) - length_max)} characters more)"
+    return f"{text[:length_max]}… ({number(len(text) - length_max)} more characters)"
 
 
 def first(items: Sequence[T], count_max: int, where: str) -> tuple[Sequence[T], str]:
@@ -60,8 +60,13 @@ def listed(words: Sequence[str], conjunction: str) -> str:
     return f" {conjunction} ".join(filter(None, (", ".join(words[:-1]), words[-1])))
 
 
+def outcome_name(outcome: str) -> str:
+    """Return the word for a value of `Report.outcome`."""
+    return "inconclusive" if outcome == "void" else outcome
+
+
 def leader_loss_note(leader_loss: str) -> str:
     """Return what the death of a leader costs in this run, and on a real etcd."""
     if leader_loss == "etcd":
-        return "leader loss: etcd (a dead leader is replaced after an election timeout)"
-    return "leader loss: fast (on a real etcd, replacing a dead leader takes 1 to 2 s)"
+        return "leader failover: after an election timeout, as in etcd (--leader-loss etcd)"
+    return "leader failover: faster than etcd, which takes 1 to 2 s (--leader-loss fast)"
