@@ -401,11 +401,11 @@ class ClusterClient:
                 return answer
         if supervisor_process.pid:
             raise WaitTimeout(
-                f"supervisor {supervisor_process.pid} still runs",
+                f"supervisor {supervisor_process.pid} is still running",
                 hint=f"kill -9 {supervisor_process.pid}",
             )
         raise WaitTimeout(
-            "the supervisor still runs in another container",
+            "the supervisor is still running in another container",
             hint=f"kill -9 {pid} in that container",
         )
 
@@ -558,8 +558,8 @@ class ClusterClient:
                 raise
             again = f"conclave down -c {self.name}, then conclave up -c {self.name}"
             raise BadRequest(
-                f"the supervisor of {self.name!r} has no command {method!r}",
-                hint=f"after an update of conclave: {again}",
+                f"the supervisor of {self.name!r} does not support the command {method!r}",
+                hint=f"if conclave was upgraded: {again}",
                 data=error.data,
             ) from None
         return cast("dict[str, Any]", document["result"])
@@ -608,7 +608,8 @@ class ClusterClient:
         known = describe(self.name)
         if known.state == "running" and not os.path.exists(known.socket):
             raise Unreachable(
-                f"cluster {self.name!r} runs (supervisor {known.pid}), but its sockets are gone",
+                f"cluster {self.name!r} is running (supervisor {known.pid}), but its sockets are "
+                "missing",
                 hint=f"conclave down -c {self.name}; if it has just been started, try again",
                 data={"directory": str(known.directory), "pid": known.pid},
             )
@@ -635,4 +636,4 @@ def _with_new_fields(status: Mapping[str, Any]) -> StatusDocument:
 
 
 def _reject_json_value(value: object) -> NoReturn:
-    raise BadRequest(f"{value!r} is neither text nor a number", hint="for a node, use its name")
+    raise BadRequest(f"{value!r} must be a string or a number", hint="for a node, use its name")

@@ -33,7 +33,7 @@ def compare(status: StatusDocument, timeout_s: float, token: str = "") -> int:
     """
     deadline = time.monotonic() + timeout_s
     voters = [node for node in status["nodes"] if _is_running_voter(node)]
-    reason = "no voter runs"
+    reason = "no voting member is running"
     while time.monotonic() <= deadline and voters:
         try:
             revision = _revision(status, token)
@@ -44,7 +44,7 @@ def compare(status: StatusDocument, timeout_s: float, token: str = "") -> int:
             continue
         if len({compacted for _, compacted in answers.values()}) == 1:
             return _check_equal(revision, {name: sum_ for name, (sum_, _) in answers.items()})
-    raise WaitTimeout(f"the keys could not be compared in time: {reason}")
+    raise WaitTimeout(f"timed out comparing the members' keys: {reason}")
 
 
 def clear(status: StatusDocument, token: str = "") -> None:
@@ -66,7 +66,7 @@ def clear(status: StatusDocument, token: str = "") -> None:
             for alarm in alarms:
                 client.disarm(alarm)
     except ClientError as error:
-        raise ClusterError(f"the keys could not be deleted: {error}") from error
+        raise ClusterError(f"failed to delete the keys: {error}") from error
 
 
 def compact(status: StatusDocument, token: str = "") -> int:
@@ -80,7 +80,7 @@ def compact(status: StatusDocument, token: str = "") -> int:
         with open_client(status, serving_endpoints(status), token=token) as client:
             _compact(client, revision)
     except ClientError as error:
-        raise ClusterError(f"the history could not be compacted: {error}") from error
+        raise ClusterError(f"failed to compact the history: {error}") from error
     return revision
 
 
@@ -95,7 +95,7 @@ def advance(status: StatusDocument, token: str = "") -> None:
             client.put(rpc.PutRequest(key=UNRELATED))
             client.delete_range(rpc.DeleteRangeRequest(key=UNRELATED))
     except ClientError as error:
-        raise ClusterError(f"an unrelated key could not be written: {error}") from error
+        raise ClusterError(f"failed to write an unrelated key: {error}") from error
 
 
 def _compact(client: EtcdClient, revision: int) -> None:

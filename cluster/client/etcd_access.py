@@ -64,7 +64,7 @@ def serving_endpoints(status: StatusDocument) -> list[str]:
         node for node in status["nodes"] if node["state"] == "running" and node["role"] != "learner"
     ]
     if not voters:
-        raise Degraded("no node serves clients", hint="conclave start all")
+        raise Degraded("no node is serving clients", hint="conclave start all")
     voters.sort(key=lambda node: node["name"] != status["leader"])
     return [node["client"] for node in voters]
 
@@ -90,12 +90,15 @@ def _to_cluster_error(what: str, error: ClientError, writes: bool) -> ClusterErr
     if isinstance(error, CallFailed) and error.status not in UNANSWERED:
         data = {"grpc_status": int(error.status)}
         if error.text.endswith(USER_NAME_EMPTY):
-            hint = "etcdctl auth disable, because a real etcd accepts this only from a user"
+            hint = (
+                "etcdctl auth disable, because a real etcd requires an authenticated user for "
+                "this request"
+            )
             return ClusterError(text, hint=hint, data=data)
         kind = BadRequest if error.status == Status.INVALID_ARGUMENT else ClusterError
         return kind(text, data=data)
     if writes and isinstance(error, CallFailed | AnswerLost):
         return OutcomeUnknown(
-            f"{text}; it may or may not be committed", hint="read the key to find out"
+            f"{text}; it may or may not have been committed", hint="read the key to find out"
         )
     return Degraded(text, hint="conclave status")

@@ -143,7 +143,7 @@ def _launch(
             if ready:
                 return
         raise StartFailed(
-            "the supervisor ended before the cluster was ready",
+            "the supervisor exited before the cluster was ready",
             hint=f"see {paths.supervisor_log}",
             data={"log": last_lines(paths.supervisor_log, LOG_TAIL_LINES)},
         )
@@ -184,7 +184,7 @@ def _check_directory(config: ClusterConfig, paths: ClusterPaths) -> None:
         )
     if paths.data.resolve().is_relative_to(paths.runtime.parent.resolve()):
         raise Conflict(
-            f"{paths.data} is in the folder for sockets, which is emptied at each start",
+            f"{paths.data} is inside the socket directory, which is emptied at each start",
             hint="choose another directory: conclave up --data DIR",
         )
     if not (paths.data / "cluster.json").exists():
@@ -199,7 +199,7 @@ def _check_directory(config: ClusterConfig, paths: ClusterPaths) -> None:
         )
     if found := own_paths(paths.data):
         raise Conflict(
-            f"{found[0]} is there already, and belongs to no cluster",
+            f"{found[0]} already exists and does not belong to a cluster",
             hint="choose an empty directory",
         )
 
@@ -232,7 +232,8 @@ def _already_up(config: ClusterConfig, paths: ClusterPaths, deadline: float) -> 
         _check_tls(config, stored[0])
     if config.nodes != len(status["nodes"]):
         raise Conflict(
-            f"cluster {config.name!r} runs with {len(status['nodes'])} nodes, not {config.nodes}",
+            f"cluster {config.name!r} is running with {len(status['nodes'])} nodes, not "
+            f"{config.nodes}",
             hint="conclave add, or conclave remove; or use another name (-c)",
         )
     if status["state"] != "READY":
@@ -263,7 +264,7 @@ def _check_tls(wanted: ClusterConfig, stored: ClusterConfig) -> None:
         how = "with TLS" if stored.tls.on else "without TLS"
         raise Conflict(
             f"cluster {stored.name!r} is running {how}, or with other certificates",
-            hint="conclave down first, then the same command",
+            hint="conclave down, then run the command again",
         )
 
 
@@ -284,7 +285,7 @@ def _await_supervisor(paths: ClusterPaths, deadline: float) -> None:
             return
         if time.monotonic() >= deadline:
             raise WaitTimeout(
-                "the cluster, which another command has started, was not ready in time"
+                "timed out waiting for the cluster, which another command started, to become ready"
             )
         time.sleep(POLL_S)
 
@@ -293,7 +294,7 @@ def _await_end(paths: ClusterPaths, pid: int, deadline: float) -> None:
     """Wait until a stopping supervisor has ended."""
     while pid in (holder(paths.pid), holder(paths.lock)):
         if time.monotonic() >= deadline:
-            raise WaitTimeout(f"supervisor {pid} was stopping and has not ended in time")
+            raise WaitTimeout(f"timed out waiting for supervisor {pid} to exit")
         time.sleep(POLL_S)
 
 
@@ -316,7 +317,10 @@ def _read_progress(reader: int, deadline: float) -> Iterator[dict[str, Any]]:
     rest = b""
     while True:
         if not readable(reader, timeout_s=deadline - time.monotonic()):
-            raise WaitTimeout("the cluster was not ready in time", hint="conclave up --timeout 60s")
+            raise WaitTimeout(
+                "timed out waiting for the cluster to become ready",
+                hint="conclave up --timeout 60s",
+            )
         content = os.read(reader, 65_536)
         if not content:
             return
@@ -361,8 +365,8 @@ def make_data_folder(config: ClusterConfig, paths: ClusterPaths) -> None:
         if not is_trusted(owner) and not paths.config.exists():
             raise Conflict(
                 f"{paths.data} belongs to {user_name(owner)}, who could read the data",
-                hint="a new folder in it works: "
-                f"conclave up --data {quote(str(paths.data / config.name))}",
+                hint="use a new subdirectory: conclave up --data "
+                f"{quote(str(paths.data / config.name))}",
                 data={"path": str(paths.data), "owner": owner},
             )
 

@@ -75,7 +75,7 @@ class Permission(msgspec.Struct, frozen=True, kw_only=True):
         for name in members:
             if name not in allowed:
                 raise Unsafe(
-                    f"{command} {name} was not in the plan for this target",
+                    f"{command} {name} is not in the approved plan for this target",
                     hint=f'add the step to the drill, in Python as @drill(faults=["{command}"])',
                 )
 
@@ -87,8 +87,8 @@ class Permission(msgspec.Struct, frozen=True, kw_only=True):
         """
         if name not in self.services:
             raise Unsafe(
-                f"the service {name} was not in the plan for this target",
-                hint="add it to the key services of the drill",
+                f"service {name} is not in the approved plan for this target",
+                hint="add it to 'services' in the drill",
             )
 
     def check_write(self, method: str, request: bytes) -> None:
@@ -103,7 +103,7 @@ class Permission(msgspec.Struct, frozen=True, kw_only=True):
             self._check_lease(lease)
         match method:
             case "KV/Compact" if not self.compaction:
-                raise Unsafe("the history of a target is not compacted", hint=COMPACTION_HINT)
+                raise Unsafe("compaction is not allowed on a target", hint=COMPACTION_HINT)
             case "Lease/LeaseRevoke":
                 self._check_lease(rpc.LeaseRevokeRequest.FromString(request).ID)
             case "Lease/LeaseKeepAlive":
@@ -129,10 +129,10 @@ class Permission(msgspec.Struct, frozen=True, kw_only=True):
         prefixes = [OWN_KEYS] if touches_drill else named
         if not any(_within(prefix, key, range_end) for prefix in prefixes):
             shown = repr(key.decode(errors="replace"))
-            what = f"the range of keys from {shown}" if range_end else f"the key {shown}"
+            what = f"the key range starting at {shown}" if range_end else f"the key {shown}"
             raise Unsafe(
-                f"{what} is not the drill's own, and others use this etcd",
-                hint=f"write below {OWN_KEYS.decode()}, or add --allow-writes PREFIX",
+                f"{what} does not belong to the drill, and this etcd is shared",
+                hint=f"write under {OWN_KEYS.decode()}, or add --allow-writes PREFIX",
             )
 
     def draw_lease(self) -> int:
@@ -146,7 +146,7 @@ class Permission(msgspec.Struct, frozen=True, kw_only=True):
     def _check_lease(self, lease: int) -> None:
         if not self.owns(lease):
             raise Unsafe(
-                f"the lease {lease:x} is not the drill's own, and others use this etcd",
+                f"lease {lease:x} does not belong to the drill, and this etcd is shared",
                 hint="grant a lease in the drill, without an ID",
             )
 
@@ -263,8 +263,8 @@ def check_owned(status: StatusDocument | None, what: str) -> None:
     """
     if status is not None and "target" in status:
         raise Unsafe(
-            f"{what} is not allowed on a target: others use its keys",
-            hint=f"on a target, write and delete only keys below {OWN_KEYS.decode()}",
+            f"{what} is not allowed on a target: its keys are shared with other clients",
+            hint=f"on a target, write and delete only keys under {OWN_KEYS.decode()}",
         )
 
 

@@ -44,7 +44,7 @@ class SupervisorProcess:
                 self._pidfd = syscalls.pidfd_open(self.pid)
             except ProcessLookupError:
                 raise NotRunning(
-                    f"supervisor {self.pid} has just ended", hint="conclave up"
+                    f"supervisor {self.pid} has just exited", hint="conclave up"
                 ) from None
 
     def wait(self, until: float) -> bool:
@@ -114,7 +114,8 @@ def end_by_signal(cluster: KnownCluster, timeout_s: float, *, kill: bool = False
     process = _locking_process(lock, cluster.pid or 0)
     if process is None:
         raise Held(
-            f"cluster {cluster.name!r} runs in another container, and does not respond here",
+            f"cluster {cluster.name!r} is running in another container and is unreachable from "
+            "here",
             hint=f"kill {cluster.pid}, in that container",
             data={"directory": str(cluster.directory), "pid": cluster.pid},
         )
@@ -125,7 +126,9 @@ def end_by_signal(cluster: KnownCluster, timeout_s: float, *, kill: bool = False
             _send(process, signal.SIGKILL)
             readable(process, timeout_s=KILLED_S)
         if not readable(process, timeout_s=0):
-            raise WaitTimeout(f"supervisor {cluster.pid} still runs", hint=f"kill -9 {cluster.pid}")
+            raise WaitTimeout(
+                f"supervisor {cluster.pid} is still running", hint=f"kill -9 {cluster.pid}"
+            )
     finally:
         os.close(process)
 

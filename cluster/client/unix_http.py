@@ -48,9 +48,9 @@ class HttpAnswer:
         self._stream: BinaryIO = connection.makefile("rb")
         version, _, rest = self._line().partition(b" ")
         if not version:
-            raise NotRunning("the supervisor ended while it answered")
+            raise NotRunning("the supervisor exited before it completed its response")
         if not version.startswith(b"HTTP/1."):
-            raise ClusterError("the management socket does not speak HTTP")
+            raise ClusterError("the management socket sent an invalid HTTP response")
         self.status = int(rest.partition(b" ")[0])
         self.headers = dict(self._headers())
 
@@ -62,7 +62,7 @@ class HttpAnswer:
             length = int(self.headers.get("content-length", "0"))
             content = self._stream.read(length)
             if len(content) < length:
-                raise NotRunning("the supervisor ended while it answered")
+                raise NotRunning("the supervisor exited before it completed its response")
             return content
 
     def lines(self) -> Iterator[bytes]:
@@ -122,7 +122,7 @@ def dial(path: Path, timeout_s: float | None) -> socket.socket:
         owner = peer_uid(connection)
         if not is_trusted(owner) and os.geteuid() != 0:
             raise Forbidden(
-                f"the process that listens at {path} belongs to {user_name(owner)}",
+                f"the process listening on {path} belongs to {user_name(owner)}",
                 hint=f"rm {quote(str(path))}, or run the command as {user_name(owner)}",
             )
     except BaseException:
@@ -300,11 +300,11 @@ def checked(answer: HttpAnswer) -> HttpAnswer:
 
 def _not_running(path: Path, error: Exception) -> NotRunning:
     if ended := exit_message.read(path.parent):
-        text = f"the supervisor ended: {ended}"
+        text = f"the supervisor exited: {ended}"
     elif isinstance(error, ConnectionRefusedError) and holder(path.parent / "pid") is None:
-        text = "the supervisor ended without a message, as after kill -9"
+        text = "the supervisor exited without a message, possibly after kill -9"
     else:
-        text = f"no supervisor answers at {path}"
+        text = f"no supervisor is listening on {path}"
     return NotRunning(text, hint="conclave up", data={"cause": str(error)})
 
 
@@ -329,7 +329,7 @@ def request_json(
         )
         document: dict[str, Any] = json.loads(answer.body())
     except (ConnectionError, ValueError) as error:
-        raise NotRunning("the supervisor ended while it answered") from error
+        raise NotRunning("the supervisor exited before it completed its response") from error
     if "error" in document:
         raise error_from(document["error"])
     return document

@@ -298,7 +298,9 @@ class Daemon:
             return
         # A node may have created its log again to report its own end.
         if not any(set(paths.log(name).parent.glob("*")) - {paths.log(name)} for name in names):
-            self.failure = f"its data directory {paths.data} was deleted or moved while it ran"
+            self.failure = (
+                f"its data directory {paths.data} was deleted or moved while it was running"
+            )
             sys.stderr.write(f"the cluster is stopping: {self.failure}\n")
             self.events.append("supervisor.failed", reason=self.failure)
             self._stop_soon(KILL_TIMEOUT_MS)
@@ -354,12 +356,14 @@ class Daemon:
                 self.supervisor.stop(node, hand_over=False)
                 if self._config.unsafe_no_fsync:  # nothing of the nodes is kept
                     node.send(signal.SIGKILL)
-            await self.supervisor.until(self._all_down, timeout_ms, "stop of all nodes")
+            await self.supervisor.until(self._all_down, timeout_ms, "waiting for all nodes to stop")
         except WaitTimeout:
             for node in nodes:
                 node.send(signal.SIGKILL)
             with suppress(WaitTimeout):
-                await self.supervisor.until(self._all_down, KILL_TIMEOUT_MS, "end of all nodes")
+                await self.supervisor.until(
+                    self._all_down, KILL_TIMEOUT_MS, "waiting for all nodes to exit"
+                )
         self._stopped.set()
 
     async def _stop_followers(self, timeout_ms: int) -> None:
@@ -368,7 +372,9 @@ class Daemon:
         for node in followers:
             self.supervisor.stop(node, hand_over=False)
         await self.supervisor.until(
-            lambda: not any(node.live for node in followers), timeout_ms, "stop of the followers"
+            lambda: not any(node.live for node in followers),
+            timeout_ms,
+            "waiting for the followers to stop",
         )
 
     def _all_down(self) -> bool:
@@ -675,7 +681,9 @@ def describe_defect(error: BaseException, paths: ClusterPaths) -> str:
     text = f"{type(error).__name__}: {error}"
     if limit_behind(text) is not None:
         return with_limit(text)
-    return f"a defect in conclave ended the supervisor ({text}), see {paths.supervisor_log}"
+    return (
+        f"the supervisor crashed because of a bug in conclave ({text}), see {paths.supervisor_log}"
+    )
 
 
 def _report_task_error(task: asyncio.Task[None]) -> None:

@@ -66,7 +66,7 @@ class ClaimedDirectories:
             self._data_claim.close()
             raise
         if reason := exit_message.take(paths.runtime):
-            sys.stderr.write(f"the previous supervisor ended: {reason}\n")
+            sys.stderr.write(f"the previous supervisor exited: {reason}\n")
         sweep(paths.runtime.parent)
         _delete_files(paths.runtime, keep=paths.pid.name)
         if config.ephemeral:  # data of a killed ephemeral cluster

@@ -85,8 +85,8 @@ class OwnHomeProtocol(OwnUserProtocol):
             self._handle_accepted(request, response)
             return
         refusal = Conflict(
-            f"this socket belongs to cluster {self._cluster!r} of {data_root()}, and the client's "
-            f"home has its own in {self._meant}",
+            f"this socket belongs to cluster {self._cluster!r} in {data_root()}, but the client "
+            f"has a cluster of the same name in {self._meant}",
             hint=f'eval "$(conclave env -c {self._cluster})", then use "$CONCLAVE_SOCKET"',
         )
         send_error(response, refusal)

@@ -101,7 +101,7 @@ class Startup:
             reporting.cancel()
         self._report_phase("leader", node=leadership.leader, term=leadership.term)
         await self._supervisor.until(
-            lambda: self._supervisor.readiness.ready, TIMEOUT_MS, "first write"
+            lambda: self._supervisor.readiness.ready, TIMEOUT_MS, "waiting for the first write"
         )
         await self._await_contact()
         self._report_phase("write")
@@ -156,7 +156,9 @@ class Startup:
         except Stopping:  # the whole start is being cancelled
             return
         await self._supervisor.until(
-            lambda: node.state is not State.STARTING, TIMEOUT_MS, f"start of {node.name}"
+            lambda: node.state is not State.STARTING,
+            TIMEOUT_MS,
+            f"waiting for {node.name} to start",
         )
         ms = self._supervisor.events.now_ms() - node.started_ms
         if node.state in DOWN:
@@ -175,11 +177,11 @@ class Startup:
         tails = {
             node.name: last_lines(self._log_path(node.name), LOG_TAIL_LINES) for node in failed
         }
-        text = ", ".join(f"{name} ended ({reason})" for name, reason in reasons.items())
+        text = ", ".join(f"{name} exited ({reason})" for name, reason in reasons.items())
         hints = [node.exit_cause.relaunch or f"conclave logs {node.name}" for node in failed]
         needed = self._supervisor.nodes.quorum_needed
         return StartFailed(
-            f"{serving} of {len(nodes)} nodes serve, {needed} are needed: {text}",
+            f"{serving} of {len(nodes)} nodes are serving, {needed} needed: {text}",
             hint=hints[0] if hints else "conclave doctor",
             data={"reasons": reasons, "log": tails},
         )

@@ -134,7 +134,11 @@ class DashboardCommand:
         from conclave.cluster.dashboard.server import refuse
 
         if request.path == "/v1/rpc" and chooses_programs(request.body):
-            refuse(response, 403, "only the command line can offer drills and add services")
+            refuse(
+                response,
+                403,
+                "only the command line can set the drill directory or add services",
+            )
         else:
             self._management(request, response)
 
@@ -168,7 +172,7 @@ def chooses_programs(body: bytes) -> bool:
     """Whether a call decides which programs this machine runs: it adds a service, or names the
     folder of drills, which run commands."""
     try:
-        call = decode(body, Envelope, "the call")
+        call = decode(body, Envelope, "the request")
     except BadRequest:
         return False  # the management API refuses it
     if call.method == "service.add":

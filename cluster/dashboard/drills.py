@@ -126,10 +126,10 @@ class Drills:
             BadRequest: the list has no such drill.
             Conflict: a drill is running.
         """
-        wanted = decode(body, DrillRequest, "which drill")
+        wanted = decode(body, DrillRequest, "the drill request")
         drills = {drill.get("file", drill["name"]): drill for drill in await self.list.rows()}
         if wanted.name not in drills:
-            raise BadRequest(f"there is no drill {wanted.name!r}", hint="conclave drill ls")
+            raise BadRequest(f"drill {wanted.name!r} not found", hint="conclave drill ls")
         if mistake := drills[wanted.name].get("error"):
             raise BadRequest(mistake, hint="conclave drill ls")
         seed = [] if wanted.seed is None else ["--seed", str(wanted.seed)]

@@ -58,7 +58,7 @@ class Keyspace:
             if request.path not in PATHS or request.method != "POST":
                 raise BadRequest(f"use POST and one of {', '.join(sorted(PATHS))}")
             if self._read_only and request.path in WRITES:
-                raise Unsafe("the dashboard changes no key of a target: others use this etcd")
+                raise Unsafe("the dashboard cannot modify keys on a target: this etcd is shared")
             client = await self._connect()
         except ClusterError as error:
             send_error(response, error)
@@ -85,14 +85,14 @@ class Keyspace:
     async def _connect(self) -> Http1Client:
         endpoint = self._endpoint()
         if not endpoint:
-            raise Degraded("no member serves", hint="conclave start all")
+            raise Degraded("no member is serving", hint="conclave start all")
         address = Address.parse(endpoint)
         host, port, context = address.host, address.port, self._tls() if address.secure else None
         try:
             async with asyncio.timeout(CONNECT_S):
                 return Http1Client(*await asyncio.open_connection(host, port, ssl=context))
         except (OSError, TimeoutError) as error:
-            raise Degraded(f"{endpoint} does not answer: {error}") from error
+            raise Degraded(f"{endpoint} is not responding: {error}") from error
 
 
 async def _copy(client: Http1Client, response: Responder) -> None:

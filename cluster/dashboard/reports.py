@@ -55,7 +55,7 @@ class Reports:
             raise BadRequest(f"a report has the files {', '.join(FILES)}")
         try:
             if run not in os.listdir(self._root):
-                raise NotRunning(f"there is no report {run!r}", hint="conclave drill reports")
+                raise NotRunning(f"report {run!r} not found", hint="conclave drill reports")
             content = read_found(self._root / run / name, REPORT_BYTES_MAX, any_owner=True)
             return FILES[name], content
         except OSError as error:

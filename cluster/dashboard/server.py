@@ -147,7 +147,7 @@ class Dashboard:
         elif request.path in OPEN:
             self._forward(request, response)
         elif not self._auth.has_key(request):
-            refuse(response, 401, "this browser is not authorised")
+            refuse(response, 401, "this browser is not authorized")
         elif request.path == "/session":
             self._send_key(response)
         elif request.path == "/ticket":
@@ -244,8 +244,8 @@ def read(request: Request, response: Responder, kind: type[T]) -> T | None:
     """The body of a POST request; None = it was refused."""
     try:
         if request.method != "POST":
-            raise BadRequest(f"{request.path} needs POST")
-        return decode(request.body, kind, "the body")
+            raise BadRequest(f"{request.path} requires POST")
+        return decode(request.body, kind, "the request body")
     except BadRequest as error:
         send_error(response, error)
     return None

@@ -16,16 +16,16 @@ def refuse_etcd(directory: Path) -> None:
     Raises:
         Conflict: it would; the hint says how to import the data.
     """
-    beside = "and a new cluster would not use them"
+    beside = "which a new cluster would not use"
     if (directory / "member" / "conclave.json").exists():
         raise Conflict(
-            f"{directory} holds the data of a conclave-etcd, {beside}",
+            f"{directory} contains conclave-etcd data, {beside}",
             hint="etcdctl snapshot save FILE, then conclave up --from-snapshot FILE",
         )
     for found in (directory / "member" / BACKEND, directory / BACKEND):
         if found.exists():
             raise Conflict(
-                f"{directory} holds the data of an etcd, {beside}",
+                f"{directory} contains etcd data, {beside}",
                 hint="etcdctl snapshot save FILE, then conclave up --from-snapshot FILE; "
                 f"if that etcd is stopped, FILE is {found}",
             )

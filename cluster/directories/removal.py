@@ -91,7 +91,7 @@ def remove_data(directory: Path, keep: Collection[str] = ()) -> bool:
     except OSError as error:
         raise ClusterError(
             f"cannot save the drill reports in {directory}: {error.strerror or error}",
-            hint="make the folder writable, then conclave rm",
+            hint="make the directory writable, then conclave rm",
         ) from error
     ours = [path for path in own_paths(directory) if path.name not in keep]
     for path in sorted(ours, key=lambda path: path.name in IDENTIFYING_FILES):
@@ -103,7 +103,7 @@ def remove_data(directory: Path, keep: Collection[str] = ()) -> bool:
         except OSError as error:
             raise ClusterError(
                 f"cannot delete {error.filename or path}: {error.strerror}",
-                hint="make the folder writable, then conclave rm",
+                hint="make the directory writable, then conclave rm",
             ) from error
     with suppress(OSError):  # not empty: other files are the user's
         directory.rmdir()

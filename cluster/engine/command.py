@@ -88,7 +88,7 @@ def chosen_flags(config: ClusterConfig, known: Collection[str]) -> dict[str, str
         if not flag:
             raise BadRequest(
                 f"this etcd does not support --{flag_of(name)}",
-                hint="leave out the setting, or use another etcd: conclave up --etcd PATH",
+                hint="remove the setting, or use another etcd: conclave up --etcd PATH",
             )
         chosen[flag] = _text(name, getattr(config, name))
     return chosen

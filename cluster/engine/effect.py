@@ -62,18 +62,18 @@ class Effect:
         if self._paused_answers is not None:
             self._paused_answers += 1
             if self._paused_answers >= SIGNS:
-                self._miss("still answers after its command 'pause'")
+                self._miss("still responds after its 'pause' command")
         if self._cut_s is not None and now_s - self._cut_s > DRAIN_S:
             self._commits.add(commit)
             if len(self._commits) > SIGNS:
-                self._miss("still gets new entries after its command 'cut'")
+                self._miss("still receives new entries after its 'cut' command")
 
     def started_at(self, process_start: float) -> None:
         """Take the start time of the first process that answers after each start of the member."""
         if self._ended and process_start == self._process_start:
-            self._miss("is still the same process, although its commands have ended one")
+            self._miss("is still the same process, although its kill or stop command succeeded")
         self._process_start, self._ended = process_start, False
 
     def _miss(self, text: str) -> None:
-        advice = "check that its commands in the target file belong to its endpoint"
+        advice = "check that its commands in the target file act on the member at its endpoint"
         self.missing = self.missing or f"{self._name} {text}: {advice}"

@@ -47,8 +47,7 @@ from conclave.transport.shared_memory.document import DocumentWriter, create_doc
 from conclave.transport.tls import ClientFiles, ServerFiles
 
 HINT: Final = (
-    "use the engine conclave; a real etcd supports kill, pause, partition, link, "
-    "conclave slow --cpu"
+    "use --engine conclave; a real etcd supports kill, pause, partition, link, conclave slow --cpu"
 )
 CLIENT_LINKS_HINT: Final = "conclave down, then conclave up --engine etcd --client-links"
 ANY_PORT: Final = 0
@@ -157,13 +156,13 @@ class EtcdEngine(Engine):
             case LinkFault(answer=str(), source=source):
                 if not source:
                     raise BadRequest(
-                        "the answers of a real etcd can be changed only for a traced service",
+                        "a real etcd's responses can be changed only for a traced service",
                         hint="conclave service add NAME --trace, then conclave link NAME-all",
                     )
             case LinkFault(impairment=wrong) if self._is_relayed(fault):
                 if tcp_part(wrong) != wrong:
                     raise BadRequest(
-                        "on links of a real etcd, TCP repairs duplicated and corrupted data",
+                        "a real etcd's links use TCP, which discards duplicated and corrupted data",
                         hint="conclave link with block, delay, jitter, loss or rate",
                     )
             case CpuFault() | PauseFault():
@@ -313,7 +312,7 @@ def reason_of(fault: InjectedFault) -> str:
         case PointFault():
             return "it has no failpoints"
         case _:
-            return "it happens inside of a node"
+            return "it is injected inside the node's process"
 
 
 def _write_report(pipe: int, event: str, **facts: object) -> None:

@@ -34,13 +34,13 @@ def check_hit(
     """
     for node in nodes:
         if trouble := "" if is_hit(node) or node.name in cut else _unhealthy_reason(node, now_ns):
-            raise Unsafe(f"no fault now: {node.name} {trouble}", hint=HINT)
+            raise Unsafe(f"refusing to inject a fault: {node.name} {trouble}", hint=HINT)
     away = {*hit, *cut}
     left = [node for node in nodes.serving if not node.learner and node.name not in away]
     if len(left) < nodes.quorum_needed and not quorum_loss:
         raise Unsafe(
-            f"{len(left)} of {nodes.voters} members would be left, and {nodes.quorum_needed} are "
-            "needed",
+            f"{len(left)} of {nodes.voters} members would remain, but quorum requires "
+            f"{nodes.quorum_needed}",
             hint="--allow-quorum-loss, if no client needs the cluster",
         )
 
@@ -58,8 +58,8 @@ def _unhealthy_reason(node: Node, now_ns: int) -> str:
         return f"is {node.state.value}"
     page = node.page.status()
     if page is None or now_ns - page.updated_at_ns > SILENT_NS:
-        return "does not answer"
+        return "is not responding"
     if page.alarms:
         names = ", ".join(str(flag.name) for flag in AlarmFlag if page.alarms & flag)
         return f"has raised an alarm: {names}"
-    return "" if page.leader else "knows no leader"
+    return "" if page.leader else "has no leader"

@@ -67,7 +67,7 @@ class MemberNetworks:
     async def _attend(self, name: str) -> OutsideChild:
         order = self._order(name)
         if order is None or self.fork is None:
-            raise BadRequest(f"{name} has no commands 'cut' and 'restore'")
+            raise BadRequest(f"{name} has no 'cut' and 'restore' commands")
         forked = await self.fork(order.name, msgspec.msgpack.encode(order))
         attendant = self._attendants[name] = OutsideChild(forked, lambda: None)
         attendant.begin()

@@ -60,13 +60,13 @@ SILENCE_S: Final = 3.0
 RENEWAL_S: Final = 3.0
 LOGIN_PAUSE_S: Final = 0.2
 """A login costs the member the time of a password hash."""
-FIXED: Final = "the members of this etcd are not conclave's, and stay as they are"
+FIXED: Final = "conclave does not manage the members of an external etcd"
 REFUSED: Final[Mapping[str, str]] = MappingProxyType(
     {
         **dict.fromkeys(("add", "promote", "remove", "replace", "save", "restore"), FIXED),
-        "slow": "there is no command for it",
+        "slow": "the target has no command for it",
         "failpoint": "a real etcd has no failpoints",
-        "link": "a member can only be cut off from all others: partition",
+        "link": "a member can only be isolated from all others; use partition",
     }
 )
 
@@ -148,7 +148,9 @@ class ObservedMember:
         if alarms:
             self.objection = f"{name} reports the alarm {', '.join(alarms)}"
         elif status.dbSize > self._member.database_bytes_max:
-            self.objection = f"the database of {name} has used up half of the room below its quota"
+            self.objection = (
+                f"the database of {name} has used half of the space that was left under its quota"
+            )
         else:
             self.objection = ""
 
@@ -230,7 +232,7 @@ class TargetEngine(Engine):
         try:
             return self._access.log_in()
         except ClientError as error:
-            text = f"the etcd user {self._cluster.user!r} cannot log in: {error}"
+            text = f"failed to authenticate as etcd user {self._cluster.user!r}: {error}"
             raise StartFailed(text, hint="etcdctl --user NAME auth status") from error
 
     def login(self) -> tuple[str, str] | None:
@@ -245,7 +247,9 @@ class TargetEngine(Engine):
     def check_hit(self, nodes: Table, hit: Collection[str]) -> None:
         """Refuse a fault if there is an objection, or as `guard.check_hit` does."""
         if objection := self._objection():
-            raise Unsafe(f"no fault now: {objection}", hint="conclave target check FILE")
+            raise Unsafe(
+                f"refusing to inject a fault: {objection}", hint="conclave target check FILE"
+            )
         now_ns, quorum_loss = time.monotonic_ns(), self._cluster.permission.quorum_loss
         check_hit(nodes, hit, self._networks.cut, now_ns, quorum_loss=quorum_loss)
         for name in hit:  # a paused member is resumed for its end
@@ -279,14 +283,14 @@ class TargetEngine(Engine):
         texts = (
             self.danger(),
             *(effect.missing for effect in self._effects.values()),
-            refusal and f"a request of your program was refused: {refusal}",
+            refusal and f"a request from your program was refused: {refusal}",
         )
         return next(filter(None, texts), "")
 
     def danger(self) -> str:
         """Another drill, an alarm, or a database that grows towards its quota."""
         if self._lock.rival:
-            return f"another drill has taken the target over ({self._lock.rival})"
+            return f"another drill has taken over the target ({self._lock.rival})"
         return next((each.objection for each in self._observed.values() if each.objection), "")
 
     def check_supported(self, fault: InjectedFault) -> None:
@@ -316,7 +320,7 @@ class TargetEngine(Engine):
 
     def check_power_loss(self) -> None:
         """Not possible."""
-        raise BadRequest("there is no command for a power loss")
+        raise BadRequest("the target has no command for a power loss")
 
     def peer_url(self, name: str) -> str:
         """There are no new nodes."""

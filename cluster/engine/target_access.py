@@ -109,7 +109,7 @@ class DrillLock:
             ) from error
         if self.rival:
             self.release()
-            raise Unsafe(another_drill(self.rival), hint="wait until it has ended")
+            raise Unsafe(another_drill(self.rival), hint="wait for it to finish")
 
     def renew(self) -> None:
         """Renew the lock's lease. If it has expired during a fault, acquire the lock again."""
@@ -159,4 +159,7 @@ def delete_own_keys(client: EtcdClient) -> None:
 
 def another_drill(holder: str) -> str:
     """Return the reason why no drill begins while the lock has this value."""
-    return f"another drill runs there ({holder}); if it was killed, its lock ends in {LOCK_S} s"
+    return (
+        f"another drill is running on this target ({holder}); if it was killed, its lock expires "
+        f"in {LOCK_S} s"
+    )

@@ -135,8 +135,8 @@ class ActiveFaults:
                 self.check_supported(fault)
         if len(self._entries) + len(wanted) > FAULTS_MAX:
             raise Conflict(
-                f"{len(wanted)} more faults are too many: {len(self._entries)} are active, "
-                f"at most {FAULTS_MAX} can be",
+                f"too many faults: {len(wanted)} requested, {len(self._entries)} active, the "
+                f"limit is {FAULTS_MAX}",
                 hint="conclave heal, or name fewer nodes or links",
             )
         made = self._register(wanted, for_ms)
@@ -156,7 +156,7 @@ class ActiveFaults:
             BadRequest: there has never been a fault with this ID.
         """
         if unknown := [number for number in ids if not 0 < number <= self._last_id]:
-            raise BadRequest(f"no fault has the ID {unknown[0]}", hint="conclave faults")
+            raise BadRequest(f"fault {unknown[0]} not found", hint="conclave faults")
         over = [entry for number in ids if (entry := self._entries.pop(number, None)) is not None]
         if not over:
             return []

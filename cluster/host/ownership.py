@@ -85,7 +85,7 @@ def _check_part(descriptor: int, path: Path, *, above: bool) -> None:
         raise Untrusted(f"{name} belongs to {user_name(found.st_uid)}", path)
     is_open = bool(found.st_mode & stat.S_IWOTH) and not stat.S_ISLNK(found.st_mode)
     if is_open and not found.st_mode & stat.S_ISVTX and _has_modes(found.st_dev):
-        raise Untrusted(f"every account can write to {name} (chmod o-w)", path)
+        raise Untrusted(f"{name} is world-writable (chmod o-w)", path)
 
 
 def _has_modes(device: int) -> bool:
@@ -152,7 +152,7 @@ def read_own(path: Path, *, root_reads_all: bool = False) -> bytes:
     with open(os.open(path, os.O_RDONLY | SAFE), "rb") as file:
         owner = os.fstat(file.fileno()).st_uid
         if not (is_trusted(owner) or (root_reads_all and os.geteuid() == 0)):
-            text = f"it belongs to {user_name(owner)}, and is not read"
+            text = f"it belongs to {user_name(owner)} and is ignored"
             raise PermissionError(errno.EPERM, text, str(path))
         return file.read()
 

@@ -69,17 +69,15 @@ class Limit:
         """The next command. A hard limit cannot be raised in the same shell."""
         soft, hard = resource.getrlimit(self.kind)
         if soft != hard:
-            return f"ulimit -S{self.option[1:]} hard, then the same command"
-        return (
-            "the same command in a shell without this limit; /etc/security/limits.conf may set it"
-        )
+            return f"ulimit -S{self.option[1:]} hard, then run the command again"
+        return "run the command in a shell without this limit; /etc/security/limits.conf may set it"
 
 
 MEMORY_ERRORS = (os.strerror(errno.ENOMEM), "MemoryError", "bad_alloc", "can't start new thread")
 """Texts of the errors that limits of memory cause."""
 LIMITS = (
     Limit(
-        "the size of a file is",
+        "file size is",
         resource.RLIMIT_FSIZE,
         "-f",
         1024,
@@ -87,7 +85,7 @@ LIMITS = (
         64 << 10,
     ),
     Limit(
-        "the open files of a process are",
+        "open files per process are",
         resource.RLIMIT_NOFILE,
         "-n",
         1,
@@ -95,7 +93,7 @@ LIMITS = (
         64,
     ),
     Limit(
-        "the processes and threads of a user are",
+        "processes and threads per user are",
         resource.RLIMIT_NPROC,
         "-u",
         1,
@@ -103,7 +101,7 @@ LIMITS = (
         64,
     ),
     Limit(
-        "the address space of a process is",
+        "address space per process is",
         resource.RLIMIT_AS,
         "-v",
         1024,
@@ -111,7 +109,7 @@ LIMITS = (
         700_000,
     ),
     Limit(
-        "the data segment of a process is",
+        "data segment size is",
         resource.RLIMIT_DATA,
         "-d",
         1024,
@@ -191,19 +189,19 @@ def explain(error: OSError, path: Path) -> tuple[str, str]:
         place = first_inaccessible(path)
         owner = place.stat().st_uid
         if owner == os.geteuid():
-            return f"{place} is closed to its own user", f"chmod u+rwx {quote(str(place))}"
+            return f"{place} is not accessible to its owner", f"chmod u+rwx {quote(str(place))}"
         cause = f"{place} belongs to {user_name(owner)}, not to {user_name(os.geteuid())}"
         return cause, advice(place)
     if error.errno == errno.EROFS:
-        return "the file system is read-only there", f"export {variable_of(path)}=FOLDER"
+        return "the file system is read-only", f"export {variable_of(path)}=DIR"
     if error.errno in FULL:
         disk = quote(str(existing(path)))
         return (
-            "the disk is full, or a quota is used up",
-            f"free some space (df -h {disk}), or export {variable_of(path)}=FOLDER on another disk",
+            "the disk is full, or a quota is exceeded",
+            f"free some space (df -h {disk}), or export {variable_of(path)}=DIR on another disk",
         )
     if error.errno in (errno.ENOTDIR, errno.EEXIST) and not (place := existing(path)).is_dir():
-        return f"{place} is a file, not a folder", f"export {variable_of(place)}=FOLDER"
+        return f"{place} is a file, not a directory", f"export {variable_of(place)}=DIR"
     if error.errno == errno.ELOOP and os.path.exists(path):
         return f"{path} is a symbolic link, which is not followed here", f"rm {quote(str(path))}"
     if error.errno in MISSING and (link := dangling(path)) is not None:
@@ -211,7 +209,7 @@ def explain(error: OSError, path: Path) -> tuple[str, str]:
         return f"{link} is a link to {target}, which does not exist", f"mount it, or rm {link}"
     if (limit := limit_behind(error.strerror or str(error))) is not None:
         return limit.text, limit.remedy
-    return "", "conclave doctor; XDG_RUNTIME_DIR and --data say where the folders are"
+    return "", "conclave doctor; XDG_RUNTIME_DIR and --data select the directories"
 
 
 def advice(place: Path) -> str:
@@ -219,8 +217,8 @@ def advice(place: Path) -> str:
     variable = variable_of(place)
     if is_volume(os.environ.get(variable, "")):
         return (
-            f"chown -R {os.geteuid()} FOLDER, the one that is mounted at {os.environ[variable]}, "
-            f"or start the container with --user {place.lstat().st_uid}"
+            f"chown -R {os.geteuid()} DIR, the directory mounted at {os.environ[variable]}, or "
+            f"start the container with --user {place.lstat().st_uid}"
         )
     if is_shared(place.parent):
         return f"mkdir -pm 700 ~/.conclave && export {variable}=~/.conclave"
@@ -230,7 +228,7 @@ def advice(place: Path) -> str:
         return f"sudo chown -R {os.geteuid()} {quote(str(made))}"
     if variable != "HOME" and variable in os.environ:
         return f"unset {variable}"  # `su` and `sudo` keep the variables of the previous user
-    return f"export {'XDG_DATA_HOME' if variable == 'HOME' else variable}=FOLDER"
+    return f"export {'XDG_DATA_HOME' if variable == 'HOME' else variable}=DIR"
 
 
 def is_volume(folder: str) -> bool:

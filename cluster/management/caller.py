@@ -29,7 +29,7 @@ def command_context(request: Request, response: Responder) -> Context:
     half_close = request.headers.get("interrupt") == "half-close"
     has_left = partial(_is_closed, response, select.POLLRDHUP if half_close else 0)
     if half_close and has_left():
-        raise ClusterError("the command was interrupted before it began")
+        raise ClusterError("the command was interrupted before it started")
     context = copy_context()
     context.run(_HAS_LEFT.set, has_left)
     return context

@@ -70,7 +70,7 @@ class ClusterCommands:
         leader = self._supervisor.nodes.get(leadership.leader)
         if leader is None:
             raise Conflict(
-                f"member {leadership.leader} leads, which conclave has not started",
+                f"member {leadership.leader} is the leader, and conclave does not manage it",
                 hint="etcdctl --endpoints ITS_ADDRESS move-leader ID",
             )
         to = self._next_leader(leader, params.to)
@@ -79,7 +79,9 @@ class ClusterCommands:
             self._commands.check_permitted("transfer", [leader.name])
             await self._daemon.move_leader(leader, to, params.timeout_ms)
             await self._supervisor.until(
-                lambda: leadership.leader == to.name, params.timeout_ms, f"election of {to.name}"
+                lambda: leadership.leader == to.name,
+                params.timeout_ms,
+                f"waiting for {to.name} to be elected",
             )
         ms = round(self._supervisor.events.now_ms() - began_ms, 3)
         return {"from": leader.name, "to": to.name, "term": leadership.term, "ms": ms}
@@ -104,11 +106,14 @@ class ClusterCommands:
                 raise Degraded("no running follower can become leader", hint="conclave status")
         names = resolve(selector, self._commands.candidates(), self._commands.random)
         if len(names) != 1:
-            raise BadRequest(f"{selector!r} matches {len(names)} nodes, but only one can lead")
+            raise BadRequest(
+                f"{selector!r} matches {len(names)} nodes, but only one can be the leader"
+            )
         node = self._supervisor.nodes[names[0]]
         if node.learner:
             raise BadRequest(
-                f"{node.name} is a learner, which cannot lead", hint=f"conclave promote {node.name}"
+                f"{node.name} is a learner and cannot become the leader",
+                hint=f"conclave promote {node.name}",
             )
         if node.state is not State.RUNNING and node is not leader:
             verb = "resume" if node.state is State.PAUSED else "start"

@@ -106,11 +106,9 @@ class Commands:
         except NoSuchNode as error:
             name = str(error.data.get("selector"))
             if name in self.services:
-                text = f"{name} is a service, and {method} needs a node"
+                text = f"{name} is a service, but {method} requires a node"
             elif "nodes" in error.data and (part := self.parts.find(name)):
-                text = (
-                    f"{name} is run by the service {part.service.name}, and {method} needs a node"
-                )
+                text = f"{name} is run by service {part.service.name}, but {method} requires a node"
             else:
                 raise
             raise NoSuchNode(text, hint="conclave status", data=error.data) from error
@@ -352,9 +350,9 @@ def check_node_options(params: OnNodes, services: Sequence[str]) -> None:
     option = node_option(params)
     if option and services:
         raise BadRequest(
-            f"{OPTIONS_OF_NODES[option]} is for nodes, and {services[0]} is a service",
-            hint=f"one command for {services[0]} without {OPTIONS_OF_NODES[option]}, "
-            "and one for the nodes",
+            f"{OPTIONS_OF_NODES[option]} applies only to nodes, but {services[0]} is a service",
+            hint=f"run one command for {services[0]} without {OPTIONS_OF_NODES[option]}, and one "
+            "for the nodes",
         )
 
 
@@ -370,7 +368,7 @@ def check_led(node: Node) -> None:
     page = node.page.status()
     if page is not None and page.role != Role.LEADER:
         raise Conflict(
-            f"{node.name} did not lead any more when the command for it ran",
+            f"{node.name} was no longer the leader when the command ran",
             hint="run the drill again",
         )
 

@@ -70,12 +70,12 @@ def parse(text: str) -> Condition:
     if node := NODE.fullmatch(text):
         if node[2] not in STATE_WORDS:
             states = ", ".join(sorted(STATE_WORDS))
-            raise BadRequest(f"there is no state {node[2]!r}", hint=f"one of: {states}")
+            raise BadRequest(f"unknown state {node[2]!r}", hint=f"one of: {states}")
         return _node(node[1], node[2])
     if event := EVENT.fullmatch(text):
         pattern = event[1]
         return EventCondition(lambda seen: fnmatch.fnmatchcase(str(seen["type"]), pattern))
-    raise BadRequest(f"cannot read the condition {text!r}", hint=f"one of: {HINT}")
+    raise BadRequest(f"invalid condition {text!r}", hint=f"one of: {HINT}")
 
 
 def _figure(name: str, relation: str, bound: int) -> StatusCondition:

@@ -69,7 +69,7 @@ from conclave.transport.mesh.fault import Impairment
 SHAPES = {"ring": ring, "bridge": bridge}
 OPTIONS = {"duplicate": "dup"}
 """Options of `link` whose name differs from the parameter."""
-NO_QUORUM = "no node can reach a majority now: nothing is committed until conclave heal"
+NO_QUORUM = "quorum is lost: no write can commit until conclave heal"
 Asked = TypeVar("Asked", bound=Params)
 
 
@@ -118,7 +118,7 @@ class FaultCommands:
     async def _partition(self, params: Partition) -> FaultsChanged:
         if (params.shape is None) == (not params.groups):
             raise BadRequest(
-                "name either groups of nodes or a shape",
+                "specify either groups of nodes or a shape",
                 hint="conclave partition minority, or ring",
             )
         parts, rest = self._parts.split([each for group in params.groups for each in group])
@@ -128,7 +128,7 @@ class FaultCommands:
         if params.shape is not None:
             if params.one_way:
                 raise BadRequest(
-                    f"a {params.shape} always cuts both directions", hint="leave out --one-way"
+                    f"a {params.shape} always cuts both directions", hint="remove --one-way"
                 )
             return self._block_links(params, params.shape, SHAPES[params.shape](nodes, random))
         groups = [self._with_replicas(group) for group in params.groups]
@@ -150,7 +150,7 @@ class FaultCommands:
         """Cut parts off. A part is unreachable as soon as its own messages are lost."""
         if others:
             raise BadRequest(
-                f"{parts[0].name} can only be cut off from Kubernetes, not from {others[0]}",
+                f"{parts[0].name} can only be partitioned from Kubernetes, not from {others[0]}",
                 hint="use one command for each",
             )
         if params.one_way:
@@ -339,7 +339,7 @@ def impairment_of(params: Link, link: LinkDirection) -> Impairment:
     found = msgspec.structs.replace(found, **{n: value for n, value in given.items() if value})
     if found == Impairment(count=params.count):
         raise BadRequest(
-            "choose at least one impairment for the link",
+            "specify at least one fault for the link",
             hint="for example --block, --delay 20ms, --loss 5% or --profile wan",
         )
     return found
@@ -354,7 +354,7 @@ def slow_faults(params: Slow, process: Process) -> list[InjectedFault]:
     member = process.member_id if isinstance(process, Node) else CLIENTS
     if process.outside:
         raise BadRequest(
-            f"{process.name} belongs to another program, and only its links can be slow",
+            f"{process.name} is managed by another program, so only its links can be slowed",
             hint=f"conclave link {process.name}-leader --delay 200ms",
         )
     check_slow(params, process.name if member == CLIENTS else "")
@@ -380,13 +380,13 @@ def check_slow(params: Slow, service: str) -> None:
     of_nodes = params.fsync_ms or params.disk or params.clock_ms or params.clock_rate != 1
     if of_nodes and service:
         raise BadRequest(
-            f"{service} is a service: only its processor time can be limited, because it uses "
-            "the disk and the clock of the machine",
+            f"{service} is a service: only its CPU can be limited, because it uses the machine's "
+            "disk and clock",
             hint=f"conclave slow {service} --cpu 20%",
         )
     if not of_nodes and params.cpu is None:
         raise BadRequest(
-            "say what to slow down", hint="for example --cpu 20%, --fsync 50ms or --clock 5s"
+            "specify what to slow down", hint="for example --cpu 20%, --fsync 50ms or --clock 5s"
         )
 
 
@@ -401,12 +401,12 @@ def check_point(params: Failpoint) -> None:
 
         near = meant(params.point, POINTS)
         raise BadRequest(
-            f"there is no failpoint {params.point!r}" + (f"; did you mean {near}?" if near else ""),
+            f"unknown failpoint {params.point!r}" + (f"; did you mean {near}?" if near else ""),
             hint="conclave failpoint ls",
         )
     if (params.action == "sleep") == (not params.sleep_ms):
         raise BadRequest(
-            "only the action sleep has a duration, and it needs one",
+            "the sleep action requires a duration, and other actions take none",
             hint="for example sleep(200ms)",
         )
 

@@ -159,10 +159,10 @@ class ManagementSocket:
     def _route(self, request: Request, response: Responder) -> None:
         if request.path == "/v1/rpc":
             if request.method != "POST":
-                raise BadRequest("/v1/rpc needs POST")
+                raise BadRequest("/v1/rpc requires POST")
             self._rpc(request, response)
         elif request.method not in ("GET", "HEAD"):
-            raise BadRequest(f"{request.path} needs GET")
+            raise BadRequest(f"{request.path} requires GET")
         elif request.path in self._gets:
             self._gets[request.path](request, response)
         elif (found := NODE_PATH.fullmatch(request.path)) and found["rest"] in self._node_gets:
@@ -183,10 +183,10 @@ class ManagementSocket:
             if node["name"] == name:
                 return node
         names = [node["name"] for node in nodes]
-        raise NoSuchNode(f"no node has the name {name!r}", data={"selector": name, "nodes": names})
+        raise NoSuchNode(f"node {name!r} not found", data={"selector": name, "nodes": names})
 
     def _rpc(self, request: Request, response: Responder) -> None:
-        envelope = decode(request.body, Envelope, "the call")
+        envelope = decode(request.body, Envelope, "the request")
         context = command_context(request, response)
         task = asyncio.create_task(self._run(envelope, response), context=context)
         self._tasks.add(task)
@@ -364,7 +364,7 @@ def decode(body: bytes, kind: type[T], what: str) -> T:
     try:
         return msgspec.json.decode(body, type=kind)
     except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
-        raise BadRequest(f"cannot read {what}: {error}") from error
+        raise BadRequest(f"failed to parse {what}: {error}") from error
 
 
 def send_error(response: Responder, error: ClusterError, **more: object) -> None:
@@ -382,8 +382,8 @@ def unexpected_error(what: str, error: Exception) -> ClusterError:
     traceback.print_exception(error)
     return ClusterError(
         f"{what}: the supervisor failed: {type(error).__name__}: {error}",
-        hint="conclave logs supervisor, which shows where",
-        data={"cause": "a defect in conclave, not in what you typed"},
+        hint="conclave logs supervisor, for the traceback",
+        data={"cause": "this is a bug in conclave, not a problem with your command"},
     )
 
 

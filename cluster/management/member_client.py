@@ -189,7 +189,9 @@ def _refusal(what: str, error: ClientError, *, repeatable: bool = False) -> Clus
         if error.text.endswith(USER_NAME_EMPTY):
             # A real etcd does not accept the supervisor's token.
             return ClusterError(
-                text, hint="etcdctl auth disable, because a real etcd accepts this only from a user"
+                text,
+                hint="etcdctl auth disable, because a real etcd requires an authenticated user "
+                "for this request",
             )
         if "too many learner" in error.text:
             return ClusterError(text, hint="promote or remove the other learner first")

@@ -199,7 +199,8 @@ class MemberCommands:
             name = self._supervisor.nodes.name_of(member_id)
             way_out = f"conclave promote {name}, or conclave remove {name}" if name else ""
             raise Conflict(
-                f"{name or f'member {member_id:x}'} is a learner, and there can be one at a time",
+                f"{name or f'member {member_id:x}'} is already a learner, and only one learner is "
+                "allowed at a time",
                 hint=way_out or f"etcdctl member remove {member_id:x}",
             )
 
@@ -212,7 +213,7 @@ class MemberCommands:
         voters, serving = nodes.voters - 1, nodes.voters_up - (node.state is State.RUNNING)
         if serving <= voters // 2:
             raise Degraded(
-                f"without {node.name} only {serving} of {voters} voters would serve",
+                f"without {node.name} only {serving} of {voters} voters would be serving",
                 hint="conclave start down",
             )
 
@@ -229,8 +230,8 @@ class MemberCommands:
             if away and len(nodes.serving) == len(nodes):
                 hint = f"start member {away[0]:x} with the settings that etcdctl member add printed"
             raise Degraded(
-                f"{nodes.voters_up} of {nodes.voters} voters serve, but a membership change needs"
-                f" {nodes.quorum_needed}",
+                f"{nodes.voters_up} of {nodes.voters} voters are serving, but a membership change "
+                f"requires {nodes.quorum_needed}",
                 hint=hint,
             )
 
@@ -248,7 +249,9 @@ class MemberCommands:
             await self._supervisor.start(node)
             await self._supervisor.ready(node)
             await self._supervisor.until(
-                lambda: self._has_data(node), _left_ms(deadline), f"snapshot of {name}"
+                lambda: self._has_data(node),
+                _left_ms(deadline),
+                f"waiting for {name} to receive a snapshot",
             )
         except ClusterError as error:
             error.hint = (
@@ -280,7 +283,7 @@ class MemberCommands:
                 error.hint = f"conclave start {node.name}"
             raise
         await self._supervisor.until(
-            lambda: not node.learner, _left_ms(deadline), f"promotion of {node.name}"
+            lambda: not node.learner, _left_ms(deadline), f"waiting for {node.name} to be promoted"
         )
 
     async def _ask(
@@ -315,7 +318,7 @@ class MemberCommands:
         voters = [node for node in self._supervisor.nodes.serving if not node.learner]
         ranked = sorted(voters, key=lambda node: (node is avoid, node.name != leader))
         if not ranked:
-            raise Degraded("no voter serves", hint="conclave start all")
+            raise Degraded("no voting member is serving", hint="conclave start all")
         return [node.direct_endpoint for node in ranked]
 
     # Removal.
@@ -332,10 +335,14 @@ class MemberCommands:
         if node.live:
             node.expected_exit = "removed"
             try:
-                await supervisor.until(lambda: not node.live, LEAVE_MS, f"end of {node.name}")
+                await supervisor.until(
+                    lambda: not node.live, LEAVE_MS, f"waiting for {node.name} to exit"
+                )
             except WaitTimeout:
                 node.send(signal.SIGKILL)
-                await supervisor.until(lambda: not node.live, KILL_MS, f"end of {node.name}")
+                await supervisor.until(
+                    lambda: not node.live, KILL_MS, f"waiting for {node.name} to exit"
+                )
         if node.state is State.BACKOFF:
             node.cancel_timers()
         if supervisor.nodes.get(node.name) is node:

@@ -28,17 +28,18 @@ class Method(NamedTuple):
 AFFECTED, CHANGED = document.Affected, document.FaultsChanged
 SECTIONS: Mapping[str, Mapping[str, Method]] = {
     "Cluster": {
-        "status": Method(Params, document.StatusDocument, "As `GET /v1/status`."),
-        "health": Method(Params, document.HealthDocument, "The document of `GET /health`."),
-        "history": Method(Params, document.HistoryDocument, "As `GET /v1/history`."),
-        "ping": Method(Params, "pid uptime_ms", "Check that the supervisor answers."),
+        "status": Method(Params, document.StatusDocument, "Same as `GET /v1/status`."),
+        "health": Method(Params, document.HealthDocument, "Same as `GET /health`."),
+        "history": Method(Params, document.HistoryDocument, "Same as `GET /v1/history`."),
+        "ping": Method(Params, "pid uptime_ms", "Check that the supervisor responds."),
         "wait": Method(params.Wait, document.ConditionMet),
         "dashboard": Method(params.OpenDashboard, "url port closed"),
         "token": Method(
             Params,
             "token login",
-            "The token by which nodes recognise the supervisor. It permits every etcd request. "
-            "`login` has the user and password of a target, else `null`.",
+            "Return the token that authenticates the supervisor to the nodes. It authorizes "
+            "every etcd request. `login` contains a target's user and password, and is otherwise "
+            "`null`.",
         ),
         "save": Method(params.Save, "name ms"),
         "restore": Method(params.Restore, "name ms restarted"),
@@ -46,7 +47,7 @@ SECTIONS: Mapping[str, Mapping[str, Method]] = {
     },
     "Nodes": {
         "resolve": Method(params.Resolve, "selector resolved"),
-        "logs": Method(params.OnNodes, "paths", "The paths of log files."),
+        "logs": Method(params.OnNodes, "paths", "Return the paths of the log files."),
         "start": Method(params.Start, AFFECTED),
         "stop": Method(params.Stop, AFFECTED),
         "restart": Method(params.RestartNodes, AFFECTED),
@@ -63,7 +64,7 @@ SECTIONS: Mapping[str, Mapping[str, Method]] = {
         "replace": Method(params.Replace, AFFECTED),
     },
     "Faults": {
-        "faults": Method(Params, document.FaultsDocument, "As `GET /v1/faults`."),
+        "faults": Method(Params, document.FaultsDocument, "Same as `GET /v1/faults`."),
         "partition": Method(params.Partition, CHANGED),
         "link": Method(params.Link, CHANGED),
         "slow": Method(params.Slow, CHANGED),
@@ -80,7 +81,7 @@ SECTIONS: Mapping[str, Mapping[str, Method]] = {
         "trace.open": Method(params.OpenTrace, "name variables path"),
         "trace.close": Method(params.CloseTrace, "name"),
         "trap.set": Method(params.SetTrap, "replicas"),
-        "trap.release": Method(Params, "released", "Let the call that the trap holds go on."),
+        "trap.release": Method(Params, "released", "Release the call that the trap is holding."),
     },
 }
 METHODS: Mapping[str, Method] = {

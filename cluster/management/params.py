@@ -90,7 +90,7 @@ class Start(OnNodes, frozen=True):
 
 
 class Stop(OnNodes, frozen=True):
-    """Stop nodes. A leader hands over first."""
+    """Stop nodes. A leader transfers leadership first."""
 
     timeout_ms: Milliseconds = 10_000
     """Kill the nodes after this time."""
@@ -103,10 +103,10 @@ class RestartNodes(OnNodes, frozen=True):
     """Kill the nodes after this time."""
     rolling: bool = False
     """One node at a time, each after the previous has caught up. Refused if the others are not a
-    healthy quorum. Selectors are taken in their order, and within one of them the leader is last.
+    healthy quorum. Selectors are processed in order, and within each the leader is last.
     The command stops when its client disconnects."""
     force: bool = False
-    """Go on with a rolling restart that loses the quorum."""
+    """Continue a rolling restart even if quorum is lost."""
 
 
 class Kill(OnNodes, frozen=True):
@@ -119,16 +119,16 @@ class Kill(OnNodes, frozen=True):
     restart_after_ms: Milliseconds | None = None
     """Start the nodes again after this time."""
     rolling: bool = False
-    """One node at a time. Each is started again and has caught up before the next. The order
-    and the refusal are those of a rolling restart."""
+    """One node at a time. Each is started again and has caught up before the next. The order and
+    the quorum check are the same as in a rolling restart."""
     gap_ms: Milliseconds = 0
     """Kill one node at a time, with this pause between two nodes."""
     force: bool = False
-    """Go on with a rolling kill that loses the quorum."""
+    """Continue a rolling kill even if quorum is lost."""
 
 
 class Pause(OnNodes, frozen=True):
-    """Freeze the processes of nodes (SIGSTOP)."""
+    """Pause node processes (SIGSTOP)."""
 
     for_ms: Milliseconds | None = None
     """Resume the nodes after this time."""
@@ -142,45 +142,45 @@ class Transfer(Params, frozen=True):
     """Transfer leadership to another node."""
 
     to: str | None = None
-    """The new leader. Default: the follower that has caught up most."""
+    """The new leader. Default: the most up-to-date follower."""
     timeout_ms: Milliseconds = 5_000
-    """Give up after this time."""
+    """Time out after this duration."""
 
 
 class Defrag(OnNodes, frozen=True):
-    """Rewrite the databases of nodes without their unused space, one node after the other. A real
-    etcd answers no request meanwhile."""
+    """Defragment the nodes' databases, one node at a time. A real
+    etcd does not serve requests during defragmentation."""
 
     timeout_ms: Milliseconds = 120_000
-    """Give up after this time."""
+    """Time out after this duration."""
 
 
 class Add(Params, frozen=True):
     """Add a node to the cluster."""
 
     learner: bool = False
-    """Keep it a learner, without a vote."""
+    """Keep the node as a non-voting learner."""
     timeout_ms: Milliseconds = 30_000
-    """Give up after this time."""
+    """Time out after this duration."""
 
 
 class Change(OnNodes, frozen=True):
     """Base class of commands that change members."""
 
     timeout_ms: Milliseconds = 30_000
-    """Give up after this time."""
+    """Time out after this duration."""
 
 
 class Promote(Change, frozen=True):
-    """Give learners a vote, once they have caught up."""
+    """Promote learners to voting members once they have caught up."""
 
 
 class Remove(Change, frozen=True):
-    """Remove nodes from the cluster for good."""
+    """Remove nodes from the cluster permanently."""
 
 
 class Replace(Change, frozen=True):
-    """Replace each node by an empty one with a new member ID."""
+    """Replace each node with an empty one with a new member ID."""
 
 
 class Wait(Params, frozen=True):
@@ -190,31 +190,31 @@ class Wait(Params, frozen=True):
     """`healthy`, `ready`, `leader`, `no-leader`, `converged`, `down`, `node n2=paused`, `node
     n2=no-leader`, `service lockd=running`, `term>7` or `event TYPE`, a future event."""
     timeout_ms: Milliseconds = 30_000
-    """Give up after this time."""
+    """Time out after this duration."""
     for_ms: Milliseconds = 0
-    """The condition has to hold for this long."""
+    """The condition must hold for this long."""
 
 
 class Resolve(Params, frozen=True):
     """Return the nodes that match a selector now."""
 
     selector: str
-    """Such as `followers`."""
+    """For example `followers`."""
 
 
 class SavedState(Params, frozen=True):
     """Base class of commands for a saved state."""
 
     name: str
-    """Up to 32 characters of a-z 0-9 - _."""
+    """Up to 32 characters from a-z 0-9 - _."""
 
 
 class Save(SavedState, frozen=True):
-    """Save the state of all members. An earlier state of this name is replaced."""
+    """Save the state of all members. Replaces an existing state with this name."""
 
 
 class Restore(SavedState, frozen=True):
-    """Restart all members with a saved state; answers when the cluster is ready."""
+    """Restart all members from a saved state. Responds when the cluster is ready."""
 
 
 class Down(Params, frozen=True):
@@ -236,7 +236,7 @@ class OpenDashboard(Params, frozen=True):
     directory: str = ""
     """Working directory for the user's drills. The web page can set neither this nor `drills`."""
     drills: str = ""
-    """Folder of the user's drill files, relative to `directory`; "" = the previous one."""
+    """Directory of the user's drill files, relative to `directory`; "" = the previous one."""
 
 
 class Partition(Params, frozen=True):
@@ -246,11 +246,11 @@ class Partition(Params, frozen=True):
     """Each group is a list of selectors such as `minority`, services, and `client`. Nodes in no
     group form another group."""
     shape: PartitionShape | None = None
-    """`ring`: each node reaches its neighbours only. `bridge`: one node reaches both halves."""
+    """`ring`: each node reaches only its neighbors. `bridge`: one node reaches both halves."""
     one_way: bool = False
     """Cut only the messages that the first group sends."""
     for_ms: Milliseconds | None = None
-    """End the fault after this time."""
+    """Remove the fault after this time."""
 
 
 class Link(Params, frozen=True):
@@ -260,52 +260,52 @@ class Link(Params, frozen=True):
     """Which links: `n1:n2` (one direction), `n1-n2` (both), `leader-followers`, `all`. One end may
     be a service or `client`, for all clients: `lockd-n2`."""
     profile: ProfileName | None = None
-    """A typical network. Other parameters replace single values of it."""
+    """A preset for a typical network. Other parameters override its values."""
     delay_ms: Period = 0.0
     """Delay of each message."""
     jitter_ms: Period = 0.0
     """Random extra delay, up to this time."""
     loss: Share = 0.0
-    """Share of messages that are lost."""
+    """Fraction of messages that are lost."""
     duplicate: Share = 0.0
-    """Share of messages that arrive twice."""
+    """Fraction of messages that arrive twice."""
     reorder: Share = 0.0
-    """Share of messages that later ones overtake."""
+    """Fraction of messages that arrive out of order."""
     corrupt: Share = 0.0
-    """Share of messages in which one bit is flipped."""
+    """Fraction of messages in which one bit is flipped."""
     rate_bytes: Count = 0
     """Bandwidth in bytes per second; 0 = no limit."""
     count: Count = 0
-    """Affect only this many messages, or with `answer` writes; 0 = all."""
+    """Affect only this many messages, or writes if `answer` is set; 0 = all."""
     blocked: bool = False
-    """Lose all messages."""
+    """Drop all messages."""
     answer: WrongAnswer | None = None
-    """The wrong answer that a client gets when it writes. `lost`: "request timed out", although the
-    write is applied. The others apply nothing."""
+    """The error that a client's writes fail with. `lost`: "request timed out", although the
+    write is applied. With the others, it is not applied."""
     for_ms: Milliseconds | None = None
-    """End the fault after this time."""
+    """Remove the fault after this time."""
 
 
 class AddService(Params, frozen=True):
-    """Start a service; answers when it is ready."""
+    """Start a service. Responds when it is ready."""
 
     settings: ServiceSettings
     """The program and its checks."""
     environment: dict[str, str] = {}
-    """Variables of the caller. They are not stored."""
+    """The caller's environment variables. They are not stored."""
     start: bool = True
-    """`false` = only declare it, and leave its replicas to the command `start`."""
+    """`false` = only declare it, and start its replicas later with `start`."""
 
 
 class RemoveService(Params, frozen=True):
-    """End a service, and remove it from the cluster."""
+    """Stop a service and remove it from the cluster."""
 
     name: str
     """The service."""
 
 
 class Traces(Params, frozen=True):
-    """Write the traces of services, and return their paths. `untraced` has the names that are not
+    """Flush the services' traces and return their paths. `untraced` lists the names that are not
     traced now."""
 
     services: tuple[str, ...] = ()
@@ -313,8 +313,8 @@ class Traces(Params, frozen=True):
 
 
 class OpenTrace(Params, frozen=True):
-    """Trace a program that conclave does not start. Returns the environment variables that give it
-    the endpoints of the proxy."""
+    """Trace a program that conclave does not start. Returns the environment variables that point it
+    at the proxy."""
 
     name: str
     """The program's name in the trace."""
@@ -331,8 +331,9 @@ class CloseTrace(Params, frozen=True):
 
 class SetTrap(Params, frozen=True):
     """Hold one request or watch event of a traced service until `trap.release`, for a minute at
-    most. The event `trap.held` tells when. It replaces an earlier trap, and does not see streams
-    that were open before the first one. `conclave explore` injects its faults with it."""
+    most. The `trap.held` event reports when it is held. A trap replaces the previous one, and does
+    not apply to streams opened before the first trap. `conclave explore` injects its faults with
+    it."""
 
     service: str
     """The service. The requests of its replicas count together."""
@@ -340,13 +341,13 @@ class SetTrap(Params, frozen=True):
     """As in a trace."""
     fault: TrapFault
     """`crash`, `pause` and `lost` hold the response, and the others the request. The release turns
-    `lost` into a timeout and `reject` into an error. `gap` at an event ends its stream."""
+    `lost` into a timeout and `reject` into an error. `gap` at an event closes its stream."""
     key: str = ""
-    """As in `conclave explore --list`. `*` stands for any text without a slash."""
+    """As in `conclave explore --list`. `*` matches any text without a slash."""
     occurrence: Annotated[int, msgspec.Meta(ge=1, le=2**53)] = 1
-    """Which of the requests with this verb and key, counted from now."""
+    """Hold the Nth request with this verb and key, counted from now."""
     reject_ms: Period = 0.0
-    """With `reject`: equal requests of that replica fail for this long after the release."""
+    """With `reject`: identical requests from that replica fail for this long after the release."""
 
 
 class ServiceAnswers(Params, frozen=True):
@@ -359,43 +360,43 @@ class ServiceAnswers(Params, frozen=True):
 
 
 class RecordService(Params, frozen=True):
-    """Run and record the checks `writes` and `fresh` of a service for a time. The earlier recording
-    is forgotten."""
+    """Run and record a service's `writes` and `fresh` checks for a given time. Discards the
+    previous recording."""
 
     name: str
     """The service."""
     for_ms: Milliseconds
-    """Then the key of `fresh` is put back; 0 = end the recording now."""
+    """Duration, after which the `fresh` key is restored; 0 = stop recording now."""
     hold_fresh_ms: Milliseconds = 0
-    """`fresh` waits with its next value until all replicas have shown the last one, for this long
-    at most."""
+    """Maximum time that `fresh` waits for all replicas to return the last value before it writes
+    the next."""
 
 
 class ServicePromises(ServiceAnswers, frozen=True):
-    """Return the results of a service's checks `leads`, `writes` and `fresh`."""
+    """Return the results of a service's `leads`, `writes` and `fresh` checks."""
 
     final: bool = False
-    """End the recording, and check which of its writes the service still has."""
+    """Stop recording, and check which of its writes the service still has."""
 
 
 class Slow(OnNodes, frozen=True):
-    """Give nodes less processor time, a slow or broken disk, or a wrong clock.
+    """Limit nodes' CPU, slow down or fail their disks, or skew their clocks.
 
     Services can only have less processor time.
     """
 
     cpu: Annotated[float, msgspec.Meta(gt=0, lt=1)] | None = None
-    """Share of one core that each node gets."""
+    """Fraction of one core that each node gets."""
     fsync_ms: Period = 0.0
-    """Extra time of each sync to disk."""
+    """Extra latency of each disk sync."""
     disk: DiskFailure | None = None
-    """Let writes fail, because the disk is full or broken."""
+    """Fail writes with a disk-full or I/O error."""
     clock_ms: Annotated[float, msgspec.Meta(ge=-MILLISECONDS_MAX, le=MILLISECONDS_MAX)] = 0.0
     """Offset of the wall clock."""
     clock_rate: Annotated[float, msgspec.Meta(ge=0.1, le=10)] = 1.0
     """Speed of the clock. 1.1 is 10 % too fast."""
     for_ms: Milliseconds | None = None
-    """End the fault after this time."""
+    """Remove the fault after this time."""
 
 
 class Failpoint(Params, frozen=True):
@@ -406,21 +407,21 @@ class Failpoint(Params, frozen=True):
     nodes: tuple[str, ...]
     """Names or selectors."""
     action: FailpointAction
-    """End the process, let it wait, or let the disk operation fail."""
+    """Kill the process, make it sleep, or fail the disk operation."""
     sleep_ms: Period = 0.0
-    """Duration of the action `sleep`."""
+    """Duration of the `sleep` action."""
     count: Count = 0
     """Trigger it only this many times; 0 = no limit."""
     for_ms: Milliseconds | None = None
-    """End the fault after this time."""
+    """Remove the fault after this time."""
 
 
 class Heal(Params, frozen=True):
-    """End faults. Without parameters, end all and resume paused nodes."""
+    """Remove faults. Without parameters, remove all faults and resume paused nodes."""
 
     faults: tuple[int, ...] = ()
     """IDs of faults."""
     ways: tuple[str, ...] = ()
-    """Links whose faults end."""
+    """Links to heal."""
     nodes: tuple[str, ...] = ()
-    """Nodes and services whose faults end."""
+    """Nodes and services to heal."""

@@ -75,7 +75,7 @@ class Part:
                 status = (await fetch("127.0.0.1", service.port, "POST", path)).status
         except OSError as error:
             raise PartlyDone(
-                f"service {service.name} does not respond: {str(error) or 'timed out'}",
+                f"service {service.name} is not responding: {str(error) or 'timed out'}",
                 hint=f"conclave restart {service.name}",
             ) from error
         if status not in {DONE, UNCHANGED}:

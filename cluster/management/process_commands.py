@@ -187,7 +187,7 @@ class ProcessCommands:
             return False
         until = rolling.until if after_ms else self._supervisor.until
         timeout_ms = START_TIMEOUT_MS + after_ms
-        await until(lambda: node.starts > life, timeout_ms, f"restart of {node.name}")
+        await until(lambda: node.starts > life, timeout_ms, f"waiting for {node.name} to restart")
         if node.starts > life:
             await self._supervisor.ready(node)
             await rolling.caught_up(node)
@@ -217,7 +217,7 @@ class ProcessCommands:
             lambda: process.child is not child or process.starts != life,
             # An outside process that was restarted at once may show that only when it serves.
             START_TIMEOUT_MS if process.outside else KILL_TIMEOUT_MS,
-            f"end of {process.name}",
+            f"waiting for {process.name} to exit",
         )
         for failure in failures:
             raise failure
@@ -299,8 +299,8 @@ def signal_of(params: Kill) -> signal.Signals:
     number = ending_signal(params.signal)
     if (params.power_loss or params.rolling) and number is not signal.SIGKILL:
         raise BadRequest(
-            f"--power-loss and --rolling need SIGKILL, not {number.name}",
-            hint="leave out --signal",
+            f"--power-loss and --rolling require SIGKILL, not {number.name}",
+            hint="remove --signal",
         )
     return number
 

@@ -92,7 +92,7 @@ class NodeRegistry:
             Conflict: the cluster has the maximum number of nodes.
         """
         if len(self._identity.members) >= NODES_MAX:
-            raise Conflict(f"a cluster has at most {NODES_MAX} nodes")
+            raise Conflict(f"a cluster can have at most {NODES_MAX} nodes")
         return self._identity.free_name()
 
     def prepare(self, name: str) -> None:

@@ -53,7 +53,7 @@ class Rolling:
         if isinstance(subject, Part) and subject.is_all:
             raise BadRequest(
                 f"{subject.name!r} cannot be {self._done} one at a time",
-                hint="name each of them",
+                hint="list them by name",
             )
         if subject.name not in self._places:
             self._places[subject.name] = place
@@ -162,8 +162,8 @@ class Rolling:
             reasons = supervisor.health.look()["reasons"]
             causes = "; ".join(each["text"] for each in reasons if each["member"] != node.name)
             raise Unsafe(
-                f"not {self._done}, because the quorum would be lost: "
-                + (causes or "the other members have not been seen in touch with the leader"),
+                f"not {self._done}, because quorum would be lost: "
+                + (causes or "the other members are not confirmed to be connected to the leader"),
                 hint="conclave health; --force accepts the outage",
             )
 
@@ -201,7 +201,7 @@ class Rolling:
             return page.applied >= commit
 
         try:
-            await self.until(back, START_TIMEOUT_MS, f"recovery of {node.name}")
+            await self.until(back, START_TIMEOUT_MS, f"waiting for {node.name} to recover")
         except WaitTimeout as error:
             texts = [reason["text"] for reason in supervisor.health.look()["reasons"]]
             raise WaitTimeout("; ".join([error.message, *texts]), hint="conclave health") from None

@@ -54,7 +54,7 @@ def check_engine(engine: str) -> None:
     """
     if engine != "conclave":
         raise BadRequest(
-            "a real etcd cannot be saved and restored while it runs",
+            "a real etcd cannot be saved and restored while it is running",
             hint="etcdctl snapshot save, then etcdutl snapshot restore",
         )
 
@@ -153,7 +153,7 @@ class SavedStates:
 
         async def run(params: SavedState) -> Mapping[str, Any]:
             if not NAME.fullmatch(params.name):
-                raise BadRequest(f"name of a saved state {params.name!r}: use a-z 0-9 - _")
+                raise BadRequest(f"invalid state name {params.name!r}: use a-z 0-9 - _")
             return await asyncio.shield(asyncio.create_task(alone(params.name)))
 
         return run
@@ -170,13 +170,13 @@ class SavedStates:
         check_engine(self._supervisor.config.engine)
         if nodes.external_members:
             raise Conflict(
-                "the cluster has members that conclave did not start, and cannot restore them",
+                "the cluster has members that conclave did not start and cannot restore",
                 hint="etcdctl member list",
             )
         away = [node for node in nodes if node.state is not State.RUNNING]
         if away:
             raise Degraded(
-                f"{away[0].name} is {away[0].state.value}, and all nodes must run",
+                f"{away[0].name} is {away[0].state.value}, but all nodes must be running",
                 hint="conclave resume paused, conclave start down",
             )
 
@@ -227,7 +227,7 @@ class SavedStates:
             self._supervisor.stop(node, hand_over=False)
             node.send(signal.SIGKILL)
         await self._supervisor.until(
-            lambda: not any(node.live for node in nodes), END_MS, "end of all nodes"
+            lambda: not any(node.live for node in nodes), END_MS, "waiting for all nodes to exit"
         )
         try:
             os.rename(self._next, self._committed)
@@ -247,7 +247,7 @@ class SavedStates:
             self._registry.restoring = False
         await asyncio.gather(*(self._supervisor.ready(node) for node in nodes))
         await self._supervisor.until(
-            self._supervisor.health.ready, START_MS, "start of the restored cluster"
+            self._supervisor.health.ready, START_MS, "waiting for the restored cluster to start"
         )
 
     def _link(self, name: str, node: str) -> None:
@@ -284,10 +284,10 @@ class SavedStates:
             members, _ = saved["members"], int(saved["changed_at"])  # both are checked here
         except FileNotFoundError:
             known = sorted(each.parent.name for each in self._paths.saved.glob("*/saved.json"))
-            text = f"saved are {', '.join(known)}" if known else "save a state first"
-            raise BadRequest(f"no state has the name {name!r}; {text}") from None
+            text = f"saved states: {', '.join(known)}" if known else "save a state first"
+            raise BadRequest(f"saved state {name!r} not found; {text}") from None
         except (OSError, ValueError, KeyError, TypeError) as error:
-            raise Conflict(f"{path} is damaged: {error}", hint="save the state again") from error
+            raise Conflict(f"{path} is corrupt: {error}", hint="save the state again") from error
         if members != {node.name: f"{node.member_id:x}" for node in self._supervisor.nodes}:
             raise Conflict(
                 f"the members have changed since {name!r} was saved", hint="save the state again"

@@ -68,9 +68,12 @@ class ServiceCommands:
             return groups[name]
         for group in groups.values():
             if name in group.names:
-                raise BadRequest(f"{name} is a replica of {group.name}", hint=f"name {group.name}")
+                raise BadRequest(
+                    f"{name} is a replica of {group.name}",
+                    hint=f"use the group's name: {group.name}",
+                )
         raise NoSuchNode(
-            f"there is no service {name!r}",
+            f"service {name!r} not found",
             hint="conclave service ls",
             data={"selector": name, "nodes": list(self._services.names)},
         )

@@ -36,14 +36,14 @@ def check_links(service: Service) -> None:
     container = service.container
     if container is not None and container.rootless:
         raise BadRequest(
-            f"{container.engine} runs without root, so members cannot tell the connections of "
-            f"{container.name} from others",
+            f"{container.engine} is rootless, so members cannot identify connections from "
+            f"{container.name}",
             hint="use client for all clients, such as client-n2",
         )
     if container is not None and service.state in SERVING and not service.pid:
         raise BadRequest(
-            f"the processes of {container.name} are not visible here, so members cannot tell its "
-            "connections from others",
+            f"the processes of {container.name} are not visible here, so members cannot identify "
+            "its connections",
             hint="use client for all clients, such as client-n2, or run conclave on the host of "
             f"{container.engine}",
         )
@@ -103,15 +103,19 @@ def check_answer(params: Link, link: LinkDirection) -> None:
     """
     if not link.client:
         raise BadRequest(
-            f"--answer needs a client at one end, and {link} has none",
+            f"--answer requires a client at one end, but {link} has none",
             hint="for example: conclave link shop-all --answer lost --count 1",
         )
     alone = Link(ways=params.ways, answer=params.answer, count=params.count, for_ms=params.for_ms)
     if any(getattr(params, name) != getattr(alone, name) for name in Link.__struct_fields__):
-        raise BadRequest("--answer takes only --count and --for", hint="one command for each fault")
+        raise BadRequest(
+            "--answer can only be combined with --count and --for",
+            hint="use one command for each fault",
+        )
     if params.count > TICKETS_MAX:
         raise BadRequest(
-            f"--answer counts up to {TICKETS_MAX} writes", hint="leave out --count, and use --for"
+            f"--count with --answer is limited to {TICKETS_MAX} writes",
+            hint="use --for instead of --count",
         )
 
 

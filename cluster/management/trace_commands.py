@@ -31,7 +31,7 @@ class TraceCommands:
         for name in names:
             if name not in self._services and not self._has_trace(name):
                 raise NoSuchNode(
-                    f"there is no service {name!r}",
+                    f"service {name!r} not found",
                     hint="conclave service ls",
                     data={"selector": name, "nodes": list(self._services.names)},
                 )
@@ -63,11 +63,11 @@ class TraceCommands:
         if self._engine.permission is not None:
             raise BadRequest("traps are not supported on a target", hint="conclave explore --help")
         if max(len(params.verb), len(params.key)) > WORD_MAX:
-            raise BadRequest(f"the verb and the key of a trap have at most {WORD_MAX} characters")
+            raise BadRequest(f"a trap's verb and key must be at most {WORD_MAX} characters")
         replicas = self._services.select(params.service)
         if not all(map(self._is_traced, replicas)):
             raise NoSuchNode(
-                f"there is no traced service {params.service!r}", hint="conclave service ls"
+                f"traced service {params.service!r} not found", hint="conclave service ls"
             )
         trap = Trap(
             number=self._taps.trap.number + 1 if self._taps.trap else 1,
@@ -88,11 +88,11 @@ class TraceCommands:
         """Return a name that belongs to no node, and to no program that conclave runs."""
         if not NAME.fullmatch(name) or NODE_NAME.fullmatch(name):
             raise BadRequest(
-                f"{name!r} is not a valid name for a trace",
+                f"{name!r} is not a valid trace name",
                 hint="use a name like that of a service, such as shop",
             )
         services = self._services
         is_container = name in services and services[name].outside
         if not is_container and (name in services or name in services.groups):
-            raise Conflict(f"there is a service {name} already", hint="choose another name")
+            raise Conflict(f"service {name} already exists", hint="choose another name")
         return name

@@ -58,7 +58,7 @@ class HealthReason(TypedDict):
     """null = the cluster as a whole."""
     code: ReasonCode
     text: str
-    """A sentence for people, which names the member."""
+    """A human-readable sentence that names the member."""
 
 
 class MemberHealth(TypedDict):
@@ -67,29 +67,31 @@ class MemberHealth(TypedDict):
     name: str
     """The name of its node, or the ID of an external member."""
     state: HealthState
-    """degraded: it serves late. unavailable: it is not seen to serve, or no leader does."""
+    """degraded: it is serving slowly. unavailable: it is not confirmed to be serving, or there is
+    no leader."""
     voter: bool
     contact_age_ms: float | None
-    """Time since it was seen in touch with the leader; null = never, or it leads."""
+    """Time since its last confirmed contact with the leader; null = never, or it is the leader."""
 
 
 class HealthDocument(TypedDict):
-    """conclave/health.v1: whether all is well."""
+    """conclave/health.v1: the health of the cluster and its members."""
 
     schema: str
     cluster: str
     state: HealthState
-    """degraded: the cluster serves, but there are reasons. unavailable: it does not serve."""
+    """degraded: the cluster is serving, but has the problems in `reasons`. unavailable: it is not
+    serving."""
     may_fail: int
-    """Number of members that may fail, whichever they are, while the others still have a quorum."""
+    """Failure tolerance: how many members can fail, in any combination, without losing quorum."""
     not_seen: NotRequired[list[str]]
-    """Links that `may_fail` relies on and that are not checked, as text for people."""
+    """Links that `may_fail` relies on but that are not monitored, as human-readable text."""
     reasons: list[HealthReason]
     members: list[MemberHealth]
 
 
 class Quorum(TypedDict):
-    """Voters needed for a majority, and voters whose process runs."""
+    """Voters needed for a majority, and voters whose process is running."""
 
     needed: int
     up: int
@@ -107,13 +109,13 @@ class SupervisorFigures(TypedDict):
 
 
 class Exit(TypedDict):
-    """How the last process of a node ended; exactly one of code and signal is set."""
+    """How the node's last process exited; exactly one of code and signal is set."""
 
     code: int | None
     signal: str | None
     expected: bool
     reason: str
-    """stopped, killed, or why it ended unexpectedly, such as crash or quarantine."""
+    """stopped, killed, or why it exited unexpectedly, such as crash or quarantine."""
     detail: str
     """The node's own message, or the likely cause of a signal; "" = unknown."""
 
@@ -138,7 +140,7 @@ class RoundTrip(TypedDict):
 
 
 class NodeDocument(TypedDict):
-    """One node: its process, its view of the cluster, its figures."""
+    """One node: its process, its view of the cluster, and its metrics."""
 
     name: str
     id: str
@@ -166,13 +168,13 @@ class NodeDocument(TypedDict):
     links."""
     fsync_p99_ms: float | None
     disk_stalled_ms: NotRequired[float | None]
-    """For how long a write has waited for its disk; null = the disk is not seen to stall."""
+    """How long a write has been waiting for the disk; null = no stall detected."""
     write_p50_ms: float | None
     write_p99_ms: float | None
     """Recent write latency of its clients; null without writes, and for a real etcd, which does not
     report it."""
     late_p99_ms: float | None
-    """Lateness of a leader's heartbeats in the last ten seconds; of other nodes, of their ticks."""
+    """Delay of the leader's heartbeats, or of another node's ticks, in the last ten seconds."""
     cpu_percent: float | None
     rss_bytes: int | None
     client: str
@@ -180,10 +182,10 @@ class NodeDocument(TypedDict):
     faults: list[str]
     """Problems of the node, one word each. `StatusDocument.faults` describes injected faults."""
     age_ms: float | None
-    """Age of the node's figures; large for a paused or dead node."""
+    """Age of the node's metrics; large for a paused or dead node."""
     exit: Exit | None
     hint: str
-    """The next command for a node that ended unexpectedly; "" = none."""
+    """The next command for a node that exited unexpectedly; "" = none."""
 
 
 # `from` is a keyword of Python, hence the functional form.
@@ -202,11 +204,11 @@ LinkDocument = TypedDict(
 
 
 class OutageDocument(TypedDict):
-    """A time in which a service did not answer its probe, by the clock of events."""
+    """A time in which a service failed its probe, on the event clock."""
 
     began_ms: float
     ended_ms: float | None
-    """null while it lasts."""
+    """null while the outage is ongoing."""
     error: str
     """Error of the first probe that failed."""
     probes: int
@@ -232,17 +234,17 @@ WriteResult: TypeAlias = tuple[int, bool, int]
 
 
 class PromisesDocument(TypedDict):
-    """The results of a service's checks `leads`, `writes` and `fresh`, by the clock of events."""
+    """The results of a service's `leads`, `writes` and `fresh` checks, on the event clock."""
 
     leads: list[LeadsAnswer]
-    """A replica, when it was asked, when its answer was known, and whether it leads."""
+    """A replica, the request time, the response time, and whether it is the leader."""
     timeouts: list[tuple[str, float]]
-    """Questions of `leads` that a running replica did not answer in time, and when they were sent.
-    `leads` lists them as "does not lead"."""
+    """`leads` requests to a running replica that timed out, and when they were sent. `leads` lists
+    them as "not the leader"."""
     commits: list[tuple[int, float]]
     """The number of each value of `fresh`, and when etcd acknowledged it."""
     fresh: list[FreshAnswer]
-    """A replica, when it was asked, and the number of the value in its answer; 0 = none."""
+    """A replica, the request time, and the number of the value in its response; 0 = none."""
     writes: list[WriteResult] | None
     """An id, whether it was acknowledged, and how often it is listed; null = there is no list."""
     errors: dict[str, str]
@@ -258,7 +260,7 @@ class NamedPort(TypedDict):
 
 
 class ServiceDocument(TypedDict):
-    """A program of the user that runs beside the nodes, or a group of replicas."""
+    """A user program that runs alongside the nodes, or a group of replicas."""
 
     name: str
     state: str
@@ -272,23 +274,24 @@ class ServiceDocument(TypedDict):
     rss_bytes: int | None
     exit: Exit | None
     by_owner: NotRequired[bool]
-    """A container that was paused or has ended, and not by conclave. `heal`, the selectors `down`
+    """A container that was paused or stopped outside conclave. `heal`, the selectors `down`
     and `paused`, and the end of a drill leave it alone."""
     probes: int
     failed: int
     available: bool | None
-    """The last probe was answered; null without a probe."""
+    """The last probe succeeded; null without a probe."""
     unavailable_total_ms: float
     unavailable_max_ms: float
     outages: list[OutageDocument]
     """The newest, oldest first."""
     ports: NotRequired[dict[str, NamedPort]]
     replicas: NotRequired[list[str]]
-    """Of a group: its services."""
+    """For a group: its services."""
     leaders: NotRequired[list[str]]
-    """The replicas that think they lead. A replica that does has its own name here."""
+    """The replicas that claim to be the leader. For a replica, its own name if it makes that
+    claim."""
     trace: NotRequired[bool]
-    """Its requests are recorded; of a group, those of at least one replica."""
+    """Its requests are recorded; for a group, those of at least one replica."""
     promises: NotRequired[list[str]]
     """Which of `leads`, `writes` and `fresh` it has."""
     budget: NotRequired[dict[str, float]]
@@ -308,7 +311,7 @@ class TlsDocument(TypedDict):
     """Files that clients of a cluster with TLS need; paths of PEM files."""
 
     cacert: str
-    """The authority to trust."""
+    """The CA certificate."""
     cert: str | None
     key: str | None
     """The client certificate and its key; null = not required."""
@@ -322,17 +325,17 @@ OpenTo = Literal["containers", "users", "certificates", "anyone"]
 
 
 class ReachDocument(TypedDict):
-    """Where clients elsewhere reach the nodes."""
+    """How remote clients reach the nodes."""
 
     listen: list[str]
-    """Addresses at which all nodes listen."""
+    """Addresses that all nodes listen on."""
     advertise: NotRequired[str]
     """The setting; "" = conclave has chosen the address."""
     endpoints: list[str]
-    """What clients in containers and on other machines connect to, in node order; [] = the bridges
-    at which a real etcd listens are gone."""
+    """Endpoints for clients in containers and on other machines, in node order; [] = the bridge
+    networks that a real etcd listens on no longer exist."""
     open_to: OpenTo
-    """Clients of other machines that are served: none (`containers`), those with a certificate, or
+    """Which clients on other machines are served: none (`containers`), those with a certificate, or
     all. With `users`, they are served while authentication is enabled. Containers always are."""
 
 
@@ -345,11 +348,11 @@ class FaultDocument(TypedDict):
     target: str
     """A node, a service or a link: "n2", "n1:n2", "client:n2", "lockd:n2"."""
     text: str
-    """Description for people: "blocked", "delay 20ms loss 5%"."""
+    """Human-readable description: "blocked", "delay 20ms loss 5%"."""
     since_ms: float
-    """On the clock of events (`t_ms`)."""
+    """On the event clock (`t_ms`)."""
     ends_ms: float | None
-    """On the same clock; null = until it is healed or the supervisor ends."""
+    """On the same clock; null = until it is healed or the supervisor exits."""
     hits: int
     """How often the fault had an effect: messages, syncs, passes of a failpoint."""
 
@@ -360,31 +363,31 @@ class FaultsDocument(TypedDict):
     schema: str
     faults: list[FaultDocument]
     now_ms: float
-    """Time of this answer on the clock of events."""
+    """Time of this response on the event clock."""
 
 
 class FaultsChanged(TypedDict):
-    """Answer of every command that injects or heals faults."""
+    """The response to every command that injects or heals faults."""
 
     selector: str
     resolved: list[str]
     """Nodes that matched the selector."""
     faults: list[FaultDocument]
-    """The faults that were injected, or that ended."""
+    """The faults that were injected or removed."""
     ms: float
     warning: NotRequired[str]
-    """Possibly unintended effect: no node can reach a quorum now, or services are not cut off."""
+    """A possibly unintended effect: quorum is lost, or services can still reach each other."""
 
 
 class TargetDocument(TypedDict):
-    """The limits of a drill on an etcd that others run."""
+    """The limits of a drill on an external etcd."""
 
     permission: dict[str, Any]
     """The faults and writes that the user has agreed to."""
     objection: str
-    """Why the drill has to end now, such as an alarm; "" = it may go on."""
+    """Why the drill must stop now, such as an alarm; "" = it can continue."""
     members: dict[str, str]
-    """The members' own endpoints, by name. Those in the rest of the status lead to the proxy."""
+    """The members' own endpoints, by name. Those in the rest of the status point to the proxy."""
     tls: TlsDocument | None
     """The certificate files for these endpoints."""
 
@@ -398,10 +401,11 @@ class StatusDocument(TypedDict):
     """Program of the nodes: conclave or etcd."""
     state: str
     """READY, DEGRADED, STARTING or DOWN. READY: the leader has committed a write in its term, and
-    the health is not unavailable. The value DEGRADED means that it was READY and does not serve
-    now. Text for people shows it as NOT SERVING, because the health `degraded` serves."""
+    the health is not unavailable. The value DEGRADED means that it was READY and is no longer
+    serving. Human-readable output shows it as NOT SERVING, because a cluster whose health is
+    `degraded` still serves."""
     health: NotRequired[HealthDocument]
-    """Missing if the supervisor is of a version without it."""
+    """Absent if the supervisor is an older version that does not report health."""
     leader: str | None
     term: int
     commit: int
@@ -414,7 +418,7 @@ class StatusDocument(TypedDict):
     endpoints: list[str]
     """host:port of every node, in node order; with TLS https://host:port."""
     reach: NotRequired[ReachDocument | None]
-    """null = only this machine has clients."""
+    """null = only local clients can connect."""
     tls: TlsDocument | None
     """null = plain text."""
     directory: str
@@ -422,7 +426,7 @@ class StatusDocument(TypedDict):
     """Settings of the nodes, with the names of etcd's flags; durations in milliseconds."""
     nodes: list[NodeDocument]
     external_members: list[ExternalMember]
-    """Members that the supervisor did not start. They count for the quorum."""
+    """Members that the supervisor did not start. They count toward quorum."""
     services: list[ServiceDocument]
     groups: NotRequired[list[ServiceDocument]]
     """Services with replicas. Their probes are here, and their replicas in `services`."""
@@ -432,11 +436,11 @@ class StatusDocument(TypedDict):
     fault_hits: int
     """Hits of all faults in this run."""
     target: NotRequired[TargetDocument]
-    """Only for an etcd that others run."""
+    """Only for an external etcd."""
 
 
 class Reign(TypedDict):
-    """One leadership in the history; times are RFC 3339 UTC."""
+    """One period of leadership; times are RFC 3339 UTC."""
 
     leader: str
     term: int
@@ -474,7 +478,7 @@ class Sample(TypedDict):
     """The cluster during one second."""
 
     t_ms: float
-    """On the clock of events."""
+    """On the event clock (`t_ms`)."""
     state: str
     leader: str | None
     term: int
@@ -486,7 +490,7 @@ class Sample(TypedDict):
 
 
 class Affected(TypedDict):
-    """Answer of every command on nodes."""
+    """The response to every command on nodes."""
 
     selector: str
     resolved: list[str]
@@ -499,7 +503,7 @@ class Affected(TypedDict):
 
 
 class ConditionMet(TypedDict):
-    """Answer of `wait`."""
+    """The response to `wait`."""
 
     condition: str
     waited_ms: float

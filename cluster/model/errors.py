@@ -42,27 +42,27 @@ class Forbidden(ClusterError):
 
 
 class StartFailed(ClusterError):
-    """The supervisor or a node ended before the cluster was ready."""
+    """The supervisor or a node exited before the cluster was ready."""
 
     code = "start-failed"
 
 
 class BadRequest(ClusterError):
-    """An unknown command, an unknown parameter, or a selector or condition that cannot be read."""
+    """An unknown command, an unknown parameter, or a selector or condition that is invalid."""
 
     code = "bad-request"
     exit_code = 2
 
 
 class NotRunning(ClusterError):
-    """No supervisor answers for this cluster."""
+    """No supervisor is running for this cluster."""
 
     code = "not-running"
     exit_code = 3
 
 
 class Unreachable(NotRunning):
-    """The supervisor runs, and no socket leads to it."""
+    """The supervisor is running, but none of its sockets is reachable."""
 
     code = "unreachable"
 
@@ -75,7 +75,7 @@ class NoSuchNode(ClusterError):
 
 
 class WaitTimeout(ClusterError):
-    """A condition did not hold in time; data: `condition`, `status`."""
+    """Timed out waiting for a condition; data: `condition`, `status`."""
 
     code = "timeout"
     exit_code = 4
@@ -97,13 +97,13 @@ class Degraded(ClusterError):
 
 
 class Unsafe(Degraded):
-    """A fault was refused, because others need the cluster."""
+    """A fault was refused, because other clients depend on the cluster."""
 
     code = "unsafe"
 
 
 class OutcomeUnknown(Degraded):
-    """A write has no answer, so it may or may not have been committed. It was not repeated."""
+    """A write got no response, so it may or may not have been committed. It was not retried."""
 
     code = "outcome-unknown"
 
@@ -121,7 +121,7 @@ class Inconsistent(ClusterError):
 
 
 class Conflict(ClusterError):
-    """Something exists or runs already, or belongs to another user."""
+    """The resource already exists, is already running, or belongs to another user."""
 
     code = "conflict"
     exit_code = 7
@@ -134,13 +134,14 @@ class Held(Conflict):
 
 
 class PortHeld(Conflict):
-    """Another program has a port of this cluster; data: `port`, `pid`, `program` where known."""
+    """Another program is using one of the cluster's ports; data: `port`, `pid`, `program` where
+    known."""
 
     code = "port-held"
 
 
 class Stopping(Conflict):
-    """The cluster is being stopped; no node is started any more."""
+    """The cluster is being stopped; no more nodes can be started."""
 
     code = "stopping"
 

@@ -30,7 +30,7 @@ PYTHON_DRILL: Final = re.compile(r"^@(?:\w+\.)?drill\(", re.MULTILINE)
 IMAGE: Final = re.compile(r"""[\s{]"?(?:image|build)"?[ \t]*:""")
 MARKUP: Final = re.compile(r"\s*(?:(\{\\rtf)|<!doctype html|<html)", re.IGNORECASE)
 FOREIGN_LINES: Final = {
-    re.compile(r"^```\w*$", re.MULTILINE): "a code fence of Markdown (```)",
+    re.compile(r"^```\w*$", re.MULTILINE): "a Markdown code fence (```)",
     re.compile(r"^[ \t]*(?://.*|/\*.*\*/)$", re.MULTILINE): "a comment with // or /*",
 }
 ETCD_KEYS: Final = frozenset({"data-dir", "listen-client-urls", "initial-cluster"})
@@ -41,12 +41,12 @@ class FileKind(Enum):
 
     DRILL = "a drill", "conclave drill validate {}"
     TARGET = "a target file", "conclave target check {}"
-    REPORT = "the report of a drill", "conclave drill report {}"
+    REPORT = "a drill report", "conclave drill report {}"
     SETTINGS = "a settings file", "conclave up, which reads ./conclave.toml"
     COMPOSE = "a compose file", "conclave service add --compose {}"
-    ETCD = "a configuration file of etcd", "conclave-etcd --config-file {}"
+    ETCD = "an etcd configuration file", "conclave-etcd --config-file {}"
     KUBECONFIG = "a kubeconfig", "kubectl --kubeconfig {} cluster-info"
-    MANIFEST = "a manifest of Kubernetes", "kubectl diff -f {}"
+    MANIFEST = "a Kubernetes manifest", "kubectl diff -f {}"
 
     def command(self, path: PurePath) -> str:
         named = path.parent if self is FileKind.REPORT else path

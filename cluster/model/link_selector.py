@@ -95,9 +95,9 @@ def resolve_links(
             no node.
     """
     if not texts:
-        raise BadRequest("name at least one link", hint=FORMS)
+        raise BadRequest("specify at least one link", hint=FORMS)
     if len(texts) > SELECTORS_MAX:
-        raise BadRequest(f"{len(texts)} link selectors are too many", hint="for example: all")
+        raise BadRequest(f"too many link selectors: {len(texts)}", hint="for example: all")
     return _unique(
         link for text in texts for link in _resolve(text.strip(), nodes, random, clients)
     )
@@ -110,7 +110,7 @@ def _resolve(
         return between([[node.name] for node in nodes])
     ends = _ends(text, clients)
     if ends is None:
-        raise BadRequest(f"{text[:WAY_CHARACTERS_MAX]!r} is no link between nodes", hint=FORMS)
+        raise BadRequest(f"{text[:WAY_CHARACTERS_MAX]!r} is not a valid link", hint=FORMS)
     first, sign, last = ends
     senders, receivers = (_end(end, nodes, random, clients) for end in (first, last))
     found = [LinkDirection(sender, to) for sender in senders for to in receivers if sender != to]
@@ -118,7 +118,7 @@ def _resolve(
         raise BadRequest(f"{text} is a link from {senders[0]} to itself", hint=FORMS)
     if senders[0] in clients and receivers[0] in clients:
         raise BadRequest(
-            f"{text} joins two clients: a link has a node at one end",
+            f"{text} connects two clients: a link must have a node at one end",
             hint=f"for example {senders[0]}-n1",
         )
     return found + [link.back for link in found] if sign == "-" else found
@@ -160,12 +160,12 @@ def part(
         if twice := set(one) & set(other):
             raise BadRequest(
                 f"{min(twice)} is in two groups",
-                hint="one group is enough, it is cut off from all others: conclave partition n1",
+                hint="a single group is isolated from all other nodes: conclave partition n1",
             )
     named = {name for side in sides for name in side}
     if CLIENT in named and (others := sorted(named & {*clients} - {CLIENT})):
         raise BadRequest(
-            f"{CLIENT} stands for all clients, also for {others[0]}", hint=f"leave out {CLIENT}"
+            f"{CLIENT} means all clients, including {others[0]}", hint=f"remove {CLIENT}"
         )
     rest = [node.name for node in nodes if node.name not in named]
     sides += [rest] if rest else []
@@ -245,7 +245,7 @@ def _shuffled(shape: str, nodes: Nodes, random: Random) -> list[str]:
     voters = [node.name for node in nodes if not node.learner]
     if len(voters) < SHAPED_MIN:
         raise BadRequest(
-            f"a {shape} needs {SHAPED_MIN} voters, but the cluster has {len(voters)}",
+            f"a {shape} requires {SHAPED_MIN} voters, but the cluster has {len(voters)}",
             hint="conclave partition n1, conclave add",
         )
     return random.sample(voters, len(voters))

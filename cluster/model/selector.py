@@ -62,7 +62,7 @@ def resolve(selector: str, nodes: Nodes, random: Random) -> list[str]:
     """
     parts = [part.strip() for part in selector.split(",", SELECTORS_MAX)]
     if len(parts) > SELECTORS_MAX or any(len(part) > TERM_CHARACTERS_MAX for part in parts):
-        raise BadRequest("the selector is too long", hint=f"words: {', '.join(WORDS)}")
+        raise BadRequest("the selector is too long", hint=f"keywords: {', '.join(WORDS)}")
     chosen = {node.name for part in parts for node in _resolve_term(part, nodes, random)}
     return [node.name for node in nodes if node.name in chosen]
 
@@ -74,9 +74,9 @@ def resolve_all(selectors: Sequence[str], nodes: Nodes, random: Random) -> list[
         NoSuchNode, BadRequest: as `resolve`; also if there are no selectors.
     """
     if not selectors:
-        raise BadRequest("name at least one node", hint="for example: leader, n2, all")
+        raise BadRequest("specify at least one node", hint="for example: leader, n2, all")
     if len(selectors) > SELECTORS_MAX:
-        raise BadRequest(f"{len(selectors)} selectors are too many", hint="for example: all")
+        raise BadRequest(f"too many selectors: {len(selectors)}", hint="for example: all")
     chosen = {name for selector in selectors for name in resolve(selector, nodes, random)}
     return [node.name for node in nodes if node.name in chosen]
 
@@ -99,7 +99,7 @@ def _sample(count: int, text: str, nodes: Nodes, random: Random) -> list[Candida
     population = _resolve_term(text, nodes, random)
     if count > len(population):
         raise NoSuchNode(
-            f"{text!r} matches {len(population)} nodes, not {count}",
+            f"{text!r} matches only {len(population)} of the {count} requested nodes",
             data={"selector": f"{count} of {text}", "nodes": [node.name for node in population]},
         )
     return random.sample(population, count)
@@ -107,7 +107,7 @@ def _sample(count: int, text: str, nodes: Nodes, random: Random) -> list[Candida
 
 def _matching(text: str, nodes: Nodes) -> list[Candidate]:
     if not PATTERN.fullmatch(text):
-        raise BadRequest(f"cannot read the selector {text!r}", hint=f"words: {', '.join(WORDS)}")
+        raise BadRequest(f"invalid selector {text!r}", hint=f"keywords: {', '.join(WORDS)}")
     if span := SPAN.fullmatch(text):
         numbers = range(int(span[1]), int(span[2]) + 1)
         found = [node for node in nodes if node_number(node.name) in numbers]
@@ -125,7 +125,7 @@ def _no_match(text: str, nodes: Nodes) -> NoSuchNode:
         from conclave.spelling import meant
 
         near = meant(text, WORDS)
-        message = f"there is no node or service {text!r}"
+        message = f"node or service {text!r} not found"
         message += f"; did you mean {near}?" if near else ""
     return NoSuchNode(message, hint="conclave status", data={"selector": text, "nodes": names})
 

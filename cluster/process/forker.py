@@ -65,7 +65,7 @@ class Forker:
         Raises:
             StartFailed: the fork failed, also with a new zygote.
         """
-        reason = "the zygote does not answer"
+        reason = "the zygote process is not responding"
         for _ in range(ATTEMPTS):
             request = asyncio.get_running_loop().run_in_executor(
                 self._thread, self._zygote.fork, name, enter or self._enter, payload
@@ -80,7 +80,7 @@ class Forker:
                 child = await asyncio.shield(request)
             except (OSError, EOFError) as error:
                 if answered:
-                    reason = f"the zygote ended: {str(error) or type(error).__name__}"
+                    reason = f"the zygote process exited: {str(error) or type(error).__name__}"
                 if pid is not None and isinstance(error, ConnectionError | EOFError):
                     # A dying process closes its files before it can be reaped and replaced.
                     with suppress(TimeoutError):

@@ -22,7 +22,7 @@ from conclave.cluster.process.zygote import ForkedChild
 
 LEAVE_S = 60.0
 """Time for an attendant to undo its faults. After that, it goes on without the supervisor."""
-NO_ATTENDANT = "its attendant has ended"
+NO_ATTENDANT = "its attendant process has exited"
 Order = asyncio.Future[str]
 """The result of an order: why it failed, or ""."""
 

@@ -272,7 +272,7 @@ class Processes(ABC, Generic[P]):
             await self.until(
                 lambda: process.state is not State.STOPPING,
                 START_TIMEOUT_MS,
-                f"end of {process.name}",
+                f"waiting for {process.name} to exit",
             )
         if self.closing:
             raise Stopping("the cluster is being stopped", hint="conclave up")
@@ -343,12 +343,12 @@ class Processes(ABC, Generic[P]):
                     or not (process.state in UNDECIDED or process.restarting)
                 ),
                 self._start_timeout_ms(process),
-                f"start of {process.name}",
+                f"waiting for {process.name} to start",
             )
         if process.state in DOWN:
             ended = process.exit
             reason = (ended["detail"] or ended["reason"]) if ended else "could not be forked"
-            raise ClusterError(f"ended before it served: {reason}")
+            raise ClusterError(f"exited before it was ready: {reason}")
 
     def _start_timeout_ms(self, process: P) -> float:
         return START_TIMEOUT_MS
@@ -388,7 +388,7 @@ class Processes(ABC, Generic[P]):
         except WaitTimeout:
             process.send(signal.SIGKILL)
             await process.obeyed()
-            await self.until(over, KILL_TIMEOUT_MS, f"end of {process.name}")
+            await self.until(over, KILL_TIMEOUT_MS, f"waiting for {process.name} to exit")
         if process.live and process.starts == starts_seen:
             await process.obeyed()  # raises the error of a failed stop command
         return True
@@ -602,7 +602,9 @@ def check_restart(number: signal.Signals, restart_after_ms: int | None) -> None:
         BadRequest: the signal ends none.
     """
     if restart_after_ms is not None and number in HARMLESS:
-        raise BadRequest(f"{number.name} does not end a process, so there is nothing to restart")
+        raise BadRequest(
+            f"{number.name} does not terminate a process, so there is nothing to restart"
+        )
 
 
 async def in_waves(

@@ -41,10 +41,10 @@ conclave_undo() (
 {undo}
 )
 for program in timeout head sleep; do
-command -v $program >/dev/null || {{ echo "the command $program is missing there"; exit; }}
+command -v $program >/dev/null || {{ echo "command not found on the host: $program"; exit; }}
 done
 listen() {{ word=$(timeout {silence} head -c 1); [ "$word" = k ]; }}
-listen || {{ echo "the input of commands does not arrive there"; exit; }}
+listen || {{ echo "standard input is not forwarded to commands on the host"; exit; }}
 echo; echo conclave: armed
 while listen; do :; done
 [ "$word" = d ] && exit
@@ -84,7 +84,7 @@ class Remedy:
                     content = os.read(answers, OUTPUT_BYTES_MAX)
                     if not content:
                         reason = output.decode(errors="replace").strip()
-                        raise CommandFailed("the undo of the fault", reason or "did not start")
+                        raise CommandFailed("the fault's undo command", reason or "did not start")
                     output = (output + content)[-OUTPUT_BYTES_MAX:]
         except (TimeoutError, CommandFailed) as error:
             if self._process is not None:
@@ -93,7 +93,7 @@ class Remedy:
             if isinstance(error, CommandFailed):
                 raise
             reason = f"not armed within {COMMAND_S:g} s"
-            raise CommandFailed("the undo of the fault", reason) from None
+            raise CommandFailed("the fault's undo command", reason) from None
         finally:
             for descriptor in (reader, answers, writer):
                 if descriptor >= 0:

@@ -109,5 +109,5 @@ def decide(policy: RestartPolicy, status: int, failures: int, *, killed: bool = 
     if policy == "never" or (policy == "on-failure" and kind is ExitClass.CLEAN and not killed):
         return StayDown()
     if failures >= FAILURES_MAX:
-        return GiveUp(f"{failures + 1} deaths in a row")
+        return GiveUp(f"{failures + 1} consecutive failures")
     return Restart(min(BACKOFF_FIRST_MS << failures, BACKOFF_MAX_MS))

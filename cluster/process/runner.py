@@ -113,11 +113,7 @@ def run(order: ServiceOrder, lifeline: int, report: int) -> int:
     status = program.returncode
     left = bool(descendants())
     end_all(GRACE_S if orphaned else 0.0)
-    reason = (
-        "it put itself into the background, and must run in the foreground"
-        if left and status == 0
-        else ""
-    )
+    reason = "it daemonized itself, but must run in the foreground" if left and status == 0 else ""
     tell(report, "ended", status=status, reason=reason)
     return 0
 

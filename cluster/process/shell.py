@@ -77,7 +77,7 @@ class Shell:
                 output = b"" if process.stdout is None else await _tail(process.stdout, bytes_max)
                 await wait_exit(process.pid)
         except TimeoutError:
-            raise CommandFailed(text, f"no answer within {limit_s:g} s") from None
+            raise CommandFailed(text, f"timed out after {limit_s:g} s") from None
         finally:
             if process.stdout is not None:
                 process.stdout.close()

@@ -140,7 +140,7 @@ def reserve_port(host: str, port: int) -> None:
     try:
         reserve(host, [port]).close()
     except PortHeld as error:
-        hint = "stop that program, or choose another port; 0 = a free one"
+        hint = "stop that program, or choose another port (0 picks a free one)"
         raise PortHeld(error.message, hint=hint, data=error.data) from error
 
 
@@ -222,12 +222,12 @@ def recall(path: Path) -> list[int] | None:
     try:
         found = read_json(path)["ports"]
         if not found or not all(type(port) is int and 0 < port < 1 << 16 for port in found):
-            raise ValueError(f"{found!r} is no list of ports")
+            raise ValueError(f"{found!r} is not a list of ports")
         return list(found)
     except FileNotFoundError:
         return None
     except (ValueError, KeyError, TypeError) as error:
-        raise Conflict(f"{path} is damaged: {error}", hint=f"remove {path}") from error
+        raise Conflict(f"{path} is corrupt: {error}", hint=f"remove {path}") from error
 
 
 def choose(
@@ -255,12 +255,12 @@ def choose(
         asked = range(base, base + nodes)
         if asked[-1] > PORT_MAX:
             raise Conflict(
-                f"--ports {base}: there are fewer than {nodes} ports from there on",
+                f"--ports {base}: fewer than {nodes} ports remain from that port up",
                 hint="use a lower port",
             )
         if kept is not None and not set(asked).isdisjoint(recall(kept) or ()):
             raise Conflict(
-                f"the nodes already use a port from {base} to {asked[-1]} for their peers",
+                f"the nodes already use a port from {base} to {asked[-1]} for peer traffic",
                 hint="use other ports: conclave up --ports BASE",
             )
         held = reserve(host, list(asked), addresses)
@@ -345,7 +345,7 @@ def _describe_holder(host: str, port: int) -> PortHeld:
     import psutil
 
     data: dict[str, object] = {"port": port}
-    text = f"port {port} on {host} is held"
+    text = f"port {port} on {host} is already in use"
     for connection in psutil.net_connections("tcp"):
         if connection.laddr and connection.laddr[1] == port and connection.pid:
             try:

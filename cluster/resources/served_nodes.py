@@ -30,7 +30,7 @@ class ServedNodes:
             self._served = set()
         except (ValueError, KeyError, TypeError) as error:
             raise Conflict(
-                f"{path} is damaged: {error}",
+                f"{path} is corrupt: {error}",
                 hint='write {"served": ["n1", …]} with every node that has run',
             ) from error
         events.follow(self._on_event)
@@ -61,5 +61,5 @@ def _names(served: object) -> set[str]:
         TypeError: it is no list of strings.
     """
     if not isinstance(served, list) or not all(isinstance(name, str) for name in served):
-        raise TypeError("served is no list of names")
+        raise TypeError("'served' must be a list of names")
     return set(served)

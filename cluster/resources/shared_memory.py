@@ -36,7 +36,9 @@ class SharedMemory:
             create(descriptor)
         except OSError as error:
             os.close(descriptor)
-            raise StartFailed(f"no shared memory for {node}'s {kind}: {error.strerror}") from error
+            raise StartFailed(
+                f"failed to allocate shared memory for {node}'s {kind}: {error.strerror}"
+            ) from error
         self._descriptors[node, kind] = descriptor
         return self.path(node, kind)
 

@@ -136,33 +136,35 @@ class ClusterConfig(ClusterLimits):
     def __post_init__(self) -> None:
         """Check all values."""
         check_types(self)
-        _require(bool(NAME.fullmatch(self.name)), f"cluster name {self.name!r}: use a-z 0-9 - _")
+        _require(
+            bool(NAME.fullmatch(self.name)), f"invalid cluster name {self.name!r}: use a-z 0-9 - _"
+        )
         _require(1 <= self.nodes <= NODES_MAX, f"nodes must be 1 to {NODES_MAX}, not {self.nodes}")
         _require(
             self.restart_policy in get_args(RestartPolicy),
-            f"restart policy {self.restart_policy!r}: use never, on-failure or always",
+            f"invalid restart policy {self.restart_policy!r}: use never, on-failure or always",
         )
         _require(
             self.engine in get_args(EngineName),
-            f"engine {self.engine!r}: use {' or '.join(get_args(EngineName))}",
+            f"invalid engine {self.engine!r}: use {' or '.join(get_args(EngineName))}",
         )
         if self.engine == "etcd":  # it has no other way, whatever a program or an old file says
             object.__setattr__(self, "leader_loss", "etcd")
         _require(
             self.leader_loss in get_args(LeaderLoss),
-            f"leader loss {self.leader_loss!r}: use {' or '.join(get_args(LeaderLoss))}",
+            f"invalid leader loss {self.leader_loss!r}: use {' or '.join(get_args(LeaderLoss))}",
         )
         _require(
             self.transport in get_args(Transport),
-            f"transport {self.transport!r}: use {' or '.join(get_args(Transport))}",
+            f"invalid transport {self.transport!r}: use {' or '.join(get_args(Transport))}",
         )
         _require(
             self.engine != "etcd" or self.transport != "zeromq",
-            "--transport does not work with --engine etcd, which has its own; leave one out",
+            "--transport cannot be used with --engine etcd, which has its own transport",
         )
         _require(
             self.engine != "etcd" or not self.seed_path,
-            "--from-snapshot does not work with --engine etcd; use etcdutl snapshot restore",
+            "--from-snapshot cannot be used with --engine etcd; use etcdutl snapshot restore",
         )
         _require(
             self.port_base in (0, ANY_PORTS) or 1024 <= self.port_base <= 65_536 - self.nodes,
@@ -170,12 +172,16 @@ class ClusterConfig(ClusterLimits):
         )
         _require(
             not (self.ephemeral and self.directory),
-            "--data and --ephemeral exclude each other",
+            "--data and --ephemeral are mutually exclusive",
         )
         _require(
-            self.ephemeral or not self.unsafe_no_fsync, "unsafe_no_fsync is for ephemeral clusters"
+            self.ephemeral or not self.unsafe_no_fsync,
+            "unsafe_no_fsync requires an ephemeral cluster",
         )
-        _require(self.first_leader in self.names, f"no node {self.first_leader!r} to lead first")
+        _require(
+            self.first_leader in self.names,
+            f"the first leader {self.first_leader!r} is not a node of the cluster",
+        )
         _require(
             self.tick_ms >= 1 and self.election_ticks >= 3 * self.heartbeat_ticks >= 3,
             "the election timeout must be at least three heartbeat intervals",
@@ -194,10 +200,10 @@ class ClusterConfig(ClusterLimits):
         closed = self.tls.client_cert_auth or bool(self.tls.trusted_ca_file)
         _require(
             self.engine == "conclave" or closed or self.open_to_network or wanted <= {CONTAINERS},
-            "with --engine etcd, --listen needs --client-cert-auth, or --open-to-network",
+            "with --engine etcd, --listen requires --client-cert-auth or --open-to-network",
         )
         _require(
-            not (self.client_links and wanted), "--client-links and --listen exclude each other"
+            not (self.client_links and wanted), "--client-links and --listen are mutually exclusive"
         )
 
     @property
@@ -453,7 +459,7 @@ def load(path: Path) -> tuple[ClusterConfig, Identity] | None:
         raise refusal(error, path) from error
     except (ValueError, KeyError, TypeError, AttributeError, BadRequest) as error:
         raise Conflict(
-            f"{path} is damaged: {error}",
+            f"{path} is corrupt: {error}",
             hint="restore the file, or delete the directory with its data",
         ) from error
 
@@ -469,13 +475,13 @@ def _identity(document: Mapping[str, Any], names: tuple[str, ...]) -> Identity:
     ids = [member for _, member in members]
     changed = document.get("changed", False)
     if type(changed) is not bool:
-        raise TypeError(f"changed is {changed!r}")
+        raise TypeError(f"invalid value for 'changed': {changed!r}")
     found = tuple(name for name, _ in members)
     good = all(map(NODE_NAME.fullmatch, found)) and len(found) == len(names)
     if not (good if changed else found == names) or len(set(ids)) != len(ids):
         raise ValueError(f"members must be {', '.join(names)}, each with an ID")
     if not all(0 < number < 1 << 64 for number in (cluster_id, *ids)):
-        raise ValueError("an ID is not between 1 and 2^64 - 1")
+        raise ValueError("member IDs must be between 1 and 2^64 - 1")
     return Identity(cluster_id, members, changed)
 
 
@@ -512,12 +518,13 @@ def check_beginning(wanted: ClusterConfig, stored: ClusterConfig) -> None:
     """
     if wanted.engine != stored.engine:
         raise Conflict(
-            f"cluster {stored.name!r} runs the engine {stored.engine}, not {wanted.engine}",
+            f"cluster {stored.name!r} uses the engine {stored.engine}, not {wanted.engine}",
             hint=f"use another name (-c), or delete it: conclave rm {stored.name}",
         )
     if wanted.seed_path != stored.seed_path:
         raise Conflict(
-            f"cluster {stored.name!r} exists, and --from-snapshot is only for new clusters",
+            f"cluster {stored.name!r} already exists, and --from-snapshot applies only to new "
+            "clusters",
             hint=f"use another name (-c), or delete it: conclave rm {stored.name}",
         )
 

@@ -43,8 +43,8 @@ def leader_loss_settings(engine: str, leader_loss: str) -> dict[str, Any]:
     """
     if engine == "etcd" and leader_loss != "etcd":
         raise BadRequest(
-            f"a real etcd cannot lose its leader in the way {leader_loss!r}",
-            hint="leave out the setting, or use the engine conclave",
+            f"a real etcd does not support the leader-loss mode {leader_loss!r}",
+            hint="remove the setting, or use --engine conclave",
         )
     return {"leader_loss": leader_loss, **TICKS.get(leader_loss, {})}
 

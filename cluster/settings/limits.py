@@ -83,7 +83,9 @@ def check_types(settings: DataclassInstance) -> None:
         if kind is str and isinstance(value, os.PathLike):
             object.__setattr__(settings, field.name, os.fspath(value))
         else:
-            require(type(value) is kind, f"{field.name} is {value!r}, not of type {kind.__name__}")
+            require(
+                type(value) is kind, f"{field.name} must be of type {kind.__name__}, not {value!r}"
+            )
 
 
 def is_origin(text: str) -> bool:
@@ -107,7 +109,7 @@ def require_text(name: str, path: str) -> None:
     try:
         path.encode()
     except UnicodeEncodeError:
-        text = f"{name} {path!r} is not UTF-8"
+        text = f"{name} {path!r} is not valid UTF-8"
         raise BadRequest(text, hint="rename the file, or use a symbolic link to it") from None
 
 

@@ -126,7 +126,7 @@ def read_advertise(text: str) -> tuple[str, int]:
     good_port = not colon or not port or (port.isdecimal() and 0 < int(port) <= PORT_MAX)
     if text and not (good_port and (is_address(host) or HOST.fullmatch(host))):
         raise BadRequest(
-            f"--advertise {text}: neither HOST nor HOST:PORT",
+            f"--advertise {text}: must be HOST or HOST:PORT",
             hint="use the name or address that clients connect to, such as 192.168.1.5",
         )
     return host, int(port or 0)
@@ -179,7 +179,8 @@ def find_reach(listen: str, advertise: str, loopback: str, *, guards: bool = Tru
     guests = CONTAINERS in wanted and not everywhere
     if guests and not guards and not bridges(own):
         raise BadRequest(
-            "--listen containers: a real etcd listens at the bridges to containers; there is none",
+            "--listen containers: a real etcd listens on container bridge networks, and none was "
+            "found",
             hint="start a container first, so that docker or podman creates one",
         )
     if guests:

@@ -72,19 +72,19 @@ class ClusterTls:
         )
         require(
             bool(self.cert_file) == bool(self.key_file),
-            "--cert-file and --key-file go together",
+            "--cert-file and --key-file must be used together",
         )
         require(
             bool(self.client_cert_file) == bool(self.client_key_file),
-            "--client-cert-file and --client-key-file go together",
+            "--client-cert-file and --client-key-file must be used together",
         )
         require(
             self.on or not (any(files.values()) or self.client_cert_auth),
-            "TLS needs a certificate: --tls, or --cert-file and --key-file",
+            "TLS requires a certificate: --tls, or --cert-file and --key-file",
         )
         require(
             self.own or self.client_cert_auth <= bool(self.trusted_ca_file),
-            "--client-cert-auth also needs --trusted-ca-file",
+            "--client-cert-auth requires --trusted-ca-file",
         )
         for name, path in files.items():
             require(not path or os.path.isabs(path), f"{name} {path!r} is not an absolute path")
@@ -110,7 +110,10 @@ class ClusterTls:
             BadRequest: a field is unknown or has the wrong type.
         """
         known = {field.name for field in fields(cls)}
-        require(isinstance(document, Mapping) and known >= document.keys(), f"tls is {document!r}")
+        require(
+            isinstance(document, Mapping) and known >= document.keys(),
+            f"invalid value for 'tls': {document!r}",
+        )
         return cls(**document)  # type: ignore[arg-type]
 
     def _files(self) -> dict[str, str]:
@@ -173,7 +176,7 @@ def prepare(
         except (OSError, ValueError) as error:
             raise StartFailed(
                 f"cannot generate certificates: {error}",
-                hint=f"rm -r {directory}, which holds them",
+                hint=f"rm -r {directory}, the certificate directory",
             ) from error
     for name in PUBLIC_FILES if tls.own else ():
         with suppress(OSError):  # `examine` reports a missing file
@@ -248,7 +251,7 @@ def _given_credentials(tls: ClusterTls, host: str) -> Credentials:
 
 def _hint(tls: ClusterTls, directory: Path, reason: str) -> str:
     if tls.own:
-        return f"rm -r {directory}, then the same command, which generates new ones"
+        return f"rm -r {directory}, then run the command again to generate new certificates"
     if "expired" in reason:
         return "replace the expired file, or use --no-tls"
     if tls.trusted_ca_file and not tls.client_cert_file:

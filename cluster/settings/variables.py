@@ -89,12 +89,12 @@ def elsewhere_variables(status: StatusDocument, host: str = "") -> dict[str, str
     reach = status.get("reach")
     if not reach:
         raise Conflict(
-            f"only programs of this machine reach cluster {status['cluster']!r}",
+            f"cluster {status['cluster']!r} is reachable only from localhost",
             hint="conclave down, then conclave up --listen containers, or --listen ADDRESS",
         )
     if not reach["endpoints"]:
         raise Conflict(
-            f"the bridges at which cluster {status['cluster']!r} listens are gone",
+            f"the bridge networks that cluster {status['cluster']!r} listens on no longer exist",
             hint="start a container, then conclave down and conclave up",
         )
     endpoints = reach["endpoints"]

@@ -38,41 +38,41 @@ class ExitCause(NamedTuple):
 
 
 OUT_OF_MEMORY: Final = ExitCause(
-    "the kernel killed it because memory ran out",
+    "the kernel's OOM killer killed it (out of memory)",
     f"free memory, then {START}",
     f"free memory, then {UP}",
 )
 FAILPOINT: Final = ExitCause("a failpoint killed it", f"conclave heal {{node}}, then {START}")
-CRASHED: Final = ExitCause("a compiled package crashed; the log shows where", LOGS)
+CRASHED: Final = ExitCause("a native extension crashed; see the log for the location", LOGS)
 BY_SIGNAL: Final[Mapping[int, ExitCause]] = {
     signal.SIGKILL: ExitCause("another program or user killed it", START, UP),
     signal.SIGBUS: ExitCause(
-        "a file that it had mapped was cut off or replaced, or its disk is full or broken",
+        "a memory-mapped file was truncated or replaced, or its disk is full or failing",
         f"conclave doctor, then {START}",
         f"conclave doctor, then {UP}",
     ),
     signal.SIGXFSZ: ExitCause(
-        "a file reached the limit of this shell or service for file sizes",
+        "a file reached the file size limit of this shell or service",
         f"raise the limit (ulimit -f unlimited), then {RESTART_CLUSTER}",
         f"raise the limit (ulimit -f unlimited), then {UP}",
     ),
     signal.SIGXCPU: ExitCause(
-        "it used up the processor time that this shell or service allows",
+        "it exceeded the CPU time limit of this shell or service",
         f"raise the limit (ulimit -t unlimited), then {RESTART_CLUSTER}",
         f"raise the limit (ulimit -t unlimited), then {UP}",
     ),
     signal.SIGSYS: ExitCause(
-        "a seccomp filter of the container or service forbids a system call that it made",
-        f"allow the call (it is in the kernel's log: dmesg), then {RESTART_CLUSTER}",
-        f"allow the call (it is in the kernel's log: dmesg), then {UP}",
+        "a seccomp filter of the container or service blocked one of its system calls",
+        f"allow the call (dmesg shows which), then {RESTART_CLUSTER}",
+        f"allow the call (dmesg shows which), then {UP}",
     ),
     signal.SIGILL: ExitCause(
-        "a compiled package was built for another processor; the log shows which", LOGS
+        "a native extension was built for a different CPU; see the log for its name", LOGS
     ),
     signal.SIGSEGV: CRASHED,
     signal.SIGABRT: ExitCause(
-        "a compiled package aborted, often because memory or a limit (ulimit -a) ran out; "
-        "the log shows where",
+        "a native extension aborted, often because it ran out of memory or hit a limit (ulimit "
+        "-a); see the log for the location",
         LOGS,
     ),
     signal.SIGFPE: CRASHED,

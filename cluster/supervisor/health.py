@@ -243,10 +243,10 @@ def _contact_reason(member: MemberFacts, leader: str, limits: Limits) -> HealthR
         return None
     age_ms = member.contact_age_ms
     if age_ms is None or age_ms > limits.contact_ms:
-        text = f"has not been seen in touch with the leader {leader} {_age_text(age_ms)}"
+        text = f"has had no confirmed contact with leader {leader} {_age_text(age_ms)}"
         return _member_reason(member, "out-of-touch", text)
     if member.process is not None and member.follows != leader:
-        return _member_reason(member, "out-of-touch", f"does not follow the leader {leader}")
+        return _member_reason(member, "out-of-touch", f"is not following leader {leader}")
     return None
 
 
@@ -257,7 +257,7 @@ def _delay_reason(member: MemberFacts, stalled_ms: float, limits: Limits) -> Hea
             member, "behind", f"is {behind_ms / 1e3:.1f} s behind the leader's log"
         )
     if member.round_trip_ms is not None and member.round_trip_ms > limits.round_trip_ms:
-        text = f"is late: a round trip to the leader takes {member.round_trip_ms:.0f} ms"
+        text = f"is slow: a round trip to the leader takes {member.round_trip_ms:.0f} ms"
         return _member_reason(member, "late", text)
     return None
 
@@ -267,10 +267,10 @@ def _cluster_reasons(
 ) -> Iterator[HealthReason]:
     serving, needed = len(voters) - voters.count("unavailable"), len(voters) // 2 + 1
     if leader is None:
-        yield _cluster_reason("no-leader", "no leader serves")
+        yield _cluster_reason("no-leader", "no leader is available")
     elif serving < needed:
         yield _cluster_reason(
-            "no-quorum", f"{serving} of {len(voters)} voters serve, {needed} are needed"
+            "no-quorum", f"{serving} of {len(voters)} voters are serving, quorum requires {needed}"
         )
     elif not cluster.leader_committed:
         yield _cluster_reason("no-commit", "no write has been committed since the election")
@@ -278,17 +278,19 @@ def _cluster_reasons(
         yield _cluster_reason("no-commit", _no_commit_text(cluster))
     if any(member.name == leader and member.process is None for member in cluster.members):
         yield _cluster_reason(
-            "unseen", f"the leader {leader} is an external member and reports nothing"
+            "unseen", f"the leader {leader} is an external member and does not report its status"
         )
     running = [member for member in cluster.members if member.process is State.RUNNING]
     for refusal in sorted({member.refusal for member in running} - {""}):
-        yield _cluster_reason("unseen", f"alarms are not seen, because etcd refuses: {refusal}")
+        yield _cluster_reason(
+            "unseen", f"alarms are unknown because etcd refused the request: {refusal}"
+        )
     for alarm in sorted({alarm for member in running for alarm in member.alarms}):
-        yield _cluster_reason("alarm", f"the alarm {alarm} is raised")
+        yield _cluster_reason("alarm", f"the {alarm} alarm is active")
 
 
 def _member_reason(member: MemberFacts, code: ReasonCode, text: str) -> HealthReason:
-    subject = member.name if member.process else f"the external member {member.name}"
+    subject = member.name if member.process else f"external member {member.name}"
     return {"member": member.name, "code": code, "text": f"{subject} {text}"}
 
 

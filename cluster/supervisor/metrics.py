@@ -33,22 +33,26 @@ from conclave.cluster.supervisor.status import STATE_WORDS
 from conclave.transport.mesh.traffic import Via
 
 NODE_GAUGES: Mapping[str, tuple[str, str, float]] = {
-    "uptime_ms": ("conclave_node_uptime_seconds", "Since the process was started.", 1e-3),
-    "applied": ("conclave_node_applied_index", "Last applied entry.", 1),
-    "commit": ("conclave_node_commit_index", "Last committed entry that the node knows.", 1),
+    "uptime_ms": ("conclave_node_uptime_seconds", "Time since the process started.", 1e-3),
+    "applied": ("conclave_node_applied_index", "Index of the last applied entry.", 1),
+    "commit": ("conclave_node_commit_index", "Highest commit index known to the node.", 1),
     "lag": ("conclave_node_lag_entries", "Entries behind the cluster's commit index.", 1),
     "term": ("conclave_node_term", "The node's Raft term.", 1),
     "hb_age_ms": (
         "conclave_heartbeat_age_seconds",
-        "Since the last heartbeat of its leader.",
+        "Time since the last heartbeat from the leader.",
         1e-3,
     ),
-    "fsync_p99_ms": ("conclave_node_fsync_p99_seconds", "Recent disk syncs.", 1e-3),
-    "write_p50_ms": ("conclave_node_write_p50_seconds", "Its clients' recent writes.", 1e-3),
-    "write_p99_ms": ("conclave_node_write_p99_seconds", "Its clients' recent writes.", 1e-3),
-    "late_p99_ms": ("conclave_node_late_p99_seconds", "Its recent ticks and heartbeats.", 1e-3),
+    "fsync_p99_ms": ("conclave_node_fsync_p99_seconds", "Latency of recent disk syncs.", 1e-3),
+    "write_p50_ms": ("conclave_node_write_p50_seconds", "Latency of recent client writes.", 1e-3),
+    "write_p99_ms": ("conclave_node_write_p99_seconds", "Latency of recent client writes.", 1e-3),
+    "late_p99_ms": (
+        "conclave_node_late_p99_seconds",
+        "Delay of the node's recent ticks and heartbeats.",
+        1e-3,
+    ),
     "rss_bytes": ("conclave_node_resident_memory_bytes", "Resident memory.", 1),
-    "age_ms": ("conclave_node_figures_age_seconds", "Age of the node's figures.", 1e-3),
+    "age_ms": ("conclave_node_figures_age_seconds", "Age of the node's metrics.", 1e-3),
 }
 """Key of a node's document → metric name, help text, and the factor to the metric's unit."""
 QUANTILES: Mapping[str, str] = {"p50_ms": "0.5", "p99_ms": "0.99", "max_ms": "1"}
@@ -82,34 +86,50 @@ class _Page(Collector):
 def _cluster(status: StatusDocument) -> Iterable[Metric]:
     path = os.fsencode(status["directory"]).decode(errors="replace")
     yield InfoMetricFamily(
-        "conclave_cluster", "The cluster.", {"name": status["cluster"], "path": path}
+        "conclave_cluster",
+        "Information about the cluster.",
+        {"name": status["cluster"], "path": path},
     )
     state = GaugeMetricFamily(
-        "conclave_cluster_state", "1 for the present state.", labels=["state"]
+        "conclave_cluster_state", "1 for the current state.", labels=["state"]
     )
     for word in STATE_WORDS:
         state.add_metric([word], float(status["state"] == word))
     yield state
     for name, text, value in (
-        ("conclave_has_leader", "A leader is known.", float(status["leader"] is not None)),
+        (
+            "conclave_has_leader",
+            "Whether the cluster has a leader.",
+            float(status["leader"] is not None),
+        ),
         ("conclave_term", "Highest known Raft term.", status["term"]),
         ("conclave_commit_index", "Highest known commit index.", status["commit"]),
-        ("conclave_quorum_needed", "Voters of a majority.", status["quorum"]["needed"]),
-        ("conclave_quorum_up", "Voters whose process runs.", status["quorum"]["up"]),
+        (
+            "conclave_quorum_needed",
+            "Number of voters required for quorum.",
+            status["quorum"]["needed"],
+        ),
+        (
+            "conclave_quorum_up",
+            "Number of voters whose process is running.",
+            status["quorum"]["up"],
+        ),
         (
             "conclave_supervisor_loop_lag_seconds",
-            "Worst recent lateness of the supervisor's loop.",
+            "Maximum recent lag of the supervisor's event loop.",
             status["supervisor"]["loop_lag_ms"] / 1e3,
         ),
         (
             "conclave_supervisor_uptime_seconds",
-            "Since the supervisor started.",
+            "Time since the supervisor started.",
             status["uptime_ms"] / 1e3,
         ),
     ):
         yield GaugeMetricFamily(name, text, float(value))
     yield CounterMetricFamily(
-        "conclave_leader_elections", "Leaders elected in this run.", status["elections"]
+        "conclave_leader_elections",
+        "Number of leaders elected since the supervisor started.",
+        status["elections"],
     )
     yield CounterMetricFamily(
         "conclave_leaderless_seconds", "Time without a leader.", status["leaderless_ms"] / 1e3
@@ -117,39 +137,47 @@ def _cluster(status: StatusDocument) -> Iterable[Metric]:
 
 
 def _health(health: HealthDocument) -> Iterable[Metric]:
-    cluster = GaugeMetricFamily("conclave_health", "1 for the present health.", labels=["state"])
+    cluster = GaugeMetricFamily(
+        "conclave_health", "1 for the current health state.", labels=["state"]
+    )
     members = GaugeMetricFamily(
-        "conclave_member_health", "1 for the present health.", labels=["member", "state"]
+        "conclave_member_health", "1 for the current health state.", labels=["member", "state"]
     )
     for state in get_args(HealthState):
         cluster.add_metric([state], float(health["state"] == state))
         for member in health["members"]:
             members.add_metric([member["name"], state], float(member["state"] == state))
     reasons = GaugeMetricFamily(
-        "conclave_health_reason", "1 for each present reason.", labels=["member", "code"]
+        "conclave_health_reason",
+        "1 for each current reason for not being healthy.",
+        labels=["member", "code"],
     )
     for labels in sorted({(each["member"] or "", each["code"]) for each in health["reasons"]}):
         reasons.add_metric(labels, 1)
     yield from (cluster, members, reasons)
     yield GaugeMetricFamily(
-        "conclave_health_may_fail", "Members that may fail.", health["may_fail"]
+        "conclave_health_may_fail",
+        "Number of member failures that the cluster can tolerate.",
+        health["may_fail"],
     )
 
 
 def _nodes(nodes: list[NodeDocument], health: HealthDocument) -> Iterable[Metric]:
     away = {each["member"] for each in health["reasons"] if each["code"] not in STILL_SERVING}
     up = GaugeMetricFamily(
-        "conclave_node_up", "The node runs, and is neither frozen nor cut off.", labels=["node"]
+        "conclave_node_up",
+        "Whether the node is running and is neither paused nor partitioned.",
+        labels=["node"],
     )
     leads = GaugeMetricFamily(
-        "conclave_node_is_leader", "The node reports to be leader.", labels=["node"]
+        "conclave_node_is_leader",
+        "Whether the node reports that it is the leader.",
+        labels=["node"],
     )
-    restarts = CounterMetricFamily(
-        "conclave_node_restarts", "Starts after the first.", labels=["node"]
-    )
+    restarts = CounterMetricFamily("conclave_node_restarts", "Number of restarts.", labels=["node"])
     ended = GaugeMetricFamily(
         "conclave_node_ended",
-        "1 for a node that ended unexpectedly.",
+        "1 for a node that exited unexpectedly.",
         labels=["node", "reason"],
     )
     for node in nodes:
@@ -169,12 +197,18 @@ def _nodes(nodes: list[NodeDocument], health: HealthDocument) -> Iterable[Metric
 
 
 def _services(services: list[ServiceDocument]) -> Iterable[Metric]:
-    up = GaugeMetricFamily("conclave_service_up", "The service runs.", labels=["service"])
+    up = GaugeMetricFamily(
+        "conclave_service_up", "Whether the service is running.", labels=["service"]
+    )
     available = GaugeMetricFamily(
-        "conclave_service_available", "It answered the last probe.", labels=["service"]
+        "conclave_service_available",
+        "Whether the service responded to the last probe.",
+        labels=["service"],
     )
     unavailable = CounterMetricFamily(
-        "conclave_service_unavailable_seconds", "Time without an answer.", labels=["service"]
+        "conclave_service_unavailable_seconds",
+        "Time during which the service did not respond.",
+        labels=["service"],
     )
     for service in services:
         label = [service["name"]]
@@ -192,7 +226,7 @@ def _links(status: StatusDocument) -> Iterable[Metric]:
         "summary",
     )
     counts = CounterMetricFamily(
-        "conclave_heartbeat_rtt_samples", "Round trips measured.", labels=["from", "to"]
+        "conclave_heartbeat_rtt_samples", "Number of round trips measured.", labels=["from", "to"]
     )
     for link in status["links"]:
         ends = [link["from"], link["to"]]
@@ -221,5 +255,5 @@ def _faults(status: StatusDocument) -> Iterable[Metric]:
         active.add_metric([kind], counts[kind])
     yield active
     yield CounterMetricFamily(
-        "conclave_fault_hits", "How often faults had an effect.", status["fault_hits"]
+        "conclave_fault_hits", "Number of times that faults took effect.", status["fault_hits"]
     )

@@ -13,7 +13,7 @@ const ASK_MS = 1000;
 const HEAT_MS = [0.2, 0.5, 1, 2, 5, 10, 20, 50]; // above each bound a stronger colour
 
 const RATE = {
-  title: "Committed entries a second",
+  title: "Committed entries per second",
   lines: [["entries", "--blue", (value) => count(Math.round(value))]],
   columns: (samples) => [
     samples.map((sample, at) => {
@@ -21,18 +21,18 @@ const RATE = {
       return before ? Math.max(0, (1000 * (sample.commit - before.commit)) / (sample.t_ms - before.t_ms)) : null;
     }),
   ],
-  describe: (samples) => `${count(Math.round(RATE.columns(samples.slice(-2))[0][1]))} entries a second`,
+  describe: (samples) => `${count(Math.round(RATE.columns(samples.slice(-2))[0][1]))} entries per second`,
 };
 
 const WRITES = {
-  title: "How long clients wait for a write, in milliseconds",
+  title: "Client write latency, in milliseconds",
   lines: [["median", "--blue", milliseconds], ["p99", "--yellow", milliseconds]],
   columns: (samples) => ["write_p50_ms", "write_p99_ms"].map((field) => samples.map((sample) => worst(sample, field))),
   describe: (samples) => `median ${milliseconds(worst(samples.at(-1), "write_p50_ms"))}, p99 ${milliseconds(worst(samples.at(-1), "write_p99_ms"))}`,
 };
 
 const HEARTBEATS = {
-  title: `Heartbeat round trips by link: p99, stronger colours for longer ones (${HEAT_MS[0]} to ${HEAT_MS.at(-1)} ms)`,
+  title: `Heartbeat round trips by link: p99, stronger colors mean slower (${HEAT_MS[0]} to ${HEAT_MS.at(-1)} ms)`,
   lines: [],
   columns: () => [],
   describe: (samples) => Object.entries(samples.at(-1).links).map(([link, trip]) => `${link} ${milliseconds(trip[1])}`).join(", "),

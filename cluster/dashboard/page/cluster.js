@@ -43,10 +43,10 @@ export function open(place, context) {
     make(
       "div.beside",
       {},
-      section("links", "Links", make("p.note", {}, "The leader's heartbeats: round trips of the last 30 to 60 s, median / p99. A click cuts a link, another heals it. ", heal), links.element),
+      section("links", "Links", make("p.note", {}, "Heartbeat round-trip times over the last 30 to 60 s, median / p99. Click a link to cut it, and again to heal it. ", heal), links.element),
       section("story", "Events", events.element),
     ),
-    section("trend", "The last 15 minutes", charts.element),
+    section("trend", "Last 15 minutes", charts.element),
   );
   const unsubscribe = context.feed.subscribe((feed) => {
     events.redraw(feed);
@@ -67,7 +67,7 @@ export function open(place, context) {
 function sentence(status) {
   const { quorum, elections } = status;
   return [
-    `${status.leader ?? "no node"} leads in term ${count(status.term)}`,
+    `${status.leader ?? "no node"} is the leader in term ${count(status.term)}`,
     `${quorum.up} of ${quorum.voters} voters up, ${quorum.needed} needed`,
     `${count(status.commit)} entries committed`,
     `${elections} ${elections === 1 ? "election" : "elections"}, ${duration(status.leaderless_ms)} without a leader`,

@@ -15,7 +15,7 @@ const COMMANDS = [
   ["Restart", "restart", (node) => node.state === "running", (name) => ({ nodes: [name] })],
   ["Stop", "stop", (node) => RUNS.has(node.state), (name) => ({ nodes: [name] })],
   ["Start", "start", (node) => DOWN.has(node.state), (name) => ({ nodes: [name] })],
-  ["Lead", "transfer", (node) => node.state === "running" && node.role === "follower", (name) => ({ to: name })],
+  ["Make leader", "transfer", (node) => node.state === "running" && node.role === "follower", (name) => ({ to: name })],
 ];
 
 // Buttons for one node. `update(node)` shows those that fit its state.
@@ -24,7 +24,7 @@ export function nodeButtons(name, context) {
     make("button", { type: "button", "aria-label": `${word} ${name}`, onclick: () => act(context, method, params(name), `${word} ${name}`) }, word),
   );
   const update = (node) => COMMANDS.forEach(([, , when], at) => (buttons[at].hidden = !when(node)));
-  return { element: make("div.verbs", { role: "group", "aria-label": `What to do with ${name}` }, buttons), update };
+  return { element: make("div.verbs", { role: "group", "aria-label": `Actions for ${name}` }, buttons), update };
 }
 
 // Call a command and show its result.

@@ -6,16 +6,16 @@ import { makeRing } from "./ring.js";
 
 const ASK_MS = 500;
 const OUTCOMES = {
-  0: "it passed",
-  10: "it cost more than its budget",
+  0: "passed",
+  10: "budget exceeded",
   11: "a check failed",
-  12: "void, the run is inconclusive",
-  13: "it could not be carried out",
+  12: "inconclusive",
+  13: "aborted",
 };
 
 export function open(place, context) {
   const { session, feed, notify } = context;
-  const choice = make("select", { "aria-label": "Drill", onchange: explain }, make("option", {}, "reading the drills …"));
+  const choice = make("select", { "aria-label": "Drill", onchange: explain }, make("option", {}, "loading drills …"));
   const warning = make("p.note");
   const title = make("p.note");
   const run = make("button", {}, "Run");
@@ -61,7 +61,7 @@ export function open(place, context) {
     busy = Boolean(running && !running.over);
     explain();
     stop.hidden = !busy;
-    write(state, running ? `${running.name} ${busy ? "is running" : `has ended: ${OUTCOMES[running.exit_code] ?? `exit code ${running.exit_code}`}`}` : "");
+    write(state, running ? `${running.name} ${busy ? "is running" : `finished: ${OUTCOMES[running.exit_code] ?? `exit code ${running.exit_code}`}`}` : "");
     const below = output.scrollHeight - output.scrollTop - output.clientHeight < 40;
     output.hidden = !running?.lines.length;
     write(output, running ? running.lines.join("\n") : "");
@@ -88,8 +88,8 @@ export function open(place, context) {
     section(
       "run",
       "Run a drill",
-      make("p.note", {}, "It breaks this cluster on purpose, under load, and reports the effect. Your own drills are the YAML files in the folder ", make("code", {}, "drills"), " where you call ", make("code", {}, "conclave dashboard"), "."),
-      make("div.split", {}, ring.element, make("div", {}, make("form.filter", { onsubmit: start }, choice, run, stop), title, warning, state, scroll("Output of the drill", output))),
+      make("p.note", {}, "A drill injects faults into this cluster under load and reports the impact. Your own drills are the YAML files in ", make("code", {}, "drills"), " under the directory where you ran ", make("code", {}, "conclave dashboard"), "."),
+      make("div.split", {}, ring.element, make("div", {}, make("form.filter", { onsubmit: start }, choice, run, stop), title, warning, state, scroll("Drill output", output))),
     ),
     reports.element,
   );

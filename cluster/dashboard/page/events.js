@@ -11,9 +11,9 @@ const GOOD = /elected|regained|serving|ready|healthy/;
 
 export function makeEvents() {
   const list = make("ol.events", { reversed: true });
-  const group = make("select", { "aria-label": "Kind of events" }, make("option", { "data-key": ALL }, ALL));
-  const words = make("input", { type: "search", placeholder: "words, for example n2", "aria-label": "Words in events" });
-  const more = make("button", { type: "button", onclick: () => show((shown += PAGE)) }, "Older ones");
+  const group = make("select", { "aria-label": "Event type" }, make("option", { "data-key": ALL }, ALL));
+  const words = make("input", { type: "search", placeholder: "filter, for example n2", "aria-label": "Filter events" });
+  const more = make("button", { type: "button", onclick: () => show((shown += PAGE)) }, "Older events");
   const total = make("output");
   let shown = PAGE;
   let seen = 0;

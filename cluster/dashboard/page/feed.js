@@ -39,10 +39,10 @@ export class Feed {
     while (!abort.signal.aborted) {
       try {
         await this.#read(abort.signal);
-        this.problem = "the supervisor has ended";
+        this.problem = "the supervisor has exited";
       } catch (error) {
         if (abort.signal.aborted) break;
-        this.problem = error instanceof Refused ? `${error.message}: ${error.hint}` : "the supervisor does not answer";
+        this.problem = error instanceof Refused ? `${error.message}: ${error.hint}` : "the supervisor is not responding";
       }
       this.connected = false;
       this.#session.doubt();
@@ -74,7 +74,7 @@ export class Feed {
   }
 
   #notHeard() {
-    [this.connected, this.problem] = [false, "the supervisor does not answer"];
+    [this.connected, this.problem] = [false, "the supervisor is not responding"];
     this.#tell();
   }
 

@@ -11,7 +11,7 @@ export function makeHealth() {
     element.dataset.health = health?.state ?? "";
     write(verdict, health ? verdictOf(health) : "health unknown");
     const key = ({ member, code, text }) => (member ? `${member} ${code}` : text);
-    const notSeen = (health?.not_seen ?? []).map((text) => ({ text: `not seen: ${text}` }));
+    const notSeen = (health?.not_seen ?? []).map((text) => ({ text: `not monitored: ${text}` }));
     align(reasons, [...(health?.reasons ?? []), ...notSeen], key, () => make("li"), (item, { text }) => write(item, text));
   }
 
@@ -19,5 +19,5 @@ export function makeHealth() {
 }
 
 function verdictOf({ state, may_fail }) {
-  return state === "unavailable" ? state : `${state}, ${may_fail || "no"} ${may_fail > 1 ? "members" : "member"} may fail`;
+  return state === "unavailable" ? state : `${state}, tolerates ${may_fail || "no"} ${may_fail === 1 ? "failure" : "failures"}`;
 }

@@ -7,7 +7,7 @@ import { bytes, clock, count, duration } from "./format.js";
 import { Keyspace } from "./keyspace.js";
 
 const PAGE = 100;
-const SHOWN_MAX = 100_000;  // characters of a value before "Show all of it"
+const SHOWN_MAX = 100_000;  // characters of a value before "Show all"
 const CHANGES_MAX = 500;
 const LEASES_MAX = 100;
 const REVISIONS_MAX = 20;
@@ -17,7 +17,7 @@ const JSON_DEPTH = { "{": 1, "[": 1, ",": 0, "}": -1, "]": -1 };  // change of t
 
 export function open(place, { session, notify }) {
   const keyspace = new Keyspace(session);
-  const details = make("div.record", { "aria-live": "off" }, make("p.note", {}, "Choose a key."));
+  const details = make("div.record", { "aria-live": "off" }, make("p.note", {}, "Select a key."));
   const changing = make("input", { type: "checkbox", onchange: () => details.classList.toggle("fixed", !changing.checked) });
   const failed = (error) => notify(error.message, true);
   details.classList.add("fixed");
@@ -83,7 +83,7 @@ function makeTree(keyspace, choose, watch, failed) {
 async function showRecord(place, keyspace, key, notify) {
   const record = await keyspace.get(key);
   if (!record) {
-    place.replaceChildren(make("p", {}, `${shown(key)} is not there.`));
+    place.replaceChildren(make("p", {}, `${shown(key)} not found.`));
     return;
   }
   const left = record.lease === "0" ? "none" : `${record.lease}, ${count(await keyspace.left(record.lease))} s left`;
@@ -103,7 +103,7 @@ function makeValue({ value }) {
   const forms = { Text: () => text, JSON: () => indented(text), Hex: () => asHex(value.slice(0, SHOWN_MAX)) };
   const possible = Object.keys(forms).filter((form) => form === "Hex" || forms[form]() !== null);
   const content = make("pre");
-  const whole = make("button", { type: "button", onclick: () => show(Infinity) }, "Show all of it");
+  const whole = make("button", { type: "button", onclick: () => show(Infinity) }, "Show all");
   const choice = make("select", { "aria-label": "Show the value as", onchange: () => show(SHOWN_MAX) }, possible.map((form) => make("option", {}, form)));
   choice.value = possible.includes("JSON") ? "JSON" : possible[0];
 
@@ -184,7 +184,7 @@ function makeRevisions(record, keyspace, notify) {
 }
 
 function makeChanges(keyspace, choose, failed) {
-  const title = make("p.note", {}, "Nothing is watched: choose Watch beside a prefix.");
+  const title = make("p.note", {}, "No active watch. Click Watch next to a prefix.");
   const list = make("ol.events");
   let abort = new AbortController();
 
@@ -193,8 +193,8 @@ function makeChanges(keyspace, choose, failed) {
     abort = new AbortController();
     const { signal } = abort;
     list.replaceChildren();
-    write(title, `Changes of ${shown(prefix) || "all keys"}, newest first, as they happen`);
-    keyspace.watch(prefix, signal, add).catch((error) => signal.aborted || (write(title, `The watch has ended: ${error.message}`), failed(error)));
+    write(title, `Live changes to ${shown(prefix) || "all keys"}, newest first`);
+    keyspace.watch(prefix, signal, add).catch((error) => signal.aborted || (write(title, `The watch was closed: ${error.message}`), failed(error)));
   }
 
   function add({ type, key, value, revision }) {
@@ -207,8 +207,8 @@ function makeChanges(keyspace, choose, failed) {
 
 function makeLeases(keyspace) {
   const body = make("tbody");
-  const titles = ["Lease", "Left", "Granted", "Keys"].map((title) => make("th", { scope: "col" }, title));
-  const none = make("p.note", {}, "There are none.");
+  const titles = ["Lease", "Remaining", "Granted TTL", "Keys"].map((title) => make("th", { scope: "col" }, title));
+  const none = make("p.note", {}, "No leases.");
   const update = (row, lease) => {
     const cells = [lease.id, duration(1000 * Math.max(0, lease.left)), duration(1000 * lease.granted), count(lease.keys)];
     cells.forEach((text, at) => write(row.cells[at], text));

@@ -86,7 +86,7 @@ export class Keyspace {
     let rest = "";
     for (;;) {
       const { value, done } = await reader.read();
-      if (done) throw new Error("the member has ended the watch");
+      if (done) throw new Error("the member closed the watch");
       const lines = (rest + value).split("\n");
       rest = lines.pop();
       for (const line of lines.filter(Boolean)) {

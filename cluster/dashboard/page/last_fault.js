@@ -1,5 +1,5 @@
-// The last fault and its cost as a sentence: "n1 killed → n2 leads after 41 ms → clients write after
-// 58 ms, lockd's users after 1.4 s". It follows from the supervisor's events alone.
+// The last fault and its cost as a sentence: "n1 killed → n2 elected after 41 ms → writes resume after
+// 58 ms, lockd recovers after 1.4 s". It follows from the supervisor's events alone.
 
 import { make, write } from "./dom.js";
 import { duration, milliseconds } from "./format.js";
@@ -13,7 +13,7 @@ const FAULTS = {
   "node.signalled": killed,
   "node.paused": paused,
   "node.stopping": ({ node }) => `${node} stopped`,
-  "node.exited": ({ node, expected, reason }) => !expected && `${node} ended (${reason})`,
+  "node.exited": ({ node, expected, reason }) => !expected && `${node} exited (${reason})`,
   "service.signalled": killed,
   "service.paused": paused,
   "fault.set": ({ target, text }) => `${target} ${text}`,
@@ -27,7 +27,7 @@ export function makeLastFault() {
 function tell(events, leader) {
   const run = events.slice(events.findLastIndex(({ type }) => type === "cluster.starting") + 1);
   const last = run.findLast(isFault);
-  if (!last) return "No fault yet. Kill the leader to see what it costs.";
+  if (!last) return "No fault yet. Kill the leader to see the impact.";
   const at = run.findIndex((event) => isFault(event) && event.t_ms > last.t_ms - TOGETHER_MS);
   const [fault, after] = [run[at], run.slice(at + 1)];
   const since = ({ t_ms }) => `after ${t_ms - fault.t_ms < 1000 ? milliseconds(t_ms - fault.t_ms) : duration(t_ms - fault.t_ms)}`;
@@ -36,12 +36,12 @@ function tell(events, leader) {
   const elected = after.findLast(({ type }) => type === "leader.elected");
   const writes = elected && after.find(({ type, term }) => type === "cluster.ready" && term === elected.term);
   const users = [
-    writes && `clients write ${since(writes)}`,
-    ...outages(after).map(({ node, type, ...event }) => (type === "service.available" ? `${node}'s users ${since(event)}` : `${node}'s users still wait`)),
+    writes && `writes resume ${since(writes)}`,
+    ...outages(after).map(({ node, type, ...event }) => (type === "service.available" ? `${node} recovers ${since(event)}` : `${node} is still unavailable`)),
   ];
   return [
     FAULTS[fault.type](fault) + (others ? ` and ${others} more` : ""),
-    elected ? `${elected.node} leads ${since(elected)}` : lost ? "no leader" : leader ? `${leader} leads on` : "no leader",
+    elected ? `${elected.node} elected ${since(elected)}` : lost ? "no leader" : leader ? `${leader} is still the leader` : "no leader",
     users.filter(Boolean).join(", "),
   ].filter(Boolean).join(" → ");
 }

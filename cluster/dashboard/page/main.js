@@ -41,9 +41,9 @@ function tell({ status, connected, problem }) {
   connection.classList.toggle("lost", !connected);
   // A supervisor of an earlier version has no health, and its state DEGRADED does not serve.
   const word = status?.health?.state ?? status?.state.replace("DEGRADED", "NOT SERVING");
-  const state = status && `${status.cluster}: ${word}, ${status.leader ? `${status.leader} leads` : "no leader"}`;
+  const state = status && `${status.cluster}: ${word}, ${status.leader ? `leader ${status.leader}` : "no leader"}`;
   write(connection, connected ? state : problem || "connecting");
-  document.title = `${status?.cluster ?? "conclave"}: ${connected ? word : "no contact"}`;
+  document.title = `${status?.cluster ?? "conclave"}: ${connected ? word : "disconnected"}`;
 }
 
 // Show a notice for a few seconds, an error for longer.
@@ -66,7 +66,7 @@ if (await session.begin()) {
   show();
 } else {
   place.append(
-    make("h2", {}, "This browser is not authorised"),
+    make("h2", {}, "This browser is not authorized"),
     make("p", {}, "Open the address that this command prints: ", make("code", {}, "conclave dashboard")),
   );
 }

@@ -4,7 +4,7 @@ import { align, make, scroll, write } from "./dom.js";
 import { bytes, count, milliseconds, percent } from "./format.js";
 import { nodeButtons } from "./commands.js";
 
-const TITLES = ["Node", "Role", "State", "Health", "Log", "Write p99", "Sync p99", "CPU", "Memory", "Actions"];
+const TITLES = ["Node", "Role", "State", "Health", "Log", "Write p99", "Fsync p99", "CPU", "Memory", "Actions"];
 const WINDOW_MIN = 20;  // minimum range of the bars, in entries
 
 export function makeNodes(context, select) {

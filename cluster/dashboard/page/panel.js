@@ -6,19 +6,19 @@ import { bytes, count, duration, localLog, milliseconds, percent } from "./forma
 const LOG_MS = 1000;
 const FACTS = [
   ["Client endpoint", (node) => node.client],
-  ["Member id", (node) => node.id],
+  ["Member ID", (node) => node.id],
   ["Process", (node) => (node.pid ? `${node.pid}, for ${duration(node.uptime_ms)}` : "none")],
   ["Restarts", (node) => count(node.restarts)],
   ["Last exit", (node) => (node.exit ? [node.exit.reason, node.exit.signal ?? node.exit.code, node.exit.detail].filter((word) => word !== "").join(", ") : "-")],
   ["Term", (node) => count(node.term)],
-  ["Follows", (node) => node.leader ?? "no leader"],
+  ["Leader", (node) => node.leader ?? "no leader"],
   ["Last heartbeat", (node) => (node.hb_age_ms === null ? "-" : `${milliseconds(node.hb_age_ms)} ago`)],
   ["Heartbeat p50, p99, max (last 30 to 60 s)", ({ hb_rtt: trip }) => [trip.p50_ms, trip.p99_ms, trip.max_ms].map(milliseconds).join(", ")],
   ["Writes p50, p99", (node) => `${milliseconds(node.write_p50_ms)}, ${milliseconds(node.write_p99_ms)}`],
-  ["Heartbeat lateness p99", (node) => milliseconds(node.late_p99_ms)],
+  ["Heartbeat delay p99", (node) => milliseconds(node.late_p99_ms)],
   ["Disk sync p99", (node) => milliseconds(node.fsync_p99_ms)],
   ["Processor, memory", (node) => `${percent(node.cpu_percent)}, ${bytes(node.rss_bytes)}`],
-  ["Age of figures", (node) => milliseconds(node.age_ms)],
+  ["Age of metrics", (node) => milliseconds(node.age_ms)],
 ];
 
 export function makePanel({ session }, name, onclose) {
@@ -48,7 +48,7 @@ export function makePanel({ session }, name, onclose) {
     { "aria-label": `Node ${name}` },
     make("h2", {}, `Node ${name} `, make("button", { type: "button", onclick: onclose }, "Close")),
     facts,
-    make("h3", {}, "End of the log"),
+    make("h3", {}, "Recent log lines"),
     scroll(`Log of ${name}`, log),
     make("details", {}, make("summary", {}, "Settings"), settings),
   );

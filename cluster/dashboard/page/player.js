@@ -24,7 +24,7 @@ export function play(place, replay) {
   const logs = make("tbody");
   const list = make("ol.events.steps");
   const slider = make("input.time", { type: "range", min: 0, max: steps.length - 1, step: "any", value: 0, "aria-label": "Step", oninput: () => show(Number(slider.value)) });
-  const speed = make("select", { "aria-label": "Speed" }, SPEEDS.map((value) => make("option", { selected: value === 1, value }, `${value} ${value === 1 ? "step" : "steps"} a second`)));
+  const speed = make("select", { "aria-label": "Speed" }, SPEEDS.map((value) => make("option", { selected: value === 1, value }, `${value} ${value === 1 ? "step" : "steps"} per second`)));
   const button = make("button", { type: "button", onclick: () => (timer ? pause() : start()) }, "Play");
   const where = make("output");
   let [position, timer, before] = [0, 0, 0];
@@ -75,7 +75,7 @@ export function play(place, replay) {
 
   place.replaceChildren(
     make("h2", {}, title),
-    make("div.filter", {}, button, go("Step back", () => Math.ceil(position) - 1), go("Step on", () => Math.floor(position) + 1), go("Next election", election), speed, where),
+    make("div.filter", {}, button, go("Step back", () => Math.ceil(position) - 1), go("Step forward", () => Math.floor(position) + 1), go("Next election", election), speed, where),
     slider,
     make("div.split", {}, make("div", {}, ring, scroll("Logs", make("table", {}, logs))), section("steps", "Steps", list)),
   );

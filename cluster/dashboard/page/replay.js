@@ -19,7 +19,7 @@ export function open(place, { session, notify }) {
   async function read(load) {
     try {
       const replay = JSON.parse(await load());
-      if (replay.schema !== "conclave/replay.v1") throw new Error("this file is no replay");
+      if (replay.schema !== "conclave/replay.v1") throw new Error("this file is not a replay");
       if (!replay.steps.length) throw new Error("nothing was recorded in this run");
       stop();
       stop = play(body, replay);
@@ -37,7 +37,7 @@ export function open(place, { session, notify }) {
   offer().catch((error) => notify(error.message, true));
   if (run) read(async () => (await session.ask(`/drills/reports/${encodeURIComponent(run)}/replay.json`)).text());
   place.append(
-    make("p.filter.source", {}, make("label", {}, "Recorded drill ", choice), make("label", {}, "or a file of the simulator ", file)),
+    make("p.filter.source", {}, make("label", {}, "Recorded drill ", choice), make("label", {}, "or a simulator file ", file)),
     body,
   );
   return () => stop();

@@ -3,7 +3,7 @@
 import { align, make, scroll, section } from "./dom.js";
 import { dateAndClock, duration, milliseconds } from "./format.js";
 
-const COLUMNS = ["Began", "Drill", "Outcome", "Longest outage", "Duration", "Nodes", "Seed", "Report"];
+const COLUMNS = ["Started", "Drill", "Outcome", "Longest outage", "Duration", "Nodes", "Seed", "Report"];
 
 const KINDS = { passed: "good", void: "" };
 
@@ -16,7 +16,7 @@ export function makeReports({ session, notify }) {
   function makeRow(report) {
     const view = make("button", { type: "button", onclick: () => openReport(report.run) }, "Open");
     const remarks = [report.reason, ...report.warnings.map((text) => `warning: ${text}`)].filter(Boolean).map((text) => make("p.note", {}, text));
-    const outcome = make("td", { "data-kind": KINDS[report.outcome] ?? "bad" }, report.outcome, remarks);
+    const outcome = make("td", { "data-kind": KINDS[report.outcome] ?? "bad" }, report.outcome === "void" ? "inconclusive" : report.outcome, remarks);
     const cells = [outageText(report), duration(report.duration_ms), report.nodes, report.seed].map((value) => make("td", {}, `${value}`));
     return make("tr", {}, make("td", {}, dateAndClock(report.began)), make("th", { scope: "row" }, report.name), outcome, cells, make("td", {}, view, " ", make("a", { href: replayOf(report) }, "Replay")));
   }

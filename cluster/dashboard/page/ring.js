@@ -57,7 +57,7 @@ function linksOf(status) {
 function describe({ leader, nodes, faults }, programs) {
   const down = nodes.filter((node) => node.state !== "running").map((node) => `${node.name} is ${node.state}`);
   return [
-    leader ? `${leader} leads ${nodes.length} nodes` : "no leader",
+    leader ? `${leader} is the leader of ${nodes.length} nodes` : "no leader",
     ...down,
     ...programs.map(({ name, words }) => `${name}: ${words}`),
     ...faults.map((fault) => `${fault.target}: ${fault.text}`),

@@ -4,7 +4,7 @@ import { nodeButtons } from "./commands.js";
 import { align, make, scroll, section, write } from "./dom.js";
 import { duration } from "./format.js";
 
-const TITLES = ["Service", "State", "Port", "Probe", "Unavailable", "Longest", "Actions"];
+const TITLES = ["Service", "State", "Port", "Probe", "Unavailable", "Longest outage", "Actions"];
 
 export function makeServices(context) {
   const body = make("tbody");
@@ -51,5 +51,5 @@ export function describeService({ state, available, probes, outages }, now_ms) {
   if (!probes) return { words: state, kind: runs || state === "starting" ? "" : "bad" };
   if (available) return { words: `${state}, answers`, kind: runs ? "good" : "bad" };
   const lasting = duration(now_ms - outages.at(-1).began_ms);
-  return { words: runs ? `no answer for ${lasting}` : `${state}, down for ${lasting}`, kind: "bad" };
+  return { words: runs ? `no response for ${lasting}` : `${state}, down for ${lasting}`, kind: "bad" };
 }

@@ -9,7 +9,7 @@ const KEY = "conclave-key";
 
 export class Refused extends Error {
   constructor(status, error) {
-    super(error.message || `the server answered ${status}`);
+    super(error.message || `the server responded with ${status}`);
     this.status = status;
     this.hint = error.hint || "";
   }
@@ -55,7 +55,7 @@ export class Session {
       answer = await fetch(path, { ...options, headers: { ...options.headers, ...this.#headers() } });
     } catch (error) {
       this.#trusted = false;
-      throw error instanceof Refused ? error : new Error("the supervisor does not answer");
+      throw error instanceof Refused ? error : new Error("the supervisor is not responding");
     }
     if (answer.ok) return answer;
     const document = await answer.json().catch(() => ({}));

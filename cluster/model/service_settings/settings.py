@@ -36,21 +36,22 @@ class Check(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=Tru
     command: tuple[str, ...] = ()
     """Succeeds with exit code 0. Used if `url` is empty."""
     status: int = 0
-    """Expected status of the HTTP answer; 0 = any from 200 to 399."""
+    """Expected status of the HTTP response; 0 = any from 200 to 399."""
     contains: str = ""
-    """Text that the body of the HTTP answer must contain."""
+    """Text that the body of the HTTP response must contain."""
     body: str = ""
     """JSON to POST; "" = the request is a GET."""
     token_file: str = ""
-    """The request has the bearer token in this file. Then `ca_file` is needed too."""
+    """File with the request's bearer token. Requires `ca_file`."""
     ca_file: str = ""
-    """The certificate must be signed by this authority."""
+    """The certificate must be signed by this CA."""
     every_ms: float = 100.0
     timeout_ms: float = 1_000.0
 
 
 class Writes(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """The commands that write through a service, and list at a drill's end what it has kept."""
+    """The commands that write through a service, and list the stored writes at the end of a
+    drill."""
 
     put: Check
     """A command that writes `{id}`."""
@@ -59,16 +60,16 @@ class Writes(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class Fresh(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A key that a drill writes, and the check whose answer has to contain its value."""
+    """A key that a drill writes, and the check whose response must contain its value."""
 
     key: str
     check: Check
     value: str = VALUE
-    """What is written. `{value}` stands for a new number each time."""
+    """The value to write. `{value}` is replaced by a new number each time."""
 
 
 class ServiceBudget(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """What the drill may cost the users of the service. Without a value, there is no limit.
+    """Limits on a drill's impact on the service's users. An unset limit is not checked.
 
     Lost and doubled writes are never allowed and need no budget.
     """
@@ -76,17 +77,17 @@ class ServiceBudget(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
     unavailable_max_ms: float | None = None
     """The longest outage."""
     unavailable_total_ms: float | None = None
-    """All outages together."""
+    """The total duration of all outages."""
     failed_max: float | None = None
     """Fraction of failed requests in the drill. Failures before the first fault do not count."""
     p99_max_ms: float | None = None
-    """How long 99 % of the requests may take while faults are active."""
+    """The highest acceptable p99 latency while faults are active."""
     two_leaders_max_ms: float | None = None
-    """The longest time in which two replicas lead. Here the default is 1 s."""
+    """The longest time with two leaders (split brain). This limit defaults to 1 s."""
     no_leader_max_ms: float | None = None
-    """The longest time in which no replica leads."""
+    """The longest time without a leader."""
     stale_max_ms: float | None = None
-    """The longest time from a commit until the service answers with its value."""
+    """The longest time from a commit until the service returns its value."""
 
     @property
     def limits(self) -> dict[str, float]:
@@ -101,7 +102,7 @@ class ServiceSettings(msgspec.Struct, frozen=True, forbid_unknown_fields=True, k
     name: str
     run: tuple[str, ...] = ()
     container: str = ""
-    """A container that runs already, instead of a program: its name or ID, optionally with its
+    """An already running container, instead of a program: its name or ID, optionally with its
     engine, such as `podman:shop-1`."""
     port: int = 0
     """0 = a free one, which is then kept; for a container, the first that it publishes."""
@@ -122,19 +123,19 @@ class ServiceSettings(msgspec.Struct, frozen=True, forbid_unknown_fields=True, k
     """A pattern of names, such as `fake-*`, for which the service itself takes commands
     (`cluster.management.parts`)."""
     caches: bool = False
-    """It keeps a copy of the keys, and has to start again after a restore."""
+    """The service caches keys, and must restart after a restore."""
     replicas: int = 0
-    """It runs this many times, as `NAME-1` and so on; 0 = once, as `NAME`."""
+    """Number of replicas, named `NAME-1` and so on; 0 = one instance, named `NAME`."""
     group: tuple[str, ...] = ()
     """Other services that are its replicas, instead of a program."""
     ports: tuple[str, ...] = ()
     """Names of ports that other services reach through the supervisor."""
     leads: Check | None = None
-    """Succeeds on a replica that thinks it leads."""
+    """Succeeds on a replica that claims to be the leader."""
     writes: Writes | None = None
     fresh: Fresh | None = None
     trace: bool = False
-    """It gets the endpoints of the proxy, which records its requests."""
+    """The service connects through the proxy, which records its requests."""
     budget: ServiceBudget = ServiceBudget()
     """The limits for drills that set none of their own."""
 
@@ -173,7 +174,7 @@ def start_order(needs: Mapping[str, Sequence[str]]) -> list[str]:
 
     def add(name: str, above: tuple[str, ...]) -> None:
         if name in above:
-            raise BadRequest(f"these services need each other: {' → '.join((*above, name))}")
+            raise BadRequest(f"dependency cycle between services: {' → '.join((*above, name))}")
         if name in needs and name not in found:
             for needed in needs[name]:
                 add(needed, (*above, name))

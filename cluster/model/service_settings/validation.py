@@ -40,8 +40,8 @@ def validate(settings: ServiceSettings) -> None:
     name = settings.name
     if not NAME.fullmatch(name) or TAKEN_NAME.fullmatch(name) or name in WORDS:
         raise BadRequest(
-            f"a service cannot be called {name!r}",
-            hint="up to 32 of a-z 0-9 - _; names of nodes and selectors are taken",
+            f"invalid service name {name!r}",
+            hint="use up to 32 characters from a-z 0-9 - _; node names and selectors are reserved",
         )
     _validate_replicas(settings)
     if settings.container:
@@ -49,19 +49,19 @@ def validate(settings: ServiceSettings) -> None:
     elif not settings.group and not (settings.run and settings.run[0]):
         raise BadRequest(
             f"service {name} has no command",
-            hint=f"conclave service add {name} --run COMMAND, in a file the key `run`",
+            hint=f"conclave service add {name} --run COMMAND, or set `run` in the file",
         )
     if not 0 <= settings.port <= (1 << 16) - max(1, settings.replicas):
-        raise BadRequest(f"{settings.port} is no port", hint="0 chooses a free one")
+        raise BadRequest(f"{settings.port} is not a valid port", hint="use 0 to pick a free port")
     if name in settings.depends_on:
-        raise BadRequest(f"service {name} needs itself")
+        raise BadRequest(f"service {name} depends on itself")
     if len(settings.probes) > PROBES_MAX:
         raise BadRequest(f"service {name} has more than {PROBES_MAX} probes")
     for each in settings.probes:
         if not PROBE_NAME.fullmatch(each):
             raise BadRequest(
-                f"a probe of service {name} cannot be called {each!r}",
-                hint="up to 32 of a-z 0-9 - _, such as read or write",
+                f"service {name} has an invalid probe name {each!r}",
+                hint="use up to 32 characters from a-z 0-9 - _, such as read or write",
             )
     if settings.ready is not None:
         _validate_check(f"ready of service {name}", settings.ready)
@@ -74,17 +74,20 @@ def validate(settings: ServiceSettings) -> None:
 def _validate_container(settings: ServiceSettings) -> None:
     """Refuse settings that conclave would have to change in a container."""
     if settings.run:
-        raise BadRequest(f"service {settings.name} has a command and a container", hint="take one")
+        raise BadRequest(
+            f"service {settings.name} has both a command and a container",
+            hint="specify only one of them",
+        )
     if settings.restart != "never":
         raise BadRequest(
-            f"service {settings.name}: the engine decides whether it restarts a container",
-            hint="leave out the setting `restart`",
+            f"service {settings.name}: the container engine controls whether a container restarts",
+            hint="remove the `restart` setting",
         )
 
 
 def _validate_check(title: str, check: Check) -> None:
     if not check.url and not check.command:
-        raise BadRequest(f"{title} has no URL and no command", hint="http://127.0.0.1:{port}/")
+        raise BadRequest(f"{title} requires a URL or a command", hint="http://127.0.0.1:{port}/")
     if check.url:
         try:
             parts = urlsplit(PLACE.sub("1", check.url))
@@ -94,15 +97,18 @@ def _validate_check(title: str, check: Check) -> None:
             well = False
         if not well:
             raise BadRequest(
-                f"{title}: cannot ask {check.url!r}",
+                f"{title}: invalid URL {check.url!r}",
                 hint="http://HOST:PORT/PATH, tcp://HOST:PORT, or a command",
             )
     if check.every_ms < EVERY_MS_MIN or check.timeout_ms <= 0:
-        raise BadRequest(f"{title}: the shortest interval is {EVERY_MS_MIN} ms")
+        raise BadRequest(
+            f"{title}: the interval must be at least {EVERY_MS_MIN} ms, and the timeout must be "
+            "positive"
+        )
     if check.timeout_ms / check.every_ms > CHECKS_AT_ONCE_MAX:
         raise BadRequest(
-            f"{title}: too many checks at once",
-            hint=f"the time-out may be {CHECKS_AT_ONCE_MAX} times the interval",
+            f"{title}: too many concurrent checks",
+            hint=f"the timeout can be at most {CHECKS_AT_ONCE_MAX} times the interval",
         )
 
 
@@ -114,18 +120,19 @@ def _validate_replicas(settings: ServiceSettings) -> None:
         )
     if not all(map(NAME.fullmatch, settings.replica_names)):
         raise BadRequest(
-            f"the names of the replicas of {name} are not valid", hint="up to 32 of a-z 0-9 - _"
+            f"the replica names of {name} are invalid",
+            hint="use up to 32 characters from a-z 0-9 - _",
         )
     if settings.replicas > 1 and settings.container and REPLICA not in settings.container:
         raise BadRequest(
-            f"service {name} has {settings.replicas} replicas and one container",
-            hint=f"put their number into its name, such as {name}-{REPLICA}",
+            f"service {name} has {settings.replicas} replicas but only one container",
+            hint=f"put the replica number in the container name, such as {name}-{REPLICA}",
         )
     own = (settings.run, settings.container, settings.replicas, settings.port, settings.ports)
     if settings.group and (any(own) or settings.ready or settings.restart != "never"):
         raise BadRequest(
             f"service {name} is a group of other services, which keep their own settings",
-            hint="leave out run, container, replicas, port, ports, ready and restart",
+            hint="remove run, container, replicas, port, ports, ready and restart",
         )
     if settings.group and settings.trace:
         raise BadRequest(
@@ -145,11 +152,11 @@ def _validate_ports(settings: ServiceSettings) -> None:
     ):
         raise BadRequest(
             f"service {name} cannot have the ports {', '.join(ports)}",
-            hint=f"up to {PORTS_MAX} different names of a-z 0-9 - _",
+            hint=f"use up to {PORTS_MAX} unique names made of a-z 0-9 - _",
         )
     if ports and settings.container:
         raise BadRequest(
-            f"service {name}: a container has the ports that it publishes", hint="leave out ports"
+            f"service {name}: a container's ports are the ones it publishes", hint="remove ports"
         )
     texts = [*settings.run, *settings.environment.values()]
     for check in (settings.ready, *settings.all_probes.values(), *settings.promises.values()):
@@ -168,32 +175,37 @@ def _validate_promises(settings: ServiceSettings) -> None:
         _validate_check(f"{key} of service {name}", check)
         if key in settings.probes:
             raise BadRequest(
-                f"service {name} has '{key}', and a probe of this name", hint="rename the probe"
+                f"service {name} has both '{key}' and a probe with that name",
+                hint="rename the probe",
             )
     if writes and not any(ID in word for word in writes.put.command):
-        raise BadRequest(f"writes of service {name}: put has no {ID}", hint=f"./insert.sh {ID}")
+        raise BadRequest(
+            f"writes of service {name}: 'put' must contain {ID}", hint=f"./insert.sh {ID}"
+        )
     if fresh and (not fresh.key or fresh.check.url.startswith("tcp:")):
         raise BadRequest(
-            f"fresh of service {name} needs a key, and an answer that can contain its value",
+            f"fresh of service {name} requires a key, and a response that can contain its value",
             hint="such as the key /routes/canary, and http://127.0.0.1:{port}/canary",
         )
     if fresh and VALUE not in fresh.value:
-        raise BadRequest(f"fresh of service {name}: the value has no {VALUE}", hint=f"v{VALUE}")
+        raise BadRequest(
+            f"fresh of service {name}: the value must contain {VALUE}", hint=f"v{VALUE}"
+        )
     for limit in settings.budget.limits:
         key = PROMISE_OF.get(limit, "")
         if key and key not in settings.promises:
             raise BadRequest(
-                f"service {name} has the limit {limit.removesuffix('_ms')} "
-                f"and no '{key}' that measures it",
-                hint=f"add '{key}', or leave out the limit",
+                f"service {name} sets the limit {limit.removesuffix('_ms')} but has no '{key}' to "
+                "measure it",
+                hint=f"add '{key}', or remove the limit",
             )
         if limit == "two_leaders_max_ms" and len(settings.replica_names) <= 1:
             raise BadRequest(
-                f"service {name} has the limit two_leaders_max and only one replica",
+                f"service {name} sets the limit two_leaders_max but has only one replica",
                 hint="add 'replicas', or set 'leads' and the limit on a 'group'",
             )
         if not (key or settings.all_probes or writes or fresh):
             raise BadRequest(
-                f"service {name} has a budget and no 'probe' that measures its outages",
+                f"service {name} has a budget but no 'probe' to measure its outages",
                 hint='probe: {http: "http://127.0.0.1:{port}/"}',
             )

@@ -30,7 +30,7 @@ curl --unix-socket "$CONCLAVE_SOCKET" http://conclave/v1/rpc \\
     -d '{"method": "kill", "params": {"nodes": ["leader"]}}'
 ```
 
-The host name in the URL has no meaning. Names that end in `_ms` are milliseconds. New versions only
+The host name in the URL is ignored. Names that end in `_ms` are milliseconds. New versions only
 add routes, methods, parameters and keys.
 """
 ROUTES: Mapping[str, str] = {
@@ -44,10 +44,10 @@ ROUTES: Mapping[str, str] = {
     "`?since_ms=N`: only those after `t_ms` N",
     "/v1/rpc": "runs a [method](#methods)",
     "/health": "[HealthDocument](#healthdocument), with status 200 while the cluster is healthy, "
-    "else 503",
+    "otherwise 503",
     "/metrics": "Prometheus text",
-    "/livez": "status 200 while the supervisor can start nodes, else 503",
-    "/readyz": "status 200 while the cluster is ready (healthy or degraded), else 503",
+    "/livez": "status 200 while the supervisor can start nodes, otherwise 503",
+    "/readyz": "status 200 while the cluster is ready (healthy or degraded), otherwise 503",
 }
 EVENTS_HEAD = """\
 ## Events
@@ -59,51 +59,53 @@ $ curl -N --unix-socket "$CONCLAVE_SOCKET" 'http://conclave/v1/events?follow=1&s
 ```
 """
 QUERY = {
-    "since=N": "Only events after the one with `seq` N. The supervisor keeps the last 10000 of its "
-    "run; `events.jsonl` in the data directory has more. With `follow=1`, 0 means no past events.",
+    "since=N": "Only events after the one with `seq` N. The supervisor keeps the last 10000 in "
+    "memory; `events.jsonl` in the data directory has more. With `follow=1`, 0 means "
+    "no past events.",
     "follow=1": "Keep the connection open and send new events. The first line is a snapshot: the "
     "status, and the `seq` of the last event in it.",
     "status_ms=N": "With `follow=1`: repeat the snapshot every N ms, at least 100.",
 }
 EVENTS_REST = """\
 `seq` increases by one, across restarts too. `t_ms` counts from the start of the supervisor. A
-client that reads too slowly is disconnected when 10000 lines wait for it, and can continue from its
+client that reads too slowly is disconnected when 10000 lines are queued for it, and can resume from its
 last `seq`.
 """
 EVENTS: Mapping[str, str] = {
-    "cluster.starting, cluster.ready, cluster.start_failed": "start; `ready`: a new leader has "
+    "cluster.starting, cluster.ready, cluster.start_failed": "start; `ready`: a new leader "
     "committed a write",
-    "cluster.stopping, cluster.stopped": "end of the cluster",
+    "cluster.stopping, cluster.stopped": "the cluster stops",
     "cluster.saved, cluster.restored": "`name` of the saved state",
     "leader.elected, leader.regained, leader.lost": "`term`; `lost` also has its `cause`",
-    "quorum.lost, quorum.regained": "`up` voters run, `needed` are a majority",
+    "quorum.lost, quorum.regained": "`up` voters are running, quorum requires `needed`",
     "health.healthy, health.degraded, health.unavailable": "the health or its `reasons` have "
-    "changed; `may_fail` more members may fail",
-    "node.starting, node.spawned, node.serving": "start of a node",
-    "node.signalled, node.stopping, node.exited": "end of a node; `exited` has the keys of "
-    "[Exit](#exit)",
-    "node.paused, node.resumed": "a suspended process",
-    "node.defragmented": "it has rewritten its database",
-    "node.silent": "a member that others run does not answer since `since_ms`",
-    "node.backoff, node.failed": "a restart is delayed, or given up",
-    "node.refused, node.quarantined, node.storage_failed, node.invariant, node.removed": "a node "
-    "ended itself, for a `reason`",
-    "node.corrupt, node.cleared, state.differs": "members have different data, or no longer",
-    "node.late": "the node's process stood still for `seconds`",
-    "node.power_lost": "`bytes` that were not synced are gone",
-    "member.added, member.promoted, member.removed": "changes of the membership",
+    "changed; the cluster tolerates "
+    "`may_fail` more failures",
+    "node.starting, node.spawned, node.serving": "a node starts",
+    "node.signalled, node.stopping, node.exited": "a node stops or exits; `exited` has the keys "
+    "of [Exit](#exit)",
+    "node.paused, node.resumed": "a node is paused or resumed",
+    "node.defragmented": "a node has defragmented its database",
+    "node.silent": "an external member has not responded since `since_ms`",
+    "node.backoff, node.failed": "a restart is delayed or abandoned",
+    "node.refused, node.quarantined, node.storage_failed, node.invariant, node.removed": "a node shut itself down; see `reason`",
+    "node.corrupt, node.cleared, state.differs": "the members' data is inconsistent, or "
+    "consistent again",
+    "node.late": "the node's process stalled for `seconds`",
+    "node.power_lost": "`bytes` of unsynced data were discarded",
+    "member.added, member.promoted, member.removed": "membership changes",
     "fault.set, fault.hit, fault.cleared, fault.expired": "`fault` is its ID",
-    "service.starting, service.spawned, service.ready": "start of a service",
-    "service.unavailable, service.available": "an outage by its probe",
-    "service.signalled, service.stopping, service.exited, service.removed": "end of a service",
-    "service.paused, service.resumed": "a suspended service",
-    "service.backoff, service.failed": "a restart is delayed, or given up",
-    "raft.*": "notes of a node's Raft core, such as `raft.campaign`",
+    "service.starting, service.spawned, service.ready": "a service starts",
+    "service.unavailable, service.available": "its probe detects the start or end of an outage",
+    "service.signalled, service.stopping, service.exited, service.removed": "a service stops, exits or is removed",
+    "service.paused, service.resumed": "a service is paused or resumed",
+    "service.backoff, service.failed": "a restart is delayed or abandoned",
+    "raft.*": "events from a node's Raft core, such as `raft.campaign`",
     "dashboard.opened, dashboard.failed": "`port`, or the `reason`",
     "zygote.started, zygote.exited": "the process that forks the nodes",
-    "trap.held": "the proxy holds the request or watch event that `trap.set` has named",
+    "trap.held": "the proxy holds the request or watch event that `trap.set` specified",
     "proxy.started, proxy.exited": "the process that carries the requests of traced services",
-    "supervisor.failed, roll.unwritten": "the supervisor ends, or cannot store the members",
+    "supervisor.failed, roll.unwritten": "the supervisor fails, or cannot persist the member list",
 }
 """Types of events → meaning."""
 ERRORS = """\
@@ -115,12 +117,12 @@ An error is a document with the key `error`. A method's error also has `id`, and
 {"error": {"code": "bad-request", "message": "unknown command 'x'", "hint": "", "data": {…}}}
 ```
 
-`code` is stable, `message` and `hint` are for people. The keys of `data` depend on the error.
+`code` is stable, `message` and `hint` are human-readable. The keys of `data` depend on the error.
 Commands print the same errors with `--json`. `not-running` and `unreachable` occur only there.
 """
 OTHER_STATUSES = """\
 An unknown path has the status 404 and the code `bad-request`; `data.paths` lists the known ones.
-These answers have no error document: 403 (another user), 400 (not HTTP), 408 (too slow), 413, 414
+These responses have no error document: 403 (another user), 400 (not HTTP), 408 (too slow), 413, 414
 and 431 (too large), 501 (unsupported).
 """
 METHODS_HEAD = """\
@@ -129,9 +131,9 @@ METHODS_HEAD = """\
 `POST /v1/rpc` runs a method. The body is an object:
 """
 METHODS_REST = """\
-The answer is `{"id": …, "ok": true, "result": {…}}`. It arrives when the method has finished. If
-the client disconnects, the method stops waiting, but what it has started continues. Unknown keys
-and parameters are refused. Faults without `for_ms` last until `heal`.
+The response is `{"id": …, "ok": true, "result": {…}}`. It arrives when the method has finished. If
+the client disconnects, the method stops waiting, but any work it has started continues. Unknown keys
+and parameters are rejected. Faults without `for_ms` last until `heal`.
 
 `nodes` takes names and [selectors](cli.md#nodes). `start`, `stop`, `restart`, `kill`, `pause`,
 `resume` and `logs` also take names of services.
@@ -159,7 +161,7 @@ def page() -> str:
     parts = [
         HEAD,
         "## Routes\n",
-        table(("route", "answer"), routes),
+        table(("route", "response"), routes),
         EVENTS_HEAD,
         table(("query", ""), ((code(name), text) for name, text in QUERY.items())),
         EVENTS_REST,
@@ -176,7 +178,7 @@ def page() -> str:
         for name, method in methods.items():
             parts += [f"#### {name}\n", f"{method.purpose or summary(method.params)}\n"]
             parts.append(parameter_table(method.params, field_texts(method.params)))
-            parts.append(f"Answer: {answer_of(method)}\n")
+            parts.append(f"Response: {answer_of(method)}\n")
     parts.append("## Documents\n")
     for kind in reachable():
         parts += [f"### {kind.__name__}\n", f"{summary_of(kind)}\n", document_table(kind)]
@@ -184,10 +186,10 @@ def page() -> str:
 
 
 ENVELOPE = {
-    "method": "Its name.",
-    "id": "Returned in the answer.",
+    "method": "The method name.",
+    "id": "Echoed in the response.",
     "params": "The parameters.",
-    "deadline_ms": "Time limit of the call. It must be longer than the method's own `timeout_ms`.",
+    "deadline_ms": "Timeout for the call. It must be longer than the method's own `timeout_ms`.",
 }
 
 

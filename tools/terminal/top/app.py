@@ -106,18 +106,18 @@ class Top(App[None]):
     RichLog { height: 1fr; min-height: 2; background: $background; }
     """
     BINDINGS: ClassVar[list[BindingType]] = [
-        Binding("q", "quit", "Quit", tooltip="leave; the cluster runs on"),
+        Binding("q", "quit", "Quit", tooltip="quit; the cluster keeps running"),
         Binding("ctrl+c", "quit", show=False, priority=True),
-        Binding("question_mark", "help", "Keys", key_display="?", tooltip="this list"),
-        Binding("l", "log", "Log", tooltip="follow the log of the node"),
+        Binding("question_mark", "help", "Keys", key_display="?", tooltip="show this list"),
+        Binding("l", "log", "Log", tooltip="follow the node's log"),
         Binding("x", "act('kill')", "Kill", tooltip="kill the node"),
-        Binding("p", "act('pause')", "Pause", tooltip="freeze the node"),
-        Binding("u", "act('resume')", "Resume", tooltip="continue the node"),
-        Binding("r", "act('restart')", "Restart", show=False, tooltip="stop and start the node"),
+        Binding("p", "act('pause')", "Pause", tooltip="pause the node"),
+        Binding("u", "act('resume')", "Resume", tooltip="resume the node"),
+        Binding("r", "act('restart')", "Restart", show=False, tooltip="restart the node"),
         Binding("s", "act('start')", "Start", tooltip="start the node"),
         Binding("t", "act('lead')", "Lead", show=False, tooltip="transfer leadership to the node"),
-        Binding("c", "act('cut')", "Cut", tooltip="cut the node off, or cut the link"),
-        Binding("h", "act('heal')", "Heal", tooltip="end all faults"),
+        Binding("c", "act('cut')", "Cut", tooltip="isolate the node, or cut the link"),
+        Binding("h", "act('heal')", "Heal", tooltip="remove all faults"),
     ]
 
     def __init__(self, client: ClusterClient, *, refresh_ms: int, read_only: bool) -> None:
@@ -201,13 +201,13 @@ class Top(App[None]):
     def _notice_silence(self) -> None:
         """Show "no contact" if the status is overdue. A hanging supervisor keeps its connection."""
         if time.monotonic() - self._status_at > self._refresh_ms / 1e3 + SILENCE_S:
-            self._show_no_contact("the supervisor does not answer")
+            self._show_no_contact("the supervisor is not responding")
 
     def _show_no_contact(self, reason: str) -> None:
         """Replace everything that the last status said."""
         self._status_at = inf
         self.query_one("#headline", Static).update(
-            Text(f"no contact: {printable(reason)}", "bold red")
+            Text(f"disconnected: {printable(reason)}", "bold red")
         )
         nodes = self._status["nodes"] if self._status else []
         redraw(self.query_one("#nodes", DataTable), [unseen_row(node) for node in nodes])

@@ -54,7 +54,7 @@ class Feed:
         while self._going():
             try:
                 self._follow()
-                away = "the supervisor has ended"
+                away = "the supervisor has exited"
             except (ClusterError, OSError) as error:
                 away = str(error)
             if self._going():

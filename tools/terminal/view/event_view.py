@@ -104,14 +104,14 @@ def fact(value: object) -> str:
 def history_lines(reigns: Sequence[Reign], paint: Paint = PLAIN) -> list[str]:
     """The table of leaders, oldest first."""
     if not reigns:
-        return ["there has been no leader yet"]
-    titles = ("LEADER", "TERM", "SINCE", "FOR", "LEADERLESS BEFORE", "REASON")
+        return ["no leader has been elected yet"]
+    titles = ("LEADER", "TERM", "SINCE", "DURATION", "LEADERLESS BEFORE", "REASON")
     rows = [[paint(title, "bold") for title in titles]]
     *past, last = reigns
     return columns([*rows, *(reign_row(reign, NONE) for reign in past), reign_row(last)])
 
 
-def reign_row(reign: Mapping[str, object], unended: str = "still leads") -> list[str]:
+def reign_row(reign: Mapping[str, object], unended: str = "ongoing") -> list[str]:
     """The row of a leader. `unended` is printed if no end was recorded."""
     began = parse_time(reign["since"])
     length, gap, term = reign["duration_ms"], reign["gap_ms"], reign["term"]

@@ -33,7 +33,7 @@ def fault_lines(faults: Sequence[FaultDocument], now_ms: float, paint: Paint = P
     """The table of active faults."""
     if not faults:
         return ["no active faults"]
-    titles = ("ID", "KIND", "TARGET", "WHAT", "SINCE", "LEFT", "HITS")
+    titles = ("ID", "KIND", "TARGET", "EFFECT", "AGE", "REMAINING", "HITS")
     rows = [[paint(title, "bold") for title in titles]]
     rows += [
         [
@@ -42,7 +42,7 @@ def fault_lines(faults: Sequence[FaultDocument], now_ms: float, paint: Paint = P
             printable(fault["target"]),
             paint(printable(fault["text"]), "yellow"),
             format_duration(now_ms - fault["since_ms"]),
-            time_left(fault, now_ms) or "until heal",
+            time_left(fault, now_ms) or "until healed",
             str(fault["hits"]),
         ]
         for fault in faults

@@ -21,11 +21,11 @@ def health_lines(health: HealthDocument, paint: Paint = PLAIN) -> list[str]:
 
 
 def verdict(health: HealthDocument) -> str:
-    """`healthy, 1 member may fail`."""
+    """`healthy, tolerates 1 failure`."""
     state, count = printable(health["state"]), health["may_fail"]
     if state == "unavailable":
         return state
-    return f"{state}, {count or 'no'} member{'s' if count > 1 else ''} may fail"
+    return f"{state}, tolerates {count or 'no'} failure{'' if count == 1 else 's'}"
 
 
 def painted_verdict(health: HealthDocument, paint: Paint) -> str:
@@ -34,9 +34,9 @@ def painted_verdict(health: HealthDocument, paint: Paint) -> str:
 
 
 def reason_lines(health: HealthDocument) -> list[str]:
-    """One indented line per reason, and for what the number of members that may fail assumes."""
+    """One indented line per reason, and one per assumption behind the failure tolerance."""
     texts = [reason["text"] for reason in health["reasons"]]
-    texts += [f"not seen: {text}" for text in health.get("not_seen", ())]
+    texts += [f"not monitored: {text}" for text in health.get("not_seen", ())]
     return [f"  {printable(text)}" for text in texts]
 
 

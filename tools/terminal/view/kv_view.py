@@ -45,9 +45,9 @@ def parse_lease(text: str) -> int:
     try:
         lease = int(text, 16)
     except ValueError:
-        raise ValueError(f"{text!r} is not a lease id: write hexadecimal digits") from None
+        raise ValueError(f"{text!r} is not a valid lease ID: use hexadecimal digits") from None
     if not 0 <= lease < 1 << 63:
-        raise ValueError(f"{text!r} is too large for a lease id")
+        raise ValueError(f"{text!r} is too large for a lease ID")
     return lease
 
 

@@ -11,12 +11,13 @@ from conclave.tools.terminal.view.table import printable
 if TYPE_CHECKING:
     from conclave.cluster.model.document import OpenTo, StatusDocument
 
-CONTAINERS = "containers of this machine"
+CONTAINERS = "containers on this machine"
 OPEN_TO: Mapping[OpenTo, str] = {
     "containers": CONTAINERS,
-    "users": f"{CONTAINERS}; other machines only while there are users (etcdctl auth enable)",
+    "users": f"{CONTAINERS}; other machines only while authentication is enabled (etcdctl auth "
+    "enable)",
     "certificates": "containers and other machines with a client certificate",
-    "anyone": "everyone who reaches this machine, without a password",
+    "anyone": "anyone who can reach this machine, without a password",
 }
 
 
@@ -25,5 +26,5 @@ def reach_lines(status: StatusDocument) -> list[str]:
     reach = status.get("reach")
     if not reach:
         return []
-    endpoints = ",".join(map(printable, reach["endpoints"])) or "no address is left"
-    return [f"from elsewhere: {endpoints}, for {OPEN_TO[reach['open_to']]}"]
+    endpoints = ",".join(map(printable, reach["endpoints"])) or "no address available"
+    return [f"remote access: {endpoints}, open to {OPEN_TO[reach['open_to']]}"]

@@ -58,7 +58,7 @@ def status_lines(
         lines += reason_lines(document["health"])
     split = split_view(nodes)
     if split:
-        lines.append(paint(f"split view: {split}", "yellow"))
+        lines.append(paint(f"nodes disagree on the leader: {split}", "yellow"))
     chosen = [column for column in COLUMNS if wide or column[0] not in WIDE_ONLY]
     rows = [[paint(title, "bold") for title, _ in chosen]]
     rows += [[cell(node, paint) for _, cell in chosen] for node in nodes]
@@ -138,7 +138,7 @@ def external_members(document: StatusDocument, paint: Paint = PLAIN) -> list[str
         # A real etcd does not report whether a member runs.
         away = not member["up"] and document["engine"] == "conclave"
         if away:
-            line += " and does not run: start it with the settings that etcdctl printed"
+            line += " and is not running: start it with the settings that etcdctl printed"
         lines.append(paint(line, "red" if away else ""))
     return lines
 
@@ -148,7 +148,7 @@ def corrupt_states(nodes: Sequence[NodeDocument]) -> list[str]:
     names = [printable(node["name"]) for node in nodes if "corrupt" in node["faults"]]
     if len(names) > 1 and len(names) == sum("alarm" in node["faults"] for node in nodes):
         return [
-            "the data of the members differs, no majority agrees, and none serves clients: "
+            "the members' data is inconsistent and no majority agrees, so none serves clients: "
             "conclave replace NODE for the one with wrong data, then etcdctl alarm disarm"
         ]
     return [
@@ -163,8 +163,8 @@ def full_store(nodes: Sequence[NodeDocument]) -> list[str]:
     if not any("nospace" in node["faults"] for node in nodes):
         return []
     return [
-        "the store is full, and refuses writes that need space: etcdctl compact REVISION, "
-        "etcdctl defrag --cluster, then etcdctl alarm disarm"
+        "the database quota is exceeded, so writes that need space are rejected: etcdctl compact "
+        "REVISION, etcdctl defrag --cluster, then etcdctl alarm disarm"
     ]
 
 
@@ -246,18 +246,18 @@ COLUMNS: Sequence[tuple[str, Cell]] = (
     ("UPTIME", uptime_cell),
     ("RESTARTS", lambda node, _: str(node["restarts"])),
     ("TERM", lambda node, _: number(node["term"])),
-    ("SEES", lambda node, _: printable(node["leader"] or NONE)),
+    ("LEADER", lambda node, _: printable(node["leader"] or NONE)),
     ("APPLIED", applied_cell),
     ("LAG", lambda node, _: number(node["lag"])),
-    ("HB-AGE", lambda node, _: format_measured(node["hb_age_ms"])),
-    (f"HB RTT p50/p99 {RTT_WINDOW}", rtt_cell),
+    ("HEARTBEAT AGE", lambda node, _: format_measured(node["hb_age_ms"])),
+    (f"RTT p50/p99 {RTT_WINDOW}", rtt_cell),
     ("FSYNC p99", fsync_cell),
     ("CPU", cpu_cell),
     ("RSS", rss_cell),
     ("CLIENT", lambda node, _: printable(node["client"])),
     ("FAULTS", faults_cell),
 )
-WIDE_ONLY = frozenset({"TERM", "SEES"})
+WIDE_ONLY = frozenset({"TERM", "LEADER"})
 
 
 def link_lines(links: Sequence[LinkDocument], paint: Paint) -> list[str]:
