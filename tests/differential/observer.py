@@ -29,7 +29,6 @@ from tests.support.api_client import failure
 WATCH = "/etcdserverpb.Watch/Watch"
 PATIENCE_SECONDS = 20.0
 EVERYTHING = rpc.WatchCreateRequest(key=b"\0", range_end=b"\0", prev_kv=True)
-NO_WATCHER = -1
 
 
 @dataclass

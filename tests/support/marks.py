@@ -4,8 +4,6 @@ e2e      The test starts a cluster, a server or a container. A fixture that does
          fixture `clusters`, which gives the mark to all its tests. A test that starts one without
          the mark fails.
 smoke    One of the few tests with the mark `e2e` that `make test` runs.
-timing   The test judges a duration with `assert_within`. It is repeated if that fails, and for no
-         other failure. No other test is repeated.
 """
 
 from __future__ import annotations
@@ -18,9 +16,6 @@ from typing import Any
 
 import pytest
 
-from tests.support.timing import TooSlow
-
-TIMING_TESTS_MAX = 29
 STARTS_CLUSTER = re.compile(
     r"""
       start\.py\ conclave\.cluster(\.client\.fork_server)?(\ |$)
@@ -57,13 +52,6 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     for item in items:
         if "clusters" in getattr(item, "fixturenames", ()):
             item.add_marker("e2e")
-        if item.get_closest_marker("flaky"):
-            raise pytest.UsageError(f"{item.nodeid}: only tests with the mark `timing` repeat")
-    timing = [item for item in items if item.get_closest_marker("timing")]
-    if len(timing) > TIMING_TESTS_MAX:
-        raise pytest.UsageError(f"{len(timing)} tests have the mark `timing`: that is too many")
-    for item in timing:
-        item.add_marker(pytest.mark.flaky(reruns=2, only_rerun=[TooSlow.__name__]))
 
 
 @pytest.hookimpl(wrapper=True)
@@ -79,10 +67,3 @@ def pytest_runtest_makereport(
         )
     _started.clear()
     return report
-
-
-def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
-    if repeated := terminalreporter.getreports("rerun"):
-        terminalreporter.section("repeated for their duration")
-        for report in repeated:
-            terminalreporter.line(f"{report.nodeid}: {report.longrepr.reprcrash.message}")

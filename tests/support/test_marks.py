@@ -1,4 +1,4 @@
-"""The rules of the suite itself: repetitions, the mark `e2e`, and skips in CI."""
+"""The rules of the suite itself: the mark `e2e`, and skips in CI."""
 
 from __future__ import annotations
 
@@ -12,29 +12,6 @@ SUITE = """
 import subprocess
 
 import pytest
-
-from tests.support.timing import assert_within
-
-attempts = {"slow": 0, "wrong": 0, "unmarked": 0}
-
-
-def attempt(name):
-    attempts[name] += 1
-    return attempts[name]
-
-
-@pytest.mark.timing
-def test_slow_once():
-    assert_within(1 / attempt("slow"), 0.5, "the answer")
-
-
-@pytest.mark.timing
-def test_wrong_once():
-    assert attempt("wrong") > 1
-
-
-def test_slow_once_without_mark():
-    assert_within(1 / attempt("unmarked"), 0.5, "the answer")
 
 
 def start():
@@ -74,23 +51,9 @@ def run(directory: Path, *options: str) -> subprocess.CompletedProcess[str]:
     )
 
 
-@pytest.fixture(scope="module")
-def output(tmp_path_factory: pytest.TempPathFactory) -> str:
-    return run(tmp_path_factory.mktemp("suite")).stdout
+def test_cluster_needs_the_mark_which_its_fixture_gives(tmp_path: Path) -> None:
+    output = run(tmp_path).stdout
 
-
-def test_timing_test_is_repeated_for_its_duration(output: str) -> None:
-    assert "test_slow_once PASSED" in output
-    assert "TooSlow: the answer: 1 is above 0.5" in output.split("repeated for their duration")[1]
-
-
-@pytest.mark.parametrize("name", ["test_wrong_once", "test_slow_once_without_mark"])
-def test_other_failure_is_final(output: str, name: str) -> None:
-    assert f"{name} FAILED" in output
-    assert f"{name} RERUN" not in output
-
-
-def test_cluster_needs_the_mark_which_its_fixture_gives(output: str) -> None:
     assert "test_cluster_of_fixture PASSED" in output
     assert "test_cluster_without_mark FAILED" in output
 

@@ -26,9 +26,9 @@ def test_hangs(endless_clean_up):
 """
 
 
-def test_hang_ends_in_each_repetition_and_is_named_at_once(tmp_path: Path) -> None:
+def test_hang_ends_in_each_phase_and_is_named_at_once(tmp_path: Path) -> None:
     (tmp_path / "test_hangs.py").write_text(HANGS)
-    options = ["-p", "tests.support.time_limit", "--timeout=2", "--reruns=1", "-n1", "--no-summary"]
+    options = ["-p", "tests.support.time_limit", "--timeout=2", "-n1", "--no-summary"]
 
     ended = subprocess.run(
         [sys.executable, "-m", "pytest", "-p", "no:cacheprovider", *options, tmp_path],
@@ -39,5 +39,4 @@ def test_hang_ends_in_each_repetition_and_is_named_at_once(tmp_path: Path) -> No
     )
 
     assert ended.returncode == 1
-    assert "\nrerun: " in ended.stdout
     assert "\nfailed: " in ended.stdout

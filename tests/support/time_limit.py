@@ -1,7 +1,7 @@
 """A pytest plug-in that lets no test hang, and names failures before the run has ended.
 
 pytest-timeout alone sets one alarm for a test, and cancels it at the first failure. The clean-up
-after that failure, and each repetition of the test, would have no limit.
+after that failure would have no limit.
 """
 
 from __future__ import annotations
@@ -33,5 +33,5 @@ pytest_runtest_setup = pytest_runtest_teardown = pytest_runtest_call
 
 def pytest_runtest_logreport(report: pytest.TestReport) -> None:
     """A run that is killed prints no summary."""
-    if report.outcome in ("failed", "rerun") and hasattr(report, "node"):  # from a worker of xdist
+    if report.failed and hasattr(report, "node"):  # from a worker of xdist
         sys.stdout.write(f"\n{report.outcome}: {report.nodeid}\n{report.longreprtext[-2_000:]}\n")
