@@ -1,4 +1,4 @@
-title: The lock service survives a leader that hangs
+title: The lock service survives a paused leader
 services:
   lockd:
     run: python lockd.py {port}

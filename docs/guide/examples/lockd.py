@@ -1,4 +1,4 @@
-"""A small lock service on etcd: `GET /lock` takes the lock.
+"""A small lock service on etcd: `GET /lock` acquires the lock.
 
 python lockd.py PORT [TIMEOUT]
 """
@@ -17,7 +17,7 @@ MEMBERS = [Etcd3Client(host=host, port=int(port), timeout=TIMEOUT) for host, por
 
 
 def take_lock() -> bool:
-    """Write to the first member that answers."""
+    """Write to the first member that responds."""
     for member in MEMBERS:
         try:
             return member.put("lock", "taken")
@@ -28,8 +28,8 @@ def take_lock() -> bool:
 
 class Handler(BaseHTTPRequestHandler):
     def do_GET(self) -> None:
-        well = self.path == "/healthz" or take_lock()
-        self.send_response(200 if well else 503)
+        ok = self.path == "/healthz" or take_lock()
+        self.send_response(200 if ok else 503)
         self.end_headers()
 
 

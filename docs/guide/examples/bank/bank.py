@@ -1,4 +1,4 @@
-"""A bank with a bug: `/move` takes 10 from one account, and then gives it to the other."""
+"""A bank with a bug: `/move` debits one account and credits the other in two separate writes."""
 
 import json
 import os

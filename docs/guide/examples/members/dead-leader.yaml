@@ -1,4 +1,4 @@
-title: The leader's container is killed, and starts again
+title: The leader's container is killed and restarted
 workload: {rate: 50/s, linearizable: 20/s, serializable: 10/s}
 steady: {operations_min: 10/s}
 steps:

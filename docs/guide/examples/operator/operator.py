@@ -1,4 +1,4 @@
-"""A kopf operator that gives each database a Secret. A crash can make it create two."""
+"""A kopf operator that creates a Secret for each database. A crash can make it create two."""
 
 import kopf
 from kubernetes import client

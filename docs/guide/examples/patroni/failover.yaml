@@ -1,4 +1,4 @@
-title: The primary of Patroni is cut off from etcd and from its standby
+title: The Patroni primary is partitioned from etcd and from its standby
 services:
   db:
     replicas: 2

@@ -1,11 +1,11 @@
-title: The primary of Patroni freezes, and wakes after the failover without its network
+title: The Patroni primary is partitioned and paused, and resumes after the failover
 services:
   db:
     replicas: 2
     ports: [pg, api]
     run: ./start.sh {replica} {port.pg} {announce.pg} {port.api} {announce.api}
     ready: {http: "http://127.0.0.1:{port.api}/readiness", timeout: 2m}
-    leads:  # A replica leads if it takes a write.
+    leads:  # A replica counts as the leader if it accepts a write.
       command: psql -h 127.0.0.1 -p {port.pg} -U postgres -c "insert into ids values (0)"
       every: 500ms
       timeout: 3s

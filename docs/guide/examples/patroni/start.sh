@@ -1,5 +1,5 @@
 #!/bin/sh -e
-# start.sh REPLICA PG_PORT PG_ANNOUNCED API_PORT API_ANNOUNCED: Patroni with an empty database.
+# start.sh REPLICA PG_PORT PG_ANNOUNCED API_PORT API_ANNOUNCED: runs Patroni with an empty database.
 data=$(mktemp -d /tmp/patroni.XXXXXX) as=
 trap 'rm -rf "$data"' EXIT
 trap exit TERM

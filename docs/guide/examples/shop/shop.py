@@ -1,4 +1,4 @@
-"""A shop that answers each request with the price in etcd, or with status 503 if etcd is silent."""
+"""A shop that responds with the price stored in etcd, or with status 503 if etcd is unavailable."""
 
 import json
 import os
@@ -12,20 +12,20 @@ TIMEOUT_S = 0.4
 
 
 def price() -> str:
-    """Ask one member after the other."""
-    question = json.dumps({"key": b64encode(b"price").decode()}).encode()
+    """Try each member in turn."""
+    request = json.dumps({"key": b64encode(b"price").decode()}).encode()
     for endpoint in ENDPOINTS:
         try:
-            with urlopen(f"http://{endpoint}/v3/kv/range", question, TIMEOUT_S) as answer:
-                found = json.load(answer).get("kvs")
+            with urlopen(f"http://{endpoint}/v3/kv/range", request, TIMEOUT_S) as response:
+                found = json.load(response).get("kvs")
         except OSError:
             continue
         return b64decode(found[0]["value"]).decode() if found else "0"
-    raise OSError("no member of etcd answers")
+    raise OSError("no etcd member responded")
 
 
 class Shop(BaseHTTPRequestHandler):
-    """Sells one thing per request."""
+    """Sells one item per request."""
 
     def do_GET(self) -> None:
         try:

@@ -1,4 +1,4 @@
-title: The shop sells while etcd loses its leader
+title: The shop stays available while etcd loses its leader
 services:
   shop:
     budget: {unavailable_max: 5s}

@@ -1,4 +1,4 @@
-title: How long does Traefik serve old routes while a member is cut off from its peers?
+title: How long does Traefik serve stale routes while a member is partitioned from its peers?
 setup:
   - conclave kv put traefik/http/routers/canary/rule 'Path(`/canary`)'
   - conclave kv put traefik/http/routers/canary/service ping@internal
