@@ -43,7 +43,7 @@ NO_TEST_HAS = {
     "your-controller": "a Kubernetes controller of the reader",
     "a-registry": "images from a registry",
     "conda-forge": "a network; test_kube_start.py has one, and types this block",
-    "a-minute-with-patroni": "too long, and PostgreSQL needs another account than the newcomer's",
+    "a-whole-search": "too long to run twice; test_readme.py compares it with the guide's block",
     "kwok": "neither Debian nor conda-forge has it",
     "kwokctl": "neither Debian nor conda-forge has it",
 }
@@ -58,7 +58,7 @@ import os
 def test_cluster_is_there():
     assert os.environ["ETCDCTL_ENDPOINTS"]
 """
-VERDICT = re.compile(r"\S+\s+(✓ PASSED|✗ OVER BUDGET|\? VOID)")
+VERDICT = re.compile(r"\S+\s+(✓ PASSED|✗ OVER BUDGET|\? INCONCLUSIVE)")
 CODES = {
     "VIOLATED": Exit.VIOLATED,
     "(1 finding)": Exit.VIOLATED,

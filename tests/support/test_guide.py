@@ -6,7 +6,7 @@ from conclave.tools.cli.framework.exit import Exit
 from tests.support.guide import HANGS, Newcomer, Typed, hurried, stumbles
 
 PASSED = "mine  ✓ PASSED  seed 9  5 faults"
-BUSY = "mine  ? VOID  the machine was too busy: load 18 on 2 processors"
+BUSY = "mine  ? INCONCLUSIVE  the machine was too busy: load 18 on 2 processors"
 SLOW = "mine  ✗ OVER BUDGET  unavailable_max was 5.2s, the limit is 4s"
 COST = "unavailable  35 ms  max ≤ 4s ✓"
 OVER = "unavailable  5.2 s  max ≤ 4s ✗"
@@ -27,7 +27,7 @@ def test_long_duration_is_excused(typed, code, verdict):
     [
         (Exit.VIOLATED, "mine  ✗ VIOLATED  service shop: no answer; the machine was too busy"),
         (Exit.ABORTED, "mine  ! ABORTED  the machine was too busy"),
-        (Exit.VOID, "mine  ? VOID  the final state is not known"),
+        (Exit.VOID, "mine  ? INCONCLUSIVE  the final state is not known"),
         (Exit.BUDGET, "mine  ✗ OVER BUDGET  elections_max was 9, the limit is 3"),
         (Exit.FAILED, "error: the machine was too busy"),
     ],
