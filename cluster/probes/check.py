@@ -59,7 +59,7 @@ async def ask(
             (url,) = filled([check.url], port, places)
             return await (_connect(url) if url.startswith("tcp:") else _get(check, url))
     except TimeoutError:
-        raise CheckTimedOut(f"no answer within {check.timeout_ms:g} ms") from None
+        raise CheckTimedOut(f"no response within {check.timeout_ms:g} ms") from None
     except OSError as error:
         # asyncio replaces the system's text for a refused connection. Failed look-ups of names have
         # negative numbers, which `os.strerror` does not know.
@@ -75,7 +75,7 @@ async def ask(
     except CheckFailed:
         raise
     except Exception as error:  # such as a URL that HTTP cannot carry; it must not end the cluster
-        raise CheckFailed(f"cannot ask: {error}") from error
+        raise CheckFailed(f"request failed: {error}") from error
 
 
 async def _connect(url: str) -> bytes:
@@ -141,7 +141,7 @@ async def _run(command: Sequence[str], directory: str, environment: Mapping[str,
         # A line that was cut may begin within a secret, which could not be hidden.
         lines = errors.content.decode(errors="replace").splitlines()[errors.cut :]
         said = " ".join(" ".join(lines[-ERROR_LINES:]).split())
-        raise CheckFailed(f"{name} ended with exit code {code}" + (f": {said}" if said else ""))
+        raise CheckFailed(f"{name} failed with exit code {code}" + (f": {said}" if said else ""))
     if output.cut:
         raise CheckFailed(f"{name} printed more than {OUTPUT_BYTES_MAX >> 20} MiB")
     return bytes(output.content)
@@ -174,11 +174,11 @@ async def _get(check: Check, url: str) -> bytes:
             bytes_max=BODY_BYTES_MAX,
         )
     except NotHttp as error:
-        raise CheckFailed(f"the answer is not HTTP: {error}") from error
+        raise CheckFailed(f"invalid HTTP response: {error}") from error
     if not (status == check.status if check.status else 200 <= status < 400):
         raise CheckFailed(f"HTTP status {status}")
     if check.contains.encode() not in body:
-        raise CheckFailed(f"the answer does not contain {check.contains!r}")
+        raise CheckFailed(f"the response does not contain {check.contains!r}")
     return b"\n".join([*(value for _, value in headers), body])
 
 

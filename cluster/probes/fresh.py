@@ -110,7 +110,7 @@ class FreshProbe:
                 await self._call(self._put_back)
             except ClientError as error:
                 if tries == PUT_BACK_TRIES:
-                    raise ClusterError(f"cannot put {self._fresh.key} back: {error}") from error
+                    raise ClusterError(f"failed to restore {self._fresh.key}: {error}") from error
                 await asyncio.sleep(0.5)
             else:
                 return
@@ -160,7 +160,7 @@ class FreshProbe:
                 return
             found = done.responses[0].response_range.kvs
             self._revision = found[0].mod_revision if found else 0
-        raise ClientError("another client writes the key")
+        raise ClientError("another client is writing to the key")
 
     async def _hold(self, number: int) -> None:
         """Wait until the replicas have shown a value, or the time is over."""

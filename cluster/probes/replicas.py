@@ -59,4 +59,4 @@ async def ask_all(
     for result in asyncio.as_completed(asking):
         if not await result:
             return
-    raise CheckFailed("; ".join(task.result() for task in asking) or "it has no replica")
+    raise CheckFailed("; ".join(task.result() for task in asking) or "the service has no replicas")

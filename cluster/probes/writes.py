@@ -77,5 +77,5 @@ class WritesProbe:
         """The replica that leads. If several or none do, each in turn."""
         names = self._replicas.leaders or self._replicas.names
         if not names:
-            raise CheckFailed("it has no replica")
+            raise CheckFailed("the service has no replicas")
         return names[next(self._turns) % len(names)]

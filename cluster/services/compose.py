@@ -52,7 +52,7 @@ async def compose_containers(
         try:
             rows = await _rows(Shell(environment=environment), engine)
         except CommandFailed as failure:
-            failures.append(f"{engine} does not answer: {failure.reason}")
+            failures.append(f"{engine} is not responding: {failure.reason}")
             continue
         rows = [row for row in rows if row["Id"] not in seen]
         seen.update(row["Id"] for row in rows)
@@ -65,8 +65,8 @@ async def compose_containers(
         if not found and (cause := _mistake_in(file)):
             again = f"edit the file, then docker compose -f {quote(str(file))} config"
             raise BadRequest(cause.text, hint=cause.hint or again)
-        has = f"it has {' '.join(sorted(found))}" if found else "nothing of this file runs"
-        text = f"no container runs for {missing[0]} of {file.name}: {has}"
+        has = f"found {' '.join(sorted(found))}" if found else "none of its services is running"
+        text = f"no running container for {missing[0]} in {file.name}: {has}"
         hint = f"docker compose -f {quote(str(file))} up --detach"
         raise BadRequest("; ".join([text, *failures]), hint=hint)
     chosen = {

@@ -41,7 +41,7 @@ INSPECT_BYTES_MAX = 1 << 20
 NAMES_SHOWN = 8
 STATES = {
     "paused": ("is paused", "{engine} container unpause {name}"),
-    "restarting": ("ends soon after each start", "{engine} container logs {name}"),
+    "restarting": ("keeps restarting", "{engine} container logs {name}"),
 }
 """States in which a container does not serve: the reason, and the next command."""
 START_HINT = "{engine} container start {name}"
@@ -121,7 +121,7 @@ async def find_container(text: str, environment: Mapping[str, str]) -> Container
     """
     read = REFERENCE.fullmatch(text)
     if read is None:
-        raise BadRequest(f"{text!r} is no name of a container", hint="docker container ls")
+        raise BadRequest(f"{text!r} is not a valid container name", hint="docker container ls")
     wanted, name = read.groups()
     engines = installed_engines(environment, wanted)
     shell = Shell(environment=environment)
@@ -135,8 +135,8 @@ async def find_container(text: str, environment: Mapping[str, str]) -> Container
         raise BadRequest("; ".join(map(str, answers)), hint=f"{engines[-1]} container ls --all")
     if len(found) > 1:
         raise BadRequest(
-            f"{' and '.join(engines)} have a container {name} each",
-            hint=f"name the engine: {engines[0]}:{name}",
+            f"{' and '.join(engines)} both have a container named {name}",
+            hint=f"specify the engine: {engines[0]}:{name}",
         )
     ((engine, answer),) = found.values()
     return await _running(shell, engine, await _with_order(environment, engine, answer))
@@ -157,7 +157,7 @@ def installed_engines(environment: Mapping[str, str], wanted: str | None = None)
         are = "are" if len(names) > 1 else "is"
         raise BadRequest(
             f"{' and '.join(names)} {are} not installed",
-            hint="install one, or add its folder to PATH",
+            hint="install one, or add its directory to PATH",
         )
     return found
 
@@ -171,11 +171,11 @@ async def _inspect(shell: Shell, engine: str, name: str) -> dict[str, Any] | str
         try:
             listed = await ask(shell, f"{engine} container ls --all --format '{{{{.Names}}}}'")
         except CommandFailed as failure:
-            return f"{engine} does not answer: {failure.reason}"
+            return f"{engine} is not responding: {failure.reason}"
         names = listed.split()
         more = " …" if len(names) > NAMES_SHOWN else ""
-        has = f"it has {' '.join(names[:NAMES_SHOWN])}{more}" if names else "it has none"
-        return f"{engine} has no container {name}: {has}"
+        has = f"it has {' '.join(names[:NAMES_SHOWN])}{more}" if names else "it has no containers"
+        return f"container {name} not found in {engine}: {has}"
     return dict(found)
 
 
@@ -195,13 +195,13 @@ async def _with_order(
 async def _running(shell: Shell, engine: str, found: Mapping[str, Any]) -> Container:
     name, status = found["Name"].removeprefix("/"), found["State"]["Status"]
     if status != "running":
-        reason, hint = STATES.get(status, (f"does not run ({status})", START_HINT))
+        reason, hint = STATES.get(status, (f"is not running ({status})", START_HINT))
         raise BadRequest(f"container {name} {reason}", hint=hint.format(engine=engine, name=name))
     try:
         rootless = (await describe_engine(shell, engine)).rootless
     except CommandFailed as failure:
         raise BadRequest(
-            f"{engine} does not answer: {failure.reason}", hint=f"{engine} info"
+            f"{engine} is not responding: {failure.reason}", hint=f"{engine} info"
         ) from failure
     return Container(
         engine=engine,
@@ -250,5 +250,5 @@ exit 0"""
         is_paused=f'[ "$({engine} inspect --format {PAUSED} {name} 2>/dev/null)" = true ]',
         wait=f"exec {engine} wait {name} 2>/dev/null",
         logs=f"exec {engine} logs --follow --since {SINCE} {name}",
-        reason=f"{container.engine} removes it when it ends; run it without --rm, or pause it",
+        reason=f"{container.engine} removes it when it exits; run it without --rm, or pause it",
     )

@@ -118,13 +118,13 @@ class Group:
         """
         if role and self.settings.leads is None:
             raise NoSuchNode(
-                f"service {self.name} has no check that tells which replica leads",
+                f"service {self.name} has no 'leads' check, so its leader is unknown",
                 hint=f"conclave service rm {self.name}, then conclave service add … --leads CHECK",
             )
         leaders = self.leaders
         if role == "leader" and not leaders:
             raise NoSuchNode(
-                f"no replica of {self.name} leads right now",
+                f"{self.name} currently has no leader",
                 hint=f"conclave wait service {self.name}.leader=running",
             )
         if role == "followers":
@@ -147,7 +147,7 @@ class Group:
         """
         service, settings = self._around.services.get(replica), self.settings
         if service is None:
-            raise CheckFailed("it was removed")
+            raise CheckFailed("the service was removed")
         own = {**self.caller, **settings.environment} if settings.group else {}
         places = {**service.places, REPLICA: settings.replica_names.index(replica) + 1, **places}
 

@@ -35,7 +35,7 @@ class Service(Process):
     """Size of the log when the program was started."""
     caller: Mapping[str, str] = field(default_factory=dict)
     """The environment of the command that added it. It may have secrets, so it is not stored."""
-    unready: str = "not asked yet"
+    unready: str = "not checked yet"
     """Why its last `ready` check failed."""
     container: Container | None = None
     """The service's container; None = it is a program, or was not started yet."""

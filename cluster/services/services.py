@@ -315,14 +315,12 @@ class Services(Processes[Service]):
         name, known = settings.name, {*self._rows, *self.groups}
         own = () if settings.group else settings.replica_names
         for taken in sorted(known & {name, *own}):
-            raise Conflict(
-                f"there is a service {taken} already", hint=f"conclave service rm {taken}"
-            )
+            raise Conflict(f"service {taken} already exists", hint=f"conclave service rm {taken}")
         if max(len(self._rows) + len(own), len(self.groups) + 1) > SERVICES_MAX:
-            raise Conflict(f"a cluster has at most {SERVICES_MAX} services")
+            raise Conflict(f"a cluster can have at most {SERVICES_MAX} services")
         for unknown in sorted({*settings.depends_on} - known | {*settings.group} - {*self._rows}):
             raise BadRequest(
-                f"service {name} needs {unknown}, which the cluster does not have",
+                f"service {name} depends on {unknown}, which does not exist",
                 hint="conclave service ls",
             )
 
@@ -499,9 +497,9 @@ class Services(Processes[Service]):
             timeout_s = process.settings.ready_timeout_ms / 1e3
             raise WaitTimeout(
                 f"service {name} was not ready within {timeout_s:g} s: {process.unready}",
-                hint="check its address, or give it more time: conclave service add "
-                "--ready-timeout, in conclave.toml `ready-timeout`, in a drill file `timeout` "
-                "below `ready`",
+                hint="check its address, or increase the timeout: conclave service add "
+                "--ready-timeout, `ready-timeout` in conclave.toml, or `timeout` under `ready` "
+                "in a drill file",
                 data={"log": self._log_end(process)},
             ) from None
         except ClusterError as error:
@@ -511,7 +509,7 @@ class Services(Processes[Service]):
                 reason = exit_reason(process.exit)
             hint = f"conclave logs {name}" if log else "check its command and directory"
             raise StartFailed(
-                f"service {name} ended before it was ready: {reason}",
+                f"service {name} exited before it was ready: {reason}",
                 hint=f"start its container, then conclave start {name}"
                 if process.outside
                 else hint,

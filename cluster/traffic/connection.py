@@ -188,7 +188,7 @@ class Connection(asyncio.Protocol):
         try:
             self._tls = self._contexts.server(origin.member)
             if protocol_of(self._first) == "tls" and self._tls is None:
-                self._fail("the service uses TLS, and the cluster does not")
+                self._fail("the service uses TLS, but the cluster does not")
                 return
             context = self._contexts.client(origin) if address.secure else None
             source = "" if origin.member.plane else origin.tap.source

@@ -271,7 +271,7 @@ class MemberEnd(Stage):
                 self.id = client.unary(head.path, request, metadata, head.timeout)
         except TransportError:
             self._connection.server.refuse(self.service_id)
-            self.outer.end(Status.UNAVAILABLE, "the member accepts no more calls")
+            self.outer.end(Status.UNAVAILABLE, "the member is not accepting new calls")
         else:
             self._connection.of_member[self.id] = self
 

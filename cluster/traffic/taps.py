@@ -249,7 +249,7 @@ class Taps:
     def _check_new(self, name: str, *, for_containers: bool) -> None:
         if name in self._taps:
             raise Conflict(
-                f"{name} is traced already, at ports that containers cannot reach",
+                f"{name} is already traced, on ports that containers cannot reach",
                 hint="choose another name",
             )
         if for_containers and not self._reach.addresses:
@@ -258,7 +258,7 @@ class Taps:
                 hint="conclave down, then conclave up --listen containers",
             )
         if len(msgspec.msgpack.encode(self._plan())) > PLAN_BYTES_MAX:
-            raise Conflict(f"too many services are traced already: {len(self._taps)}")
+            raise Conflict(f"too many traced services: {len(self._taps)}")
 
     def _identity(self, variables: Mapping[str, str]) -> tuple[ClientFiles | None, str]:
         """Return the files with which the proxy connects for a service, and their etcd user."""

@@ -95,7 +95,7 @@ def test_etcd3_1_1_1_has_two_leaders_after_a_waiting_candidate_crashes(explore):
 
     assert finding["kind"] == "two-leaders"
     assert "app-2 crashes" in finding["title"]
-    assert "app-1 and app-3 led at the same time" in "\n".join(finding["detail"])
+    assert "app-1 and app-3 were leaders at the same time" in "\n".join(finding["detail"])
 
 
 @needs_etcd3("etcd3")

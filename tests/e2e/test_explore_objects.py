@@ -65,7 +65,7 @@ def test_wrong_field_is_a_finding_and_each_run_begins_with_the_files_of_setup(ku
     )
     assert [(each.found, each.clean) for each in finding.differences] == [('"3"', '"2"')]
     assert finding.waited_ms >= 5_000
-    assert 'data.starts is "3", and "2" in the clean runs' in str(caught.value)
+    assert 'data.starts is "3", but "2" in the clean runs' in str(caught.value)
 
 
 def test_secrets_with_different_passwords_are_a_finding_in_spite_of_their_masks(kube):
@@ -108,8 +108,8 @@ def test_harmless_differences_are_masks_and_notes_and_a_dead_leader_is_replaced(
     text = "\n".join(report_lines(report))
     assert f"clean runs had {', '.join(report.masks[0].values)}" in text
     assert "a write fails without a fault: create configmaps/default/Not_Valid: 422" in text
-    assert "ignore: 'Secrte' fits no object and no field" in text
-    assert f"its number of creations differs in 1 run: 2 instead of 1 in '{CRASH}'" in text
+    assert "ignore: 'Secrte' matches no object or field" in text
+    assert f"a different number of times in 1 run: 2 instead of 1 in '{CRASH}'" in text
     assert config_maps() == before
 
 

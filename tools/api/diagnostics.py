@@ -46,9 +46,9 @@ def logs_of(status: StatusDocument, lines: int = LINES) -> dict[str, list[str]]:
 def status_lines(status: StatusDocument) -> list[str]:
     """One line for the cluster, for each node, and for each reason why it is not healthy. Pure."""
     reasons = status["health"]["reasons"] if "health" in status else []
-    leader = status["leader"] or "no node"
+    leader = f"leader {status['leader']}" if status["leader"] else "no leader"
     state = state_text(status["state"])
-    head = f"{status['cluster']} {state}, {leader} leads, term {status['term']}"
+    head = f"{status['cluster']} {state}, {leader}, term {status['term']}"
     return [
         f"{head}, commit {status['commit']}",
         *(f"  {node_line(node)}" for node in status["nodes"]),

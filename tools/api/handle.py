@@ -334,6 +334,6 @@ class NodeHandle(ProcessHandle):
             path = NodeHandle(client, self.name).log
             while (found := wanted.search(text_after(path, since))) is None:
                 if time.monotonic() > deadline:
-                    raise WaitTimeout(f"{self.name} has not logged {pattern!r} in time")
+                    raise WaitTimeout(f"timed out waiting for {self.name} to log {pattern!r}")
                 await_event(client)
         return found[0]

@@ -149,7 +149,7 @@ class KubeControlPlane(Generic[C]):
             WaitTimeout: another program creates objects again and again.
         """
         if name not in self.saved:
-            raise BadRequest(f"no objects were saved as {name!r}", hint="kube.save() first")
+            raise BadRequest(f"no objects were saved as {name!r}", hint="call kube.save() first")
         self._restorer.restore(self.saved[name])
         return self
 
@@ -162,9 +162,7 @@ class KubeControlPlane(Generic[C]):
         deadline = time.monotonic() + SETTLED_S
         while waits := self._waits_for():
             if time.monotonic() > deadline:
-                raise WaitTimeout(
-                    f"Kubernetes has not made {waits}", hint="conclave logs apiserver"
-                )
+                raise WaitTimeout(f"timed out waiting for {waits}", hint="conclave logs apiserver")
             time.sleep(0.1)
 
     def _waits_for(self) -> str:
@@ -175,7 +173,7 @@ class KubeControlPlane(Generic[C]):
             return "the default service account"
         for name, key in nodes.items():
             if NOT_READY in (kv.get(key) or NOT_READY):
-                return f"node {name} ready"
+                return f"node {name} to become ready"
         return ""
 
 
@@ -201,11 +199,11 @@ def start_parts(
         StartFailed: for any other reason, with the end of a log if there is one.
     """
     if not 0 <= fake_nodes <= FAKE_NODES_MAX:
-        raise StartFailed(f"fake_nodes is {fake_nodes}, but must be from 0 to {FAKE_NODES_MAX}")
+        raise StartFailed(f"fake_nodes must be between 0 and {FAKE_NODES_MAX}, got {fake_nodes}")
     if (node_timeout_ms or 0) < 0:
-        raise StartFailed("node_timeout is negative", hint='node_timeout="5s"')
+        raise StartFailed("node_timeout must not be negative", hint='node_timeout="5s"')
     if bin_folder is not None and not os.path.isdir(bin_folder):
-        raise StartFailed(f"bin_folder {os.fspath(bin_folder)!r} is no folder")
+        raise StartFailed(f"bin_folder {os.fspath(bin_folder)!r} is not a directory")
     folder = None if bin_folder is None else Path(bin_folder).resolve()
     try:
         wanted = plane.Wanted(
@@ -230,4 +228,4 @@ def start_parts(
         said = "\n".join([error.message, *map(str, error.data.get("log", ()))])
         raise StartFailed(said, hint=error.hint, data=error.data) from error
     except OSError as error:
-        raise StartFailed(f"cannot write the files of the control plane: {error}") from error
+        raise StartFailed(f"cannot write the control plane's files: {error}") from error

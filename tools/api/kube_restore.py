@@ -89,8 +89,8 @@ class Restorer:
             if not self._converge(saved, writes_max=WRITES_MAX):
                 names = ", ".join(key.decode(errors="replace") for key in self._last_written[:5])
                 raise WaitTimeout(
-                    f"the objects are not at rest after {REST_S:g} s: a program creates them again,"
-                    f" or the API server does not answer; last restored: {names or 'nothing'}",
+                    f"objects are still changing after {REST_S:g} s: a program is recreating them,"
+                    f" or the API server is not responding; last restored: {names or 'nothing'}",
                     hint="stop your controller before restore; conclave logs apiserver",
                 )
 

@@ -163,7 +163,7 @@ class KeyValues:
         found = bytes(answer.kvs[0].value) if answer.kvs else None
         with Watcher(self._cluster, name, b"", answer.header.revision, 0) as changes:
             while found != wanted:
-                what = f"{name!r} has not become {wanted!r}, but is {found!r}"
+                what = f"timed out waiting for {name!r} to be {wanted!r}; its value is {found!r}"
                 found = changes.next_until(deadline, what).value
 
     # Requests.
@@ -191,12 +191,12 @@ def _bytes(text: Text) -> bytes:
         return text.encode(errors="surrogateescape")
     if isinstance(text, bytes):
         return text
-    raise TypeError(f"{text!r} is neither str nor bytes")
+    raise TypeError(f"expected str or bytes, got {text!r}")
 
 
 def _key(text: Text) -> bytes:
     if not text:
-        raise BadRequest("the key is empty; for all keys, use prefix=''")
+        raise BadRequest("the key must not be empty; for all keys, use prefix=''")
     return _bytes(text)
 
 
@@ -209,7 +209,7 @@ def _range_of(key: Text, prefix: Text | None) -> tuple[bytes, bytes]:
     if prefix is None:
         return _key(key), b""
     if key:
-        raise BadRequest("key and prefix exclude each other")
+        raise BadRequest("key and prefix are mutually exclusive")
     return prefix_range(_bytes(prefix))
 
 

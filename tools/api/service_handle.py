@@ -41,7 +41,7 @@ class ServiceHandle(ProcessHandle):
             return self._last
         if service := service_rows(self.client.status()).get(self.name):
             return service
-        raise NoSuchNode(f"there is no service {self.name!r}", hint="conclave service ls")
+        raise NoSuchNode(f"service {self.name!r} not found", hint="conclave service ls")
 
     @property
     def port(self) -> int:

@@ -65,7 +65,7 @@ class Watcher:
             Conflict: the next changes are gone: they were compacted (data: `compact_revision`), or
                 the cluster was restored to an earlier revision (data: `revision`).
         """
-        return self.next_until(time.monotonic() + self._timeout_s, "no change came in time")
+        return self.next_until(time.monotonic() + self._timeout_s, "timed out waiting for a change")
 
     def __enter__(self) -> Self:
         return self
@@ -147,16 +147,17 @@ def _refusal(response: rpc.WatchResponse) -> ClusterError:
     compacted = int(response.compact_revision)
     if compacted:
         return Conflict(
-            f"the changes before revision {compacted} are compacted",
+            f"the changes before revision {compacted} have been compacted",
             hint=f"watch with since={compacted - 1}",
             data={"compact_revision": compacted},
         )
-    return ClusterError(f"the cluster ended the watch: {response.cancel_reason}")
+    return ClusterError(f"the cluster canceled the watch: {response.cancel_reason}")
 
 
 def _not_reached(after: int, newest: int) -> ClusterError:
     return Conflict(
-        f"there is no revision {after}: the newest is {newest}; perhaps the cluster was restored",
-        hint="read the keys again, and begin another watch",
+        f"revision {after} does not exist (the latest is {newest}); the cluster may have been"
+        " restored",
+        hint="read the keys again, and start a new watch",
         data={"revision": newest},
     )

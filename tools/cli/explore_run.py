@@ -175,7 +175,7 @@ def publish(
         if session.json or (in_text and lines):
             session.result(msgspec.to_builtins(report), lines)
     if report.exit_code == Exit.DONE and not report.runs:
-        session.note(f"shard {options['shard']} has no run: the other shards have all of them")
+        session.note(f"shard {options['shard']} has no runs: all of them belong to other shards")
     if options["html"] is not None:
         session.note(f"report: {printable(str(options['html']))}")
 
@@ -186,7 +186,7 @@ def failure_of(report: SearchReport, session: Session, options: Mapping[str, Any
     cause, code = "\n".join(causes) if session.json else "", Exit(report.exit_code)
     if report.outcome == "inconclusive":
         return Failure("the search is inconclusive", code=code, cause=cause, hint=report.hint)
-    traces = "the same command with --html FILE shows the whole traces" * (not options["html"])
+    traces = "the same command with --html FILE shows the full traces" * (not options["html"])
     return Failure(
         f"{report.name} has {counted(len(report.findings), 'finding')}",
         code=code,

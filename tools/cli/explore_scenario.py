@@ -39,9 +39,9 @@ def scenario_of(
         BadDrill, Failure, click.UsageError: there is none, or it cannot work.
     """
     if (file is None) == (not program):
-        raise click.UsageError("name either a FILE, or a PROGRAM after --")
+        raise click.UsageError("specify either a FILE, or a PROGRAM after --")
     if options["etcd_path"] and options["engine"] != "etcd":
-        raise click.UsageError("--etcd needs --engine etcd")
+        raise click.UsageError("--etcd requires --engine etcd")
     given = {"engine": options["engine"], "etcd": options["etcd_path"]}
     settings = {name: value for name, value in given.items() if value}
     if file is None:
@@ -49,12 +49,14 @@ def scenario_of(
     _require_scenario_file(file)
     for name in OF_PROGRAM:
         if options[name] is not None:
-            raise click.UsageError(f"--{name.replace('_', '-')} needs a PROGRAM, and no FILE")
+            raise click.UsageError(
+                f"--{name.replace('_', '-')} requires a PROGRAM and cannot be used with a FILE"
+            )
     try:
         drill = load_drill(Path(file), workspace.file_variables(), kubernetes=options["kube"])
     except BadDrill as error:
         for name in (each for each in OF_CLUSTER if each in error.message):
-            error.hint = f"write ${name} without braces: each run has a cluster of its own"
+            error.hint = f"write ${name} without braces: each run has its own cluster"
         raise
     with naming_variables(drill):
         return from_drill(drill, settings)
@@ -75,7 +77,7 @@ def command_line(
 def _require_scenario_file(file: str) -> None:
     if file.lower().endswith(".py"):
         raise Failure(
-            f"{file} is not a scenario: explore does not run drills in Python",
+            f"{file} is not a scenario: explore does not run Python drills",
             code=Exit.USAGE,
             cause="a scenario in Python is a test that calls conclave_cluster.explore",
             hint=f"if it is your program: conclave explore -- python3 {shlex.quote(file)}",
@@ -83,7 +85,9 @@ def _require_scenario_file(file: str) -> None:
     if not os.path.exists(file):
         is_built_in = file in NAMES
         raise Failure(
-            f"{file} is a built-in drill, not a scenario" if is_built_in else f"no file {file}",
+            f"{file} is a built-in drill, not a scenario"
+            if is_built_in
+            else f"file {file} not found",
             code=Exit.USAGE,
             cause="FILE is a drill file with your services, and without faults",
             hint=f"conclave drill run {file}" if is_built_in else "conclave explore --help",
@@ -104,7 +108,7 @@ def _of_program(
     kubernetes = KubernetesPlan() if options["kube"] else None
     if options["scenario"] is None:
         if options["ready"]:
-            raise click.UsageError("--ready needs --scenario")
+            raise click.UsageError("--ready requires --scenario")
         return from_job(
             plan, settings, setup=setup, check=check, timeout_ms=timeout_ms, kubernetes=kubernetes
         )
@@ -121,9 +125,12 @@ def _require_program(word: str) -> None:
     if is_assignment or word == "conclave" or shutil.which(word, path=shell_variables()["PATH"]):
         return
     if " " in word:
-        cause, hint = "it is one word", f"for a command of the shell: -- sh -c {shlex.quote(word)}"
+        cause, hint = (
+            "it was passed as a single argument",
+            f"for a shell command: -- sh -c {shlex.quote(word)}",
+        )
     elif not os.path.isfile(word):
-        cause, hint = "there is no such program", "check its name, and PATH"
+        cause, hint = "program not found", "check its name, and PATH"
     elif os.access(word, os.X_OK):
         cause, hint = "it is not on PATH", f"write ./{word}"
     else:

@@ -84,8 +84,7 @@ def start_services(
         other = difference(settings, before) if settings and before and not launched else ""
         if other and running:
             session.note(
-                f" ! service {name} {other}; "
-                f"for the new one: conclave service rm {name}, conclave up"
+                f" ! service {name} {other}; to replace it: conclave service rm {name}, conclave up"
             )
             continue
         try:
@@ -103,7 +102,7 @@ def start_services(
         else:
             session.note(f" ✓ service {name}")
     if failures:
-        failures[0].message = f"the cluster runs, but {failures[0].message}"
+        failures[0].message = f"the cluster is running, but {failures[0].message}"
         raise failures[0]
 
 
@@ -121,10 +120,10 @@ def difference(wanted: ServiceSettings, found: ServiceSettings) -> str:
     The variables that come from the shell of `up` count only if PATH finds another program.
     """
     if wanted.directory != found.directory:
-        return f"runs in {found.directory}"
+        return f"is running in {found.directory}"
     if program_of(wanted) != program_of(found):
-        return f"runs {program_of(found)}"
-    return "keeps its earlier settings" if own_part(wanted) != own_part(found) else ""
+        return f"is running {program_of(found)}"
+    return "still uses its previous settings" if own_part(wanted) != own_part(found) else ""
 
 
 def program_of(settings: ServiceSettings) -> str | None:
@@ -155,10 +154,10 @@ def configured(name: str, table: object) -> ServiceSettings:
         validate(settings)
     except (ValueError, BadRequest) as error:
         raise Failure(
-            f"[services.{name}] of the settings file: "
+            f"[services.{name}] in the settings file: "
             + str(error).removeprefix(f"service {name}: "),
             code=Exit.USAGE,
-            hint="write [services.NAME] on a line, and below it run = 'COMMAND' or "
+            hint="add a [services.NAME] section with run = 'COMMAND' or "
             "container = 'NAME'; conclave service add --help shows the other keys",
         ) from error
     return settings

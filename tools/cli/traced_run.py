@@ -82,5 +82,5 @@ def _open_free(
                 continue
         return client.open_trace(name)  # again: the last holder of the lock may have closed it
     raise Conflict(
-        f"{NAMES_MAX} commands are traced already", hint=f"conclave trace {first} --close"
+        f"{NAMES_MAX} commands are already being traced", hint=f"conclave trace {first} --close"
     )

@@ -33,11 +33,11 @@ TRACE_BEFORE: Final = 200
 TRACE_AFTER: Final = 300
 STARTS: Final = "starts"
 EXITS: Final = "exits"
-UNSENT: Final = "killed before {} got it"
+UNSENT: Final = "killed before {} received it"
 EFFECTS: Final[Mapping[Fault, str]] = {
     "crash": "applied, then killed before the response",
     "lost": "applied, but the response is a timeout",
-    "reject": "rejected, and so are its retries for a moment",
+    "reject": "rejected, as are its retries for a short time",
     "delay": "delayed",
     "gap": "held until its start revision was compacted",
     "pause": "applied, then paused until its lease had expired",
@@ -82,7 +82,7 @@ class Explanation:
             self._strike.replica, self._scenario.title_of(self._trial.step), self._scenario.server
         )
         repeated = (
-            f"{self._scenario.title_of(step)} was repeated, after: {error.splitlines()[-1]}"
+            f"{self._scenario.title_of(step)} was retried after: {error.splitlines()[-1]}"
             for step, error in self._run.repeated.items()
             if not symptom.text.startswith(f"{self._scenario.title_of(step)} ")
         )

@@ -54,12 +54,12 @@ class Notes:
         seen = {self._scenario.owners[each.service] for each in requests_of(clean)}
         for name in dict.fromkeys(self._scenario.owners.values() if seen else ()):
             if name not in seen:
-                yield f"no request of {name} was seen"
+                yield f"no requests from {name} were seen"
         ttl_s = max((each.ttl_s for each in clean.records), default=0)
         whole = not self._choice.only and "pause" in (self._choice.faults or ["pause"])
         if whole and ttl_s > self._choice.pause_ttl_s:
-            named = "" if self._choice.faults else ", or name it: --faults pause"
-            yield f"pause is left out for a lease of {ttl_s} s: use a shorter TTL{named}"
+            named = "" if self._choice.faults else ", or pass --faults pause"
+            yield f"pause is skipped for a lease of {ttl_s} s: use a shorter TTL{named}"
 
     def _of_objects(self, clean: RunResult) -> Iterator[str]:
         """The clean runs are the measure, so the user has to know if they look wrong."""
@@ -67,30 +67,30 @@ class Notes:
             yield "requests to etcd are not explored in a search on Kubernetes"
         writes = [it for it in clean.records if it.verb in KUBERNETES_WRITES and not is_routine(it)]
         if not any(each.outcome == "ok" for each in writes):
-            yield "the services write no object in a clean run, so only `expect` can check them"
+            yield "the services write no objects in a clean run, so only `expect` can check them"
         for each in _failed_writes(writes)[:LISTED_MAX]:
             yield f"a write fails without a fault: {each.verb} {each.key}: {each.response}"
         if any(not it.field or ABSENT in it.values for it in self._clean_runs.objects.masks):
             yield (
                 "an object or a field exists in only some clean runs, so its absence cannot be"
-                " found; if it comes late, add an `expect` that waits for it"
+                " detected; if it appears late, add an `expect` that waits for it"
             )
         for step in sorted(self._clean_runs.restless):
             when = self._scenario.comparison_title(step)
             yield f"in a clean run, objects still change {CLEAN_S:g} s after {when}"
         for entry in [] if self._scenario.is_job else self._clean_runs.objects.unused_entries():
-            yield f"ignore: {entry!r} fits no object and no field"
+            yield f"ignore: {entry!r} matches no object or field"
 
     def _of_trials(self) -> Iterator[str]:
         for name, trials in self._exits.items():
             yield (
-                f"{name} exited by itself and was restarted in {counted(len(trials), 'run')},"
+                f"{name} exited on its own and was restarted in {counted(len(trials), 'run')},"
                 f" such as '{trials[0]}'; with 'restart: never', that is a finding"
             )
         for title, rows in list(self._creations.items())[:LISTED_MAX]:
             (trial, found, usual), runs = rows[0], counted(len(rows), "run")
             yield (
-                f"{title} ends right, but its number of creations differs in {runs}:"
+                f"{title} ends up correct, but was created a different number of times in {runs}:"
                 f" {found} instead of {usual} in '{trial}'"
             )
 

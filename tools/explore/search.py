@@ -51,13 +51,13 @@ REPETITIONS: Final = 2
 ATTEMPTS: Final = 2
 """Runs of a trial before it counts as not reached."""
 NO_REQUEST_HINT: Final = (
-    "let the program connect to $ETCDCTL_ENDPOINTS, and let the scenario wait for its requests"
+    "the program must connect to $ETCDCTL_ENDPOINTS, and the scenario must wait for its requests"
 )
-NO_KUBERNETES_HINT: Final = "let the program read $KUBECONFIG, as it does outside a cluster"
+NO_KUBERNETES_HINT: Final = "the program must read $KUBECONFIG, as it does outside a cluster"
 KUBE_HINT: Final = "for a program that uses Kubernetes, add --kube, or 'kubernetes: true' in a file"
 OF_KUBERNETES: Final = re.compile(r"(?i)\b(?:kube(?:ctl|config|rnetes)|helm|kopf)\b")
 CLEAN_HINT: Final = "make the scenario pass without a fault"
-TWICE_HINT: Final = "the program runs twice, also without a fault, so it has to be idempotent"
+TWICE_HINT: Final = "the program runs twice, even without a fault, so it must be idempotent"
 
 
 class Listener:
@@ -183,7 +183,9 @@ class Search:
         missed = [row.name for row in self._rows if row.outcome == "not-reached"]
         performed = [row for row in self._rows if row.outcome != "left"]
         if missed and (self._choice.only or len(missed) == len(performed)):
-            raise Inconclusive(f"the fault did not strike: {missed[0]}", "conclave explore --list")
+            raise Inconclusive(
+                f"the fault was not injected: {missed[0]}", "conclave explore --list"
+            )
         return "passed"
 
     # The plan.
@@ -209,7 +211,7 @@ class Search:
             self._require_point(trial, runs, points)
         if not trials and self._choice.shard[1] == 1:
             raise Inconclusive(
-                "these faults fit no point of the scenario", "conclave explore --list"
+                "these faults do not apply to any point in the scenario", "conclave explore --list"
             )
         return trials
 
@@ -230,7 +232,7 @@ class Search:
         if self._scenario.is_job:
             return TWICE_HINT if len(run.steps) > 1 else CLEAN_HINT
         if symptom.kind == "exits" and not run.records:
-            return "check the service's command: it has exited before its first request"
+            return "check the service's command: it exited before its first request"
         if symptom.kind == "exits":
             return f"{CLEAN_HINT}; a service that may exit needs 'restart: on-failure'"
         plans = self._scenario.drill.services.items()
@@ -274,13 +276,15 @@ class Search:
             before = " before the fault" * (strike is None)
             return Verdict("flaky", self._hide(f"{symptom.text}{before}: {_last_line(symptom)}"))
         if strike is None:
-            return Verdict("not-reached", f"the fault did not strike in {ATTEMPTS} runs")
+            return Verdict("not-reached", f"the fault was not injected in {ATTEMPTS} runs")
         self._notes.take(trial, run)
         if symptom is None:
             return Verdict("passed")
         if symptom.identity in self._findings:
             return self._join(trial, symptom)
-        self._set_row(Verdict("flaky", f"{symptom.text}, and the search ended before a repetition"))
+        self._set_row(
+            Verdict("flaky", f"{symptom.text}, and the search ended before confirming it")
+        )
         return self._confirm(trial, run, symptom, strike)
 
     def _perform(self, trial: Trial, text: str, *, patient: bool = False) -> RunResult:

@@ -93,7 +93,7 @@ def scenario_of(
     check = None if expect is None else ExpectFunction(act=_act(expect, is_check=True), **limit)
     if use is None:
         if allow_failure:
-            raise BadRequest("allow_failure needs a scenario")
+            raise BadRequest("allow_failure requires a scenario")
         return from_job(plan, settings, setup=first, check=check, **limit)
     action = Function(act=_act(use), allow_failure=allow_failure, **limit)
     steps: dict[str, Step] = {"the scenario": action}
@@ -176,13 +176,13 @@ def require_pass(report: SearchReport) -> None:
     if report.outcome != "passed":
         raise SearchFailed(report)
     if report.notes or report.masks or any(row.note for row in report.runs):
-        text = "\n".join(["conclave explore has passed, with remarks:", *summary_lines(report)])
+        text = "\n".join(["conclave explore has passed, with warnings:", *summary_lines(report)])
         warnings.warn(text, pytest.PytestWarning, stacklevel=3)  # the line of the test
 
 
 def _require_function(name: str, function: object) -> None:
     if not callable(function) or inspect.isgeneratorfunction(function):
-        raise BadRequest(f"{name} has to be a function without yield, not {function!r}")
+        raise BadRequest(f"{name} must be a function without yield, got {function!r}")
 
 
 def _listed(given: Any) -> list[Any]:
@@ -190,7 +190,7 @@ def _listed(given: Any) -> list[Any]:
 
 
 def _repeats(name: str) -> str:
-    return f"To repeat it: explore(…, only={name!r})"
+    return f"To reproduce: explore(…, only={name!r})"
 
 
 def _act(function: Use, *, is_check: bool = False) -> Callable[[ClusterClient], None]:

@@ -53,7 +53,7 @@ FIXTURES = (
 )
 RETURNED: dict[pytest.FixtureDef[Any], Cluster] = {}
 """The clusters of the active fixtures."""
-MARKER = "conclave(nodes=3, **settings): the cluster that the fixtures of conclave bring up"
+MARKER = "conclave(nodes=3, **settings): configure the cluster that conclave's fixtures start"
 
 
 def pytest_configure(config: pytest.Config) -> None:

@@ -39,106 +39,107 @@ DURATIONS = frozenset(
 
 
 class CheckPlan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """A check has one of these keys."""
+    """A check has exactly one of these keys."""
 
     http: str = ""
-    """A URL that answers with status 200 to 399."""
+    """A URL that responds with status 200 to 399."""
     tcp: str = ""
     """`HOST:PORT` that accepts connections."""
     command: str = ""
-    """A command with exit code 0."""
+    """A command that exits with code 0."""
 
 
 class ReadyPlan(CheckPlan, frozen=True, kw_only=True):
-    """The drill waits until the service passes this check. It takes one of the first three keys."""
+    """The drill waits until the service passes this check. Set one of the first three keys."""
 
     timeout_ms: float = 10_000.0
-    """Give up after this time."""
+    """Maximum time to wait."""
 
 
 class ProbePlan(CheckPlan, frozen=True, kw_only=True):
-    """This check is repeated to measure outages, failures and waiting times. It takes one of the
+    """A check that runs periodically to measure outages, failures and latency. Set one of the
     first three keys."""
 
     every_ms: float = 100.0
-    """Time between two probes on average. Each comes at an irregular moment, also if earlier ones
-    are not answered yet."""
+    """Average interval between probes. Probes are sent at irregular times, even while earlier ones
+    are pending."""
     timeout_ms: float = 1_000.0
-    """A probe without an answer fails after this time."""
+    """Timeout for each probe."""
 
 
 class FreshPlan(ProbePlan, frozen=True, kw_only=True):
-    """conclave writes new values to a key, and the answer to `http` or the output of `command` has
-    to contain them. After the drill, the key is as it was."""
+    """conclave writes new values to a key, and the `http` response or the `command` output must
+    contain them. The key is restored after the drill."""
 
     key: str
     """The key in etcd."""
     value: str = VALUE
-    """What is written. `{value}` stands for the number that the answer has to contain."""
+    """The value to write. `{value}` expands to the number that the response must contain."""
 
 
 class WritesPlan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """conclave writes numbered ids through the service, and looks for them when it has recovered.
-    Both commands go to the replica that leads, or without `leads` to the replicas in turn."""
+    """conclave writes numbered IDs through the service, and checks for them after it recovers.
+    Both commands go to the leader replica or, without `leads`, to each replica in turn."""
 
     put: str
-    """A command that writes `{id}`. Exit code 0 = the write is acknowledged."""
+    """A command that writes `{id}`. Exit code 0 means that the write is acknowledged."""
     list: str
-    """A command that prints all ids, one on each line."""
+    """A command that prints all IDs, one per line."""
     every_ms: float = 100.0
-    """Time between two writes on average."""
+    """Average interval between writes."""
     timeout_ms: float = 1_000.0
-    """A write is ended after this time, and counts as unanswered."""
+    """Timeout for each write. The outcome of a write that times out is unknown."""
 
 
 class ServicePlan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """Your own program. `{port}` stands for its port and `{replica}` for its number, also in
-    checks."""
+    """Your program. In commands and checks, `{port}` expands to its port and `{replica}` to the
+    replica number."""
 
     run: str = ""
-    """The command. Default: the cluster already has a service of this name."""
+    """The command to run. Default: use the cluster's existing service of this name."""
     container: str = ""
-    """A container that runs already, instead of a command: its name, such as `shop-1` or
+    """The name of a running container to use instead of a command, such as `shop-1` or
     `podman:shop-1`. The drill leaves it running."""
     replicas: int = 0
-    """Run it this many times, as `NAME-1`, `NAME-2` and so on. `NAME` selects all of them,
-    `NAME.leader` the one that leads, and `NAME.followers` the others."""
+    """Number of replicas, named `NAME-1`, `NAME-2` and so on. `NAME` selects all of them,
+    `NAME.leader` the leader, and `NAME.followers` the others."""
     group: tuple[str, ...] = ()
-    """Other services that are its replicas, instead of a command."""
+    """Existing services to use as its replicas, instead of a command."""
     port: int = 0
-    """Default: a free port; for a container, the first that it publishes. Replicas count on from
-    it."""
+    """Default: a free port; for a container, its first published port. Replicas use consecutive
+    ports, starting at this one."""
     ports: tuple[str, ...] = ()
-    """Names of more ports. The program listens on `{port.NAME}`, and tells other services
-    `{announce.NAME}`. A partition cuts these connections too."""
+    """Additional named ports. The program listens on `{port.NAME}`, and advertises
+    `{announce.NAME}` to other services. A partition cuts these connections too."""
     directory: str = "."
     """The working directory of its commands."""
     env: dict[str, str] = {}
-    """Environment variables, beside those that tell where the cluster is."""
+    """Environment variables, in addition to those that locate the cluster."""
     restart: RestartPolicy | None = None
-    """When to start it again after it has exited by itself. Default: `never`. In `conclave
+    """When to restart the service after it exits on its own. Default: `never`. In `conclave
     explore`, the default is `always`, and `never` makes such an exit a finding."""
     depends_on: tuple[str, ...] = ()
     """Services that are started before it."""
     ready: ReadyPlan | None = None
-    """When the service is ready."""
+    """The readiness check."""
     probe: ProbePlan | None = None
-    """A check that stands for the requests of its users. It succeeds if any replica answers."""
+    """A check that represents its users' requests. It succeeds if any replica responds."""
     probes: dict[str, ProbePlan] = {}
-    """Several probes by name, such as `read` and `write`, instead of `probe`. The budget holds for
+    """Several named probes, such as `read` and `write`, instead of `probe`. The budget applies to
     each."""
     leads: ProbePlan | None = None
-    """A probe that succeeds on a replica that thinks it leads. It shows two leaders, and none."""
+    """A probe that succeeds on a replica that considers itself the leader. Detects two leaders
+    (split brain), and the absence of a leader."""
     writes: WritesPlan | None = None
-    """Shows acknowledged writes that are lost or doubled."""
+    """Detects acknowledged writes that are lost or duplicated."""
     fresh: FreshPlan | None = None
-    """Shows how long the service answers with old data."""
+    """Measures how long the service returns stale data."""
     trace: bool | None = None
     """Record its requests, for `conclave trace` and the report. Default: a drill traces
-    the commands that it starts, except a control plane, and except on a cluster of conclave that
-    demands client certificates."""
+    the commands that it starts, except a control plane, and except on a conclave cluster that
+    requires client certificates."""
     budget: ServiceBudget = ServiceBudget()
-    """What the drill may cost its users."""
+    """Limits that the service must meet during the drill."""
 
     @property
     def added(self) -> bool:
@@ -181,7 +182,7 @@ def _check(plan: CheckPlan) -> Check:
     given = [key for key in CHECK_KEYS if getattr(plan, key)]
     if len(given) != 1:
         raise BadRequest(
-            "a check takes one of the keys http, tcp and command",
+            "a check must have exactly one of the keys http, tcp and command",
             hint='http: "http://127.0.0.1:{port}/"',
         )
     if plan.command:

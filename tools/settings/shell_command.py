@@ -25,13 +25,13 @@ def shell_command(text: str) -> tuple[str, ...]:
     """
     if not text.strip():
         raise BadRequest(
-            "the command is empty", hint="a command such as `python service.py {port}`"
+            "the command is empty", hint="specify a command, such as `python service.py {port}`"
         )
     with suppress(OSError):
         read = subprocess.run([SHELL, "-n", "-c", text], capture_output=True, check=False)
         if read.returncode:
             reason = read.stderr.decode(errors="replace").strip()
-            raise BadRequest(f"cannot read the command {text!r}: {reason}", hint="quote it")
+            raise BadRequest(f"cannot parse the command {text!r}: {reason}", hint="quote it")
     if OWN_COMMAND.search(text):
         own = shlex.join(conclave_command())
         text = f'conclave() {{ {own} "$@"; }}\n{text}'

@@ -96,7 +96,7 @@ class KeepUser(Stage):
         """The text has the next step."""
         self.refuse(
             Status.PERMISSION_DENIED,
-            f"conclave: the trace would turn the user {self._origin.user!r} into "
-            f"{self._origin.tap.user!r} (name the service's certificate in its variables "
-            "ETCDCTL_CERT and ETCDCTL_KEY, or turn the trace off)",
+            f"conclave: tracing would change the user from {self._origin.user!r} to "
+            f"{self._origin.tap.user!r} (set the service's certificate in its variables "
+            "ETCDCTL_CERT and ETCDCTL_KEY, or disable tracing)",
         )

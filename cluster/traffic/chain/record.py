@@ -40,7 +40,7 @@ OWN_ERRORS: Final = ("etcdserver: ", "auth: ", "conclave: ")
 UNWATCH: Final = "unwatch"
 WATCH: Final = "Watch/Watch"
 OBSERVE: Final = "Election/Observe"
-NOT_SENT: Final = "the member did not get the request"
+NOT_SENT: Final = "the member did not receive the request"
 WAS_LOST: Final = "the lost response was: "
 
 
@@ -268,7 +268,9 @@ class WatchRecording(Recording):
         for event in response.events[:EVENTS_MAX]:
             self._on_event(at_ms, event)
         if (left := len(response.events) - EVENTS_MAX) > 0:
-            self._add(at_ms, "error", DROPPED, Words(f"{left} more events of one response", key))
+            self._add(
+                at_ms, "error", DROPPED, Words(f"{left} more events in the same response", key)
+            )
 
     def _on_created(self, at_ms: float, response: Any) -> None:
         sent = self._open.popleft()

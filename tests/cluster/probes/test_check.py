@@ -49,7 +49,7 @@ def outcome(check: Check, answer: bytes | None = None, tls: ssl.SSLContext | Non
         (b"HTTP/1.0 302 Found\r\n\r\n", "ok"),
         (b"HTTP/1.1 503 No\r\nContent-Length: 0\r\n\r\n", "HTTP status 503"),
         (b"", "the connection was closed without an answer"),
-        (b"hello\r\n\r\n", "the answer is not HTTP: illegal status line: bytearray(b'hello')"),
+        (b"hello\r\n\r\n", "invalid HTTP response: illegal status line: bytearray(b'hello')"),
     ],
 )
 def test_http_answer_is_judged(answer, expected):
@@ -104,7 +104,7 @@ def test_wanted_status_and_text_are_required():
 
 
 def test_silent_server_fails_by_its_time_out():
-    assert outcome(Check(url=URL, timeout_ms=50)) == "no answer within 50 ms"
+    assert outcome(Check(url=URL, timeout_ms=50)) == "no response within 50 ms"
 
 
 def test_refused_connection_is_named():
@@ -126,7 +126,7 @@ def test_command_without_an_answer_ends_with_all_that_it_started(tmp_path):
 
     while not pid.exists() or not pid.read_text():  # a busy machine may not get so far
         said = outcome(Check(command=("sh", "-c", script), timeout_ms=500))
-        assert said == "no answer within 500 ms"
+        assert said == "no response within 500 ms"
 
     wait_ended([int(pid.read_text())])
 
@@ -166,4 +166,4 @@ def test_command_is_judged_by_its_exit_code():
     "check", [Check(url=f"tcp://{'x' * 70}.invalid:1"), Check(command=("echo", "a\0b"))]
 )
 def test_check_that_cannot_be_sent_fails_like_any_other(check):
-    assert outcome(check).startswith("cannot ask: ")
+    assert outcome(check).startswith("request failed: ")

@@ -88,9 +88,11 @@ def test_docker_may_be_another_name_of_podman(install: Install) -> None:
 def test_container_of_two_engines_is_chosen_by_the_engine(install: Install) -> None:
     environment = install(docker=engine("a"), podman=engine("b"))
 
-    with pytest.raises(BadRequest, match="docker and podman have a container shop each") as error:
+    with pytest.raises(
+        BadRequest, match="docker and podman both have a container named shop"
+    ) as error:
         find("shop", environment)
-    assert error.value.hint == "name the engine: docker:shop"
+    assert error.value.hint == "specify the engine: docker:shop"
     assert find("podman:shop", environment).id == "b"
 
 
@@ -99,12 +101,27 @@ def test_container_of_two_engines_is_chosen_by_the_engine(install: Install) -> N
     [
         ("shop", {}, "docker and podman are not installed", "install one"),
         ("podman:shop", {"docker": DEAD}, "podman is not installed", "install one"),
-        ("shop", {"docker": DEAD}, "docker does not answer: Cannot connect", "docker container ls"),
-        ("cart", {"podman": engine("a")}, "podman has no container cart: it has shop db", "ls"),
-        ("a b", {"podman": engine("a")}, "'a b' is no name of a container", "ls"),
+        (
+            "shop",
+            {"docker": DEAD},
+            "docker is not responding: Cannot connect",
+            "docker container ls",
+        ),
+        ("cart", {"podman": engine("a")}, "cart not found in podman: it has shop db", "ls"),
+        ("a b", {"podman": engine("a")}, "'a b' is not a valid container name", "ls"),
         ("shop", {"podman": engine("a", "paused")}, "is paused", "podman container unpause shop"),
-        ("shop", {"podman": engine("a", "exited")}, "does not run", "podman container start shop"),
-        ("shop", {"docker": engine("a", "restarting")}, "ends soon", "docker container logs shop"),
+        (
+            "shop",
+            {"podman": engine("a", "exited")},
+            "is not running",
+            "podman container start shop",
+        ),
+        (
+            "shop",
+            {"docker": engine("a", "restarting")},
+            "keeps restarting",
+            "docker container logs shop",
+        ),
     ],
 )
 def test_refusal_names_the_cause_and_the_next_command(

@@ -125,7 +125,7 @@ def test_container_that_its_engine_removes_is_only_paused(cluster: Cluster, podm
     with podman.running("sleep", "1000", options="--rm") as name:
         with cluster.service("job", container=name) as service:
             for refused in (service.kill, service.stop, service.restart):
-                with pytest.raises(ClusterError, match="removes it when it ends"):
+                with pytest.raises(ClusterError, match="removes it when it exits"):
                     refused()
             service.pause()
             service.resume()
@@ -181,7 +181,7 @@ def test_container_in_another_state_is_refused(cluster: Cluster, podman: Podman,
     podman("unpause", shop)
     podman("kill", shop)
     podman("wait", shop)
-    with pytest.raises(BadRequest, match="does not run") as ended:
+    with pytest.raises(BadRequest, match="is not running") as ended:
         cluster.service("shop", container=f"podman:{shop}")
 
     assert paused.value.hint == f"podman container unpause {shop}"
@@ -207,7 +207,7 @@ def test_services_of_a_compose_file_have_their_names(podman: Podman, tmp_path: P
         shops = {"shop-1": f"podman:{first}", "shop-2": f"podman:{second}"}
         assert found() == {"db": f"podman:{db}", **shops}
         assert found("shop") == shops
-        with pytest.raises(BadRequest, match="no container runs for cache"):
+        with pytest.raises(BadRequest, match="no running container for cache"):
             found("cache")
 
 

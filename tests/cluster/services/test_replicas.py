@@ -70,13 +70,13 @@ def test_existing_services_form_a_group_and_outlive_it(cluster):
 
             assert known[0][3]
             assert both.replicas == ["a", "b"]
-            with pytest.raises(NoSuchNode, match="no check that tells which replica leads"):
+            with pytest.raises(NoSuchNode, match="no 'leads' check, so its leader is unknown"):
                 cluster.kill("both.leader")
         assert list(rows(cluster)) == ["a", "b"]
 
 
 def test_replica_that_fails_takes_the_others_with_it(cluster):
-    with pytest.raises(ClusterError, match="db-2 ended before it was ready"):
+    with pytest.raises(ClusterError, match="db-2 exited before it was ready"):
         cluster.service(
             "db", "test {replica} = 1 && exec sleep 600", replicas=2, ready="test {replica} = 1"
         )

@@ -193,7 +193,7 @@ def test_paused_service_does_not_answer(cluster):
             sleep(0.02)
         service.resume()
 
-    assert service.outages[0]["error"] == "no answer within 200 ms"
+    assert service.outages[0]["error"] == "no response within 200 ms"
 
 
 @pytest.mark.parametrize(
@@ -203,7 +203,7 @@ def test_paused_service_does_not_answer(cluster):
         (
             "sh -c 'echo why >&2; exit 3'",
             {"ready": "false"},
-            "ended before it was ready: exit code 3",
+            "exited before it was ready: exit code 3",
         ),
         ("sh -c 'sleep 1000 &'", {"ready": "false"}, "must run in the foreground"),
         ("sleep 1000", {"ready": URL, "ready_timeout": 0.3}, "not ready within 0.3 s"),
@@ -272,7 +272,7 @@ def test_service_that_is_never_ready_says_so_in_time(cluster):
     with pytest.raises(WaitTimeout) as late:
         cluster.service("late", "sleep 1000", ready="tcp://127.0.0.1:{port}", ready_timeout=0.1)
 
-    assert "in a drill file `timeout` below `ready`" in late.value.hint
+    assert "`timeout` under `ready` in a drill file" in late.value.hint
 
 
 def log_of(cluster, name):
@@ -304,7 +304,7 @@ def test_conclave_in_a_command_is_this_installation(cluster):
 
 
 def test_command_that_the_shell_cannot_read_is_refused_at_once(cluster):
-    with pytest.raises(BadRequest, match="cannot read the command"):
+    with pytest.raises(BadRequest, match="cannot parse the command"):
         cluster.service("open", "echo 'never closed")
 
 
@@ -347,7 +347,7 @@ def test_services_start_after_those_they_need_and_stop_before(cluster):
 
 
 def test_unknown_need_is_refused(cluster):
-    with pytest.raises(BadRequest, match="needs db, which the cluster does not have"):
+    with pytest.raises(BadRequest, match="depends on db, which does not exist"):
         cluster.service("app", "sleep 1000", depends_on=["db"])
 
 

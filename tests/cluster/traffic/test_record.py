@@ -104,7 +104,7 @@ def test_events_beyond_the_limit_are_counted(proxy, client):
         watching.create(rpc.WatchCreateRequest(key=b"k", range_end=b"l"))
         client.delete_range(rpc.DeleteRangeRequest(key=b"k", range_end=b"l"))
 
-        assert proxy.until("dropped").response == "5 more events of one response"
+        assert proxy.until("dropped").response == "5 more events in the same response"
 
 
 def test_passwords_and_tokens_are_in_no_record(proxy, client):

@@ -129,7 +129,7 @@ def test_write_has_the_effect_of_its_fault(
     ("fault", "words"),
     [
         ("lost", "etcdserver: request timed out (injected; the lost response was: rev 2)"),
-        ("reject", "etcdserver: no leader (injected; the member did not get the request)"),
+        ("reject", "etcdserver: no leader (injected; the member did not receive the request)"),
     ],
 )
 def test_trace_says_that_an_error_was_injected(proxy, service, later, fault, words):

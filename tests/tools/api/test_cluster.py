@@ -185,7 +185,7 @@ def test_wait_for_a_line_of_a_log(c: Cluster) -> None:
     c["n2"].restart()
 
     assert "serving" in c["n2"].wait_log(r"serving pid=\d+", since=mark)
-    with pytest.raises(WaitTimeout, match="has not logged"):
+    with pytest.raises(WaitTimeout, match="timed out waiting for n2 to log"):
         c["n2"].wait_log("no such line", timeout=0)
 
 

@@ -63,9 +63,9 @@ def test_transactions_are_small_enough_for_etcd():
     ("given", "said"),
     [
         ({}, "kube-apiserver is not on this machine"),
-        ({"bin_folder": "/no/such/folder"}, "'/no/such/folder' is no folder"),
-        ({"fake_nodes": -1}, "must be from 0 to 1000"),
-        ({"node_timeout_ms": -1}, "node_timeout is negative"),
+        ({"bin_folder": "/no/such/folder"}, "'/no/such/folder' is not a directory"),
+        ({"fake_nodes": -1}, "must be between 0 and 1000"),
+        ({"node_timeout_ms": -1}, "node_timeout must not be negative"),
     ],
 )
 def test_control_plane_that_cannot_start_says_why(given, said, tmp_path):

@@ -137,7 +137,7 @@ def test_wait_for_a_value(c: Cluster) -> None:
 
     worker.join()
     c.kv.wait("absent", None, timeout=0)
-    with pytest.raises(WaitTimeout, match=r"b'state' has not become None, but is b'done'"):
+    with pytest.raises(WaitTimeout, match=r"for b'state' to be None; its value is b'done'"):
         c.kv.wait("state", None, timeout=0)
 
 
@@ -156,11 +156,11 @@ def test_write_without_a_majority_has_an_unknown_outcome(c: Cluster) -> None:
 def test_bad_input_is_explained(c: Cluster) -> None:
     with pytest.raises(BadRequest, match="prefix=''"):
         c.kv.delete()
-    with pytest.raises(BadRequest, match="exclude each other"):
+    with pytest.raises(BadRequest, match="mutually exclusive"):
         c.kv.watch("a", prefix="b")
     with pytest.raises(BadRequest, match="too large"):
         c.kv.put("k", bytes(1_600_000))
-    with pytest.raises(TypeError, match="neither str nor bytes"):
+    with pytest.raises(TypeError, match="expected str or bytes"):
         c.kv.put("k", 5)  # type: ignore[arg-type]
     with pytest.raises(ClusterError, match="lease not found"):
         c.kv.put("k", "v", lease=5)

@@ -64,7 +64,7 @@ def test_crash_before_a_write_says_that_it_was_not_applied():
     finding = finding_of("crash before app put bank/a", [READ, FIRST])
 
     assert finding.title == "step 2 fails if app crashes before its put of bank/a reaches etcd"
-    assert finding.excerpt[1].text == "← killed before etcd got it"
+    assert finding.excerpt[1].text == "← killed before etcd received it"
 
 
 def test_excerpt_reaches_the_next_exit_and_the_next_write():
@@ -103,7 +103,7 @@ def test_earlier_step_that_was_repeated_is_named():
 
     finding = finding_of("lost at app put bank/a", CLEAN, repeated=repeated)
 
-    assert finding.detail == ("step 1 was repeated, after: status 500", *FAILS.detail)
+    assert finding.detail == ("step 1 was retried after: status 500", *FAILS.detail)
 
 
 def test_long_trace_is_cut_around_the_point():

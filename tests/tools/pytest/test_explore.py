@@ -91,10 +91,10 @@ def test_one_name_is_the_same_as_a_list_of_it():
     ("call", "message"),
     [
         (lambda: service_plan("./app", {"replica": 2}), "unknown field `replica`"),
-        (lambda: scenario(use="./test.sh"), "scenario has to be a function"),
-        (lambda: scenario(expect=lambda *_: (yield)), "expect has to be a function without yield"),
-        (lambda: scenario(allow_failure=True), "allow_failure needs a scenario"),
-        (lambda: choice_of("crash", ()), "is not a run"),
+        (lambda: scenario(use="./test.sh"), "scenario must be a function"),
+        (lambda: scenario(expect=lambda *_: (yield)), "expect must be a function without yield"),
+        (lambda: scenario(allow_failure=True), "allow_failure requires a scenario"),
+        (lambda: choice_of("crash", ()), "is not a valid run name"),
     ],
 )
 def test_argument_that_cannot_work_is_refused(call, message):
@@ -123,7 +123,7 @@ def test_error_in_a_library_names_the_line_of_the_user():
 
     first, last = error_text(failure.value).splitlines()
     assert "Expecting value" in first
-    assert last.endswith(f'test_pytest_explore.py:{failure.tb.tb_lineno}: json.loads("?")')
+    assert last.endswith(f'test_explore.py:{failure.tb.tb_lineno}: json.loads("?")')
 
 
 def test_fixtures_do_not_load_the_search():

@@ -51,7 +51,7 @@ class ExploreCommand(Command):
             words = [file, *rest] if isinstance(file, str) else []
             if words and is_program(words[0]):
                 raise Failure(
-                    f"{words[0]} is a program, so it has to follow --",
+                    f"{words[0]} is a program, so it must follow --",
                     code=Exit.USAGE,
                     hint=f"conclave explore [OPTIONS] -- {shlex.join(words)}",
                 )
@@ -95,38 +95,38 @@ def complete_faults(
 
 
 @click.command(
-    "explore", cls=ExploreCommand, short_help="Find bugs with a fault at each request of a program."
+    "explore", cls=ExploreCommand, short_help="Find bugs by injecting a fault at each request."
 )
 @click.argument(
     "file", metavar="FILE | -- PROGRAM...", required=False, shell_complete=complete_file
 )
-@click.option("--list", "only_list", is_flag=True, help="Print the runs, and inject no fault.")
+@click.option("--list", "only_list", is_flag=True, help="List the runs without injecting faults.")
 @click.option(
     "--faults",
     metavar="NAME,…",
     multiple=True,
     shell_complete=complete_faults,
-    help="Only these of crash, lost, reject, delay, gap, pause and down.",
+    help="Faults to inject: crash, lost, reject, delay, gap, pause, down.",
 )
 @click.option(
     "--only",
     metavar="POINT",
     multiple=True,
-    help="Only this run of --list; without its fault, all runs at the point. Repeatable.",
+    help="Perform only this run from --list; omit the fault for all runs at a point. Repeatable.",
 )
-@click.option("--for", "period", type=duration, help="Begin no run after this time.")
-@click.option("--shard", metavar="K/N", help="Only part K of N, for parallel jobs in CI.")
+@click.option("--for", "period", type=duration, help="Do not start new runs after this time.")
+@click.option("--shard", metavar="K/N", help="Run only shard K of N, for parallel CI jobs.")
 @click.option(
     "--engine",
     type=click.Choice(["conclave", "etcd"]),
-    help="Server of each run: conclave's own node, or a real etcd.  [default: conclave]",
+    help="Server for each run: conclave's own node, or a real etcd.  [default: conclave]",
 )
 @click.option(
     "--etcd",
     "etcd_path",
     metavar="PATH",
     type=PathType(exists=True, dir_okay=False),
-    help="Path of etcd, for --engine etcd.",
+    help="Path to the etcd binary, for --engine etcd.",
 )
 @click.option(
     "--kube",
@@ -142,38 +142,38 @@ def complete_faults(
 @click.option(
     "--scenario",
     metavar="COMMAND",
-    help="With PROGRAM: a test that uses it at $PORT, and has to succeed.",
+    help="With PROGRAM: a test command that uses it at $PORT and must succeed.",
 )
-@click.option("--setup", metavar="COMMAND", help="With PROGRAM: run this before it starts.")
+@click.option("--setup", metavar="COMMAND", help="With PROGRAM: command to run before it starts.")
 @click.option(
-    "--expect", metavar="COMMAND", help="With PROGRAM: repeat this at the end until it succeeds."
+    "--expect", metavar="COMMAND", help="With PROGRAM: final check, retried until it succeeds."
 )
 @click.option(
     "--ready",
     metavar="CHECK",
-    help="With --scenario: a URL or a command that tells when PROGRAM is ready."
-    "  [default: it listens at {port}]",
+    help="With --scenario: readiness check for PROGRAM, a URL or a command."
+    "  [default: it listens on {port}]",
 )
 @click.option(
     "--step-timeout",
     type=duration,
-    help="With PROGRAM: time limit of the scenario, of --expect, and of a PROGRAM that exits.",
+    help="With PROGRAM: timeout for the scenario, for --expect, and for a PROGRAM that exits.",
 )
 @click.pass_context
 def explore_command(ctx: click.Context, /, file: str | None, **options: Any) -> None:
-    """Run a scenario again and again, with one fault at one request of your program each time.
+    """Run a scenario repeatedly, injecting one fault at one of your program's requests each time.
 
     FILE is a drill file without faults. Each run has a new cluster, and a new directory in
     $TMPDIR. A running cluster is never used.
 
     On Kubernetes, your controller gets a KUBECONFIG, and one control plane is restored for each
-    run. After each step, the objects have to become what they were without a fault.
+    run. After each step, the objects must converge to the state they reach without a fault.
 
-    Without a file, PROGRAM is a server that --scenario tests. Without --scenario, PROGRAM exits by
-    itself, as a migration does. It is run again after the fault, and that run has to succeed.
+    Without a file, PROGRAM is a server that --scenario tests. Without --scenario, PROGRAM runs to
+    completion, like a migration. It is run again after the fault, and that run must succeed.
 
-    The exit code is 11 after a finding: a failure that repeats with its fault, and not without. It
-    is 12 if the search is inconclusive, for example because the scenario fails without a fault.
+    The exit code is 11 after a finding: a failure that reproduces with its fault but not without.
+    It is 12 if the search is inconclusive, for example because the scenario fails without a fault.
     """
     # CONCLAVE_CLUSTER and the settings files name the cluster of other commands, and are ignored.
     for each in (ctx, ctx.find_root()):

@@ -23,11 +23,11 @@ from conclave.tools.terminal.view.service_view import service_lines
 from conclave.tools.terminal.view.table import printable
 
 
-@click.group("service", cls=CommandGroup, short_help="Your own programs beside the nodes.")
+@click.group("service", cls=CommandGroup, short_help="Run your programs alongside the nodes.")
 def service_command() -> None:
-    """Run your own programs or containers beside the nodes, and measure when they answer.
+    """Run your programs or containers alongside the nodes, and measure their availability.
 
-    `start`, `stop`, `restart`, `kill`, `pause`, `resume` and `logs` take the name of a service.
+    `start`, `stop`, `restart`, `kill`, `pause`, `resume` and `logs` accept service names.
     """
 
 
@@ -39,91 +39,99 @@ def service_command() -> None:
     help="Shell command to run in the foreground.",
 )
 @click.option(
-    "--container", metavar="CONTAINER", help="Take a container of docker or podman that runs."
+    "--container", metavar="CONTAINER", help="Attach a running Docker or Podman container."
 )
 @click.option(
     "--compose",
     metavar="FILE",
     type=PathType(exists=True, dir_okay=False),
-    help="Take the containers of this compose file: those of services NAME…, or all.",
+    help="Attach the running containers of this Compose file: services NAME…, or all.",
 )
+@click.option("--group", metavar="SERVICE,…", help="Use these existing services as the replicas.")
 @click.option(
-    "--group", metavar="SERVICE,…", help="Take these services of the cluster as its replicas."
-)
-@click.option(
-    "--replicas", type=click.IntRange(1), help="Run it this many times, as NAME-1, NAME-2, …"
+    "--replicas", type=click.IntRange(1), help="Number of replicas, named NAME-1, NAME-2, …"
 )
 @click.option(
     "--ports",
     metavar="PORT,…",
-    help="Names of more ports: {port.PORT} to listen on, {announce.PORT} for others.",
+    help="Additional named ports: listen on {port.PORT}, and advertise {announce.PORT}.",
 )
 @click.option(
     "--port",
     type=click.IntRange(0, 65_535),
     default=0,
-    help="By default a free one, or the first that a container publishes.",
+    help="Service port. Defaults to a free port, or a container's first published port.",
 )
-@click.option("--ready", metavar="CHECK", help="Wait until this succeeds.")
+@click.option("--ready", metavar="CHECK", help="Readiness check to wait for.")
 @click.option(
     "--ready-timeout",
     type=duration,
     default="10s",
     show_default=True,
-    help="End a service that is not ready after this time.",
+    help="Stop the service if it is not ready within this time.",
 )
-@probe_option("Repeat this to measure outages.")
-@click.option("--leads", metavar="CHECK", help="Succeeds on a replica that thinks it leads.")
+@probe_option("Check to run periodically to measure outages.")
 @click.option(
-    "--writes-put", metavar="COMMAND", help="In drills: writes {id}; exit code 0 = acknowledged."
+    "--leads",
+    metavar="CHECK",
+    help="Check that succeeds on a replica that considers itself the leader.",
 )
 @click.option(
-    "--writes-list", metavar="COMMAND", help="After a drill: prints all ids, one on each line."
+    "--writes-put",
+    metavar="COMMAND",
+    help="Command that writes {id} during drills. Exit code 0 means acknowledged.",
+)
+@click.option(
+    "--writes-list",
+    metavar="COMMAND",
+    help="Command that prints all IDs after a drill, one per line.",
 )
 @click.option(
     "--fresh",
     metavar="KEY=CHECK",
-    help="In drills: write KEY; the answer has to contain the value.",
+    help="Detect stale reads: drills write KEY, and the response must contain the value.",
 )
-@click.option("--fresh-value", metavar="TEMPLATE", help="What --fresh writes, with {value} in it.")
+@click.option(
+    "--fresh-value", metavar="TEMPLATE", help="Value that --fresh writes; must contain {value}."
+)
 @click.option(
     "--budget",
     metavar="NAME=LIMIT",
     multiple=True,
-    help="What drills may cost its users, such as stale_max=2s.",
+    help="Limit that the service must meet in drills, such as stale_max=2s.",
 )
-@click.option("--every", type=duration, default="100ms", show_default=True, help="Between probes.")
+@click.option("--every", type=duration, default="100ms", show_default=True, help="Probe interval.")
 @click.option(
     "--probe-timeout",
     type=duration,
     default="1s",
     show_default=True,
-    help="A probe without an answer fails after this time.",
+    help="Timeout for each probe.",
 )
 @click.option(
     "--env",
     "variables",
     metavar="NAME=VALUE",
     multiple=True,
-    help="Variable of the program; repeatable.",
+    help="Environment variable for the program; repeatable.",
 )
 @click.option(
     "--directory",
     type=PathType(exists=True, file_okay=False, resolve_path=True),
     default=".",
-    help="To run in.  [default: this one]",
+    help="Working directory.  [default: current directory]",
 )
 @click.option(
     "--restart",
     type=click.Choice(["never", "on-failure", "always"]),
     default="never",
     show_default=True,
-    help="Start the program again when it ends by itself.",
+    help="When to restart the program after it exits.",
 )
 @click.option(
-    "--depends-on", metavar="SERVICE", multiple=True, help="Start it after this one; repeatable."
+    "--depends-on", metavar="SERVICE", multiple=True, help="Start after this service; repeatable."
 )
-@click.option("--trace", is_flag=True, help="Record its requests, for `conclave trace`.")
+@click.option("--trace", is_flag=True, help="Record the service's requests for `conclave trace`.")
 @pass_session
 def add(
     session: Session,
@@ -135,11 +143,11 @@ def add(
 ) -> None:
     """Start service NAME and return when it is ready.
 
-    {port} in COMMAND and CHECK stands for the port of the service, {replica} for its number. A
-    CHECK is http://HOST:PORT/PATH, tcp://HOST:PORT or a command. The program finds the cluster in
-    ETCDCTL_ENDPOINTS and CONCLAVE_ENDPOINTS.
+    In COMMAND and CHECK, {port} expands to the service's port and {replica} to the replica number.
+    A CHECK is http://HOST:PORT/PATH, tcp://HOST:PORT or a command. The program receives the
+    cluster's endpoints in ETCDCTL_ENDPOINTS and CONCLAVE_ENDPOINTS.
 
-    A container is left running when the service or the cluster ends.
+    A container keeps running when the service is removed or the cluster stops.
     """
     containers = _containers(names, options["run"], options["group"], container, compose)
     keys = _keys(options)
@@ -152,8 +160,8 @@ def add(
             client.remove_service(row["name"])
         raise
     lines = [
-        f"{row['name']} runs"
-        + (f" at port {row['port']}" if row["port"] else "")
+        f"{row['name']} is running"
+        + (f" on port {row['port']}" if row["port"] else "")
         + (f" (pid {row['pid']})" if row["pid"] else "")
         for service in added
         for row in service.get("replicas", [service])
@@ -188,7 +196,7 @@ def _warn_of_guessed_port(session: Session, container: str) -> None:
         if ports := ", ".join(map(str, found.unordered_ports)):
             session.note(
                 f"warning: the engine does not know which of the ports {ports} was published "
-                f"first. {{port}} is {found.port}; --port chooses another"
+                f"first. {{port}} is {found.port}; use --port to choose another"
             )
 
 
@@ -197,9 +205,9 @@ def _keys(options: dict[str, Any]) -> dict[str, Any]:
     put, listed = options.pop("writes_put"), options.pop("writes_list")
     fresh, value = options.pop("fresh"), options.pop("fresh_value")
     if (put is None) != (listed is None):
-        raise click.UsageError("--writes-put and --writes-list need each other")
+        raise click.UsageError("--writes-put and --writes-list must be used together")
     if value is not None and fresh is None:
-        raise click.UsageError("--fresh-value needs --fresh")
+        raise click.UsageError("--fresh-value requires --fresh")
     if put is not None:
         options["writes"] = {"put": put, "list": listed}
     if fresh is not None:
@@ -223,14 +231,16 @@ def _containers(
     """The container of each service to add; "" = it runs a command."""
     given = [each for each in (command, group, container, compose) if each is not None]
     if len(given) != 1:
-        raise click.UsageError("say what the service is: --run, --container, --compose or --group")
+        raise click.UsageError("specify exactly one of --run, --container, --compose or --group")
     if compose is not None:
         # Imported here: only this command needs it.
         from conclave.cluster.services.compose import compose_containers
 
         return asyncio.run(compose_containers(Path(compose), names, os.environ))
     if len(names) != 1:
-        raise click.UsageError("name one service, such as: conclave service add shop …")
+        raise click.UsageError(
+            "specify exactly one service name, such as: conclave service add shop …"
+        )
     return {names[0]: container or ""}
 
 
@@ -244,11 +254,11 @@ def ls(session: Session) -> None:
     session.result(document, service_lines([*groups, *services], session.out) or ["no services"])
 
 
-@service_command.command("rm", cls=Command, short_help="End a service and forget it.")
+@service_command.command("rm", cls=Command, short_help="Stop and remove a service.")
 @click.argument("name", shell_complete=complete_service)
 @pass_session
 def rm(session: Session, name: str) -> None:
-    """End service NAME and forget it. Its log stays in the data directory."""
+    """Stop and remove service NAME. Its log stays in the data directory."""
     removed = connect(session).remove_service(name)
     document = {"schema": "conclave/service-rm.v1", **removed}
     session.done(document, [printable(f"{name} removed")])
@@ -257,5 +267,5 @@ def rm(session: Session, name: str) -> None:
 def _pair(text: str, option: str, form: str = "NAME=VALUE") -> tuple[str, str]:
     name, equals, value = text.partition("=")
     if not name or not equals:
-        raise click.BadParameter(f"{text!r} is not {form}", param_hint=option)
+        raise click.BadParameter(f"expected {form}, got {text!r}", param_hint=option)
     return name, value

@@ -24,16 +24,16 @@ from conclave.tools.settings.click_types import duration
 LINES_BEFORE_FOLLOWING = 100
 
 
-@click.command("trace", cls=Command, short_help="Print the requests of services.")
+@click.command("trace", cls=Command, short_help="Print the requests that services send.")
 @click.argument("services", metavar="[SERVICE]...", nargs=-1, shell_complete=complete_trace)
-@click.option("-f", "--follow", is_flag=True, help="Continue with new requests.")
+@click.option("-f", "--follow", is_flag=True, help="Stream new requests.")
 @click.option(
     "-n",
     "--lines",
     type=click.IntRange(0),
-    help=f"Only this number of past lines.  [default: all; {LINES_BEFORE_FOLLOWING} with -f]",
+    help=f"Number of recent lines to show.  [default: all; {LINES_BEFORE_FOLLOWING} with -f]",
 )
-@click.option("--since", type=duration, help="Only requests of this last period, such as 5m.")
+@click.option("--since", type=duration, help="Show only requests newer than this, such as 5m.")
 @click.option("--close", is_flag=True, help="Close the endpoints of `conclave env --trace`.")
 @pass_session
 def trace_command(
@@ -44,12 +44,13 @@ def trace_command(
     since: float | None,
     close: bool,
 ) -> None:
-    """Print the requests of services to etcd and Kubernetes, also while the cluster is stopped.
+    """Print the requests that services send to etcd and Kubernetes, even if the cluster is stopped.
 
-    Default: all traces. Faults, exits and elections appear between the requests. Repeated
-    keep-alives fold into one line. With --json, each record is one object, and nothing is folded.
+    By default, all traces are shown. Faults, exits and elections appear between the requests.
+    Repeated keep-alives are collapsed into one line. With --json, each record is one object, and
+    nothing is collapsed.
 
-    `service add`, `run`, `env` and `kube up` have the option --trace, which records a program.
+    To record a program's requests, pass --trace to `service add`, `run`, `env` or `kube up`.
     """
     client = connect(session)
     if close:
@@ -59,7 +60,7 @@ def trace_command(
     paths = find_traces(session, client, directory, services)
     if not paths and not follow:
         raise Failure(
-            f"cluster {client.name!r} has no traced service", code=Exit.CONFLICT, hint=HOW_TO_TRACE
+            f"cluster {client.name!r} has no traced services", code=Exit.CONFLICT, hint=HOW_TO_TRACE
         )
     if not paths:
         session.note(f"note: waiting for a traced service: {HOW_TO_TRACE}")
@@ -78,7 +79,7 @@ def close_traces(session: Session, client: ClusterClient, names: Sequence[str]) 
         ClusterError, Failure: a name has no such tap.
     """
     if not names:
-        raise click.UsageError("--close needs the NAME of `conclave env --trace NAME`")
+        raise click.UsageError("--close requires the NAME from `conclave env --trace NAME`")
     found = client.traces(names)
     if found["untraced"]:
         raise Failure(f"{found['untraced'][0]} has no open endpoints", code=Exit.CONFLICT)

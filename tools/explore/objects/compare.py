@@ -43,8 +43,8 @@ class Difference(msgspec.Struct, frozen=True, order=True):
     def __str__(self) -> str:
         found, clean = shown([self.found, self.clean])
         if self.field:
-            return f"{self.object}: {self.field} is {found}, and {clean} in the clean runs"
-        counts = f": there are {found}, and {clean} in the clean runs"
+            return f"{self.object}: {self.field} is {found}, but {clean} in the clean runs"
+        counts = f": there are {found}, but {clean} in the clean runs"
         return f"{self.object} is {self.kind}" + counts * ({found, clean} != {"0", "1"})
 
 

@@ -49,8 +49,8 @@ def rules_of(entry: str) -> list[Rule]:
     plain = re.sub(r"\[[^][]*\]", "", entry[:LENGTH_MAX])
     if len(entry) > LENGTH_MAX or not 1 <= len(plain.split()) <= WORDS_MAX or "[" in plain:
         raise BadDrill(
-            f"ignore: cannot read {entry[:LENGTH_MAX]!r}",
-            hint="write a kind, a name and a field, such as 'Secret default/db data.password'",
+            f"ignore: invalid entry {entry[:LENGTH_MAX]!r}",
+            hint="specify a kind, a name and a field, such as 'Secret default/db data.password'",
         )
     first, *others = entry.split(maxsplit=2)
     kind, _, name = first.partition("/")

@@ -36,7 +36,7 @@ def without_parts(drill: Drill) -> Drill:
     except ValueError as error:
         raise BadDrill(
             f"cannot read the commands of {', '.join(parts)}: {error}",
-            hint="replace these services by 'kubernetes: true'",
+            hint="replace these services with 'kubernetes: true'",
         ) from error
     services = {
         name: replace(plan, depends_on=tuple(it for it in plan.depends_on if it not in parts))

@@ -248,7 +248,7 @@ def _check_service(name: str, plan: ServicePlan) -> None:
     if plan.container or not (plan.run or plan.group):
         what = "is a container" if plan.container else "has no 'run'"
         raise BadDrill(
-            f"service {name} {what}, but explore starts each service again for every run",
+            f"service {name} {what}, but explore restarts each service for every run",
             hint=f"give {name} a command: 'run: ./program'",
         )
 
@@ -257,7 +257,9 @@ def _flat(steps: Iterable[Step], selectors: frozenset[str]) -> tuple[Step, ...]:
     """Return steps without `repeat`, so that each has a number."""
     found = tuple(islice(_unrolled(steps, selectors), STEPS_MAX + 1))
     if len(found) > STEPS_MAX:
-        raise BadDrill(f"a scenario has at most {STEPS_MAX} steps", hint="repeat them less often")
+        raise BadDrill(
+            f"a scenario can have at most {STEPS_MAX} steps", hint="repeat them less often"
+        )
     return found
 
 

@@ -53,10 +53,10 @@ CONDITIONS: Final[Mapping[Fault, str]] = {
 }
 BEFORE: Final = "{service} crashes before {its} reaches {server}"
 AT_EVENT: Final[Mapping[Fault, str]] = {
-    "crash": "{service} crashes before it gets {the}",
+    "crash": "{service} crashes before it receives {the}",
     "delay": "{the} reaches {service} late",
     "gap": "{service} is disconnected before {the}, which is then compacted",
-    "pause": "{service} is paused past its lease before it gets {the}",
+    "pause": "{service} is paused past its lease before it receives {the}",
 }
 EXPIRED: Final = "a watch of {service} expires before {the}"
 AT_STEP: Final[Mapping[Fault, str]] = {
@@ -118,7 +118,7 @@ def read_fault(word: str) -> Fault:
             return fault
     similar = meant(word, FAULTS)
     raise BadRequest(
-        f"there is no fault {word!r}" + f"; did you mean {similar!r}?" * bool(similar),
+        f"unknown fault {word!r}" + f"; did you mean {similar!r}?" * bool(similar),
         hint=f"choose from {', '.join(FAULTS)}",
     )
 
@@ -133,7 +133,7 @@ def read_name(text: str) -> tuple[Fault | None, Point]:
     key = (found["key"] or "") if found else ""
     if found is None or (found["verb"] == STEP and (found["number"] or not NUMBER.fullmatch(key))):
         raise BadRequest(
-            f"{text!r} is not a run such as 'crash at app put jobs/1 #2'",
+            f"{text!r} is not a valid run name, such as 'crash at app put jobs/1 #2'",
             hint="conclave explore --list prints the names",
         )
     before = found["place"] == "before"
@@ -141,12 +141,12 @@ def read_name(text: str) -> tuple[Fault | None, Point]:
     fault = read_fault(found["fault"]) if found["fault"] else None
     if before and (fault != "crash" or point.verb not in CHANGES):
         raise BadRequest(
-            "only a crash can strike before a point, and only before a write such as a put",
+            "only a crash can be injected before a point, and only before a write such as a put",
             hint=f"write '{fault} at {point}'",
         )
     if fault is not None and fault not in faults_at(point.verb):
         raise BadRequest(
-            f"the fault {fault} cannot strike at {point}",
+            f"the fault {fault} cannot be injected at {point}",
             hint=f"choose from {', '.join(faults_at(point.verb))}",
         )
     return fault, point

@@ -197,7 +197,7 @@ class Comparison:
             "objects",
             f"{first.object} {state} after {when}",
             *lines,
-            f"waited {waited_s:.0f} s for the objects to become as in the clean runs",
+            f"waited {waited_s:.0f} s for the objects to match the clean runs",
             output="\n".join(dict.fromkeys(each.identity for each in found)),
         )
 
@@ -206,8 +206,8 @@ def _no_watch(service: str, resource: str, waited_s: float) -> Failed:
     return Failed(
         "no-watch",
         f"{service} stops watching {resource}",
-        f"the objects are right, but {service} would miss their next change",
-        f"waited {waited_s:.0f} s for the watch that it has all the time in the clean runs",
+        f"the objects are correct, but {service} would miss their next change",
+        f"waited {waited_s:.0f} s for the watch that it always keeps open in the clean runs",
     )
 
 

@@ -67,7 +67,7 @@ class Leaders:
                 raise Failed(
                     "unknown",
                     f"two leaders of {name} cannot be ruled out",
-                    f"the check 'leads' of {silent} timed out while another replica led",
+                    f"the check 'leads' of {silent} timed out while another replica was the leader",
                 )
 
     def _await_one(self, name: str, plan: ServicePlan, *, may_be_none: bool) -> None:
@@ -90,14 +90,16 @@ class Leaders:
                 return
             waited_s = patience.waited_s(began_s)
             if not (leaders or may_be_none) and waited_s > limit_s:
-                text = f"no replica of {name} leads"
+                text = f"{name} has no leader"
                 raise Failed("no-leader", text, f"there was no leader for {limit_s:g} s")
             if (
                 waited_s
                 > limit_s + patience.usual_s + patience.ttl_s + self._allowed_ms(plan) / 1e3
             ):
                 text = f"the leader of {name} keeps changing"
-                raise Failed("no-leader", text, f"no replica led for {steady_s:g} s in a row")
+                raise Failed(
+                    "no-leader", text, f"no replica remained the leader for {steady_s:g} s in a row"
+                )
             patience.sleep(POLL_S)
 
     def _check_two(self, name: str, plan: ServicePlan) -> None:
@@ -108,7 +110,7 @@ class Leaders:
                 raise Failed(
                     "two-leaders",
                     f"{name} has two leaders (split brain)",
-                    f"{' and '.join(span.replicas)} led at the same time for more than"
+                    f"{' and '.join(span.replicas)} were leaders at the same time for more than"
                     f" {format_measured(allowed_ms)}",
                 )
 

@@ -159,7 +159,7 @@ class Steps:
     ) -> Failed:
         first, *others = error.message.splitlines() or [""]
         lines = [first, *others[-DETAIL_LINES:]]
-        again = f"repeated for {limit_s:.3g} s without success" * bool(limit_s)
+        again = f"retried for {limit_s:.3g} s without success" * bool(limit_s)
         detail = filter(None, (text_of(step), *lines, again))
         return Failed(kind, f"{self._scenario.title_of(number)} {kind}", *detail, output=lines[-1])
 

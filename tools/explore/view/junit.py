@@ -32,7 +32,7 @@ def _search_cases(report: SearchReport) -> Iterator[Case]:
     elif report.outcome == "interrupted":
         yield Case("search", "error", "interrupted")
     elif not report.runs:  # some CI servers refuse a document without a case
-        yield Case("search", "skipped", "this shard has no run")
+        yield Case("search", "skipped", "this shard has no runs")
 
 
 def _run_case(report: SearchReport, row: RunRow) -> Case:
@@ -45,7 +45,9 @@ def _run_case(report: SearchReport, row: RunRow) -> Case:
             lines, message = finding_lines(finding), finding.title
             if finding.run != row.name:
                 message = f"{row.note}, as with '{finding.run}'"
-                lines.insert(0, "This run was not repeated. It has the symptom of this finding:")
+                lines.insert(
+                    0, "This run was not repeated. It has the same symptom as this finding:"
+                )
             return case._replace(result="failure", message=message, text="\n".join(lines))
         case _:
             reason = row.note or "the search ended before this run"

@@ -35,8 +35,8 @@ SEARCH_TONES: Final[Mapping[SearchOutcome, Tone]] = {
 RUN_TONES: Final[Mapping[RunOutcome, tuple[Tone, str]]] = {
     "failed": (Tone("failed", "✗", "red"), "show a finding"),
     "flaky": (Tone("flaky", "?", "yellow"), "failure not confirmed"),
-    "not-reached": (Tone("not reached", "?", "yellow"), "the fault did not strike"),
-    "passed": (Tone("passed", "✓", "green"), "with their fault"),
+    "not-reached": (Tone("not reached", "?", "yellow"), "the fault was not injected"),
+    "passed": (Tone("passed", "✓", "green"), "despite the fault"),
     "left": (Tone("left", "-", ""), "not tested"),
 }
 """Each outcome with its meaning, in the order of the table."""
@@ -90,18 +90,18 @@ def _untested(report: SearchReport) -> Iterator[str]:
     if left := report.count("left"):
         yield f"Not tested: {left} of {plural(len(report.runs), 'run')}."
     if report.outcome == "passed" and not report.runs:
-        yield "This shard has no run."
+        yield "This shard has no runs."
 
 
 def _finding(finding: Finding) -> list[Html]:
-    others = f"The symptom also showed in {plural(len(finding.also), 'more run')}"
+    others = f"The symptom also occurred in {plural(len(finding.also), 'more run')}"
     point = next(each for each in finding.excerpt if each.role == "point")
     fault = " ".join(filter(None, (point.replica, point.verb, point.key, point.text)))
     return [
         element("h3", clipped(printable(finding.title)), class_="finding"),
         element("p", "The fault: ", element("code", clipped(printable(fault)))),
         _lines(finding.detail),
-        element("p", evidence(finding), " To repeat it:"),
+        element("p", evidence(finding), " To reproduce:"),
         element("pre", printable(finding.command), tabindex=0),
         traces_html(finding),
         details("End of the program's log", _lines(finding.log)),

@@ -55,7 +55,7 @@ def summary_lines(report: SearchReport, paint: Paint = PLAIN) -> list[str]:
     for finding in report.findings:
         if finding.also:
             more = counted(len(finding.also), "more run")
-            lines.append(f"The symptom of '{printable(finding.run)}' also showed in {more}:")
+            lines.append(f"The symptom of '{printable(finding.run)}' also occurred in {more}:")
             lines += _some(finding.also)
     for outcome, word in (("flaky", "FLAKY"), ("not-reached", "NOT REACHED"), ("passed", "SLOW")):
         rows = [row for row in report.runs if row.outcome == outcome and row.note]
@@ -64,7 +64,7 @@ def summary_lines(report: SearchReport, paint: Paint = PLAIN) -> list[str]:
         lines += (f"{paint(word, 'yellow')}  {text}" for text in texts)
     lines += (f"{paint('MASK', 'yellow')}  {each}" for each in mask_lines(report))
     if report.outcome != "inconclusive" and (left := _names(report, "left")):
-        lines += [f"{counted(len(left), 'run')} left, and not tested:", *_some(left)]
+        lines += [f"{counted(len(left), 'run')} left (not tested):", *_some(left)]
     if any(each.differences for each in report.findings):
         lines.append("note: if a difference is harmless, list it in `ignore`")
     lines += (f"note: {printable(note)}" for note in report.notes)

@@ -42,7 +42,7 @@ def _side(title: str, trace: Trace) -> Html:
     middle = next(points, sum(row.time_ms < trace.time_ms for row in rows))
     first, end = max(0, middle - ROWS_BEFORE), middle + ROWS_AFTER
     earlier, later = rows[:first], rows[end:]
-    omitted = f"Left out: {plural(trace.omitted, 'record')} far from the point."
+    omitted = f"Omitted: {plural(trace.omitted, 'record')} far from the point."
     return element(
         "div",
         element("h3", title),

@@ -52,7 +52,7 @@ def service_lines(
         for row, texts in zip(rows[1:], found, strict=True):
             row.append(paint(printable(", ".join(texts)), "yellow") or NONE)
     ends = [
-        printable(f"{each['name']} ended by itself: {_reason(each['exit'])}")
+        printable(f"{each['name']} exited unexpectedly: {_reason(each['exit'])}")
         for each in services
         if each["exit"] is not None and not each["exit"]["expected"]
     ]
@@ -73,7 +73,7 @@ def _row(service: ServiceDocument, paint: Paint) -> list[str]:
     return [
         printable(service["name"]),
         (service["state"] if running else paint(service["state"].upper(), "yellow"))
-        + (", leads" if service["name"] in service.get("leaders", ()) else ""),
+        + (", leader" if service["name"] in service.get("leaders", ()) else ""),
         str(service["pid"] or NONE),
         NONE if uptime is None else format_duration(uptime),
         str(service["restarts"]),

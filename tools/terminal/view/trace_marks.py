@@ -19,12 +19,12 @@ FAULT_WORDS: Final = {"fault.set": "fault", "fault.cleared": "healed", "fault.ex
 TOGETHER_MS: Final = 50.0
 """Faults with the same text share a mark if they follow each other within this time."""
 OF_CLUSTER: Final = {
-    "cluster.starting": "the cluster starts",
-    "cluster.stopping": "the cluster stops",
-    "cluster.restored": "the cluster is restored to a saved state",
+    "cluster.starting": "cluster starting",
+    "cluster.stopping": "cluster stopping",
+    "cluster.restored": "cluster restored to a saved state",
     "quorum.lost": "quorum lost",
     "quorum.regained": "quorum regained",
-    "proxy.exited": "the proxy exited: its connections have ended, and records may be missing",
+    "proxy.exited": "the proxy exited: its connections were closed, and records may be missing",
 }
 
 

@@ -145,7 +145,7 @@ def summary(row: Repeated) -> str:
     """Return the text after verb and key, such as `if create = 0: put "a" → succeeded, rev 41`."""
     record = row.first
     if record.verb == DROPPED:
-        return f"the trace lacks {record.response}"
+        return f"missing from the trace: {record.response}"
     result = ": ".join(filter(None, (UNANSWERED.get(record.outcome), record.response)))
     # An event has no request, so it has no arrow.
     arrow = "→" if result and (record.request or record.took_ms is not None) else ""

@@ -37,21 +37,21 @@ REPORTS = ("--html", "it.html", "--junit", "it.xml")
 @pytest.mark.parametrize(
     ("words", "text"),
     [
-        (["--"], "name either a FILE, or a PROGRAM after --"),
-        (["--", "./missing"], "there is no such program"),
+        (["--"], "specify either a FILE, or a PROGRAM after --"),
+        (["--", "./missing"], "program not found"),
         (["--", "./app {port}"], "sh -c './app {port}'"),
         (["--", "./app.yaml"], "chmod +x ./app.yaml"),
         (["sh", "-e", "app.sh", "{port}"], "-- sh -e app.sh '{port}'"),
-        (["drill.py"], "does not run drills in Python"),
+        (["drill.py"], "does not run Python drills"),
         (["leader-kill"], "is a built-in drill"),
-        (["missing.yaml"], "no file missing.yaml"),
+        (["missing.yaml"], "file missing.yaml not found"),
         (["container.yaml"], "app is a container"),
         (["fault.yaml"], "explore injects the faults"),
         (["shell.yaml"], "write $CONCLAVE_CLUSTER without braces"),
         (["app.yaml", "-c", "mine"], "never uses a running cluster"),
         (["app.yaml", "--target", "staging.yaml"], "never uses a running cluster"),
-        (["app.yaml", "--etcd", sys.executable], "--etcd needs --engine etcd"),
-        (["app.yaml", "--scenario", "./test"], "--scenario needs a PROGRAM"),
+        (["app.yaml", "--etcd", sys.executable], "--etcd requires --engine etcd"),
+        (["app.yaml", "--scenario", "./test"], "--scenario requires a PROGRAM"),
         (["app.yaml", "--shard", "3/2"], "K from 1 to N"),
         (["app.yaml", "--faults", "crash,lsot"], "did you mean 'lost'"),
         (["app.yaml", "--html", "app.yaml"], "--html and FILE name the same file"),
@@ -157,6 +157,6 @@ def test_interruption_keeps_the_finding(own):
     title = "the second run fails if app crashes after its put of lock"
     assert search.returncode == 128 + signal.SIGINT, out + err
     assert out.count(title) == 1
-    assert "1 run left, and not tested" in out
+    assert "1 run left (not tested)" in out
     assert results_of(own) == [["error"], ["failure"], ["skipped"]]
     assert title in (own.directory / "it.html").read_text()

@@ -116,7 +116,9 @@ def test_trace_in_the_settings_file_differs_from_a_service_without_one() -> None
     traced = configured("app", {"run": "true", "trace": True})
 
     assert traced.trace
-    assert difference(traced, configured("app", {"run": "true"})) == "keeps its earlier settings"
+    assert (
+        difference(traced, configured("app", {"run": "true"})) == "still uses its previous settings"
+    )
 
 
 def test_group_cannot_be_traced() -> None:

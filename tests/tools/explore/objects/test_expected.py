@@ -72,7 +72,7 @@ def test_generated_names_uids_addresses_times_and_counters_need_no_learning():
 def test_second_child_with_a_generated_name_is_extra():
     found = differences(taught(family()), *family(), generated("Secret", "mine-"))
 
-    assert found == ["Secret default/mine-* is extra: there are 2, and 1 in the clean runs"]
+    assert found == ["Secret default/mine-* is extra: there are 2, but 1 in the clean runs"]
 
 
 def test_extra_objects_with_random_names_are_the_same_difference():
@@ -93,7 +93,7 @@ def test_wrong_field_is_named_with_both_values():
         return thing("Database", "mine", status={"conditions": conditions})
 
     assert differences(taught([database("True")]), database("False")) == [
-        'Database default/mine: status.conditions[type=Ready].status is "False", and "True" in the'
+        'Database default/mine: status.conditions[type=Ready].status is "False", but "True" in the'
         " clean runs"
     ]
 
@@ -138,7 +138,7 @@ def test_reference_to_a_deleted_object_of_the_same_name_differs():
 
     (found,) = differences(taught([first, child_of(first)]), new, child_of(old), deleted=[old])
 
-    assert 'is "uid of deleted Database default/mine", and "uid of Database default/mine"' in found
+    assert 'is "uid of deleted Database default/mine", but "uid of Database default/mine"' in found
 
 
 def test_objects_of_kubernetes_alone_are_not_compared_except_claims_and_orphans():
@@ -156,7 +156,7 @@ def test_object_of_kubernetes_that_lacks_the_controllers_label_is_wrong_and_not_
 
     found = differences(taught([labelled]), thing("Node", "a", by="kube-apiserver"))
 
-    assert found == ['Node default/a: metadata.labels.seen is absent, and "yes" in the clean runs']
+    assert found == ['Node default/a: metadata.labels.seen is absent, but "yes" in the clean runs']
 
 
 def test_value_of_a_secret_is_never_shown():
@@ -175,7 +175,7 @@ def test_long_values_are_shown_where_they_differ():
     (found,) = differences(taught(maps[:1]), maps[1])
 
     assert found.startswith("ConfigMap default/a: data[a.conf] is …xxx")
-    assert 'size=2", and …' in found
+    assert 'size=2", but …' in found
     assert 'size=1" in the clean runs' in found
 
 
@@ -191,7 +191,7 @@ def test_field_that_differs_between_clean_runs_may_have_any_value_but_has_to_exi
     ]
     assert differences(expected, with_token(token="z")) == []
     assert differences(expected, with_token()) == [
-        'ConfigMap default/a: data.token is absent, and "x" in the clean runs'
+        'ConfigMap default/a: data.token is absent, but "x" in the clean runs'
     ]
 
 
@@ -216,7 +216,7 @@ def test_random_values_of_secrets_that_were_equal_have_to_stay_equal():
     assert differences(expected, *pair("c", "c")) == []
     (found,) = differences(expected, *pair("c", "d"))
     assert found.startswith("Secret default/server: data.key is ")
-    assert found.endswith("and equal to Secret default/client data.key in the clean runs")
+    assert found.endswith("but equal to Secret default/client data.key in the clean runs")
 
 
 def test_mask_holds_only_after_the_step_that_has_taught_it():
@@ -247,7 +247,7 @@ def test_name_that_a_program_makes_at_random_is_learned_and_a_duplicate_is_still
     assert [(it.object, it.field) for it in expected.masks] == [("Job backup-*", "metadata.name")]
     assert differences(expected, *run("0000")) == []
     assert differences(expected, *run("0000", "1111")) == [
-        "Job default/backup-* is extra: there are 2, and 1 in the clean runs"
+        "Job default/backup-* is extra: there are 2, but 1 in the clean runs"
     ]
 
 
@@ -281,7 +281,7 @@ def test_ignored_field_does_not_excuse_a_missing_object():
 
 @pytest.mark.parametrize("entry", [" ", "a b c d", "metadata.annotations[x", "x" * 2_000])
 def test_malformed_entry_of_ignore_is_rejected(entry):
-    with pytest.raises(BadDrill, match="ignore: cannot read"):
+    with pytest.raises(BadDrill, match="ignore: invalid entry"):
         Expected([entry])
 
 

@@ -25,7 +25,7 @@ REPLICAS = "services: {app: {run: ./app, replicas: 2}}\n"
         (APP + "steps: [parallel: [{exec: a}, {pause: app}]]", "cannot have the step 'pause app'"),
         (APP + "steps: [{at: 1s, steps: [exec: a]}]", "cannot have the step 'at'"),
         (APP + f"steps: [{{repeat: {STEPS_MAX + 1}, steps: [exec: a]}}]", "at most 1000 steps"),
-        (APP + "steps: [exec: 'if true']", "cannot read the command"),
+        (APP + "steps: [exec: 'if true']", "cannot parse the command"),
     ],
 )
 def test_drill_is_refused(text, message):

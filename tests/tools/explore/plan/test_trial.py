@@ -24,17 +24,17 @@ def test_name_is_read(text, fault, point):
 @pytest.mark.parametrize(
     ("text", "message"),
     [
-        ("", "is not a run such as"),
-        ("app", "is not a run such as"),
-        ("crash at app", "is not a run such as"),
-        ("crash app put a", "is not a run such as"),
-        ("app put a #0", "is not a run such as"),
-        ("down at app step one", "is not a run such as"),
-        ("down at app step 0", "is not a run such as"),
-        ("down at app step 1 #2", "is not a run such as"),
+        ("", "is not a valid run name"),
+        ("app", "is not a valid run name"),
+        ("crash at app", "is not a valid run name"),
+        ("crash app put a", "is not a valid run name"),
+        ("app put a #0", "is not a valid run name"),
+        ("down at app step one", "is not a valid run name"),
+        ("down at app step 0", "is not a valid run name"),
+        ("down at app step 1 #2", "is not a valid run name"),
         ("crahs at app put a", "did you mean 'crash'"),
-        ("lost at app range a", "the fault lost cannot strike at app range a"),
-        ("down at app put a", "the fault down cannot strike"),
+        ("lost at app range a", "the fault lost cannot be injected at app range a"),
+        ("down at app put a", "the fault down cannot be injected"),
     ],
 )
 def test_wrong_name_is_refused(text, message):

@@ -43,7 +43,7 @@ def test_failure_has_the_finding_and_the_document_has_counts_and_notes():
     [
         (inconclusive(), ("error", "inconclusive: clean run 1: step 1 fails")),
         (without_runs(outcome="interrupted"), ("error", "interrupted")),
-        (without_runs(outcome="passed"), ("skipped", "this shard has no run")),
+        (without_runs(outcome="passed"), ("skipped", "this shard has no runs")),
     ],
 )
 def test_search_without_a_result_is_no_pass(report, result):

@@ -65,7 +65,7 @@ def test_long_trace_is_open_around_a_step_and_says_what_it_lacks():
     assert (len(before), len(after)) == (ROWS_BEFORE, ROWS_AFTER)
     assert text_of(after[0]) == "+0.000 s step 2"
     assert len(list(side.iter("li"))) == 101
-    assert "Left out: 7 records" in text_of(side)
+    assert "Omitted: 7 records" in text_of(side)
 
 
 def test_page_has_the_command_the_notes_and_all_runs_with_failures_first():
@@ -88,7 +88,7 @@ def test_page_has_the_command_the_notes_and_all_runs_with_failures_first():
     [
         (inconclusive(), ["INCONCLUSIVE", "step 1 fails", "connection refused", "a ready check"]),
         (without_runs(outcome="interrupted"), ["INTERRUPTED"]),
-        (without_runs(outcome="passed"), ["This shard has no run."]),
+        (without_runs(outcome="passed"), ["This shard has no runs."]),
     ],
 )
 def test_search_without_runs_says_why(report, texts):

@@ -49,7 +49,7 @@ def test_failed_keep_alive_follows_the_end_of_its_run() -> None:
 def test_dropped_records_look_like_a_mark() -> None:
     row = Repeated.once(dropped("app", 0, "7 records"))
 
-    assert texts([row]) == ["── dropped: app: the trace lacks 7 records"]
+    assert texts([row]) == ["── dropped: app: missing from the trace: 7 records"]
 
 
 def test_keys_and_values_have_no_control_characters_in_a_coloured_line() -> None:

@@ -48,8 +48,8 @@ def test_other_services_and_the_members_of_a_stopping_cluster_have_no_marks() ->
     assert [mark.text for mark in marks_of(events, ["app"])] == [
         "app exited: exit code 0",
         "n1 exited: SIGKILL",
-        "the cluster stops",
-        "the cluster starts",
+        "cluster stopping",
+        "cluster starting",
         "new leader: n2, term 3",
     ]
 

@@ -96,7 +96,7 @@ def test_only_routine_connections_of_http_are_left_out() -> None:
         (record(0, "lock", outcome="cancelled"), "→ cancelled by the service"),
         (record(0, "put", outcome="error", response="no leader"), "→ error: no leader"),
         (record(0, "connect"), ""),
-        (dropped("app", 0, "7 records: too slow"), "the trace lacks 7 records: too slow"),
+        (dropped("app", 0, "7 records: too slow"), "missing from the trace: 7 records: too slow"),
     ],
 )
 def test_summary_has_request_and_outcome(given: Record, text: str) -> None:
