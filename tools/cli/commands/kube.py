@@ -44,7 +44,12 @@ bin_option = click.option(
 )
 
 
-@click.group("kube", cls=CommandGroup, short_help="Run a Kubernetes control plane.")
+@click.group(
+    "kube",
+    cls=CommandGroup,
+    short_help="Run a Kubernetes control plane.",
+    sections={"Commands for drill files": ("exec", "probe")},
+)
 def kube_command() -> None:
     """Run a Kubernetes control plane that stores its objects in the cluster.
 
