@@ -8,14 +8,14 @@ groups:
         for: 30s
         labels: { severity: critical }
         annotations:
-          summary: The supervisor does not answer. The whole cluster has ended, or its port is closed.
+          summary: The supervisor is not responding. The cluster has stopped, or the dashboard port is closed.
           next: conclave ls; conclave up; conclave dashboard --port 2378 --no-open
       - alert: ConclaveUnavailable
         expr: conclave_health{state="unavailable"} == 1
         for: 10s
         labels: { severity: critical }
         annotations:
-          summary: The cluster does not serve.
+          summary: The cluster is unavailable.
           next: conclave health
       - alert: ConclaveDegraded
         # Also while it alternates between degraded and unavailable.
@@ -23,34 +23,34 @@ groups:
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: A member is not healthy, a link is cut, or an alarm is raised.
+          summary: A member is unhealthy, a link is down, or an alarm is active.
           next: conclave health
       - alert: ConclaveNoLeader
         expr: conclave_has_leader == 0
         for: 10s
         labels: { severity: critical }
         annotations:
-          summary: The cluster has no leader and accepts no writes.
+          summary: The cluster has no leader and cannot accept writes.
           next: conclave status; conclave faults; conclave start all
       - alert: ConclaveQuorumLost
         expr: conclave_quorum_up < conclave_quorum_needed
         for: 10s
         labels: { severity: critical }
         annotations:
-          summary: Fewer voters are up than a majority takes.
+          summary: The cluster has lost quorum. Fewer than a majority of voting members are up.
           next: conclave status; conclave start all
       - alert: ConclaveNodeDown
         expr: conclave_node_up == 0
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.node }} does not serve."
+          summary: "{{ $labels.node }} is not serving requests."
           next: conclave health; conclave logs {{ $labels.node }}; conclave start {{ $labels.node }}
       - alert: ConclaveManyElections
         expr: increase(conclave_leader_elections_total[5m]) > 3
         labels: { severity: warning }
         annotations:
-          summary: Leaders do not last.
+          summary: The cluster had more than 3 leader elections in the last 5 minutes.
           next: conclave history; conclave top
       - alert: ConclaveNodeBehind
         expr: conclave_node_lag_entries > 10000
@@ -71,24 +71,24 @@ groups:
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: "The disk of {{ $labels.instance }} takes {{ $value }} s for a sync."
+          summary: "The 99th percentile fsync duration on {{ $labels.instance }} is {{ $value }} s."
           next: conclave doctor
       - alert: ConclaveStoreFull
         expr: etcd_mvcc_db_total_size_in_bytes > 0.9 * (etcd_server_quota_backend_bytes > 0)
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} has used nine tenths of its quota."
+          summary: "{{ $labels.instance }} has used more than 90% of its storage quota."
           next: etcdctl compact REVISION; etcdctl defrag --cluster
       - alert: ConclaveStateDiffers
         expr: increase(conclave_state_mismatches_total[10m]) > 0
         labels: { severity: critical }
         annotations:
-          summary: "The state of {{ $labels.instance }} differs from the others'."
-          next: conclave status; conclave replace the one that is corrupt
+          summary: "A corruption check on {{ $labels.instance }} found inconsistent data between members."
+          next: conclave status; conclave replace CORRUPT_NODE
       - alert: ConclaveFaultForgotten
         expr: conclave_fault_active > 0
         for: 30m
         labels: { severity: info }
         annotations:
-          summary: "A fault of kind {{ $labels.kind }} has been in force for half an hour."
+          summary: "An injected {{ $labels.kind }} fault has been active for 30 minutes."
           next: conclave faults; conclave heal
