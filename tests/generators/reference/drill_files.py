@@ -22,6 +22,7 @@ from conclave.tools.drill.plan.notation import (
     fields_of,
     plain_type,
     quantity_of,
+    spellings_of,
     write_value,
 )
 from conclave.tools.drill.plan.service import (
@@ -69,10 +70,12 @@ EXAMPLES = {
     "link": [
         "link: {ways: all, profile: wan, for: 10s}",
         "link: {ways: 'leader:followers', delay: 20ms, loss: 5%, rate: 1MB/s}",
+        "link: {ways: n1-n2, block: true, for: 2s}",
     ],
     "slow": [
         "slow: {nodes: leader, fsync: 50ms, for: 6s}",
         "slow: {nodes: n2, cpu: 20%, clock: -5s, clock_rate: 1.1}",
+        "slow: {nodes: n3, disk-full: true}",
     ],
     "failpoint": ["failpoint: {point: raft.before-save, nodes: leader, action: panic, count: 1}"],
     "heal": ["heal", "heal: {nodes: n2}"],
@@ -126,8 +129,8 @@ steps:
 | rate | `400/s` |
 | percentage | `5%` |
 | size | `128B`, `1KiB`; per second `1MB/s` |
-| selector | `n2`, `leader`, `any-follower`, `minority`, `2 of followers`, `all`; or a list of these |
-| link | `n1:n2` (one direction), `n1-n2` (both), `leader-followers`, `all`; or a list of these |
+| selector | `n2`, `leader`, `any-follower`, `minority`, `2 of followers`, `all`; or a list |
+| link | `n1:n2` (one direction), `n1-n2` (both), `leader-followers`, `all`; or a list |
 
 `${NAME}` expands to an environment variable, and `$${NAME}` to a literal `${NAME}`. A variable that
 a command sets itself, as in `for i in 1 2; do echo ${i}; done`, is left to the shell. Random
@@ -137,6 +140,9 @@ STEPS = """## Steps
 
 A step is a name with optional keys. The first key is implicit: `kill: leader` means
 `kill: {nodes: leader}`. Faults without `for` last until `heal`, or until the end of the drill.
+
+Keys can also be spelled like the options of the command line, such as `block`, `dup` and
+`disk-full`. The tables list these aliases last. `conclave drill show` and reports use the main key.
 """
 
 
@@ -179,6 +185,15 @@ def key_table(kind: type[msgspec.Struct]) -> str:
         (code(key), value_of(field), default_of(field), docs[field.name])
         for key, field in fields_of(kind).items()
     ]
+    for option, each in spellings_of(kind).items():
+        if each.value is None:
+            value, text = value_of(fields_of(kind)[each.key]), f"Alias of `{each.key}`."
+        else:
+            value, text = (
+                "`true`, `false`",
+                f"`true` means `{each.key}: {str(each.value).lower()}`.",
+            )
+        rows.append((code(option), value, "", text))
     return table(("key", "value", "default", "description"), rows)
 
 

@@ -36,6 +36,29 @@ SHARES: Final = frozenset(
 
 
 @dataclass(frozen=True, slots=True)
+class Spelling:
+    """The name of a command-line option, which files may use instead of a key. Files that conclave
+    writes always have the key."""
+
+    key: str
+    value: str | bool | None = None
+    """For a flag: the value of the key if the flag is `true`. None = the key gets the given one."""
+
+
+SPELLINGS: Final = {
+    "block": Spelling("blocked"),
+    "dup": Spelling("duplicate"),
+    "disk-full": Spelling("disk", "full"),
+    "disk-error": Spelling("disk", "error"),
+    "no-wait": Spelling("wait", False),
+    **{
+        option: Spelling(option.replace("-", "_"))
+        for option in ("power-loss", "restart-after", "one-way", "clock-rate", "depends-on")
+    },
+}
+
+
+@dataclass(frozen=True, slots=True)
 class Quantity:
     """A notation for numbers."""
 
@@ -118,6 +141,11 @@ def fields_of(kind: type[msgspec.Struct]) -> dict[str, msgspec.structs.FieldInfo
     return {key_of(field.name): field for field in msgspec.structs.fields(kind)}
 
 
+def spellings_of(kind: type[msgspec.Struct]) -> dict[str, Spelling]:
+    """Return the options that may stand for keys of a class."""
+    return {option: each for option, each in SPELLINGS.items() if each.key in fields_of(kind)}
+
+
 def read_struct(kind: type[Value], source: YamlValue) -> Value:
     """Read a mapping. The first field may also stand alone.
 
@@ -129,14 +157,30 @@ def read_struct(kind: type[Value], source: YamlValue) -> Value:
         items = {next(iter(known)): source}
     else:
         items = source.items()
-    for key, inner in items.items():
-        if key not in known:
-            raise inner.unknown("key", key, known)
-    values = {known[key].name: read_field(known[key], inner) for key, inner in items.items()}
+    values = _read_values(kind, items)
     for key, field in known.items():
         if field.required and field.name not in values:
             raise source.wrong(f"{key!r} is missing")
     return kind(**values)
+
+
+def _read_values(kind: type[msgspec.Struct], items: dict[str, YamlValue]) -> dict[str, Any]:
+    """Return the values of a mapping by the names of their fields."""
+    known, spellings = fields_of(kind), spellings_of(kind)
+    for word, inner in items.items():
+        if word not in known and word not in spellings:
+            raise inner.unknown("key", word, known)
+    values: dict[str, Any] = {}
+    words: dict[str, str] = {}
+    for word, inner in items.items():
+        spelling = spellings.get(word, Spelling(word))
+        field, is_flag = known[spelling.key], spelling.value is not None
+        if is_flag and not _read(bool, word, inner):
+            continue
+        if (first := words.setdefault(spelling.key, word)) != word:
+            raise inner.wrong(f"{word!r} cannot be combined with {first!r}")
+        values[field.name] = spelling.value if is_flag else read_field(field, inner)
+    return values
 
 
 def read_field(field: msgspec.structs.FieldInfo, source: YamlValue) -> Any:

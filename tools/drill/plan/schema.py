@@ -19,7 +19,13 @@ import msgspec
 
 from conclave.tools.drill.plan.drill import Drill
 from conclave.tools.drill.plan.file import FAKE_NODES_KEYS, SCHEMA, STEP_LISTS
-from conclave.tools.drill.plan.notation import PLAIN, fields_of, plain_type, quantity_of
+from conclave.tools.drill.plan.notation import (
+    PLAIN,
+    fields_of,
+    plain_type,
+    quantity_of,
+    spellings_of,
+)
 from conclave.tools.drill.plan.step import STEP_TYPES, Step
 
 Schema = dict[str, Any]
@@ -64,12 +70,21 @@ def _any_step_schema() -> Schema:
 
 def _step_schema(kind: type[Step]) -> Schema:
     """Return the schema of the value after a step's name: a mapping, its first value, or null."""
-    fields = {key: _field_schema(field) for key, field in fields_of(kind).items()}
+    fields = _key_schemas(kind)
     first_value = list(fields.values())[:1]
     mapping = _object_schema(fields, _required_keys(kind))
     mapping["description"] = (inspect.getdoc(kind) or "").partition("\n")[0]
     null = [] if _required_keys(kind) else [{"type": "null"}]
     return {"anyOf": [mapping, *first_value, *null]}
+
+
+def _key_schemas(kind: type[msgspec.Struct]) -> Schema:
+    """Return the schema of each key, and then of each command-line spelling."""
+    keys = {key: _field_schema(field) for key, field in fields_of(kind).items()}
+    return keys | {
+        option: keys[each.key] if each.value is None else {"type": "boolean"}
+        for option, each in spellings_of(kind).items()
+    }
 
 
 def _required_keys(kind: type[msgspec.Struct]) -> list[str]:
@@ -93,7 +108,7 @@ def _type_schema(annotation: Any, name: str) -> Schema:
     """Return the schema of a field's type. The name gives the unit: `for_ms` accepts "2s"."""
     kind = plain_type(annotation)
     if isinstance(kind, type) and issubclass(kind, msgspec.Struct):
-        fields = {key: _field_schema(field) for key, field in fields_of(kind).items()}
+        fields = _key_schemas(kind)
         return _object_schema(fields, _required_keys(kind))
     if get_origin(kind) is tuple:
         item = _type_schema(get_args(kind)[0], name)

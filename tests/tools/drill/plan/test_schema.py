@@ -58,6 +58,21 @@ def test_schema_accepts_commands_in_each_list_of_steps(step: str) -> None:
 
 
 @pytest.mark.parametrize(
+    ("step", "is_valid"),
+    [
+        ("link: {ways: all, block: true, dup: 5%}", True),
+        ("slow: {nodes: n1, disk-full: true, clock-rate: 1.1}", True),
+        ("slow: {nodes: n1, disk-full: full}", False),
+        ("kill: {nodes: n1, block: true}", False),
+    ],
+)
+def test_schema_knows_spellings_of_the_command_line(step: str, is_valid: bool) -> None:
+    schema = drill_schema()
+
+    assert admits(schema, {"steps": [yaml.safe_load(step)]}, schema) == is_valid
+
+
+@pytest.mark.parametrize(
     "text",
     [
         *("steps: [{kil: n1}]", "steps: [kill]", "step: [heal]", "steps: [{kill: {node: n1}}]"),
