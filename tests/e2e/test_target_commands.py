@@ -63,7 +63,7 @@ def test_member_that_does_not_return_is_reported_with_its_repair(
     state, checks = ended.report["target"], {each["name"]: each for each in ended.report["checks"]}
     assert ended.code == Exit.ABORTED
     assert reason in ended.report["reasons"][0]
-    assert f"not as it was found: {name} does not serve" in ended.reasons
+    assert f"not as it was found: {name} is unavailable" in ended.reasons
     assert ended.report["failovers"][0]["recover_ms"] is None
     assert checks["agreement"]["result"] == "unchecked"
     staging.end_logins()
@@ -145,7 +145,7 @@ def test_refused_login_is_named_before_anything_begins(
     ended = operator.run(operator.drill({"kill": "b"}), target)
 
     assert ended.code == Exit.DEGRADED
-    assert "a: check: no answer by ssh -l stranger" in ended.reasons
+    assert "a: check: no response via ssh -l stranger" in ended.reasons
     assert "Permission denied" in ended.reasons
 
 
@@ -157,4 +157,4 @@ def test_nothing_begins_on_a_sick_cluster(operator: Operator, staging: Staging) 
 
     staging.run(name, "start")
     staging.await_service()
-    assert (ended.code, f"{name} does not answer" in ended.reasons) == (Exit.DEGRADED, True)
+    assert (ended.code, f"{name} is unavailable at" in ended.reasons) == (Exit.DEGRADED, True)

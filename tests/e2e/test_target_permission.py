@@ -168,11 +168,11 @@ def test_plan_shows_all_that_may_happen(operator: Operator) -> None:
         "defrag b (b)",
         "runs your program: ./tidy-up",
         "runs your program: ./is-tidy",
-        "they may also change and delete all keys below '/shop/'",
-        "a program that connects to a member's own address can write any key",
+        "they may also change and delete all keys under '/shop/'",
+        "a program that connects directly to a member can write any key",
         "the history of all keys may be compacted",
-        "keys of others below drill/ stay untouched: drill/rig-7/depth",
-        "of history each second",
+        "other clients' keys under drill/ are not touched: drill/rig-7/depth",
+        "of history per second",
     ):
         assert text in asked.stderr
     assert "del --prefix" not in asked.stderr
@@ -191,7 +191,7 @@ def test_quorum_stays_without_a_flag(operator: Operator, staging: Staging) -> No
 
     for ended in endings:
         assert (ended.code, "1 of 3 members would be left" in ended.reasons) == (Exit.ABORTED, True)
-    assert (refused.code, "lose its quorum" in refused.reasons) == (Exit.USAGE, True)
+    assert (refused.code, "lose quorum" in refused.reasons) == (Exit.USAGE, True)
 
 
 def test_second_drill_is_refused_after_its_question(operator: Operator, staging: Staging) -> None:
@@ -205,7 +205,7 @@ def test_second_drill_is_refused_after_its_question(operator: Operator, staging:
         stderr=subprocess.PIPE,
     )
     assert waiting.stderr
-    assert any(b"of history each second" in line for line in waiting.stderr)
+    assert any(b"of history per second" in line for line in waiting.stderr)
     first = operator.begin(path)
     wait(lambda: LOCK_KEY in [key for key, *_ in keys_of(staging)], "the first did not begin")
 

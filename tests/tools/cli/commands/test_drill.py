@@ -79,9 +79,12 @@ def test_validate_says_where_it_is_wrong(run: RunConclave, home: Path) -> None:
     ("arguments", "said"),
     [
         (["run", "leader-kil"], "did you mean leader-kill?"),
-        (["run", "leader-kill", "--for", "3s"], "--for needs --endpoints"),
-        (["run", "leader-kill", "--user", "a:b"], "--user needs --endpoints"),
-        (["run", "leader-kill", "--service", "a", "--endpoints", "b:1"], "not --endpoints"),
+        (["run", "leader-kill", "--for", "3s"], "--for requires --endpoints"),
+        (["run", "leader-kill", "--user", "a:b"], "--user requires --endpoints"),
+        (
+            ["run", "leader-kill", "--service", "a", "--endpoints", "b:1"],
+            "cannot be used with --endpoints",
+        ),
         (["chaos", "--faults", "fire"], ", ".join(KINDS)),
         (["report"], "there is no report of any drill"),
     ],
@@ -177,8 +180,8 @@ def test_report_from_elsewhere_is_repeated_after_a_question(run: RunConclave, ho
     shown = run("drill", "replay", str(folder), "--dry-run")
 
     assert refused.exit_code == Exit.USAGE
-    assert "it runs: make deploy" in refused.stderr
-    assert "--yes is required to repeat the drill" in refused.stderr
+    assert "the drill runs: make deploy" in refused.stderr
+    assert "--yes is required to replay the drill" in refused.stderr
     assert "make deploy" in shown.stdout
 
 
@@ -262,4 +265,4 @@ def test_drill_on_kubernetes_names_the_missing_program_at_once(
     refused = run("drill", "run", "--own", "kube-leader-kill")
 
     assert refused.exit_code == Exit.NOT_FOUND
-    assert "kube-apiserver is not on this machine" in refused.stderr
+    assert "kube-apiserver not found" in refused.stderr

@@ -155,7 +155,7 @@ def test_comparison_of_too_few_values_says_that_nothing_is_decided(
 
     assert (shown.exit_code, gate.exit_code) == (Exit.DONE, Exit.VOID)
     for result in (shown, gate):
-        assert "a figure needs five values on each side" in result.stderr
+        assert "a metric needs at least five samples on each side" in result.stderr
 
 
 @pytest.mark.parametrize(("sides", "letter"), [(("void", "good"), "A"), (("good", "void"), "B")])
@@ -166,7 +166,7 @@ def test_gate_with_a_void_side_is_void(run: RunConclave, home: Path, sides, lett
     result = run("drill", "compare", "--fail", *sides)
 
     assert result.exit_code == Exit.VOID
-    assert f"all runs of {letter} are void (only 12 operations a second" in result.stderr
+    assert f"all runs of {letter} are inconclusive (only 12 operations a second" in result.stderr
 
 
 def test_several_reports_become_one_junit_file(run: RunConclave, home: Path) -> None:

@@ -145,7 +145,7 @@ def test_deep_nesting_is_refused() -> None:
 
 
 def test_name_is_that_of_a_folder() -> None:
-    assert "cannot be part of a folder name" in errors_of("name: ../../x\nsteps: heal")
+    assert "must not contain '/' or start with '.'" in errors_of("name: ../../x\nsteps: heal")
 
 
 def test_absent_file_is_named(tmp_path: Path) -> None:
@@ -182,5 +182,5 @@ def test_drill_in_a_legacy_encoding_is_refused_with_its_line(tmp_path: Path) -> 
     path = tmp_path / "tour.yaml"
     path.write_bytes("steps: [heal]\ntitle: für".encode("latin-1"))
 
-    with pytest.raises(BadDrill, match=r"tour.yaml:2: the encoding is not UTF-8"):
+    with pytest.raises(BadDrill, match=r"tour.yaml:2: invalid UTF-8"):
         load_drill(path)

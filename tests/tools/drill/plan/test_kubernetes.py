@@ -46,7 +46,7 @@ def test_key_is_read_and_written(value, plan):
         ("yes", "expected true, false, or keys"),
         ("[1]", "expected true, false, or keys"),
         ("{node: 3}", "did you mean nodes"),
-        ("{nodes: 1, fake_nodes: 2}", "given twice"),
+        ("{nodes: 1, fake_nodes: 2}", "specified twice"),
         ("1001", "at most 1000 fake nodes"),
     ],
 )

@@ -58,7 +58,7 @@ def test_computed_argument_is_left_out_and_named(tmp_path: Path, value: str) -> 
 @pytest.mark.parametrize(
     ("text", "said"),
     [
-        ("", "defines 0 drills instead of one"),
+        ("", "must define exactly one drill, found 0"),
         ("def broken(:", "cannot read"),
         (f"{FORMS[0]}seed='x')\ndef f(c, l): ...", "seed: 'x' is not a whole number"),
         (f"x = {'(' * 5_000}", "cannot read"),

@@ -19,9 +19,9 @@ NAMES = ["n1", "n2", "n3"]
 @pytest.mark.parametrize(
     ("steps", "said"),
     [
-        ("{kill: n1}, {kill: n1}", "steps[1] kill n1: n1 is already down since steps[0]"),
-        ("{pause: n1}, {kill: n1}", "steps[1] kill n1: n1 is already down since steps[0]"),
-        ("{kill: all}, {pause: n2}", "steps[1] pause n2: n2 is already down since steps[0]"),
+        ("{kill: n1}, {kill: n1}", "steps[1] kill n1: n1 has been down since steps[0]"),
+        ("{pause: n1}, {kill: n1}", "steps[1] kill n1: n1 has been down since steps[0]"),
+        ("{kill: all}, {pause: n2}", "steps[1] pause n2: n2 has been down since steps[0]"),
         ("{kill: n9}", "steps[0] kill n9: no node matches 'n9'"),
         ("{kill: fo(o}", "steps[0] kill fo(o: cannot read the selector 'fo(o'"),
         ("{wait: redy}", "steps[0] wait redy: cannot read the condition 'redy'"),
@@ -32,13 +32,13 @@ NAMES = ["n1", "n2", "n3"]
         ("{kill: {nodes: n1, signal: STOP}}", "steps[0] kill n1 signal STOP: SIGSTOP only pauses"),
         ("{transfer: n9}", "steps[0] transfer n9: no node matches 'n9'"),
         ("{partition: 'n1,n2/n2'}", "steps[0] partition n1,n2/n2: n2 is in two groups"),
-        ("{expect: 'if true'}", "steps[0] expect if true: cannot read the command"),
-        ("{exec: 'if true'}", "steps[0] exec if true: cannot read the command"),
+        ("{expect: 'if true'}", "steps[0] expect if true: cannot parse the command"),
+        ("{exec: 'if true'}", "steps[0] exec if true: cannot parse the command"),
         (
             "{failpoint: {point: no, nodes: n1, action: panic}}",
             "steps[0] failpoint no nodes n1 action panic: there is no failpoint 'no'",
         ),
-        ("{repeat: 2, kill: n1}", "steps[0].steps[0] kill n1: n1 is already down"),
+        ("{repeat: 2, kill: n1}", "steps[0].steps[0] kill n1: n1 has been down"),
         (
             "{partition: n1/n2/n3}",
             "steps[0] partition n1/n2/n3: no group has a majority, so no write can succeed",
@@ -79,7 +79,7 @@ def test_wait_for_an_impossible_leader_is_refused(size: int) -> None:
     steps = "{kill: leader}, {wait: new leader}, start"
     drill = read_drill(f"steps: [{steps}]", "x.yaml", {})
 
-    with pytest.raises(BadDrill, match="no leader can be elected: steps\\[0\\] has ended one of"):
+    with pytest.raises(BadDrill, match="no leader can be elected: steps\\[0\\] takes down one of"):
         validate_drill(drill, NAMES[:size])
     validate_drill(drill, NAMES)
 
@@ -87,20 +87,20 @@ def test_wait_for_an_impossible_leader_is_refused(size: int) -> None:
 def test_repeated_steps_are_walked_twice() -> None:
     drill = read_drill("repeat: 2\nsteps: [{kill: n1}]", "x.yaml", {})
 
-    with pytest.raises(BadDrill, match="already down"):
+    with pytest.raises(BadDrill, match="has been down"):
         validate_drill(drill, NAMES)
 
 
 @pytest.mark.parametrize(
     ("step", "said"),
     [
-        ("slow: {nodes: n1, fsync: 50ms}", "a fault of fsync"),
-        ("slow: {nodes: n1, clock_rate: 1.1}", "a fault of clock_rate"),
+        ("slow: {nodes: n1, fsync: 50ms}", "fsync faults"),
+        ("slow: {nodes: n1, clock_rate: 1.1}", "clock_rate faults"),
         ("failpoint: {point: raft.before-save, nodes: n1, action: panic}", "failpoints"),
-        ("kill: {nodes: n1, power_loss: true}", "a power loss"),
+        ("kill: {nodes: n1, power_loss: true}", "power loss:"),
         ("link: {ways: n1-n2, corrupt: 5%}", "TCP repairs"),
         ("link: {ways: client-n2, delay: 5ms}", "client-links"),
-        ("repeat: 2, steps: [{slow: {nodes: n1, disk: full}}]", "a fault of disk"),
+        ("repeat: 2, steps: [{slow: {nodes: n1, disk: full}}]", "disk faults"),
     ],
 )
 def test_step_that_a_real_etcd_never_supports_is_refused(step: str, said: str) -> None:
@@ -135,7 +135,7 @@ def test_real_etcd_loses_responses_to_a_traced_service(ways: str) -> None:
 
 @pytest.mark.parametrize(("keys", "ways"), [("trace: false", "app-all"), ("", "client-all")])
 def test_real_etcd_loses_no_response_without_a_trace(keys: str, ways: str) -> None:
-    with pytest.raises(BadDrill, match="except to a traced service") as refused:
+    with pytest.raises(BadDrill, match="only for a traced service") as refused:
         validate_lost_response(keys, ways)
 
     assert "--trace" in refused.value.hint
@@ -151,7 +151,7 @@ def test_fault_is_no_setup() -> None:
 @pytest.mark.parametrize(
     ("keys", "step", "said"),
     [
-        ("replicas: 2", "transfer: db", "db is a service, and transfer needs a node"),
+        ("replicas: 2", "transfer: db", "db is a service, but transfer requires a node"),
         ("replicas: 2", "wait: service db.leader=down", "no node matches 'db.leader'"),
         ("leads: {command: x}, budget: {two_leaders_max: 0s}", "start", "only one replica"),
     ],

@@ -24,7 +24,7 @@ def test_exit_code_0_passes_with_the_last_line_of_the_output():
     ("program", "reason"),
     [
         ("print('3 orders are lost'); raise SystemExit(4)", "exit code 4: 3 orders are lost"),
-        ("import os; os.abort()", "signal 6 ended it"),
+        ("import os; os.abort()", "killed by signal 6"),
         ("print('x' * 10_000_000); raise SystemExit(1)", "exit code 1: x{1999}$"),
     ],
 )
@@ -52,5 +52,5 @@ def test_stopped_command_ends_with_its_children(tmp_path):
 
 
 def test_command_is_killed_after_its_time():
-    with pytest.raises(ExecFailed, match=r"it was killed after 0\.1 s"):
+    with pytest.raises(ExecFailed, match=r"killed after 0\.1 s"):
         run("import time; time.sleep(1000)", timeout_s=0.1)

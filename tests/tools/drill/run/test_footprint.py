@@ -48,4 +48,4 @@ def test_footprint_looks_at_living_processes(
 def test_growth_is_a_table_of_first_and_last() -> None:
     rows = growth_lines({"n1_memory_bytes": 61 << 20}, {"n1_memory_bytes": 64 << 20, "zombies": 0})
 
-    assert rows == [["FIGURE", "FIRST", "LAST"], ["n1 memory", "61M", "64M"], ["zombies", "-", "0"]]
+    assert rows == [["METRIC", "FIRST", "LAST"], ["n1 memory", "61M", "64M"], ["zombies", "-", "0"]]

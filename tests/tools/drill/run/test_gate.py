@@ -47,7 +47,7 @@ def test_table_counts_kinds_against_outcomes() -> None:
     ]
 
     assert [line.split() for line in table(reports)] == [
-        ["KIND", "PASSED", "BUDGET", "VIOLATED", "VOID", "ABORTED"],
+        ["KIND", "PASSED", "BUDGET", "VIOLATED", "INCONCLUSIVE", "ABORTED"],
         ["kill", "1", "-", "-", "1", "-"],
         ["pause", "1", "-", "-", "-", "-"],
     ]

@@ -153,7 +153,7 @@ def test_expect_fails_with_the_last_error_that_was_not_a_timeout(
     command = f"[ -e {tried} ] && exec sleep 600; : > {tried}; echo 9 orders; exit 3"
     step, performer = Expect(command=command, timeout_ms=3_000), performer_of(daemon)
 
-    with pytest.raises(ExecFailed, match=r"no success within 3 s: exit code 3: 9 orders$"):
+    with pytest.raises(ExecFailed, match=r"did not succeed within 3 s: exit code 3: 9 orders$"):
         performer.perform((step,), Random(1))
 
     assert performer.failed_step is not None
@@ -208,5 +208,5 @@ def test_fault_ends_with_its_lifetime(daemon: Daemon) -> None:
 
 
 def test_wait_for_compaction_needs_a_compaction(daemon: Daemon) -> None:
-    with pytest.raises(StepFailed, match="no step has compacted"):
+    with pytest.raises(StepFailed, match="no earlier step has run a compaction"):
         performer_of(daemon).perform([Wait(until="compacted")], Random(1))

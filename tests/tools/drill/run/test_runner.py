@@ -242,7 +242,7 @@ def test_killed_drill_is_undone_by_the_guardian(
     lasting.kill()
 
     assert second.returncode == Exit.CONFLICT
-    assert "another drill runs" in second.stderr
+    assert "another drill is running" in second.stderr
     assert None not in ends  # the supervisor would end them even without the guardian
     cluster.await_true(lambda: cluster.client.faults()["faults"] == [], "faults are gone")
     cluster.await_true(lambda: cluster.node("n1")["state"] == "running", "n1 runs again")
@@ -257,7 +257,7 @@ def test_drill_ends_with_its_cluster(cluster: LiveCluster) -> None:
     ran = run(cluster, "ended", LIGHT + steps)
 
     assert ran.returncode == Exit.ABORTED
-    assert "error: the cluster ended during the drill" in ran.stderr
+    assert "error: the cluster stopped during the drill" in ran.stderr
     assert "reading the final state" not in ran.stderr
 
 
@@ -371,7 +371,7 @@ always: [expect: echo tidied]
         "tidied",
     ]
     views = [each.read_text() for each in folder.iterdir() if each.suffix in (".html", ".md")]
-    assert all("no success within 0.2 s" in each for each in (ran.stdout, again, *views))
+    assert all("did not succeed within 0.2 s" in each for each in (ran.stdout, again, *views))
     assert "tok-12345" not in ran.stdout + ran.stderr + again
     assert not [path for path in folder.iterdir() if b"tok-12345" in path.read_bytes()]
 

@@ -40,7 +40,7 @@ def test_function_needs_no_title(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("text", "said"),
     [
-        ("", "defines 0 drills instead of one"),
+        ("", "must define exactly one drill, found 0"),
         ("def broken(:", "cannot read"),
         ("raise KeyError('mine')", "cannot run .*mine.py: KeyError: 'mine'"),
         (
@@ -57,7 +57,7 @@ def test_bad_script_is_refused(tmp_path: Path, text: str, said: str) -> None:
 
 @pytest.mark.parametrize(
     ("encoding", "said"),
-    [("latin-1", r"mine.py:2: the encoding is not UTF-8"), ("utf-16", "UTF-16")],
+    [("latin-1", r"mine.py:2: invalid UTF-8"), ("utf-16", "UTF-16")],
 )
 def test_script_in_another_encoding_is_refused_by_its_name(
     tmp_path: Path, encoding: str, said: str

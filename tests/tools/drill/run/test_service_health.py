@@ -19,7 +19,7 @@ def writes(text):
         ("yyyyyy....", ""),
         ("yyynnnyyyy", ""),
         ("yynnnnyyyy", "has failed 4 of its last 10 writes"),
-        ("y", "has answered only 1 writes"),
+        ("y", "has responded to only 1 writes"),
         ("y........." * 5, "has failed 36 of its last 41 writes"),  # their timeout is long
     ],
 )

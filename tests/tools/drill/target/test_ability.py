@@ -30,14 +30,14 @@ def refusal(step: str, **members: tuple[str, ...]) -> str:
 @pytest.mark.parametrize(
     ("step", "reason"),
     [
-        ("slow: {nodes: leader, fsync: 50ms}", "a target has no command for it"),
-        ("add", "the members of a target stay as they are"),
-        ("compact", "other clients may need the history"),
+        ("slow: {nodes: leader, fsync: 50ms}", "not supported on a target"),
+        ("add", "a target's membership cannot be changed"),
+        ("compact", "other clients may need the key history"),
         ("kill: {nodes: a, power_loss: true}", "power loss"),
-        ("kill: {nodes: a, signal: SIGTERM}", "but not get SIGTERM"),
-        ("kill: majority", "the cluster would lose its quorum"),
-        ("partition: ring", "only cut whole members off"),
-        ("partition: {groups: 'a,b'}", "each group has to be one member"),
+        ("kill: {nodes: a, signal: SIGTERM}", "but not the signal SIGTERM"),
+        ("kill: majority", "the cluster would lose quorum"),
+        ("partition: ring", "only isolating whole members"),
+        ("partition: {groups: 'a,b'}", "each group must be a single member"),
         ("parallel: [[{sleep: 1s}, add]]", "steps[0].parallel[0][1] add"),
     ],
 )
@@ -53,8 +53,8 @@ def test_fault_needs_the_command_that_undoes_it() -> None:
 
 
 def test_control_planes_and_clusters_with_settings_are_refused() -> None:
-    assert "keys of the target" in objection_to(built_in("kube-leader-kill"), ALL)
-    assert "cluster of its own" in objection_to(built_in("snapshot-catchup"), ALL)
+    assert "the target's keys" in objection_to(built_in("kube-leader-kill"), ALL)
+    assert "a dedicated cluster" in objection_to(built_in("snapshot-catchup"), ALL)
     assert objection_to(built_in("majority-loss"), ALL) == "with --allow-quorum-loss"
     assert objection_to(built_in("leader-kill"), ALL) == ""
 
@@ -89,7 +89,7 @@ def test_python_drill_gets_the_faults_that_it_declares_or_all() -> None:
     assert faults(faults=["kill"]) == {"kill": ("a", "c")}
     assert faults(faults=[]) == {}
     assert [*faults()] == ["kill", "stop", "restart", "pause", "partition", "transfer", "defrag"]
-    with pytest.raises(BadDrill, match="'kil' is no fault"):
+    with pytest.raises(BadDrill, match="unknown fault 'kil'"):
         faults(faults=["kil"])
 
 

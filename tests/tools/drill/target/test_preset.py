@@ -36,12 +36,12 @@ def test_pod_with_lasting_data_may_be_deleted(pod: dict[str, Any]) -> None:
 @pytest.mark.parametrize(
     ("pod", "reason"),
     [
-        ({"metadata": {}}, "no stateful set owns"),
-        ({"metadata": {"ownerReferences": [{"kind": "ReplicaSet"}]}}, "no stateful set owns"),
+        ({"metadata": {}}, "not owned by a StatefulSet"),
+        ({"metadata": {"ownerReferences": [{"kind": "ReplicaSet"}]}}, "not owned by a StatefulSet"),
         ({"metadata": {"annotations": {"kubernetes.io/config.mirror": "1"}}}, "static pod"),
-        ({"args": ["--data-dir", "/var/lib/x/etcd"]}, "are in an emptyDir"),
-        ({"args": ["--data-dir=/data"]}, "no lasting volume"),
-        ({"args": ["--data-dir=/var/lib/e", "--wal-dir=/var/lib/x/w"]}, "are in an emptyDir"),
+        ({"args": ["--data-dir", "/var/lib/x/etcd"]}, "is in an emptyDir"),
+        ({"args": ["--data-dir=/data"]}, "ephemeral storage"),
+        ({"args": ["--data-dir=/var/lib/e", "--wal-dir=/var/lib/x/w"]}, "is in an emptyDir"),
         ({}, "may be in an emptyDir"),
         ({"volumes": []}, "or in the container"),
     ],
