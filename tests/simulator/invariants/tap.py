@@ -19,6 +19,7 @@ from itertools import islice
 from typing import TYPE_CHECKING, Any, ClassVar, cast
 
 from conclave.node.machine.answer import Event, Operation
+from conclave.node.machine.errors import Refusal
 from conclave.node.machine.long_effects import LongEffects
 from conclave.node.machine.puts import Puts
 from conclave.node.machine.record import REVISION
@@ -115,6 +116,9 @@ class Check:
 
     def read_confirmed(self, subject: Subject, context: int, index: int) -> None:
         """A round of reads was answered, perhaps an earlier one."""
+
+    def read_began(self, subject: Subject) -> Callable[[Refusal | None], None] | None:
+        """A client starts a linearizable read. The returned function gets the outcome first."""
 
     def published(self, subject: Subject, events: Sequence[Event]) -> None:
         """The events of one revision are passed to the hub."""
@@ -320,8 +324,9 @@ def _by_revision(operations: Sequence[Operation]) -> list[list[Operation]]:
 def _tap_reads(subject: Subject, checks: Sequence[Check]) -> None:
     on_asked = listeners(checks, "read_asked")
     on_confirmed = listeners(checks, "read_confirmed")
+    on_began = listeners(checks, "read_began")
     reads = subject.parts.reads
-    start, confirmed = reads.start, reads.confirmed
+    start, confirmed, add = reads.start, reads.confirmed, reads.add
 
     def starting(now: float) -> int:
         again = bool(reads._asking)
@@ -335,6 +340,17 @@ def _tap_reads(subject: Subject, checks: Sequence[Check]) -> None:
             listener(subject, context, index)
         confirmed(context, index)
 
+    def adding(done: Callable[[Refusal | None], None], now: float) -> None:
+        on_outcome = [listener(subject) for listener in on_began]
+
+        def finished(refusal: Refusal | None) -> None:
+            for listener in filter(None, on_outcome):
+                listener(refusal)
+            done(refusal)
+
+        add(finished, now)
+
+    _replace(reads, "add", adding)
     _replace(reads, "start", starting)
     _replace(reads, "confirmed", confirming)
 
