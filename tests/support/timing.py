@@ -8,7 +8,7 @@ from conclave.tools.cli.framework.exit import Exit
 
 
 def assert_passed(exit_code: int, reasons: Sequence[str]) -> None:
-    """Expect that a drill passed. It may be inconclusive instead if it was slow on a busy machine."""
+    """Expect that a drill passed. On a busy machine, a slow one may be inconclusive instead."""
     if exit_code == Exit.VOID:
         assert reasons[0].startswith("the machine was too busy"), reasons
     else:
