@@ -143,7 +143,7 @@ def test_old_names_work_after_a_failed_import(tmp_path: Path) -> None:
 def test_old_module_runs_as_a_program(tmp_path: Path) -> None:
     result = run(tmp_path, "-m", "tools.check", "--help")
 
-    assert "judge a history" in result.stdout
+    assert "check a recorded history" in result.stdout
 
 
 def test_start_of_python_does_not_import_conclave(tmp_path: Path) -> None:

@@ -81,6 +81,6 @@ def test_eventfd_adds_up_and_is_empty_after_a_read(calls):
 def test_unknown_machine_is_told_that_python_lacks_the_call(calls, monkeypatch):
     monkeypatch.setattr(os, "uname", lambda: SimpleNamespace(machine="s390x"))
 
-    with pytest.raises(OSError, match="this Python is built without memfd_create") as raised:
+    with pytest.raises(OSError, match="this Python was built without memfd_create") as raised:
         calls.memfd_create("page")
     assert raised.value.errno == errno.ENOSYS

@@ -21,29 +21,30 @@ from tests.support.api_member import ApiMember
 PAGE = Path(__file__).parents[2] / "docs" / "compatibility.md"
 
 REMARKS = {
-    "Auth/RoleGrantPermission": "the same keys again replace a permission; etcd may add another",
-    "Auth/AuthStatus": "anyone may ask, as from 3.7 on; 3.6 wants root",
-    "KV/RangeStream": "since etcd 3.7",
-    "KV/Range": "keys that are equal in what a range is sorted by come in the order of keys",
-    "Watch/Watch": "an id that compaction has ended may be used again (below); who watches from a"
-    " key on needs all those keys, as from 3.6.12 on",
-    "Maintenance/Status": "any user may ask, as from 3.6.12 on; 3.6.11 wants root",
-    "Lease/LeaseKeepAlive": "waits for what is committed to be applied, which takes milliseconds",
-    "Lease/LeaseLeases": "by id; etcd by the time that is left",
-    "Lease/LeaseTimeToLive": "keys in order; etcd in none",
-    "Maintenance/Hash": "a number of its own; equal states, equal numbers",
-    "Maintenance/HashKV": "a number of its own; equal on all members, not etcd's",
-    "Maintenance/Snapshot": "a file of etcd's own format; a member makes eight at a time",
-    "Maintenance/Defragment": "serves on meanwhile",
-    "Maintenance/Downgrade": "judged, announced and taken back; there is no older release to go to",
+    "Auth/RoleGrantPermission": "granting the same key range again replaces the permission; etcd "
+    "may add a second one",
+    "KV/Range": "ties in the sort target are ordered by key",
+    "KV/RangeStream": "as in etcd 3.7",
+    "Lease/LeaseTimeToLive": "keys are sorted; etcd returns them in no particular order",
+    "Lease/LeaseLeases": "sorted by ID; etcd sorts by remaining TTL",
+    "Maintenance/Status": "allowed for any user, as in etcd 3.6.12 and later; 3.6.11 requires root",
+    "Maintenance/Defragment": "the member keeps serving requests",
+    "Maintenance/Hash": "differs from etcd's hash; equal states have equal hashes",
+    "Maintenance/HashKV": "differs from etcd's hash; equal on all members",
+    "Maintenance/Snapshot": "uses etcd's file format; up to eight concurrent snapshots per member",
+    "Maintenance/Downgrade": "validate, enable and cancel work, but there is no older release to "
+    "downgrade to",
+    "Watch/Watch": "the ID of a watch canceled by compaction can be reused (see below); a "
+    "`--from-key` watch requires permission for the whole range, as in etcd 3.6.12"
+    " and later",
 }
 """What is to be known of a method besides whether it is served."""
 WORDS = {
-    Use.SERVED: "served",
+    Use.SERVED: "supported",
     Use.IDLE: "no effect",
     Use.UNPROTECTED: "no effect",
     Use.GONE: "no effect",
-    Use.REFUSED: "refused",
+    Use.REFUSED: "rejected",
 }
 
 
@@ -73,7 +74,9 @@ def method_rows() -> list[str]:
     served = served_paths()
     return [
         _row(
-            short(path), "served" if path in served else "not served", REMARKS.get(short(path), "")
+            short(path),
+            "supported" if path in served else "not supported",
+            REMARKS.get(short(path), ""),
         )
         for path in methods()
     ]
@@ -124,8 +127,9 @@ def test_every_method_has_a_row_and_no_other(page: str) -> None:
 
 
 def test_what_is_called_served_is(page: str) -> None:
-    served = {name for name, state in table(page, "methods").items() if state == "served"}
+    served = {name for name, state in table(page, "methods").items() if state == "supported"}
 
+    assert served
     assert served <= {short(path) for path in served_paths()}
 
 

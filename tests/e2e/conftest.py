@@ -23,6 +23,9 @@ ENGINES = {
     "etcd": ("--engine", "etcd", "--heartbeat-interval", "50", "--election-timeout", "500"),
 }
 """Options of `up`. Both engines get equal timings."""
+STABLE_LEADER = ("--election-timeout", "3000")
+"""With these options, a leader that waits for a CPU keeps its term. A killed one is still replaced
+at once."""
 on_every_engine = pytest.mark.parametrize("shared", ENGINES, indirect=True)
 """For tests of `cluster` that must also pass with a real etcd."""
 WORKER = os.environ.get("PYTEST_XDIST_WORKER", "main")
@@ -53,7 +56,8 @@ def shared(
     """Three nodes shared by the tests of a module. A parameter selects the engine."""
     name, engine = cluster_name(request), getattr(request, "param", "conclave")
     directory = tmp_path_factory.mktemp("shared")
-    with running_cluster(directory, name, 3, *ENGINES[engine]) as cluster:
+    stable = STABLE_LEADER if request.node.get_closest_marker("stable_leader") else ()
+    with running_cluster(directory, name, 3, *ENGINES[engine], *stable) as cluster:
         yield cluster
 
 

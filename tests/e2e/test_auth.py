@@ -218,7 +218,7 @@ def test_missing_token_key_is_refused_before_the_start(
 ) -> None:
     option = f"jwt,sign-method=ES256,priv-key={tmp_path}/missing.pem"
 
-    with pytest.raises(AssertionError, match=r"missing\.pem cannot be read: No such file"):
+    with pytest.raises(AssertionError, match=r"cannot read key file \S+missing\.pem: No such file"):
         fresh(1, "--auth-token", option)
 
 

@@ -12,7 +12,7 @@ import pytest
 from conclave.cluster.model.errors import ClusterError
 from tests.support.live_cluster import LiveCluster
 
-pytestmark = pytest.mark.e2e
+pytestmark = [pytest.mark.e2e, pytest.mark.stable_leader]
 
 
 @pytest.fixture

@@ -6,6 +6,7 @@ from collections.abc import Callable
 
 import pytest
 
+from tests.e2e.conftest import STABLE_LEADER
 from tests.support.live_cluster import LiveCluster
 
 pytestmark = pytest.mark.e2e
@@ -35,7 +36,7 @@ def test_bootstrap(fresh: Callable[..., LiveCluster], size: int) -> None:
 
 
 def test_first_leader_is_the_one_that_was_asked_for(fresh: Callable[..., LiveCluster]) -> None:
-    cluster = fresh(3, "--leader", "n3")
+    cluster = fresh(3, "--leader", "n3", *STABLE_LEADER)  # n3 may be the last to start
 
     assert cluster.leader == "n3"
     assert cluster.status()["elections"] == 1

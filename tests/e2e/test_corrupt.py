@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from pathlib import Path
+from time import monotonic
 
 import pytest
 
@@ -14,7 +15,7 @@ from conclave.store.leveldb import LevelDBEngine
 from tests.support.api_client import Failed
 from tests.support.burst import put_all
 from tests.support.etcdctl import Etcdctl
-from tests.support.live_cluster import LiveCluster
+from tests.support.live_cluster import DEADLINE_S, LiveCluster
 
 pytestmark = pytest.mark.e2e
 
@@ -41,7 +42,9 @@ def corrupted(cluster: LiveCluster) -> str:
     put_all(cluster.port("n1"), ((b"filled/%04d" % n, b"sound") for n in range(60)))
     victim = cluster.followers[0]
     cluster.client.stop([victim])
+    deadline = monotonic() + DEADLINE_S
     while not change_record(cluster.data / victim):  # it is only in the log, and applied again
+        assert monotonic() < deadline, "the record never reaches the database"
         cluster.client.start([victim])
         cluster.assert_serves(victim)
         cluster.client.stop([victim])
@@ -77,6 +80,7 @@ def test_changed_record_is_found_at_start_and_replace_heals(fresh: Fresh) -> Non
 
     # The suggested command repairs it.
     cluster.home.done("replace", victim, "-c", cluster.name)
+    cluster.client.wait("converged")  # it refuses writes until it has applied its promotion
     assert Etcdctl(cluster.endpoints).done("alarm", "list") == ""
     cluster.assert_serves(victim)
     cluster.assert_equal_contents()

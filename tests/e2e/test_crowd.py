@@ -15,7 +15,7 @@ from tests.support.burst import put_all
 from tests.support.live_cluster import LiveCluster
 from tests.support.raw_client import RawClient
 
-pytestmark = pytest.mark.e2e
+pytestmark = [pytest.mark.e2e, pytest.mark.stable_leader]
 
 WATCHERS = 10_000
 IDLE_BYTES_MAX = 4 << 10

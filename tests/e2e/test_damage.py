@@ -5,7 +5,7 @@ from __future__ import annotations
 import shutil
 from collections.abc import Callable, Iterator
 from pathlib import Path
-from time import sleep
+from time import monotonic, sleep
 
 import pytest
 
@@ -15,16 +15,16 @@ from conclave.node.proto import rpc
 from conclave.tools.cli.framework.exit import Exit
 from tests.support.api_client import Failed
 from tests.support.burst import put_all
-from tests.support.live_cluster import LiveCluster
+from tests.support.live_cluster import DEADLINE_S, LiveCluster, sizes_in
 
 pytestmark = pytest.mark.e2e
 
 NODE = "n2"
 QUARANTINE = 71
 FILLED = 60
-IN_LOG, IN_STATE = b"filled/0030\x12", b"filled/0030\x10"
-"""Log and state contain the same bytes, as PutRequest and KeyValue. The next field distinguishes
-them."""
+IN_STATE = b"filled/0030\x10"
+"""The key and the tag of the next field of a KeyValue. In the log, another tag follows the key."""
+
 Damage = Callable[[Path], None]
 
 
@@ -74,9 +74,12 @@ def files(home: Path, pattern: str) -> list[Path]:
 
 
 def await_rest(home: Path) -> None:
-    """Wait until LevelDB has finished its compactions after a start."""
-    before: set[Path] = set()
-    while (now := set(home.glob("db/*.ldb"))) != before:
+    """Wait until LevelDB has finished its compactions after a start: no table comes, goes or
+    grows."""
+    before: dict[Path, int] = {}
+    deadline = monotonic() + DEADLINE_S
+    while (now := sizes_in(home / "db", "*.ldb")) != before:
+        assert monotonic() < deadline, "LevelDB keeps compacting"
         before = now
         sleep(0.5)
 
@@ -149,10 +152,12 @@ READS = {
 }
 
 
-def assert_ended_by_checksum(cluster: LiveCluster, since: int, node: str) -> None:
+def assert_ended_by_checksum(cluster: LiveCluster, node: str) -> None:
     """Check the reported end of the node. LevelDB's compaction may find the damage before the
     read."""
-    ended = cluster.await_event(since, "node.exited", node)
+    cluster.client.wait(f"node {node}=failed")
+    ended = cluster.node(node)["exit"]
+    assert ended is not None
     assert (ended["code"], ended["reason"]) == (QUARANTINE, "quarantine")
     assert "checksum mismatch" in ended["detail"]
     for name in cluster.names:
@@ -165,20 +170,18 @@ def test_flipped_bit_of_a_value_is_never_served(
     shared: LiveCluster, flipped: str, name: str
 ) -> None:
     """Values are verified when they are read. The node ends instead of answering."""
-    since = shared.last_event()
 
     with shared.api(flipped) as api:
         failed = api.raw("/etcdserverpb.KV/Range", READS[name].SerializeToString())
 
     assert isinstance(failed, Failed)
-    assert_ended_by_checksum(shared, since, flipped)
+    assert_ended_by_checksum(shared, flipped)
 
 
 def test_watcher_of_a_flipped_bit_sees_everything_elsewhere(
     shared: LiveCluster, flipped: str
 ) -> None:
     """A watch also reads history. The client continues on another node."""
-    since = shared.last_event()
     with EtcdClient([shared.endpoint(flipped), shared.endpoint("n1")]) as client:
         request = rpc.WatchCreateRequest(key=b"filled/", range_end=b"filled0", start_revision=1)
         seen: list[bytes] = []
@@ -188,7 +191,7 @@ def test_watcher_of_a_flipped_bit_sees_everything_elsewhere(
                 break
 
     assert seen == [b"filled/%04d" % number for number in range(FILLED)]
-    assert_ended_by_checksum(shared, since, flipped)
+    assert_ended_by_checksum(shared, flipped)
 
 
 def test_flipped_bit_that_is_not_read_is_found_at_the_next_start(

@@ -106,10 +106,10 @@ def test_member_serves_once_it_is_ready_and_ends_by_the_signal(
     assert started.line("closed etcd server")
 
 
-@pytest.mark.parametrize("number", [signal.SIGUSR1, signal.SIGUSR2])
-def test_member_ignores_the_signals_of_users(either: Fixture, seat: Seat, number: int) -> None:
+def test_member_ignores_the_signals_of_users(either: Fixture, seat: Seat) -> None:
     started = either.start(*seat.flags()).ready()
-    started.process.send_signal(number)
+    started.process.send_signal(signal.SIGUSR1)
+    started.process.send_signal(signal.SIGUSR2)
     with seat.client() as client:
         put(client, "a", "1")
     started.process.terminate()
@@ -161,7 +161,7 @@ def test_member_that_cannot_write_has_the_exit_code_of_a_node(fixture: Fixture, 
     nothing_grows = (0, resource.RLIM_INFINITY)
     resource.prlimit(started.pid, resource.RLIMIT_FSIZE, nothing_grows)
 
-    ran = seat.etcdctl.run(["--command-timeout=1s", "put", "a", "1"])
+    ran = seat.etcdctl.run(["put", "a", "1"])
 
     assert (ran.code, started.ended()) == (1, 70)
 
@@ -275,7 +275,7 @@ def test_data_of_etcd_is_refused_and_left_alone(tmp_path: Path, seat: Seat) -> N
 
         [said] = [json.loads(line) for line in ran.stderr.splitlines() if '"fatal"' in line]
         assert ran.returncode == 1
-        assert "was made by etcd" in said["error"]
+        assert "was created by etcd" in said["error"]
         assert "--from-snapshot" in said["hint"]
         assert sorted(tmp_path.rglob("*")) == before
     finally:

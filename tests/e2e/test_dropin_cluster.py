@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -37,7 +38,15 @@ def trio(clusters: None, fixture: Fixture) -> Trio:
     return Trio(fixture)
 
 
-def test_members_find_each_other_and_agree(trio: Trio) -> None:
+@pytest.fixture(scope="module")
+def unchanged(clusters: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Trio]:
+    """Three members for the tests that neither stop nor add one."""
+    with closing(Fixture(tmp_path_factory.mktemp("unchanged"))) as fixture:
+        yield Trio(fixture)
+
+
+def test_members_find_each_other_and_agree(unchanged: Trio) -> None:
+    trio = unchanged
     written_at, read_at = trio.seats[0], trio.seats[2]
     with written_at.client() as writer, read_at.client() as reader:
         put(writer, "a", "1")
@@ -179,7 +188,8 @@ def test_single_member_grows_to_three(fixture: Fixture) -> None:
     assert found == "1"
 
 
-def test_joiner_that_was_not_added_is_refused(trio: Trio) -> None:
+def test_joiner_that_was_not_added_is_refused(unchanged: Trio) -> None:
+    trio = unchanged
     seat = Seat("m4")
 
     started = trio.fixture.start(*seat.flags(*trio.seats, seat, existing=True))
@@ -240,6 +250,7 @@ def test_member_that_moves_is_found_at_its_new_address(trio: Trio) -> None:
 def test_member_that_was_away_while_the_others_moved_is_found_by_them(trio: Trio) -> None:
     """It knows only the old addresses of the others."""
     trio.started[0].kill()
+    trio.leader()
     rows = trio.seats[1].known("m1", "m2", "m3")
     for number in (1, 2):
         mover = trio.seats[number]
@@ -277,6 +288,7 @@ def test_members_with_data_need_no_flags_about_the_cluster(trio: Trio) -> None:
 def test_member_at_the_old_place_of_another_is_not_taken_for_it(trio: Trio) -> None:
     """Another member listens at the old address of a member that has moved."""
     trio.started[0].kill()
+    trio.leader()
     rows = trio.seats[1].known("m1", "m2", "m3")
     second, third = trio.seats[1], trio.seats[2]
     second.peer_url, third.peer_url = f"http://127.0.0.1:{free_ports(1)[0]}", second.peer_url

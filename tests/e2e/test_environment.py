@@ -137,7 +137,7 @@ def test_data_survives_a_start_with_the_sockets_in_the_same_folder(home: Conclav
 def test_data_directory_among_the_sockets_is_refused(home: ConclaveHome) -> None:
     refused = home("up", "1", "--data", str(home.runtime / "conclave" / "default"))
 
-    assert "is in the folder for sockets" in refused.stderr
+    assert "is inside the socket directory" in refused.stderr
 
 
 def test_cluster_without_a_loopback_interface_is_refused_at_once(home: ConclaveHome) -> None:
@@ -146,7 +146,7 @@ def test_cluster_without_a_loopback_interface_is_refused_at_once(home: ConclaveH
 
     refused = home.shell("unshare --net conclave up 1 --ports auto --timeout 1h")
 
-    assert "the loopback interface (lo) cannot be used" in refused.stderr
+    assert "the loopback interface (lo) is unavailable" in refused.stderr
 
 
 def test_up_names_the_service_whose_port_another_program_has(home: ConclaveHome) -> None:

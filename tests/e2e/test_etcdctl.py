@@ -13,7 +13,7 @@ from tests.support.etcdctl import Etcdctl
 from tests.support.live_cluster import LiveCluster
 from tests.support.tour import assert_reads_as_on_etcd, take_tour
 
-pytestmark = pytest.mark.e2e
+pytestmark = [pytest.mark.e2e, pytest.mark.stable_leader]
 
 
 def test_tour_reads_as_on_etcd(fresh: Callable[..., LiveCluster], etcd: EtcdCluster) -> None:

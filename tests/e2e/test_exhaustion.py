@@ -9,10 +9,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.live_cluster import LiveCluster
+from tests.support.judged_server import await_reads
+from tests.support.live_cluster import LiveCluster, sizes_in
 from tests.support.writers import Writers
 
-pytestmark = pytest.mark.e2e
+pytestmark = [pytest.mark.e2e, pytest.mark.stable_leader]
 
 STORAGE = 70
 FEW = 300
@@ -24,7 +25,7 @@ def stop_growth(pid: int, directory: Path) -> None:
 
     The kernel then returns EFBIG, which has the same effect as a full disk.
     """
-    largest = max(path.stat().st_size for path in directory.glob("*.log"))
+    largest = max(sizes_in(directory, "*.log").values())
     resource.prlimit(pid, resource.RLIMIT_FSIZE, (largest, resource.RLIM_INFINITY))
 
 
@@ -45,7 +46,7 @@ def test_full_disk_ends_the_node_and_loses_nothing(cluster: LiveCluster) -> None
     assert told["exit"] is not None
     assert (told["exit"]["code"], told["exit"]["reason"]) == (STORAGE, "storage-write")
     assert told["state"] == "failed"
-    assert told["exit"]["detail"].startswith("the disk refused a write: ")
+    assert told["exit"]["detail"].startswith("failed to write to disk: ")
     writers.assert_nothing_lost(cluster.assert_equal_contents())
 
 
@@ -63,6 +64,7 @@ def test_clients_do_not_get_the_last_descriptors(cluster: LiveCluster) -> None:
                 client.connect(("127.0.0.1", cluster.port(node)))
             writers.more(100)
             early.put(b"descriptors/meanwhile")
+        await_reads(cluster.endpoint(node))  # it refuses clients until it has seen the others leave
         cluster.assert_serves(node)
         resource.prlimit(pid, resource.RLIMIT_NOFILE, (soft, hard))
 

@@ -66,7 +66,7 @@ def test_member_from_outside_joins_leaves_and_comes_back(
     assert not waiting["up"]
     assert seat.etcdctl.done("get", "a", "--print-value-only") == "1\n"
     assert cluster.client.status()["quorum"]["voters"] == size + 1
-    assert cluster.client.status()["quorum"]["up"] == size + 1
+    until(lambda: cluster.client.status()["quorum"]["up"] == size + 1)
     until(lambda: all(each["state"] == "healthy" for each in cluster.client.health()["members"]))
 
     etcdctl.done("member", "remove", waiting["id"])
@@ -87,11 +87,12 @@ def test_cluster_grows_and_restarts_around_a_member_from_outside(
     until(lambda: cluster.client.status()["state"] == "READY")
 
     cluster.client.add()
+    cluster.client.wait("converged")  # it refuses writes until it has applied its promotion
     cluster.client.restart(["all"])
     until(lambda: cluster.client.status()["state"] == "READY")
     Etcdctl(cluster.endpoints).done("put", "a", "1")
 
-    assert cluster.client.status()["quorum"]["up"] == 3
+    until(lambda: cluster.client.status()["quorum"]["up"] == 3)
     assert seat.etcdctl.done("get", "a", "--print-value-only") == "1\n"
 
 

@@ -96,7 +96,7 @@ def test_every_interface_shows_a_dead_node(
 
     healthy.client.kill([node])
 
-    printed = f"{healthy.name}  degraded, no member may fail\n  {reason}\n"
+    printed = f"{healthy.name}  degraded, tolerates no failures\n  {reason}\n"
     doors: dict[str, Callable[[], bool]] = {
         "command": lambda: command() == (5, printed),
         "route": lambda: route() == (503, "degraded"),
@@ -129,7 +129,7 @@ def test_rolling_restart_refuses_right_after_a_cut(healthy: LiveCluster) -> None
     before = pids(healthy)
     healthy.client.partition([[ill]])
 
-    reason = f"{ill} has not (been seen in touch|reported)"  # the second on a busy machine
+    reason = f"{ill} has (had no confirmed contact|not reported)"  # the second on a busy machine
     with pytest.raises(Unsafe, match=f"quorum would be lost: .*{reason}"):
         healthy.client.restart([other, healthy.leader], rolling=True)
 
@@ -141,7 +141,7 @@ def test_wait_does_not_succeed_right_after_a_cut(healthy: LiveCluster) -> None:
     ill = healthy.followers[0]
     healthy.client.partition([[ill]])
 
-    with pytest.raises(WaitTimeout, match=f"{ill} has not"):
+    with pytest.raises(WaitTimeout, match=f"{ill} has (had no confirmed contact|not reported)"):
         healthy.client.wait("healthy", timeout_ms=2_000)
 
 

@@ -60,11 +60,11 @@ def test_path_leads_each_home_only_to_its_own_cluster(homes: list[ConclaveHome])
     second.done(*UP)
 
     assert reached(first) == reached(without_cluster) == directory_of(first)
-    assert f"has its own in {directory_of(second)}" in reached(second)
+    assert f"has a cluster of the same name in {directory_of(second)}" in reached(second)
 
     first.done("down")
     until(lambda: reached(second) == directory_of(second))
-    assert f"has its own in {directory_of(first)}" in reached(first)
+    assert f"has a cluster of the same name in {directory_of(first)}" in reached(first)
 
     second.done("down")
     assert not path_for(second).parent.exists()

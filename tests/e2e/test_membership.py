@@ -8,6 +8,7 @@ import re
 import signal
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
+from time import monotonic, sleep
 from typing import Any
 
 import pytest
@@ -54,9 +55,9 @@ def cluster(shared: LiveCluster) -> Iterator[LiveCluster]:
     yield shared
     shared.heal()
     for name in sorted(rows(shared).keys() - {*shared.names}):
-        conclave(shared, "remove", name)
+        shared.client.remove([name])
     for _ in {*shared.names} - rows(shared).keys():
-        conclave(shared, "add")
+        shared.client.add()
     shared.client.wait("converged")
 
 
@@ -95,6 +96,7 @@ def test_learner_is_promoted(cluster: LiveCluster) -> None:
     conclave(cluster, "promote", "n4")
     assert conclave(cluster, "promote", "n4")["unchanged"] == ["n4"]
     assert cluster.status()["quorum"]["voters"] == 4
+    cluster.client.wait("converged")  # it refuses writes until it has applied its promotion
     Etcdctl([added["client"]]).done("put", "k", "v")
 
 
@@ -163,6 +165,7 @@ def test_quarantined_node_is_replaced(cluster: LiveCluster) -> None:
 def test_changed_cluster_comes_up_again_and_moves_to_other_ports(cluster: LiveCluster) -> None:
     conclave(cluster, "add")
     conclave(cluster, "remove", "n2")
+    cluster.client.wait("converged")
     ids = {row["name"]: (row["id"], row["client"]) for row in cluster.status()["nodes"]}
     Etcdctl(cluster.endpoints).done("put", "k", "kept")
     cluster.down()
@@ -186,13 +189,13 @@ def test_no_member_leaves_before_its_successor_can_come(cluster: LiveCluster) ->
     learner = conclave(cluster, "add", "--learner")["node"]
 
     second = cluster.home("replace", "n2", "-c", cluster.name)
-    assert f"{learner} is a learner" in second.stderr
+    assert f"{learner} is already a learner" in second.stderr
     conclave(cluster, "remove", learner)
 
     conclave(cluster, "kill", "n3")
     for verb in ("replace", "remove"):
         last = cluster.home(verb, "n2", "-c", cluster.name)
-        assert "only 1 of 2 voters would serve" in last.stderr
+        assert "only 1 of 2 voters would be serving" in last.stderr
     conclave(cluster, "replace", "n3")
 
     assert rows(cluster).keys() == {"n1", "n2", "n3"}
@@ -222,11 +225,11 @@ def test_member_of_another_program_counts(cluster: LiveCluster) -> None:
 
     refused = cluster.home("replace", "n2", "-c", cluster.name)
     assert refused.returncode == Exit.CONFLICT
-    assert "is a learner, and there can be one at a time" in refused.stderr
+    assert "only one learner is allowed at a time" in refused.stderr
     assert "etcdctl member remove" in refused.stderr
     assert cluster.status()["quorum"] == {"needed": 2, "up": 3, "voters": 3}
 
-    found = re.search(r"[0-9a-f]{16}", refused.stderr)
+    found = re.search(r"(?<=member remove )[0-9a-f]+", refused.stderr)
     assert found is not None
     ctl.done("member", "remove", found[0])
     ctl.done("member", "add", "x", "--peer-urls=http://127.0.0.1:1")
@@ -311,7 +314,10 @@ def tour(endpoints: Sequence[str]) -> list[str]:
 
     add = ("add", "four", f"--peer-urls={url}", "--learner")
     run(*add)
+    deadline = monotonic() + DEADLINE_S
     while "unhealthy cluster" in said[0]:  # etcd wants members that have been there for 5 s
+        assert monotonic() < deadline, said
+        sleep(0.2)
         said.clear()
         run(*add)
     run("add", "four", f"--peer-urls={url},http://127.0.0.1:9")

@@ -17,7 +17,7 @@ from conclave.node.proto import rpc
 from tests.support.live_cluster import LiveCluster
 from tests.support.scrape import families_of, samples_of
 
-pytestmark = pytest.mark.e2e
+pytestmark = [pytest.mark.e2e, pytest.mark.stable_leader]
 
 UNLABELLED = ()
 FILES = Path(__file__).parents[2] / "docs" / "observability"

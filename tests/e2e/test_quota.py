@@ -84,6 +84,7 @@ def test_full_store_reads_as_on_etcd(fresh: Callable[..., LiveCluster], tmp_path
     filled = fill(ctl)
     before = status_of(ctl)[0]
     unhealthy = health(cluster.endpoints[0])
+    cluster.await_true(lambda: bool(cluster.node("n1")["faults"]), "the alarm in the status")
     faults = cluster.node("n1")["faults"]
     reasons = [reason["text"] for reason in cluster.client.health()["reasons"]]
     found = way_out(ctl)
@@ -93,8 +94,8 @@ def test_full_store_reads_as_on_etcd(fresh: Callable[..., LiveCluster], tmp_path
     assert 8 <= filled <= 20
     assert unhealthy == (503, {"health": "false", "reason": "ALARM NOSPACE"})
     assert faults == ["alarm", "nospace"]
-    assert "the alarm NOSPACE is raised" in reasons
-    assert cluster.node("n1")["faults"] == []
+    assert "the NOSPACE alarm is active" in reasons
+    cluster.await_true(lambda: cluster.node("n1")["faults"] == [], "no alarm in the status")
     assert health(cluster.endpoints[0]) == (200, {"health": "true", "reason": ""})
     assert before["dbSize"] > QUOTA / 2 > 2 << 20 > after["dbSize"] >= after["dbSizeInUse"]
 

@@ -11,7 +11,7 @@ from conclave.node.proto import rpc
 from tests.support.api_client import ApiClient, messages
 from tests.support.live_cluster import LiveCluster
 
-pytestmark = pytest.mark.e2e
+pytestmark = [pytest.mark.e2e, pytest.mark.stable_leader]
 
 PATH = "/etcdserverpb.KV/RangeStream"
 PREFIX, END = b"stream/", b"stream0"

@@ -109,7 +109,7 @@ def test_port_for_containers_is_closed_to_other_machines_in_any_case(home: Concl
 
     with OtherHost("machine") as other:
         assert other.run("curl", "-sS", f"{other.gateway}:2379/version").returncode != 0
-    assert "for containers only" in home.done("logs", "n1")
+    assert "only accepts connections from containers" in home.done("logs", "n1")
 
 
 def test_real_etcd_listens_where_it_announces(home: ConclaveHome) -> None:
@@ -118,7 +118,7 @@ def test_real_etcd_listens_where_it_announces(home: ConclaveHome) -> None:
         checked = etcdctl(container, offered(home), "endpoint", "health", "--cluster")
 
     assert checked.returncode == 0, checked.stderr
-    assert "are gone" in home("env", "--for", "container").stderr
+    assert "no longer exist" in home("env", "--for", "container").stderr
     home.done("restart", "n1")
 
 

@@ -75,7 +75,7 @@ def test_up_names_all_calls_that_it_needs(refusing: RefusingHome) -> None:
     ran, doctor = refusing("up", "-n", "1", "--ports", "auto"), refusing("doctor")
 
     assert ran.returncode == Exit.FAILED
-    assert "refuses calls that a member needs: " in ran.stderr
+    assert "required system calls are not available: " in ran.stderr
     assert "conclave doctor" in ran.stderr
     for call in ("pidfd_open", "pidfd_send_signal", "memfd_create", "eventfd"):
         assert call in ran.stderr
@@ -89,7 +89,7 @@ def test_member_without_a_supervisor_names_the_calls_that_it_needs(tmp_path: Pat
     ran = fixture.run(*Seat("m1").flags(), PYTHONPATH=str(Path(__file__).parents[2]))
 
     assert ran.returncode == 1
-    assert "refuses calls that a member needs: " in ran.stderr
+    assert "required system calls are not available: " in ran.stderr
     assert "memfd_create" in ran.stderr
     assert "eventfd" in ran.stderr
 

@@ -10,7 +10,7 @@ from conclave.node.proto import rpc
 from tests.support.live_cluster import LiveCluster
 from tests.support.writers import Writers
 
-pytestmark = pytest.mark.e2e
+pytestmark = [pytest.mark.e2e, pytest.mark.stable_leader]
 
 
 def test_node_that_missed_every_kind_of_write_catches_up(cluster: LiveCluster) -> None:

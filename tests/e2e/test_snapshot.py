@@ -12,7 +12,7 @@ import pytest
 
 from conclave.node.config import Limits
 from tests.support.burst import put_all
-from tests.support.live_cluster import DEADLINE_S, LiveCluster
+from tests.support.live_cluster import DEADLINE_S, LiveCluster, sizes_in
 from tests.support.writers import Writers
 
 pytestmark = pytest.mark.e2e
@@ -55,13 +55,7 @@ def silence_ms(cluster: LiveCluster, leader: str, node: str) -> float:
 
 
 def size_of(directory: Path) -> int:
-    total = 0
-    for path in directory.iterdir():
-        try:
-            total += path.stat().st_size
-        except FileNotFoundError:
-            continue
-    return total
+    return sum(sizes_in(directory).values())
 
 
 def await_growth(directory: Path, count: int) -> None:
@@ -92,9 +86,10 @@ def test_snapshot_that_is_cut_short_is_sent_again(cluster: LiveCluster) -> None:
     leave_behind(cluster, node, "cut")
     since = cluster.last_event()
 
+    pid = cluster.pid(leader)  # the transfer would go on during this call
     cluster.client.start([node], wait=False)  # it serves once its new state has been compared
     await_growth(cluster.data / node / "db", PART_BYTES)
-    os.kill(cluster.pid(leader), signal.SIGKILL)
+    os.kill(pid, signal.SIGKILL)
     cluster.await_event(since, "node.exited", leader)
     assert cluster.events(since, INSTALLED, node) == []
 

@@ -11,7 +11,7 @@ import pytest
 from conclave.cluster.model.document import StatusDocument
 from tests.support.live_cluster import LiveCluster
 
-pytestmark = pytest.mark.e2e
+pytestmark = [pytest.mark.e2e, pytest.mark.stable_leader]
 
 OLD_MS = 500.0
 """Older than any status value of a running node."""

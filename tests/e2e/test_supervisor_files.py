@@ -32,20 +32,21 @@ def restart_with(cluster: LiveCluster, name: str, content: bytes | None) -> tupl
     return ran.returncode, ran.stderr
 
 
-@pytest.mark.parametrize("content", [GARBAGE, b"", b"[1, 2]"], ids=["garbage", "empty", "a list"])
-@pytest.mark.parametrize("name", ["cluster.json", "ports.json", "started.json"])
-def test_damaged_file_is_named_and_nothing_starts(
-    shared: LiveCluster, name: str, content: bytes
-) -> None:
-    kept = (shared.data / name).read_bytes()
+def test_damaged_file_is_named_and_nothing_starts(shared: LiveCluster) -> None:
     before = shared.contents("n1")
+    shared.down()
 
-    code, complaint = restart_with(shared, name, content)
+    for name in ("cluster.json", "ports.json", "started.json"):
+        path = shared.data / name
+        kept = path.read_bytes()
+        for content in (GARBAGE, b"", b"[1, 2]"):
+            path.write_bytes(content)
+            ran = shared.home(*shared.up_command)
+            assert ran.returncode == Exit.CONFLICT, (name, content)
+            assert f"{path} is corrupt" in ran.stderr, content
+            assert shared.processes() == [], (name, content)
+        path.write_bytes(kept)
 
-    assert code == Exit.CONFLICT
-    assert f"{shared.data / name} is damaged" in complaint
-    assert shared.processes() == []
-    (shared.data / name).write_bytes(kept)
     shared.up()
     assert shared.contents("n1") == before
 

@@ -137,7 +137,7 @@ def test_users_own_certificates(fresh: Callable[..., LiveCluster], tmp_path: Pat
     ran = cluster.home(*cluster.up_command)
 
     assert ran.returncode == Exit.FAILED
-    assert "server.key is unusable" in ran.stderr
+    assert "server.key is invalid" in ran.stderr
     assert "try: " in ran.stderr
 
 

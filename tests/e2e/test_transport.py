@@ -11,7 +11,7 @@ import pytest
 
 from tests.support.live_cluster import LiveCluster
 
-pytestmark = pytest.mark.e2e
+pytestmark = [pytest.mark.e2e, pytest.mark.stable_leader]
 PUTS = 200
 
 

@@ -57,7 +57,7 @@ def test_cluster_is_reached_by_its_data_directory(
     probe = 'curl -sf --unix-socket "$CONCLAVE_SOCKET" http://conclave/livez'
     assert home.shell(f'eval "$(conclave env)"; {probe}').stdout == "ok\n"
     refused = home("rm", "default", "--yes")
-    assert (refused.returncode, "runs (supervisor" in refused.stderr) == (Exit.CONFLICT, True)
+    assert (refused.returncode, "is running (supervisor" in refused.stderr) == (Exit.CONFLICT, True)
     home.done("down")
     wait_ended([supervisor])
 
@@ -136,13 +136,13 @@ def test_chosen_directory_is_found_again(home: ConclaveHome) -> None:
 
 
 def test_ephemeral_cluster_begins_with_nothing_after_a_killed_one(home: ConclaveHome) -> None:
-    home.done("up", "1", "--ephemeral")
+    home.done("up", "1", "--ephemeral", "--ports", "auto")
     home.done("kv", "put", "key", "gone")
     supervisor = home.document("status")["supervisor"]["pid"]
     os.kill(supervisor, signal.SIGKILL)
     wait_ended([supervisor])
 
-    home.done("up", "3", "--ephemeral")
+    home.done("up", "3", "--ephemeral", "--ports", "auto")
 
     assert home.done("kv", "get", "key") == ""
 
@@ -162,7 +162,7 @@ def test_directory_with_something_of_the_user_is_refused(home: ConclaveHome, nam
     refused = home("up", "1", "--data", "project")
 
     assert refused.returncode == Exit.CONFLICT
-    assert f"project/{name} is there already" in refused.stderr
+    assert f"project/{name} already exists" in refused.stderr
     assert theirs.read_text() == "the user's own"
 
 

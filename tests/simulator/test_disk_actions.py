@@ -103,7 +103,7 @@ def test_lost_member_stays_out_and_the_others_go_on() -> None:
     assert disk_of(node).lose(1)
     world.start(node)
 
-    assert "the disk lost its tail" in world.gone[node.id]
+    assert "the most recent writes were lost" in world.gone[node.id]
     assert not world.can_lose(world.nodes[node.id % 3])
     with pytest.raises(Quarantined):
         node.start()

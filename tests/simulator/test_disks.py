@@ -143,7 +143,7 @@ def test_lost_tail_is_refused_unless_nothing_of_it_was_acknowledged() -> None:
     written(disk, 5)
     assert disk.lose(2)
     disk.power_loss()
-    with pytest.raises(Quarantined, match="the disk lost its tail"):
+    with pytest.raises(Quarantined, match="the most recent writes were lost"):
         opened(disk)
 
     other = SimulatedDisk(Random(0))
@@ -186,7 +186,7 @@ def test_database_that_is_lost_as_a_whole_is_refused() -> None:
     disk = SimulatedDisk(Random(0))
     written(disk, 3)
     assert disk.lose(100)
-    with pytest.raises(Quarantined, match="the database is gone"):
+    with pytest.raises(Quarantined, match="the database was lost"):
         opened(disk)
 
 

@@ -162,6 +162,9 @@ class Trio:
         self.started = [self.start(seat) for seat in self.seats]
         for started in self.started:
             started.ready()
+        for seat in self.seats:  # a member is ready before the others have applied its URLs
+            with seat.client() as client:
+                until(lambda: all(member.clientURLs for member in client.members(local=True)))
 
     def start(self, seat: Seat) -> Started:
         return self.fixture.start(*seat.flags(*self.seats), *self.flags)

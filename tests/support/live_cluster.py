@@ -68,7 +68,7 @@ class LiveCluster:
         """
         settled = (self.data / "ports.json").exists()
         ran = self.home(*self.up_command, *arguments)
-        while not settled and ran.returncode == Exit.CONFLICT and "is held" in ran.stderr:
+        while not settled and ran.returncode == Exit.CONFLICT and "is already in use" in ran.stderr:
             self.port_base = free_block(self.size)
             ran = self.home(*self.up_command, *arguments)
         assert ran.returncode == Exit.DONE, f"{ran.stdout}{ran.stderr}"
@@ -153,9 +153,8 @@ class LiveCluster:
 
     @property
     def leader(self) -> str:
-        leader = self.status()["leader"]
-        assert leader is not None, "there is no leader"
-        return leader
+        """The leader. Waits for the end of an election, which load can cause at any time."""
+        return self._await_leader(lambda status: True, "a leader")
 
     @property
     def followers(self) -> list[str]:
@@ -206,13 +205,23 @@ class LiveCluster:
 
     def new_leader(self, old: str) -> str:
         """Wait until another node leads and has committed a write."""
-        self.await_true(
-            lambda: (
-                self.status()["leader"] not in (None, old) and self.status()["state"] == "READY"
-            ),
+        return self._await_leader(
+            lambda status: status["leader"] != old and status["state"] == "READY",
             f"a leader after {old}",
         )
-        return self.leader
+
+    def _await_leader(self, fits: Callable[[StatusDocument], bool], what: str) -> str:
+        """The leader in the first status that has one and fits."""
+        found: list[str] = []
+
+        def elected() -> bool:
+            status = self.status()
+            if status["leader"] is not None and fits(status):
+                found.append(status["leader"])
+            return bool(found)
+
+        self.await_true(elected, what)
+        return found[0]
 
     @property
     def tls(self) -> ClientFiles | None:
@@ -280,6 +289,15 @@ def running_cluster(
         yield cluster
     finally:
         cluster.close()
+
+
+def sizes_in(directory: Path, pattern: str = "*") -> dict[Path, int]:
+    """The sizes of files of a running node, which may delete any of them meanwhile."""
+    sizes = {}
+    for path in directory.glob(pattern):
+        with suppress(FileNotFoundError):
+            sizes[path] = path.stat().st_size
+    return sizes
 
 
 def processes_in(runtime: Path) -> list[psutil.Process]:

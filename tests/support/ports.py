@@ -9,13 +9,14 @@ import os
 import socket
 from collections.abc import Iterator
 from contextlib import ExitStack, suppress
-from itertools import cycle
+from itertools import cycle, islice
 
 PORTS = range(10_000, 20_000, 16)
 """Away from those that are taken by default, and from those that the kernel hands out."""
-BLOCKS: Iterator[int] = cycle(
-    [*PORTS[os.getpid() * 37 % len(PORTS) :], *PORTS[: os.getpid() * 37 % len(PORTS)]]
-)
+WORKER = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw"))
+OWN = PORTS[WORKER :: int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", "1"))]
+"""The blocks of this pytest worker. No other worker takes one while its cluster is down."""
+BLOCKS: Iterator[int] = islice(cycle(OWN), os.getpid() * 37 % len(OWN), None)
 """Each process begins elsewhere."""
 
 

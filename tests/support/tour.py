@@ -20,7 +20,7 @@ from typing import Any
 
 import pytest
 
-from tests.support.etcdctl import Etcdctl, Following
+from tests.support.etcdctl import PATIENT, Etcdctl, Following
 
 OWN = {"cluster_id": 0, "member_id": 0, "raft_term": 0}
 
@@ -46,7 +46,7 @@ class Recording:
 
     def run(self, line: str, stdin: str = "") -> str:
         """Run one command and record it. Returns its original output."""
-        ran = next(self._turns).run(shlex.split(line), stdin)
+        ran = next(self._turns).run([*PATIENT, *shlex.split(line)], stdin)
         parts = (ran.out, ran.error, f"exit {ran.code}")
         said = "\n".join(part.rstrip() for part in parts if part)
         self._record(line, said)

@@ -56,7 +56,7 @@ def old_snapshot_installed(patch: pytest.MonkeyPatch) -> None:
 
     def describe_snapshot_refusal(raft: Raft, meta: SnapshotMeta) -> str | None:
         if raft.id not in members_of(meta.conf):
-            return "its configuration lacks this member"
+            return "this member is not in its configuration"
         if meta.index > raft.log.commit and raft.log.matches(meta.index, meta.term):
             raft.log.commit_to(meta.index)
             return "the log already has its entries"

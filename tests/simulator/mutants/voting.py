@@ -109,7 +109,7 @@ def campaign_unapplied(patch: pytest.MonkeyPatch) -> None:
 
     def describe_obstacle(raft: Raft) -> str | None:
         if raft.role is Role.LEADER:
-            return "leads already"
+            return "already the leader"
         if not raft.tracker.is_voter(raft.id):
             return "not a voter"
         if raft.log.tail.snapshot is not None:
@@ -129,7 +129,9 @@ def pre_vote_raises_term(patch: pytest.MonkeyPatch) -> None:
     def accept_later_term(raft: Raft, message: Message) -> bool:
         match message:
             case Vote(force=False) | PreVote() if raft.hears_leader():
-                raft.note(NoteKind.VOTE_IGNORED, f"hears leader {raft.leader}", message.sender)
+                raft.note(
+                    NoteKind.VOTE_IGNORED, f"leader {raft.leader} is still active", message.sender
+                )
                 return False
             case PreVoteReply(granted=True):
                 return True
