@@ -260,7 +260,7 @@ def test_attached_cluster_is_killed_by_the_second_ctrl_c(home: ConclaveHome) -> 
 
     attached.send_signal(signal.SIGINT)
     assert attached.stderr is not None
-    while "again kills" not in attached.stderr.readline():
+    while "again to kill" not in attached.stderr.readline():
         assert attached.poll() is None
     attached.send_signal(signal.SIGINT)
     attached.communicate(timeout=DEADLINE_S)

@@ -136,7 +136,7 @@ def test_watch(run: RunConclave, address: str, form: str) -> None:
     [
         (["-w", "table"], "table not supported as output format"),
         (["-w", "json", "--print-value-only"], "only for --write-out=simple"),
-        (["-w", "json", "--json"], "exclude each other"),
+        (["-w", "json", "--json"], "are mutually exclusive"),
     ],
 )
 def test_formats_that_etcdctl_does_not_have(run: RunConclave, words: list[str], said: str) -> None:

@@ -58,7 +58,7 @@ def test_check_runtime_directory_by_length_of_socket_paths(tmp_path: Path) -> No
 
     assert short.level == "ok"
     assert long.level == "fail"
-    assert "the kernel takes 107" in long.detail
+    assert "the limit is 107" in long.detail
 
 
 def test_check_runtime_directory_below_a_file(tmp_path: Path) -> None:
@@ -72,7 +72,7 @@ def test_check_runtime_directory_below_a_file(tmp_path: Path) -> None:
     [
         (None, "mine", "warn", "in use: {} by pid "),
         ("mine", "mine", "ok", "{} are used by this cluster"),
-        ("mine", "other", "ok", "in use: {} by cluster mine; a new cluster takes other ports"),
+        ("mine", "other", "ok", "in use: {} by cluster mine; a new cluster will use other ports"),
     ],
 )
 def test_check_ports_names_the_user(
@@ -141,7 +141,7 @@ def test_doctor_names_a_stale_cluster_with_its_fix(run: RunConclave, home: Path)
 
     result = run("doctor")
 
-    assert "their supervisor ended unexpectedly: left" in result.stdout
+    assert "supervisor exited unexpectedly: left" in result.stdout
     assert "conclave rm -c left" in result.stdout
 
 

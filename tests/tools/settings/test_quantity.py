@@ -41,14 +41,14 @@ def test_quantity_has_a_unit(parse: Parse, values: dict[str, float]) -> None:
 @pytest.mark.parametrize(
     ("parse", "hint", "texts"),
     [
-        (parse_duration, "write 30s for seconds or 30ms", ["30", "-30"]),
+        (parse_duration, "use 30s for seconds or 30ms", ["30", "-30"]),
         (parse_duration, "is not a duration", ["", "s", "5 s", "1s2", "-2s", "1e3s", "2S", "١s"]),
-        (parse_size, "write 64B for bytes or 64KiB", ["64"]),
+        (parse_size, "use 64B for bytes or 64KiB", ["64"]),
         (parse_size, "is not a size", ["64K", "64kib", "KiB", "-1KiB", "1MiB2"]),
-        (parse_share, "is not a share", ["0.05", "5", "-1%", "%", "5 percent"]),
+        (parse_share, "is not a percentage", ["0.05", "5", "-1%", "%", "5 percent"]),
         (parse_share, "maximum is 100%", ["101%"]),
         (parse_rate, "is not a rate", ["400", "400/m", "400/s/s", "-1/s"]),
-        (parse_throughput, "is not a size per second", ["1MB", "1MB/m"]),
+        (parse_throughput, "is not a bandwidth", ["1MB", "1MB/m"]),
     ],
 )
 def test_refusal_shows_the_form(parse: Parse, hint: str, texts: list[str]) -> None:

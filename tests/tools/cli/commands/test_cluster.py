@@ -90,7 +90,7 @@ def test_empty_path_is_not_the_working_directory(run: RunConclave, words: list[s
 def test_without_clusters(run: RunConclave) -> None:
     assert run("ls").stdout == "no clusters; try: conclave up\n"
     assert document_of(run("down", "--json"))["already_down"] == ["default"]
-    assert run("rm").stdout == "there is no cluster default\n"
+    assert run("rm").stdout == "cluster default not found\n"
 
 
 @pytest.mark.parametrize("arguments", [["rm"], ["down", "--wipe"]])
@@ -111,7 +111,7 @@ def test_deleting_needs_yes_without_a_terminal(
 def test_rm_of_a_node_names_the_command_for_nodes(run: RunConclave) -> None:
     result = run("rm", "n2")
 
-    assert (result.exit_code, result.stdout) == (Exit.DONE, "there is no cluster n2\n")
+    assert (result.exit_code, result.stdout) == (Exit.DONE, "cluster n2 not found\n")
     assert "conclave remove n2" in result.stderr
 
 

@@ -187,13 +187,13 @@ def test_watch_before_a_compaction_names_the_revision_to_take(
 @pytest.mark.parametrize(
     ("arguments", "said"),
     [
-        (["get", "a", "b", "--prefix"], "exclude each other"),
-        (["get", "a", "--prefix", "--from-key"], "exclude each other"),
+        (["get", "a", "b", "--prefix"], "are mutually exclusive"),
+        (["get", "a", "--prefix", "--from-key"], "are mutually exclusive"),
         (["get", ""], "error: KEY is empty; use '' --prefix for all keys"),
         (["get", "a", "--limit", "-1"], "--limit"),
         (["get", "a", "--min-mod-rev", "3", "--max-mod-rev", "2"], "greater than --max-mod-rev"),
-        (["get", "a", "--timeout", "5"], "write 5s for seconds or 5ms"),
-        (["put", "a", "1", "--ignore-value"], "exclude each other"),
+        (["get", "a", "--timeout", "5"], "use 5s for seconds or 5ms"),
+        (["put", "a", "1", "--ignore-value"], "are mutually exclusive"),
         (["put", "a", "1", "--lease", "xyz"], "'xyz' is not a lease id"),
     ],
 )

@@ -64,7 +64,7 @@ def test_damaged_snapshot_does_not_replace_a_good_one(tmp_path: Path) -> None:
     file = tmp_path / "saved.db"
     file.write_text("the one before")
 
-    with pytest.raises(Failure, match="received snapshot is damaged"):
+    with pytest.raises(Failure, match="received snapshot is corrupt"):
         save([b"x" * 4096, bytes(32)], file)
 
     assert file.read_text() == "the one before"
@@ -75,7 +75,7 @@ def test_device_or_pipe_is_not_replaced(tmp_path: Path) -> None:
     pipe = tmp_path / "pipe"
     os.mkfifo(pipe)
 
-    with pytest.raises(Failure, match="a device or pipe"):
+    with pytest.raises(Failure, match="not a regular file"):
         save([b"content"], pipe)
 
     assert pipe.is_fifo()

@@ -78,6 +78,15 @@ def test_help_groups_cluster_options_with_the_usual_ones_first(
     ]
 
 
+def test_help_begins_with_what_conclave_is(run: RunConclave) -> None:
+    usage, description, *_ = run("--help").stdout.split("\n\n")
+
+    assert usage.startswith("Usage: conclave")
+    assert description.strip() == (
+        "A local etcd-compatible cluster for fault injection and resilience testing."
+    )
+
+
 def test_help_lists_flags_that_share_a_parameter(run: RunConclave) -> None:
     assert {"disk-full", "disk-error"} <= set(sections_of(run("slow", "--help").stdout)["Options"])
 
@@ -105,28 +114,31 @@ def test_conclave_without_a_command_lists_every_command(run: RunConclave) -> Non
     [
         (["stauts"], "did you mean status"),
         (["up", "--nodse", "3"], "--nodse"),
-        (["up", "--timeout", "30"], "'30' has no unit: write 30s for seconds or 30ms"),
-        (["up", "3", "-n", "5"], "3 nodes and -n 5 contradict each other"),
-        (["up", "--ports", "80"], "'80' is neither auto nor a port"),
+        (["up", "--timeout", "30"], "'30' has no unit: use 30s for seconds or 30ms"),
+        (["up", "3", "-n", "5"], "conflicting node counts: 3 and -n 5"),
+        (["up", "--ports", "80"], "'80' must be auto or a port from 1024 to 65535"),
         (["up", "0"], "0 is not in the range"),
         (["kill"], "missing argument 'NODE...'"),
         (["pause", "n1", "--for", "soon"], "'soon' is not a duration"),
-        (["wait", "ready", "--for", "2"], "write 2s for seconds or 2ms"),
+        (["wait", "ready", "--for", "2"], "use 2s for seconds or 2ms"),
         (["status", "-c", "../x"], "'../x' is not a valid cluster name"),
-        (["kill", "n1", "--signal", "SIGNOPE"], "there is no signal 'SIGNOPE'"),
+        (["kill", "n1", "--signal", "SIGNOPE"], "unknown signal 'SIGNOPE'"),
         (["logs", "--grep", "("], "--grep"),
-        (["bench", "--total", "0", "--endpoints", "127.0.0.1:1"], "neither a total nor a duration"),
+        (
+            ["bench", "--total", "0", "--endpoints", "127.0.0.1:1"],
+            "count or a duration is required",
+        ),
         (["link", "all", "--loss", "500%"], "the maximum is 100%"),
-        (["link", "all", "--loss", "5"], "write for example 5%"),
-        (["link", "all", "--rate", "1MB"], "write for example 64KiB/s"),
-        (["link", "all", "--delay", "20"], "write 20s for seconds or 20ms"),
+        (["link", "all", "--loss", "5"], "use a value such as 5%"),
+        (["link", "all", "--rate", "1MB"], "use a value such as 64KiB/s"),
+        (["link", "all", "--delay", "20"], "use 20s for seconds or 20ms"),
         (["link", "all", "--profile", "mars"], "is not one of 'lan', 'wan'"),
         (["partition", "n1//n2"], "a group is empty"),
         (["partition", "n1:n2"], "conclave link n1:n2 --block"),
         (["partition"], "missing argument"),
         (["slow", "n1", "--clock-rate", "50"], "0.1<=x<=10"),
-        (["failpoint", "n1"], "write POINT=panic"),
-        (["failpoint", "n1", "a=dance"], "write POINT=panic"),
+        (["failpoint", "n1"], "expected POINT=panic"),
+        (["failpoint", "n1", "a=dance"], "expected POINT=panic"),
         (["heal", "--fault", "n1"], "not a valid integer"),
     ],
 )
@@ -159,9 +171,7 @@ def test_usage_error_is_one_json_object_with_json(run: RunConclave) -> None:
         "schema": "conclave/error.v1",
         "exit": 2,
         "code": "usage",
-        "message": (
-            "invalid value for '--timeout': '30' has no unit: write 30s for seconds or 30ms"
-        ),
+        "message": ("invalid value for '--timeout': '30' has no unit: use 30s for seconds or 30ms"),
         "cause": "usage: conclave up [OPTIONS] [N]",
         "hint": "conclave up --help",
         "data": {},

@@ -19,10 +19,10 @@ MISTAKES = [
     ('clutser = "x"', "unknown key 'clutser' in the settings files"),
     ('cluster = "No Name"', "'No Name' is not a valid cluster name"),
     ('color = "mauve"', "'mauve' is not one of"),
-    ("quiet = [1, 2]", "'quiet' in the settings files takes one value"),
+    ("quiet = [1, 2]", "'quiet' in the settings files must be a single value"),
     ("status = 5", "'status' is a command: its settings must be a table"),
     ("[status]\nwathc = 1", "unknown key 'wathc' in table [status]"),
-    ("[status]\nwatch = [1, 2]", "'watch' in table [status] takes one value"),
+    ("[status]\nwatch = [1, 2]", "'watch' in table [status] must be a single value"),
     ('[status]\nwatch = "soon"', "'soon' is not a duration"),
 ]
 MALLORY = 4242
@@ -84,7 +84,7 @@ def test_wrong_value_has_its_origin(
     write_settings(home / "conclave.toml", "[up]\ntimeout = 5")
     assert cause() == "  cause: the value comes from conclave.toml or config.toml"
     monkeypatch.setenv("CONCLAVE_UP_TIMEOUT", "5")
-    assert cause() == "  cause: the value comes from a variable (env | grep CONCLAVE_)"
+    assert cause() == "  cause: the value comes from the environment (env | grep CONCLAVE_)"
 
 
 @pytest.mark.parametrize(
@@ -102,7 +102,7 @@ def test_wrong_value_has_its_origin(
         ('[kv.get]\nkey = "nowhere"', ["kv", "get", "a"], "invalid value for '--key'"),
         ("[kv.get]\nlimt = 5", ["kv", "get", "a"], "unknown key 'limt'"),
         ("[kv]\ngte = {}", ["kv", "get", "a"], "unknown key 'gte'"),
-        ("[service.web]\nrun = 'sleep 9'", ["up"], "write [services.web]"),
+        ("[service.web]\nrun = 'sleep 9'", ["up"], "use [services.web]"),
     ],
 )
 def test_setting_has_the_name_of_the_option(
@@ -213,7 +213,7 @@ def test_settings_are_the_same_in_every_form(tmp_path: Path, form: str) -> None:
 @pytest.mark.parametrize(
     ("content", "said"),
     [
-        (b'cluster = "\xfc"', "not UTF-8"),
+        (b'cluster = "\xfc"', "invalid UTF-8"),
         ("nodes =\u00a05".encode(), "the line has a no-break space"),
         ("a = 1\nb = “x”".encode(), "the line has a left double quotation mark"),
         (b"a = " + b"[" * 100_000, "nested too deeply"),

@@ -26,8 +26,8 @@ def test_checks_have_names_where_there_are_several(texts, probes):
 @pytest.mark.parametrize(
     ("texts", "message"),
     [
-        (["read=http://a/", "./order.sh"], "several probes need names"),
-        (["read=http://a/", "read=http://b/"], "two probes have the name 'read'"),
+        (["read=http://a/", "./order.sh"], "multiple probes must be named"),
+        (["read=http://a/", "read=http://b/"], "duplicate probe name 'read'"),
     ],
 )
 def test_unclear_names_are_refused(texts, message):

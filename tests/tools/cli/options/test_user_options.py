@@ -47,9 +47,9 @@ def test_user_is_read_as_etcdctl_reads_it(
 @pytest.mark.parametrize(
     ("user", "password", "complaint"),
     [
-        ("", None, "no name"),
-        (":tea", None, "no name"),
-        (None, "tea", "needs --user"),
+        ("", None, "missing a name"),
+        (":tea", None, "missing a name"),
+        (None, "tea", "requires --user"),
         ("alice", None, "no password for alice"),
     ],
 )
@@ -134,4 +134,4 @@ def test_password_on_the_command_line_gets_a_hint_on_a_terminal(
     seen = terminal.read_until("OK")
 
     assert terminal.close() == Exit.DONE
-    assert ("CONCLAVE_PASSWORD hides it" in seen) is warned
+    assert ("set CONCLAVE_PASSWORD instead" in seen) is warned

@@ -28,7 +28,7 @@ def test_times_of_raft_are_whole_ticks(argument: str, chosen: dict[str, int] | N
     options = parse(argument)
 
     if chosen is None:
-        with pytest.raises(click.BadParameter, match="use 10 ms or more"):
+        with pytest.raises(click.BadParameter, match="the minimum is 10 ms"):
             chosen_ticks(options, 10)
     else:
         assert chosen_ticks(options, 10) == chosen
