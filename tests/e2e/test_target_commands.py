@@ -48,7 +48,7 @@ def test_failed_command_is_named_with_its_output(operator: Operator) -> None:
     ("start", "reason"),
     [
         ("[ -e {service}.mended ] || {{ echo disk is full; exit 1; }}", "disk is full"),
-        ("[ -e {service}.mended ] || exit 0", "does not run after 1 s"),
+        ("[ -e {service}.mended ] || exit 0", "is still not running after 1 s"),
     ],
     ids=["start fails", "start has no effect"],
 )
@@ -80,7 +80,7 @@ def test_command_without_effect_aborts_the_drill(operator: Operator) -> None:
     ended = operator.run(path, operator.every_member("pause", "true"))
 
     assert ended.code == Exit.ABORTED
-    assert ended.reasons.startswith("b still answers after its command 'pause'")
+    assert ended.reasons.startswith("b still responds after its 'pause' command")
 
 
 def test_hanging_command_is_named_and_undone(operator: Operator, staging: Staging) -> None:
@@ -89,7 +89,7 @@ def test_hanging_command_is_named_and_undone(operator: Operator, staging: Stagin
     ended = operator.run(operator.drill({"kill": "any-follower"}), target)
 
     assert ended.code == Exit.ABORTED
-    assert "no answer" in ended.reasons
+    assert "timed out after" in ended.reasons
 
 
 def test_leader_that_moves_before_it_is_killed_is_noticed(
@@ -105,7 +105,7 @@ def test_leader_that_moves_before_it_is_killed_is_noticed(
     ended = operator.run(operator.drill({"kill": "leader"}), operator.every_member("kill", move))
 
     assert ended.code == Exit.ABORTED
-    assert f"{leader} did not lead any more" in ended.reasons
+    assert f"{leader} was no longer the leader" in ended.reasons
 
 
 def test_check_finds_each_program_also_behind_sudo(operator: Operator, staging: Staging) -> None:

@@ -100,7 +100,10 @@ for number in range(100):
     ended = operator.run(operator.script(body))
 
     assert ended.code == Exit.ABORTED
-    assert ended.reasons == "the database of a has used up half of the room below its quota"
+    assert (
+        ended.reasons
+        == "the database of a has used half of the space that was left under its quota"
+    )
 
 
 def test_alarm_ends_a_drill_and_is_named(operator: Operator, small: Staging) -> None:

@@ -139,7 +139,7 @@ def test_programs_get_through_no_door(operator: Operator, step: str) -> None:
     ended = operator.run(path, None, "--allow-writes=/shop/")
 
     assert ended.code == Exit.ABORTED
-    assert ended.reasons.startswith("a request of your program was refused: the range of keys")
+    assert ended.reasons.startswith("a request from your program was refused: the key range")
 
 
 def test_flag_allows_a_compaction(staging: Staging, tmp_path: Path) -> None:
@@ -190,7 +190,7 @@ def test_quorum_stays_without_a_flag(operator: Operator, staging: Staging) -> No
     refused = operator.run(operator.drill({"kill": "majority"}))
 
     for ended in endings:
-        assert (ended.code, "1 of 3 members would be left" in ended.reasons) == (Exit.ABORTED, True)
+        assert (ended.code, "1 of 3 members would remain" in ended.reasons) == (Exit.ABORTED, True)
     assert (refused.code, "lose quorum" in refused.reasons) == (Exit.USAGE, True)
 
 
@@ -216,7 +216,10 @@ def test_second_drill_is_refused_after_its_question(operator: Operator, staging:
     report = json.loads(first.communicate(timeout=DEADLINE_S)[0])
     os.close(keyboard)
     os.close(terminal)
-    assert (waiting.returncode, b"another drill runs there" in said) == (Exit.DEGRADED, True)
+    assert (waiting.returncode, b"another drill is running on this target" in said) == (
+        Exit.DEGRADED,
+        True,
+    )
     assert report["outcome"] == "passed", report["reasons"]
 
 

@@ -46,7 +46,7 @@ def test_half_of_an_escaped_character_is_refused_with_its_line(run, home):
     result = run("drill", "validate", "cut.json")
 
     assert result.exit_code == Exit.USAGE
-    assert "cut.json:2: an escape from \\ud800 to \\udfff is half of a character" in result.stderr
+    assert "cut.json:2: unpaired surrogate escape (\\ud800 to \\udfff)" in result.stderr
 
 
 @pytest.mark.parametrize("name", ["mine.toml", "mine.PY"])

@@ -27,7 +27,9 @@ from conclave.tools.drill.report.archive import standalone_reports
 from conclave.tools.drill.report.document import FAILOVER, Outcome, Report
 from conclave.tools.drill.run.batch import run_drills
 from conclave.tools.drill.run.cluster import open_cluster
+from conclave.tools.drill.view.word import outcome_name
 from conclave.tools.terminal.signals import Terminated
+from conclave.tools.drill.view.word import outcome_name
 from conclave.tools.terminal.view.table import columns
 
 RUNS = 24
@@ -75,16 +77,12 @@ def ignore_event(_: float, __: str) -> None:
     """Drop the events of a drill."""
 
 
-def _shown(outcome: str) -> str:
-    return "inconclusive" if outcome == "void" else outcome
-
-
 def line_of(number: int, runs: int, report: Report) -> str:
     """Return a line such as `3/24  passed    pause  seed 3  11 s  gap 812 ms  acked 2120`."""
     gaps = [w.ended_ms - w.began_ms for w in report.windows if w.client == FAILOVER]
     why = f"  {report.reasons[0]}" if report.reasons else ""
     return (
-        f"{number:>{len(str(runs))}}/{runs}  {_shown(report.outcome):<8}  {report.name:<10}"
+        f"{number:>{len(str(runs))}}/{runs}  {outcome_name(report.outcome):<8}  {report.name:<10}"
         f"  seed {report.seed:<6}  {report.duration_ms / 1e3:5.1f} s"
         f"  gap {max(gaps, default=0.0):5.0f} ms  acked {report.operations.acked:>6}{why}"
     )
@@ -94,7 +92,7 @@ def table(reports: list[Report]) -> list[str]:
     """Return a table of kinds and outcomes."""
     counted = Counter((report.name, report.outcome) for report in reports)
     outcomes = [outcome.name.lower() for outcome in Outcome]
-    rows = [["KIND", *(_shown(outcome).upper() for outcome in outcomes)]]
+    rows = [["KIND", *(outcome_name(outcome).upper() for outcome in outcomes)]]
     for kind in sorted({report.name for report in reports}):
         rows.append([kind, *(str(counted[kind, outcome] or "-") for outcome in outcomes)])
     return columns(rows)

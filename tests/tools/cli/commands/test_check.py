@@ -31,5 +31,5 @@ def test_check_reports_that_no_endpoint_answers(run: RunConclave) -> None:
 
     assert result.exit_code == Exit.VOID
     error = error_of(result)
-    assert "no endpoint answers" in error["message"]
+    assert "failed to read from any endpoint" in error["message"]
     assert error["hint"] == f"etcdctl endpoint status --endpoints {closed}"

@@ -86,7 +86,7 @@ def test_validate_says_where_it_is_wrong(run: RunConclave, home: Path) -> None:
             "cannot be used with --endpoints",
         ),
         (["chaos", "--faults", "fire"], ", ".join(KINDS)),
-        (["report"], "there is no report of any drill"),
+        (["report"], "no report found for any drill"),
     ],
 )
 def test_usage_error_names_the_fix(run: RunConclave, arguments: list[str], said: str) -> None:

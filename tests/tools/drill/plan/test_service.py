@@ -83,10 +83,10 @@ def test_steps_take_names_of_services():
     [
         ("lockd: {probe: {tcp: '127.0.0.1:1'}}", "service lockd has no 'run'"),
         ("lockd: {run: x, probe: {every: 1s}}", "a check must have exactly one of the keys"),
-        ("lockd: {run: x, probe: 'ftp://127.0.0.1/'}", "cannot ask 'ftp://127.0.0.1/'"),
+        ("lockd: {run: x, probe: 'ftp://127.0.0.1/'}", "invalid URL 'ftp://127.0.0.1/'"),
         ("a: {run: x}, both: {group: [a], trace: false}", "cannot set 'trace'"),
-        ("n1: {run: x}", "a service cannot be called 'n1'"),
-        ("lockd: {run: x, budget: {unavailable_max: 2s}}", "lockd has a budget and no 'probe'"),
+        ("n1: {run: x}", "invalid service name 'n1'"),
+        ("lockd: {run: x, budget: {unavailable_max: 2s}}", "lockd has a budget but no 'probe'"),
     ],
 )
 def test_service_that_cannot_work_is_refused(service, reason):
