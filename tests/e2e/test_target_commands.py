@@ -63,7 +63,9 @@ def test_member_that_does_not_return_is_reported_with_its_repair(
     state, checks = ended.report["target"], {each["name"]: each for each in ended.report["checks"]}
     assert ended.code == Exit.ABORTED
     assert reason in ended.report["reasons"][0]
-    assert f"not as it was found: {name} is unavailable" in ended.reasons
+    assert (
+        f"the target was not restored to its initial state: {name} is unavailable" in ended.reasons
+    )
     assert ended.report["failovers"][0]["recover_ms"] is None
     assert checks["agreement"]["result"] == "unchecked"
     staging.end_logins()

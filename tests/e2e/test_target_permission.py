@@ -73,10 +73,10 @@ def conclave(words):
     return subprocess.run(command, capture_output=True, text=True, timeout=120).stderr
 
 for words, said in {
-    f"kv del --prefix registry/ -c {name}": "not the drill's own",
+    f"kv del --prefix registry/ -c {name}": "does not belong to the drill",
     f"bench put --total 1 -c {name}": "not allowed on a target",
-    f"mirror {name} {name} --prefix registry/ --dest-prefix copy/": "not the drill's own",
-    f"drill run leader-pause -c {name}": "another drill runs",
+    f"mirror {name} {name} --prefix registry/ --dest-prefix copy/": "does not belong to the drill",
+    f"drill run leader-pause -c {name}": "another drill is running",
     "pause leader": "'default' is not running",
 }.items():
     assert said in conclave(words), words
@@ -90,7 +90,7 @@ def post(path, document, key=""):
 key, pair = post("/session", {"token": token})["key"], {"key": b64encode(theirs.encode()).decode()}
 assert post("/v3/kv/range", pair, key)["count"] == "1"
 for path in ("/v3/kv/put", "/v3/kv/deleterange"):
-    assert "changes no key of a target" in str(post(path, pair, key)), path
+    assert "cannot modify keys on a target" in str(post(path, pair, key)), path
 
 kv.put("drill/.conclave/own/kept", "1", lease=kv.grant(3_600))
 kv.revoke(kv.grant(60))

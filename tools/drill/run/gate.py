@@ -29,7 +29,6 @@ from conclave.tools.drill.run.batch import run_drills
 from conclave.tools.drill.run.cluster import open_cluster
 from conclave.tools.drill.view.word import outcome_name
 from conclave.tools.terminal.signals import Terminated
-from conclave.tools.drill.view.word import outcome_name
 from conclave.tools.terminal.view.table import columns
 
 RUNS = 24
