@@ -18,10 +18,11 @@ FOLDER = Path(__file__).resolve().parents[3] / "docs" / "reference"
 PAGES: Mapping[str, Callable[[], str]] = {
     "cli.md": command_line.page,
     "drill-files.md": drill_files.page,
+    "drill-reports.md": drill_report.page,
     "management-socket.md": management_socket.page,
     "python.md": python_api.page,
     "target-files.md": target_files.page,
-    "../guide/reading-a-report.md": drill_report.page,
+    "../guide/reading-a-report.md": drill_report.guide,
 }
 """File → function that returns its text."""
 

@@ -1,19 +1,30 @@
-"""The guide to reports explains every name that a report shows."""
+"""The guide explains every name that a report shows, and the reference every key of its JSON."""
 
 from __future__ import annotations
 
 from conclave.tools.drill.view.block import Items, Table
 from conclave.tools.drill.view.content import sections
-from tests.generators.reference.drill_report import page
+from tests.generators.reference.drill_report import guide, page
 from tests.support import drill_report
 
-PLAIN = {"over all faults", "min", "p50", "max", "budget", "fault", "at", "event", "node", "facts"}
+PLAIN = {
+    "over all faults",
+    "min",
+    "p50",
+    "max",
+    "budget",
+    "fault",
+    "at",
+    "event",
+    "node",
+    "details",
+}
 PLAIN |= {"step", "nodes", "environment", "value", "faults", "rate", "p90", "p99", "p99.9"}
-PLAIN |= {"client", "kind", "began", "length", "service", "operations", "promises"}
+PLAIN |= {"client", "kind", "start", "duration", "service", "operations", "guarantees"}
 """Names that need no explanation."""
 
 
-def test_guide_explains_all_keys() -> None:
+def test_reference_explains_all_keys() -> None:
     unexplained = [line for line in page().splitlines() if line.endswith("| |")]
 
     assert unexplained == []
@@ -28,6 +39,6 @@ def test_guide_explains_all_columns_and_rows() -> None:
                 names |= {str(row.cells[0]) for row in block.rows if row.meaning}
             elif isinstance(block, Items):
                 names.add(block.label)
-    text = page()
+    text = guide()
 
     assert {name for name in names - PLAIN if name not in text} == set()

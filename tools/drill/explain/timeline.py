@@ -144,7 +144,7 @@ def _faults(service: Recorded) -> Iterator[Entry]:
     for step in service.report.injections:
         if step.harmful:
             place += 1
-            marks = [(step.at_ms, f"fault {place}: {step.text}")]
+            marks = [(step.at_ms, f"fault {place}: {step.label}")]
             marks += [] if step.ended_ms is None else [(step.ended_ms, f"fault {place} ends")]
         else:
             marks = [(step.at_ms, step.text)] if step.verb in ("exec", "expect", "compact") else []

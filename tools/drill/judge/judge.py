@@ -243,9 +243,9 @@ def _warnings(injections: Sequence[Injection]) -> Iterator[str]:
         if fault.warning:
             yield f"fault {number} did not block all traffic: {fault.warning}"
         if fault.idle and fault.between_members:
-            yield f"fault {number} was active, but no messages crossed its links: {fault.text}"
+            yield f"fault {number} was active, but no messages crossed its links: {fault.label}"
         elif fault.idle:
-            yield f"fault {number} had no effect: {fault.text}"
+            yield f"fault {number} had no effect: {fault.label}"
 
 
 def _all_budget_lines(run: Run, report: Report, slower: float = 1.0) -> tuple[BudgetLine, ...]:
@@ -391,7 +391,7 @@ def _void_reasons(run: Run, report: Report) -> Iterator[Reason]:
     # Followers send each other nothing. A cut between them is a test all the same.
     missed = [each for each in faults if not each.between_members]
     if missed and all(each.idle for each in faults):
-        texts.append(f"no fault had any effect (for example, {missed[0].text})")
+        texts.append(f"no fault had any effect (for example, {missed[0].label})")
     if not run.recording.settled:
         texts.append(f"the final state is not known: {run.recording.note}")
     texts += [f"{each.name}: {each.note}" for each in report.checks if each.result == "unknown"]

@@ -226,7 +226,7 @@ def _deposed(seen: Observation) -> Iterator[Symptom]:
     for fault in filter(seen.ended_a_lease, _long_faults(seen)):
         for span in () if seen.renewed_leases(fault) else seen.spans("leader"):
             if span.began_ms < fault.at_ms < seen.end_ms(span) < seen.end_ms(fault):
-                text = f"{span.replicas[0]} lost its lease and its leadership during '{fault.text}'"
+                text = f"{span.replicas[0]} lost its lease and leadership during '{fault.label}'"
                 text += ", although the other members were available"
                 yield Symptom(text, RENEW, "deposed", cause=fault)
 
@@ -291,7 +291,7 @@ def _too_long(
     if whole and weakness.in_turn and subject.tolerates_one:
         for fault in _long_faults(seen):
             if _ends_only_with(fault, effects, seen):
-                return f"until the end of '{fault.text}', although the other members were available"
+                return f"until '{fault.label}' ended, although the other members were available"
     return ""
 
 

@@ -35,6 +35,13 @@ FindingKind: TypeAlias = Literal[
 ]
 """The most important kind first."""
 RowKind: TypeAlias = Literal["request", "fault", "finding", "state", "log"]
+LINK_OPTIONS: Final = {
+    **{key: f"--{key}" for key in ("delay", "jitter", "loss", "reorder", "corrupt", "rate")},
+    **{key: f"--{key}" for key in ("count", "answer", "profile", "for")},
+    "blocked": "--block",
+    "duplicate": "--dup",
+}
+"""Key of a `link` step → option of `conclave link`."""
 
 
 class Outcome(IntEnum):
@@ -85,6 +92,16 @@ class Injection(msgspec.Struct, frozen=True, kw_only=True):
     """The fault was active only on links between members."""
     warning: str = ""
     """The connections between services that a partition did not block."""
+
+    @property
+    def label(self) -> str:
+        """The text for readers. A link fault is written with the options of `conclave link`."""
+        if self.verb != "link":
+            return self.text
+        step, arrow, nodes = self.text.partition(" → ")
+        words = step.split(" ")
+        options = (LINK_OPTIONS.get(word, word) for word in words[2:])
+        return " ".join([*words[:2], *options]) + arrow + nodes
 
 
 class Window(msgspec.Struct, frozen=True, kw_only=True):

@@ -316,7 +316,7 @@ def fault_row(place: str, fault: Fault, *, outages: bool = True) -> Row:
     client_ms = fault.client_ms if waited else None
     moments = (fault.detect_ms, fault.elect_ms, fault.commit_ms, client_ms)
     cells: tuple[Cell, ...] = (
-        f"{place}  {done.text}",
+        f"{place}  {done.label}",
         format_measured(done.at_ms),
         "to the end" if lasted is None else format_measured(lasted),
         *(NONE if at is None else format_offset(at) for at in moments),
@@ -427,7 +427,7 @@ def logs(report: Report) -> list[Block]:
 def drill(report: Report) -> list[Block]:
     """Return the drill as it was executed, and the environment."""
     steps = [
-        Row((format_measured(one.at_ms), one.text, ", ".join(one.nodes)))
+        Row((format_measured(one.at_ms), one.label, ", ".join(one.nodes)))
         for one in report.injections
     ]
     settings = [Row((name, setting(value))) for name, value in sorted(report.environment.items())]

@@ -84,7 +84,7 @@ def fault_sentences(report: Report) -> list[Note]:
     told = [(place, fault, _effects(report, fault)) for place, fault in enumerate(faults, 1)]
     chosen = sorted(told, key=lambda row: not row[2])[:SENTENCES_MAX]
     return [
-        Note(f"Fault {place}, {short(fault.text, TEXT_MAX)}: {said}.")
+        Note(f"Fault {place}, {short(fault.label, TEXT_MAX)}: {said}.")
         for place, fault, effects in sorted(chosen, key=lambda row: row[0])
         if (said := effects or _no_effect(report, fault))
     ]

@@ -68,7 +68,7 @@ def test_two_leaders_show_the_life_of_both_leases() -> None:
         "app-2 txn /lock",
         "app-2 log: acquired",
         "fault 1 ends",
-        "two replicas say that they lead",
+        "two replicas claim to be leader (split brain)",
         "app-1 keep-alive lease aa → error: expired or revoked (13 times",
     )
 
@@ -93,7 +93,7 @@ def test_lease_that_was_revoked_has_not_lapsed() -> None:
 
     finding = only_finding(report_of(two_leaders(), records))
 
-    assert not any("not renewed" in row.text for row in finding.rows)
+    assert not any("no confirmed renewal" in row.text for row in finding.rows)
 
 
 def test_duplicated_write_shows_its_lost_response_and_its_retries() -> None:

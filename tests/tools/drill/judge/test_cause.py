@@ -21,7 +21,7 @@ BROKEN = Budget(elections_max=0)
 TIGHT = Budget(write_p99_max_ms=1.5)
 TOO_LATE = "write_p99_max was 1.9ms, the limit is 1.5ms"
 EXCEEDED = "elections_max was 1, the limit is 0"
-BUSY = "the machine was too busy: load 18 on 2 processors"
+BUSY = "the machine was too busy: load 18 on 2 CPUs"
 
 
 def judged(happen: Any = lambda _: None, *, load: float = 18.0, **known: Any) -> Report:
@@ -140,7 +140,7 @@ def test_nodes_that_another_program_killed_are_named() -> None:
 
     assert report.exit_code == Outcome.VOID
     assert report.reasons == (
-        "n2, n3 were killed from outside, perhaps because memory ran out",
+        "n2, n3 were killed externally, possibly by the OOM killer",
         TOO_LATE,
     )
 
@@ -150,7 +150,7 @@ def test_loss_by_a_restore_names_the_restore() -> None:
 
     assert report.exit_code == Outcome.VIOLATED
     assert report.reasons[:2] == (
-        "the cluster's data were replaced by an older state during the run",
+        "the cluster's data was rolled back to an older state during the run",
         "1 acknowledged writes were lost",
     )
 
@@ -166,7 +166,7 @@ def test_container_with_a_small_quota_is_a_busy_machine() -> None:
     environment = {"processors": 8, "load_peak": 2, "probe_late_p99_ms": 250.0}
 
     assert busy_machine(environment) == (
-        "the machine was too busy: clients waited 250 ms for a processor"
+        "the machine was too busy: clients waited 250 ms for a CPU"
     )
 
 

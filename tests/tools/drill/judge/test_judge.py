@@ -145,4 +145,4 @@ def test_fault_without_traffic_passes_only_between_members(between: bool, outcom
     report = judge_run(run, stage.history())
 
     assert report.exit_code == outcome
-    assert ("was in place" in report.warnings[0]) is between
+    assert ("was active" in report.warnings[0]) is between

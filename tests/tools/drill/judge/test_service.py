@@ -86,7 +86,7 @@ def test_service_that_a_step_killed_has_not_died():
         (
             {"services": (LOCKD,), "events": (*OUTAGE, DEATH)},
             Outcome.VIOLATED,
-            "service lockd: it ended by itself (exit code 3): no disk",
+            "service lockd: it exited unexpectedly (exit code 3): no disk",
         ),
         (
             {"exec_failed": "./check.sh: exit code 1"},
@@ -161,7 +161,7 @@ def test_list_without_any_id_points_to_its_format():
     report = judge_run(run, stage.history())
 
     assert report.exit_code == Outcome.VIOLATED
-    assert report.reasons[0].endswith("7 8 (that is all: does 'list' print one id on each line?)")
+    assert report.reasons[0].endswith("7 8 (all of them; check that 'list' prints one ID per line)")
 
 
 def test_service_is_not_cleared_by_a_drill_that_never_began():

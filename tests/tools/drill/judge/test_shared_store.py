@@ -208,7 +208,7 @@ def test_unseen_compacted_changes_make_a_run_void() -> None:
     report = judge_run(run, replace(history, watches=replay))
 
     assert report.exit_code == Outcome.VOID
-    assert "another program compacted revisions 2 to 69 before clients" in report.reasons[0]
+    assert "another client compacted revisions 2 to 69 before they were" in report.reasons[0]
 
 
 def test_run_without_any_seen_change_is_void() -> None:
@@ -220,7 +220,7 @@ def test_run_without_any_seen_change_is_void() -> None:
     report = judge_run(run, replace(history, watches=refused))
 
     assert report.exit_code == Outcome.VOID
-    assert "another program compacted revisions 2 to 69 before clients" in report.reasons[0]
+    assert "another client compacted revisions 2 to 69 before they were" in report.reasons[0]
 
 
 def compacted_before(history: History, revision: int) -> History:

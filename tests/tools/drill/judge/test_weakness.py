@@ -236,9 +236,9 @@ WAITS = elected(("a", 0, 4_200), ("", 4_200, 8_500), ("b", 8_500, None))
         ("kill", ELECTS, 0, STAYS, "pass without etcd", "fresh"),
         ("kill", "leads", 3, STAYS, "pass without etcd", "replicas"),
         ("kill", "probe writes", 3, STAYS, "pass without etcd", "fresh"),
-        ("compaction", ELECTS, 3, STAYS, "only an election", ""),
+        ("compaction", ELECTS, 3, STAYS, "only a leader check", ""),
         ("compaction", "probe", 3, STAYS, "if it serves data from etcd", "fresh"),
-        ("compaction", "fresh", 3, STAYS, "the cut kept no change from it", ""),
+        ("compaction", "fresh", 3, STAYS, "it missed no update while disconnected", ""),
         ("compaction", "fresh", 3, stale(1_100, 8_500), "", ""),
         ("answer", "writes", 3, STAYS, "none of its writes lost its response", ""),
         ("lease", ELECTS, 3, HANDS_OVER, "none of its leases expired", ""),
@@ -259,7 +259,7 @@ def test_member_that_was_struck_only_as_the_leader_is_not_tested():
 
     found = verdict(Trial("pause", subject("probe")), known)
 
-    assert (found.found, found.reason) == (None, "n1 was not struck as a follower")
+    assert (found.found, found.reason) == (None, "no fault was injected into n1 as a follower")
 
 
 def test_service_without_a_lease_is_not_told_to_add_leads():

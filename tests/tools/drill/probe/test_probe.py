@@ -112,13 +112,13 @@ def test_failing_client_uses_the_next_endpoint(tmp_path: Path) -> None:
     assert {each.outcome for each in operations if each.endpoint == closed} == {"failed"}
     roaming = [each.endpoint for each in operations if each.client == FAILOVER]
     assert roaming.count(closed) < 10 < roaming.count(etcd.address)
-    assert f"{closed} did not answer the final read" in recording.note
+    assert f"{closed} did not respond to the final read" in recording.note
 
 
 def test_endpoint_without_a_server_is_reported(tmp_path: Path) -> None:
     closed = f"127.0.0.1:{free_ports(1)[0]}"
 
-    with pytest.raises(NoLoad, match="no endpoint answers"):
+    with pytest.raises(NoLoad, match="failed to read from any endpoint"):
         Probe.start(LIGHT, [closed], tmp_path, 1)
 
 

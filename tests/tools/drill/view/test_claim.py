@@ -140,10 +140,12 @@ def shown(name: str) -> tuple[Report, Views]:
 
 def ticks(views: Views, check: str) -> set[bool]:
     """Return whether the views give a check a tick; two values = they disagree. With services, the
-    terminal and its copy in JUnit have one line for the checks of conclave's own load."""
-    folded = "own load: " in views.terminal and not check.startswith(("service", "writes", "exec"))
+    terminal and its copy in JUnit have one line for the checks of the built-in workload."""
+    of_etcd = not check.startswith(("service", "writes", "exec"))
+    folded = of_etcd and "built-in workload: " in views.terminal
+    label = "checkers agree" if check == "cross-check" else check
     texts = (views.markdown, views.github, views.page) if folded else views.texts
-    return {f"check {check}" in views.passing, *(f" {check} ✓" in text for text in texts)}
+    return {f"check {check}" in views.passing, *(f" {label} ✓" in text for text in texts)}
 
 
 def test_reports_have_every_outcome() -> None:
@@ -195,7 +197,7 @@ def test_main_reason_precedes_every_other_explanation(name: str) -> None:
             before, found, _ = text.partition(reason[:60])
             assert found
             assert not re.search(
-                "limit|check|inconclusive|was lost", before.replace(report.title, "")
+                "limit|check|is inconclusive|was lost", before.replace(report.title, "")
             )
         assert reason.startswith(summarise(msgspec.to_builtins(report))["reason"][:60] or "?")
 
@@ -209,7 +211,7 @@ def test_claim_about_writes_names_whose_writes_were_checked(name: str) -> None:
         if each.writes and each.writes.acked and not each.writes.lost
     }
     if report.operations.acked and not report.operations.lost:
-        checked.add("conclave's own load")
+        checked.add("the built-in workload")
     claimed = checked if report.outcome in ("passed", "budget") else set()
 
     for text in (views.markdown, views.github, views.page):
@@ -301,4 +303,13 @@ def test_outage_that_lasts_into_the_next_fault_is_named_for_both() -> None:
 
     text = views_of(replace(report, services=services)).terminal
 
-    assert re.search("Fault 1.*app had no answer for 95 ms.*Fault 2.*app still had no answer", text)
+    assert re.search("Fault 1.*app had an outage for 95 ms.*Fault 2.*app still had an outage", text)
+
+
+def test_terminal_explains_the_columns_of_a_service_outage() -> None:
+    report = judged(services=(APP,), injections=(fault(50, 60),))
+    outage = ServiceOutage(began_ms=55.0, ended_ms=150.0, error="503", injection=1)
+    with_outage = replace(report, services=(replace(report.services[0], outages=(outage,)),))
+
+    assert "served, cluster: time from the fault" in views_of(with_outage).terminal
+    assert "served, cluster" not in views_of(report).terminal

@@ -72,7 +72,7 @@ def test_compare_reports_names_different_conditions() -> None:
     found = compare_reports([leader_kill()], [against_etcd()])
 
     assert found.notes[0].startswith(
-        "engine: conclave against etcd; a real etcd is another program"
+        "engine: conclave vs. etcd; the engines are different programs"
     )
     assert "detect" not in [one.name for one in found.changes]
 
@@ -80,11 +80,11 @@ def test_compare_reports_names_different_conditions() -> None:
 def test_compare_reports_without_figures_on_both_sides() -> None:
     lines = comparison_lines(compare_reports([leader_kill()], [void()]))
 
-    assert lines[-1] == "no figure is known on both sides"
+    assert lines[-1] == "no metric was measured on both sides"
 
 
 def test_compare_reports_needs_two_sides() -> None:
-    with pytest.raises(ValueError, match="each side needs a report"):
+    with pytest.raises(ValueError, match="each side needs at least one report"):
         compare_reports([leader_kill()], [])
 
 
@@ -139,7 +139,7 @@ def test_void_runs_are_counted_and_left_out() -> None:
 
     assert next(one for one in found.changes if one.name == "shop p99").b == 10
     assert found.b.reports == 2
-    assert "void runs, which are left out: 0 against 1" in found.notes
+    assert "inconclusive runs (excluded): 0 vs. 1" in found.notes
 
 
 def test_difference_between_ways_to_lose_a_leader_is_explained() -> None:
@@ -147,4 +147,4 @@ def test_difference_between_ways_to_lose_a_leader_is_explained() -> None:
 
     (note,) = compare_reports([leader_kill()], [patient]).notes
 
-    assert note.startswith("leader loss: fast against etcd; after the death of a leader")
+    assert note.startswith("leader loss: fast vs. etcd; leader failover takes")

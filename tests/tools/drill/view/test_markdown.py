@@ -20,7 +20,7 @@ READER = MarkdownIt("commonmark").enable("table")
         (drill_report.leader_kill, "✓ leader-kill: passed"),
         (drill_report.over_budget, "✗ leader-kill: over budget"),
         (drill_report.violated, "✗ leader-kill: violated"),
-        (drill_report.void, "? leader-kill: void"),
+        (drill_report.void, "? leader-kill: inconclusive"),
         (drill_report.aborted, "✗ leader-kill: aborted"),
         (drill_report.against_etcd, "✓ leader-kill: passed"),
     ],

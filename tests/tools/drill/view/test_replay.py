@@ -63,7 +63,9 @@ def test_replay_shows_requests_and_votes() -> None:
         Message(sender="n2", to="n1", text="election", sent=asks, arrived=grants),
         Message(sender="n2", to="n3", text="election", sent=asks, arrived=None),
         Message(sender="n1", to="n2", text="grants Vote term 8", sent=grants, arrived=leads),
-        Message(sender="n2", to="n1", text="leads term 8", sent=leads, arrived=leads + 1),
+        Message(
+            sender="n2", to="n1", text="is the leader in term 8", sent=leads, arrived=leads + 1
+        ),
     ]
     assert replay.steps[asks].at_ms == 1_387.0
 

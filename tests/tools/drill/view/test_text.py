@@ -7,6 +7,7 @@ from collections.abc import Callable
 
 import msgspec
 import pytest
+from msgspec.structs import replace
 
 from conclave.tools.drill.report.document import Report
 from conclave.tools.drill.view.markdown import markdown_text
@@ -28,7 +29,7 @@ REPORTS = (
 )
 PASSED = """\
 leader-kill  ✓ PASSED  seed 42  5 faults  3 nodes  32.0 s
-  leader loss: fast (on a real etcd, replacing a dead leader takes 1 to 2 s)
+  leader failover: faster than etcd, which takes 1 to 2 s (--leader-loss fast)
 over all faults     min     p50     max  budget
 unavailable      223 ms  281 ms  318 ms  max ≤ 1.5s ✓
   detect         183 ms  246 ms  271 ms
@@ -38,8 +39,8 @@ unavailable      223 ms  281 ms  318 ms  max ≤ 1.5s ✓
 recover           61 ms  177 ms  232 ms
 elections             1       1       1  max ≤ 2 ✓
 operations  11\N{NARROW NO-BREAK SPACE}904 acked · 61 failed · 9 unknown (7 applied)
-  failed and unknown operations break no promise: they were never acked
-promises    0 lost · 0 duplicated · 0 stale
+  failed and unknown operations were never acked, so they violate no guarantee
+guarantees  0 lost · 0 duplicated · 0 stale
 checks      linearizability ✓ · revisions ✓ · watch ✓ · leases ✓ · agreement ✓
 fault                 detect    elect   commit   client  outage  recover
 1  kill leader → n1  +246 ms  +255 ms  +258 ms  +269 ms  273 ms   193 ms
@@ -78,9 +79,9 @@ def test_report_lines_have_the_same_text_in_colour(make: Callable[[], Report]) -
             ["✗ OVER BUDGET", "max 2218ms > 1.5s ✗ exceeded", "is more than 1.5s"],
         ),
         (drill_report.violated, ["✗ VIOLATED", "1 lost ✗", "1 stale ✗", "linearizability ✗"]),
-        (drill_report.void, ["? VOID", "0 faults", "? undecided", "100 are needed"]),
+        (drill_report.void, ["? INCONCLUSIVE", "0 faults", "? inconclusive", "100 are needed"]),
         (drill_report.aborted, ["✗ ABORTED", "1 fault ", "step 2, wait"]),
-        (drill_report.against_etcd, ["3 nodes of etcd", " - - - +267 ms "]),
+        (drill_report.against_etcd, ["3 nodes (etcd)", " - - - +267 ms "]),
     ],
 )
 def test_report_lines_name_the_result(make: Callable[[], Report], said: list[str]) -> None:
@@ -92,7 +93,7 @@ def test_report_lines_name_the_result(make: Callable[[], Report], said: list[str
 def test_report_lines_of_one_node_count_it_in_the_singular() -> None:
     alone = msgspec.structs.replace(drill_report.against_etcd(), nodes=1)
 
-    assert "  1 node of etcd  " in "\n".join(report_lines(alone))
+    assert "  1 node (etcd)  " in "\n".join(report_lines(alone))
 
 
 def test_report_lines_of_many_faults_choose_the_longest_gaps() -> None:
@@ -100,7 +101,7 @@ def test_report_lines_of_many_faults_choose_the_longest_gaps() -> None:
     worst = max(report.failovers, key=lambda found: found.unavailable_ms)
     text = "\n".join(report_lines(report))
 
-    assert "20 faults more in the report" in text
+    assert "20 more faults in the report" in text
     assert re.search(rf"^ *{(worst.injection + 1) // 2} +kill leader", text, re.M)
 
 
@@ -118,7 +119,7 @@ def test_views_of_a_slow_cluster_say_what_counts_as_an_outage() -> None:
     slow = msgspec.structs.replace(drill_report.leader_kill(), stall_ms=759.0)
 
     for text in ("\n".join(report_lines(slow)), markdown_text(slow), html_page(slow)):
-        assert "hile a leader served, only answers slower than 759 ms count as an outage" in text
+        assert "ith a leader, only responses slower than 759 ms count as an outage" in text
 
 
 def test_report_lines_show_a_bound_of_no_figure() -> None:
@@ -134,10 +135,25 @@ def test_unknown_figure_is_neither_kept_nor_exceeded() -> None:
     unknown = msgspec.structs.replace(report.budget[1], found="unknown", kept=False)
     text = "\n".join(report_lines(msgspec.structs.replace(report, budget=(unknown,))))
 
-    assert "max ≤ 2 ? undecided" in text
+    assert "max ≤ 2 ? inconclusive" in text
 
 
 def test_lines_of_a_failed_command_are_joined() -> None:
     said = "exec: ./check.sh: exit code 1: orders in etcd: 10\r\norders served: 9\n"
 
     assert short(said, 100).endswith("orders in etcd: 10; orders served: 9")
+
+
+@pytest.mark.parametrize(
+    ("stored", "shown"),
+    [
+        ("link a-b count 1 answer lost → rate", "link a-b --count 1 --answer lost → rate"),
+        ("link n1-n2 blocked", "link n1-n2 --block"),
+        ("link all duplicate 5% for 2s", "link all --dup 5% --for 2s"),
+    ],
+)
+def test_link_fault_is_shown_with_the_options_of_the_command(stored: str, shown: str) -> None:
+    report = drill_report.leader_kill()
+    link = replace(report.injections[0], verb="link", text=stored)
+
+    assert shown in markdown_text(replace(report, injections=(link,))).replace("\\", "")

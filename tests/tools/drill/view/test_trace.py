@@ -1,4 +1,4 @@
-"""Each form of a report shows the requests around a finding, and conclave's own load last."""
+"""Each form of a report shows the requests around a finding, and the built-in workload last."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from tests.support.traced_run import REPLICAS, expired_lock, reads, record, repo
 from tests.tools.drill.view.test_claim import views_of
 from tests.tools.drill.view.test_page import Page
 
-LOAD = "etcd under conclave's own load"
+LOAD = "etcd under the built-in workload"
 
 
 @pytest.fixture(scope="module")
@@ -30,7 +30,7 @@ def test_every_view_has_the_cause_and_names_the_whole_trace(report: Report) -> N
     for text in views_of(report).texts:
         assert "lease aa → error: expired or revoked" in text
         assert "trace.jsonl" in text
-        assert re.search(r"\d+ rows left out", text)
+        assert re.search(r"\d+ rows omitted", text)
 
 
 def test_terminal_is_short(report: Report) -> None:
@@ -55,7 +55,7 @@ def test_page_has_a_lane_for_each_replica(report: Report) -> None:
 
 @pytest.mark.parametrize("write", [markdown_text, html_page])
 def test_own_load_is_folded_at_the_end(report: Report, write) -> None:
-    before, _, after = write(report).partition("<details><summary>etcd under conclave")
+    before, _, after = write(report).partition(f"<details><summary>{LOAD}")
 
     assert "trace.jsonl" in before
     assert ("linearizability" in before, "linearizability" in after) == (False, True)
@@ -72,8 +72,8 @@ def test_violation_by_the_cluster_is_not_folded(report: Report) -> None:
 @pytest.mark.parametrize(
     ("trace", "said"),
     [
-        (ServiceTrace(traced=REPLICAS), "empty. Its program probably does not take its endpoints"),
-        (ServiceTrace(untraced=REPLICAS, hint="add --trace"), "To see them: add --trace"),
+        (ServiceTrace(traced=REPLICAS), "empty. The service probably does not read its endpoints"),
+        (ServiceTrace(untraced=REPLICAS, hint="add --trace"), "To trace them: add --trace"),
     ],
 )
 def test_finding_without_requests_says_why(trace: ServiceTrace, said: str) -> None:
