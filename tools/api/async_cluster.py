@@ -93,18 +93,18 @@ class AsyncCluster:
 
     @classmethod
     def up(cls, nodes: int = 3, **settings: Any) -> AsyncResource[Self]:
-        """Start a cluster or use a running one, as `Cluster.up` does."""
+        """Start a cluster or connect to a running one, like `Cluster.up`."""
         return AsyncResource(lambda: cls(Cluster.up(nodes, **settings)), cls._leave)
 
     @classmethod
     def attach(cls, name: str | None = None) -> AsyncResource[Self]:
-        """Use a running cluster, as `Cluster` does."""
+        """Connect to a running cluster, like `Cluster()`."""
         return AsyncResource(lambda: cls(Cluster(name)), cls._leave)
 
     def service(
         self, name: str, run: str | Sequence[str] = (), **settings: Any
     ) -> AsyncResource[ServiceHandle]:
-        """Start a program beside the nodes, or take a container, as `Cluster.service` does."""
+        """Start a program alongside the nodes, or attach a container, like `Cluster.service`."""
         return AsyncResource(
             lambda: self.blocking.service(name, run, **settings), ServiceHandle.close
         )
@@ -158,19 +158,19 @@ class AsyncCluster:
 
     @property
     def kv(self) -> AsyncKeyValues:
-        """The keys: read, write and watch them."""
+        """The key-value client, to read, write and watch keys."""
         from conclave.tools.api.async_kv import AsyncKeyValues  # loads etcd's messages
 
         return AsyncKeyValues(self.blocking.kv)
 
     async def select(self, selector: str) -> list[str]:
-        """The nodes that match a selector now."""
+        """The nodes that currently match a selector."""
         return await in_thread(lambda: self.blocking.client.resolve(selector))
 
     async def endpoints(self) -> list[str]:
-        """host:port of every node; with TLS https://host:port."""
+        """The client endpoint of each node: host:port, or https://host:port with TLS."""
         return (await self.status())["endpoints"]
 
     async def tls(self) -> TlsDocument | None:
-        """The certificate files for clients; None = TLS is off."""
+        """The certificate files for clients, or None if TLS is disabled."""
         return (await self.status())["tls"]

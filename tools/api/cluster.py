@@ -69,14 +69,14 @@ T = TypeVar("T")
 
 
 class Cluster(Nodes):
-    """A running cluster. Leaving its context stops the cluster if this object started it."""
+    """A running cluster. Exiting its `with` block stops the cluster if this object started it."""
 
     def __init__(self, name: str | None = None) -> None:
-        """Use a running cluster: by default the one that $CONCLAVE_CLUSTER names, which `conclave
-        run` sets for its program.
+        """Connect to a running cluster. The default is $CONCLAVE_CLUSTER, which `conclave run` sets
+        for its program.
 
         Raises:
-            NotRunning: the cluster does not run.
+            NotRunning: the cluster is not running.
         """
         super().__init__(ClusterClient(name or os.environ.get("CONCLAVE_CLUSTER") or "default"))
         self.client.ping()
@@ -91,13 +91,13 @@ class Cluster(Nodes):
         ready_timeout: Duration = TIMEOUT_S,
         **settings: Any,
     ) -> Self:
-        """Start a cluster, or use it if it runs; returns when a write was committed.
+        """Start a cluster, or connect to it if it is running. Returns once a write has committed.
 
-        An ephemeral cluster ends with this process at the latest, even if the process is killed.
-        Its writes survive the end of all nodes, but not a power cut (`unsafe_no_fsync`).
+        An ephemeral cluster stops no later than this process, even if the process is killed.
+        Its writes survive a crash of all nodes, but not a power failure (`unsafe_no_fsync`).
 
         Args:
-            name: by default `default`; an ephemeral cluster gets a name of its own.
+            name: by default `default`; an ephemeral cluster gets a unique name.
             settings: other fields of `ClusterConfig`, such as `ephemeral=True`, or
                 `tls=ClusterTls(own=True)` for generated certificates.
 
@@ -136,7 +136,7 @@ class Cluster(Nodes):
     # Nodes.
 
     def __getitem__(self, selector: str) -> NodeHandle:
-        """The node that matches a name or a role now.
+        """The node that currently matches a name or role.
 
         Raises:
             NoSuchNode: no node matches, or more than one.
@@ -152,7 +152,7 @@ class Cluster(Nodes):
         return (NodeHandle(self.client, node["name"]) for node in self.status()["nodes"])
 
     def select(self, selector: str) -> list[NodeHandle]:
-        """The nodes that match a selector now."""
+        """The nodes that currently match a selector."""
         return [NodeHandle(self.client, name) for name in self.client.resolve(selector)]
 
     @property
@@ -166,7 +166,7 @@ class Cluster(Nodes):
 
     @property
     def followers(self) -> list[NodeHandle]:
-        """Running voters that do not lead."""
+        """The running voters other than the leader."""
         return self.select("followers")
 
     def service(
@@ -187,21 +187,21 @@ class Cluster(Nodes):
         trace: bool = False,
         **keys: Any,
     ) -> ServiceHandle:
-        """Start a program beside the nodes, or take a container; returns when it is ready.
+        """Start a program alongside the nodes, or attach a container. Returns once it is ready.
 
         Args:
-            run: a command of the shell, or a list of words. `{port}` stands for the port of the
-                service, here and in checks.
-            container: instead of a command, a container that runs already, such as `shop-1` or
+            run: a shell command, or a list of arguments. `{port}` expands to the service's port,
+                here and in checks.
+            container: instead of a command, a running container, such as `shop-1` or
                 `podman:shop-1`. `close` leaves it running.
             ready, probe: `http://…`, `tcp://HOST:PORT` or a command. The probe is repeated to
-                measure outages. Several have names: `{"read": "http://…", "write": "http://…"}`.
+                measure outages. Several are named: `{"read": "http://…", "write": "http://…"}`.
             every, timeout: of the probe.
-            env: variables beside those of this process and of the cluster.
+            env: variables in addition to those of this process and the cluster.
             depends_on: services that are started before it, and stopped after it.
             trace: record its requests, for `ServiceHandle.trace` and `conclave trace`.
             keys: the other keys of a service in drill files: `replicas`, `group`, `ports`,
-                `restart`, `leads`, `writes`, `fresh` and `budget`. A check may be a text.
+                `restart`, `leads`, `writes`, `fresh` and `budget`. A check may be a string.
 
         Raises:
             BadRequest, StartFailed, WaitTimeout: with the reason and the end of the log.
@@ -227,12 +227,12 @@ class Cluster(Nodes):
         flags: Sequence[str] = (),
         trace: bool = False,
     ) -> KubeControlPlane[Self]:
-        """Start a Kubernetes control plane on the cluster; returns when its API server is ready.
+        """Start a Kubernetes control plane on the cluster. Returns once its API server is ready.
 
         Args:
-            fake_nodes: nodes that only seem to run pods.
+            fake_nodes: number of nodes that simulate running pods.
             node_timeout: pods of a lost node are replaced after this time.
-            bin_folder: of kube-apiserver; by default it is searched as by `conclave kube up`.
+            bin_folder: directory of kube-apiserver; the default is that of `conclave kube up`.
             flags: for kube-apiserver.
             trace: record the requests of kube-apiserver, for `conclave trace apiserver`.
 
@@ -255,12 +255,12 @@ class Cluster(Nodes):
 
     @property
     def endpoints(self) -> list[str]:
-        """host:port of every node; with TLS https://host:port."""
+        """The client endpoint of each node: host:port, or https://host:port with TLS."""
         return self.status()["endpoints"]
 
     @property
     def tls(self) -> TlsDocument | None:
-        """The certificate files for clients; None = TLS is off."""
+        """The certificate files for clients, or None if TLS is disabled."""
         return self.status()["tls"]
 
     def env(self) -> dict[str, str]:
@@ -272,19 +272,19 @@ class Cluster(Nodes):
         return self.client.status()
 
     def health(self) -> HealthDocument:
-        """Whether all is well: `state` is healthy, degraded or unavailable, with `reasons`."""
+        """The cluster's health: `state` is healthy, degraded or unavailable, with `reasons`."""
         return self.client.health()
 
     def events(self, since: int = 0) -> list[Event]:
-        """The events after the one with the number `since`."""
+        """The events with a sequence number greater than `since`."""
         return list(self.client.events(since=since))
 
     def history(self) -> list[Reign]:
-        """The leaders, when each led, and why each leadership ended; oldest first."""
+        """The leadership history, oldest first: each leader, its time span, and why it ended."""
         return self.client.history()["reigns"]
 
     def metrics(self) -> str:
-        """Prometheus text about the supervisor and all nodes."""
+        """Metrics of the supervisor and all nodes, in Prometheus text format."""
         return self.client.metrics()
 
     def logs(self, nodes: str = "all", *, lines: int = LOG_LINES) -> dict[str, list[str]]:
@@ -336,17 +336,17 @@ class Cluster(Nodes):
         answer: WrongAnswer | None = None,
         for_: Duration | None = None,
     ) -> Fault:
-        """Impair links: `n1:n2` in one direction, `n1-n2` in both, `leader-followers`, `all`, or of
-        a service (`lockd-n2`) or all clients (`client-n2`).
+        """Inject faults into links: `n1:n2` (one direction), `n1-n2` (both), `leader-followers`,
+        `all`, or the links of a service (`lockd-n2`) or of all clients (`client-n2`).
 
         Clients lose no data. It arrives late, because TCP sends it again.
 
         Args:
             profile: a typical network, such as "wan". Other arguments replace its values.
-            loss, duplicate, reorder, corrupt: shares of the messages, 0.05 for one in twenty.
+            loss, duplicate, reorder, corrupt: fractions of the messages, 0.05 for one in twenty.
             rate_bytes: limit per second; 0 = no limit.
             count: messages after which the fault has no more effect; 0 = no limit.
-            answer: the error that writes of a client get. With "lost", they are applied.
+            answer: the error with which a client's writes fail. With "lost", they still commit.
         """
         changed = self.client.link(
             _as_list(ways),
@@ -366,7 +366,8 @@ class Cluster(Nodes):
         return fault_of(self.client, changed)
 
     def heal(self, *faults: Fault | str) -> Self:
-        """End faults, those of a link or a node, or all. Ending all also resumes paused nodes."""
+        """Remove the given faults, or those of a link or node. Without arguments, remove all faults
+        and resume paused nodes."""
         if not faults:
             self.client.heal()
         for fault in faults:
@@ -385,40 +386,39 @@ class Cluster(Nodes):
     # The cluster as a whole.
 
     def rolling_restart(self, *, force: bool = False) -> Self:
-        """Restart one node at a time, each after the previous has caught up.
+        """Restart the nodes one at a time, waiting for each to catch up.
 
         Raises:
-            Degraded: it would lose the quorum, and `force` is not set.
+            Degraded: the cluster would lose quorum, and `force` is not set.
         """
         return self.restart("all", rolling=True, force=force)
 
     def add(self, *, learner: bool = False, timeout: Duration = TIMEOUT_S) -> NodeHandle:
-        """Add a node; returns when it has caught up. It is a voter, unless `learner` is set."""
+        """Add a node as a voter, or as a learner with `learner`. Returns once it has caught up."""
         added = self.client.add(learner=learner, timeout_ms=milliseconds(timeout))
         return NodeHandle(self.client, added["node"])
 
     def transfer(self, to: str | None = None, *, timeout: Duration = 5.0) -> Self:
-        """Transfer leadership, by default to the follower that has caught up most."""
+        """Transfer leadership, by default to the most up-to-date follower."""
         self.client.transfer(to, timeout_ms=milliseconds(timeout))
         return self
 
     def save(self, name: str) -> Self:
-        """Save the state of the cluster under a name, for `restore`."""
+        """Save the cluster's state under a name, for `restore`."""
         self.client.save(name)
         return self
 
     def restore(self, name: str) -> Self:
-        """Bring back a saved state: keys, history, revisions, leases and users.
+        """Restore a saved state: keys, history, revisions, leases and users.
 
-        Connections and watches of clients end. Writes after the save are gone, and their revisions
-        will be used again.
+        Client connections and watches are closed. Writes after the save are rolled back, and their
+        revisions are reused.
         """
         self.client.restore(name)
         return self
 
     def reset(self) -> Self:
-        """Restore a clean cluster: no faults, all nodes running, no keys. Only the history
-        remains."""
+        """Remove all faults, start all nodes and delete all keys. Only the history remains."""
         self.heal().start().wait_leader()
         if any(each["name"] == FAKE_NODES for each in self.status()["services"]):
             with suppress(NoSuchNode):  # a service of the user has this name
@@ -437,8 +437,8 @@ class Cluster(Nodes):
     def wait_for(
         self, true: Callable[[StatusDocument], bool], timeout: Duration = TIMEOUT_S
     ) -> StatusDocument:
-        """Wait until a predicate of the status is true. It is checked after events, and every 25
-        ms."""
+        """Wait until a predicate on the status is true. It is checked after each event, and every
+        25 ms."""
         return self._wait_until("predicate", true, timeout)
 
     def _wait_until(
@@ -478,7 +478,7 @@ class Cluster(Nodes):
         return self.wait("no-leader", timeout, for_=for_)
 
     def cross_check_leader(self, timeout: Duration = TIMEOUT_S) -> NodeHandle:
-        """Wait until every running node names the same leader, and it is the latest one elected."""
+        """Wait until all running nodes agree on the most recently elected leader."""
         status = self._wait_until(
             "the same leader on every node",
             lambda status: _named_leaders(status) == {status["leader"]} != {None},
@@ -487,11 +487,11 @@ class Cluster(Nodes):
         return NodeHandle(self.client, str(status["leader"]))
 
     def wait_converged(self, timeout: Duration = TIMEOUT_S) -> Self:
-        """Wait until every running node has applied everything that is committed now."""
+        """Wait until every running node has applied all entries committed so far."""
         return self.wait("converged", timeout)
 
     def wait_applied(self, index: int, timeout: Duration = TIMEOUT_S) -> Self:
-        """Wait until every running node has applied the log entry at an index."""
+        """Wait until every running node has applied the log entry at `index`."""
         self._wait_until(
             f"index {index} on every node",
             lambda status: all(
@@ -507,13 +507,13 @@ class Cluster(Nodes):
 
     @property
     def kv(self) -> KeyValues:
-        """The keys: read, write and watch them."""
+        """The key-value client, to read, write and watch keys."""
         from conclave.tools.api.kv import KeyValues  # loads the messages of etcd's API
 
         return KeyValues(self.client)
 
     def check_consistent(self, timeout: Duration = TIMEOUT_S) -> int:
-        """Compare the keys of all running voters at one revision; returns the revision.
+        """Compare the keys of all running voters at one revision, and return that revision.
 
         Raises:
             Inconsistent: they differ; data: `revision` and `hashes` (node → checksum).
@@ -526,12 +526,13 @@ class Cluster(Nodes):
             return compare(client.status(), seconds(timeout), client.token())
 
     def compact(self) -> int:
-        """Remove the history of all keys up to the newest revision; returns it. Watches from an
-        older revision are refused afterwards."""
+        """Compact the history up to the latest revision, and return that revision. Watches from an
+        older revision are then rejected."""
         return self.client.compact()
 
     def clear(self) -> Self:
-        """Delete all keys, leases and alarms. The revision continues, users and roles stay."""
+        """Delete all keys, leases and alarms. Users and roles are kept, and the revision is not
+        reset."""
         from conclave.cluster.client.contents import clear
 
         clear(self.status(), self.client.token())

@@ -41,7 +41,7 @@ def seconds(duration: Duration) -> float:
     """A duration in seconds.
 
     Raises:
-        ValueError: the text is no duration.
+        ValueError: the text is not a valid duration.
     """
     return go_duration(duration) if isinstance(duration, str) else duration
 
@@ -70,7 +70,7 @@ def await_event(client: ClusterClient) -> None:
 
 
 class Fault:
-    """An injected fault. Leaving its `with` block heals it, and no other fault.
+    """An injected fault. Exiting its `with` block removes this fault only.
 
     Without `with`, it lasts until `heal` or for the given time.
     """
@@ -81,7 +81,7 @@ class Fault:
         """IDs as `faults` shows them; a pause has none."""
 
     def heal(self) -> None:
-        """End the fault. Succeeds if the fault or the cluster has already ended."""
+        """Remove the fault. Succeeds if the fault is already gone or the cluster has stopped."""
         with suppress(NotRunning):
             self._undo()
 
@@ -108,23 +108,24 @@ class Nodes:
         self.client = client
 
     def start(self, nodes: str = "down", *, wait: bool = True) -> Self:
-        """Start nodes; by default, return when they serve clients."""
+        """Start nodes. By default, returns once they serve clients."""
         self.client.start([nodes], wait=wait)
         return self
 
     def stop(self, nodes: str, *, timeout: Duration = 10.0) -> Self:
-        """Stop nodes; a leader hands over first. After the timeout they are killed."""
+        """Stop nodes gracefully, and kill them after `timeout`. A leader transfers leadership
+        first."""
         self.client.stop([nodes], timeout_ms=milliseconds(timeout))
         return self
 
     def restart(
         self, nodes: str, *, rolling: bool = False, timeout: Duration = 10.0, force: bool = False
     ) -> Self:
-        """Stop and start nodes; returns when they serve. Those that do not stop in time are killed.
+        """Restart nodes, killing any that do not stop in time. Returns once they serve clients.
 
         Args:
             rolling: one node at a time, each after the previous has caught up.
-            force: go on with a rolling restart that loses the quorum.
+            force: continue a rolling restart even if it loses quorum.
         """
         self.client.restart([nodes], timeout_ms=milliseconds(timeout), rolling=rolling, force=force)
         return self
@@ -140,13 +141,14 @@ class Nodes:
         gap: Duration = 0.0,
         force: bool = False,
     ) -> Self:
-        """Send a signal without warning. SIGKILL returns when the processes have ended.
+        """Send a signal without a graceful shutdown. With SIGKILL, returns once the processes have
+        exited.
 
         Args:
             power_loss: also remove writes that were not synced.
             rolling: one node at a time. Each is started again and has caught up before the next.
             gap: pause between two nodes.
-            force: go on with a rolling kill that loses the quorum.
+            force: continue a rolling kill even if it loses quorum.
         """
         self.client.kill(
             [nodes],
@@ -160,12 +162,12 @@ class Nodes:
         return self
 
     def pause(self, nodes: str, *, for_: Duration | None = None) -> Self:
-        """Suspend the processes of nodes."""
+        """Pause the nodes' processes."""
         self.client.pause([nodes], for_ms=maybe_milliseconds(for_))
         return self
 
     def paused(self, nodes: str, *, for_: Duration | None = None) -> Fault:
-        """The same as a `Fault`: healing it resumes the nodes that this call paused."""
+        """Pause nodes and return a `Fault`. Healing it resumes the nodes that this call paused."""
         done = self.client.pause([nodes], for_ms=maybe_milliseconds(for_))["done"]
 
         def resume() -> None:
@@ -191,8 +193,8 @@ class Nodes:
         clock_rate: float | None = None,
         for_: Duration | None = None,
     ) -> Fault:
-        """Limit the processor time of nodes or services, slow or fail the disks of nodes, or shift
-        their clocks."""
+        """Limit the CPU of nodes or services, make the nodes' disks slow or fail, or shift their
+        clocks."""
         changed = self.client.slow(
             [nodes],
             cpu=cpu,
@@ -214,7 +216,7 @@ class Nodes:
         count: int | None = None,
         for_: Duration | None = None,
     ) -> Fault:
-        """Make nodes fail or wait at a named place of their code."""
+        """Make nodes fail or sleep at a failpoint, a named place in their code."""
         changed = self.client.failpoint(
             [nodes],
             point,
@@ -226,22 +228,22 @@ class Nodes:
         return fault_of(self.client, changed)
 
     def defrag(self, nodes: str, *, timeout: Duration = 120.0) -> Self:
-        """Rewrite the databases of nodes without their unused space, one after the other."""
+        """Defragment the nodes' databases to free unused space, one node at a time."""
         self.client.defrag([nodes], timeout_ms=milliseconds(timeout))
         return self
 
     def promote(self, nodes: str, *, timeout: Duration = TIMEOUT_S) -> Self:
-        """Turn learners into voters, once they have caught up."""
+        """Promote learners to voters once they have caught up."""
         self.client.promote([nodes], timeout_ms=milliseconds(timeout))
         return self
 
     def remove(self, nodes: str, *, timeout: Duration = TIMEOUT_S) -> Self:
-        """Remove nodes from the cluster for good."""
+        """Permanently remove nodes from the cluster."""
         self.client.remove([nodes], timeout_ms=milliseconds(timeout))
         return self
 
     def replace(self, nodes: str, *, timeout: Duration = TIMEOUT_S) -> Self:
-        """Replace each node by an empty one with a new member ID."""
+        """Replace each node with an empty one that has a new member ID."""
         self.client.replace([nodes], timeout_ms=milliseconds(timeout))
         return self
 
@@ -292,7 +294,7 @@ class ProcessHandle:
 
 
 class NodeHandle(ProcessHandle):
-    """One node by name, without state of its own."""
+    """A reference to one node by name. It holds no state."""
 
     failpoint = _single_node_method(Nodes.failpoint)
     defrag = _chainable_method(Nodes.defrag)
@@ -307,20 +309,20 @@ class NodeHandle(ProcessHandle):
 
     @property
     def endpoint(self) -> str:
-        """Its client endpoint: host:port, with TLS https://host:port."""
+        """The node's client endpoint: host:port, or https://host:port with TLS."""
         return self.status["client"]
 
     @property
     def log(self) -> Path:
-        """The path of its log file."""
+        """The path to the node's log file."""
         return Path(self.client.logs([self.name])[self.name])
 
     def mark_log(self) -> int:
-        """The current end of its log, for `wait_log`."""
+        """The current end position of the log, for `wait_log`."""
         return size_of(self.log)
 
     def wait_log(self, pattern: str, *, since: int = 0, timeout: Duration = TIMEOUT_S) -> str:
-        """Wait for a log line that matches a regular expression; returns the line.
+        """Wait for a log line that matches a regular expression, and return the line.
 
         Args:
             since: result of `mark_log`; 0 = search the whole log.

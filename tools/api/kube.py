@@ -57,7 +57,7 @@ SETTLED_S: Final = 120.0
 
 
 class KubeControlPlane(Generic[C]):
-    """A running control plane. Leaving its context ends it."""
+    """A running control plane. Exiting its `with` block stops it."""
 
     def __init__(self, cluster: C, parts: Sequence[plane.Started], fake_nodes: int) -> None:
         self.cluster = cluster
@@ -84,7 +84,7 @@ class KubeControlPlane(Generic[C]):
         self.down()
 
     def down(self) -> None:
-        """End the control plane. The cluster runs on and keeps the objects."""
+        """Stop the control plane. The cluster keeps running and retains the objects."""
         client = self.cluster.client
         with suppress(NotRunning):
             plane.end(client, client.status())
@@ -108,7 +108,7 @@ class KubeControlPlane(Generic[C]):
         return found
 
     def is_at_rest(self) -> bool:
-        """Look once, without a pause, for the state that `wait_at_rest` waits for. A single look
+        """Check once, without waiting, for the state that `wait_at_rest` waits for. A single check
         can miss an event that is on its way to a controller."""
         return self._rest.is_reached()
 
@@ -129,24 +129,24 @@ class KubeControlPlane(Generic[C]):
         a few milliseconds.
 
         Raises:
-            WaitTimeout: a kind is not served, or the controller manager does not start.
+            WaitTimeout: a kind is unavailable, or the controller manager does not start.
         """
         self._kinds.discover()
         return self
 
     def save(self, name: str = "clean") -> Self:
-        """Remember all objects under a name, for `restore` of this object. First calls
-        `discover_kinds`, and waits up to 20 s for rest."""
+        """Save all objects under a name, for this object's `restore`. First calls `discover_kinds`,
+        and waits up to 20 s for the objects to stop changing."""
         self.saved[name] = self._restorer.save()
         return self
 
     def restore(self, name: str = "clean") -> Self:
-        """Bring back the objects of `save`, and delete newer ones; returns when no earlier work of
-        Kubernetes can change them. Controllers notice it as any other change.
+        """Restore the saved objects, and delete newer ones. Returns once no pending work in
+        Kubernetes can change them. Controllers see the restore like any other change.
 
         Raises:
             BadRequest: nothing was saved under this name.
-            WaitTimeout: another program creates objects again and again.
+            WaitTimeout: another program keeps recreating objects.
         """
         if name not in self.saved:
             raise BadRequest(f"no objects were saved as {name!r}", hint="call kube.save() first")

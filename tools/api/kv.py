@@ -38,7 +38,7 @@ BATCH_BYTES: Final = 512 * 1024
 
 
 class KeyValues:
-    """Reads, writes and watches keys. Calls from several threads do not wait for each other."""
+    """Reads, writes and watches keys. Calls from different threads do not block each other."""
 
     def __init__(self, cluster: ClusterClient) -> None:
         self._cluster = cluster
@@ -46,26 +46,27 @@ class KeyValues:
     # Reading.
 
     def get(self, key: Text, *, timeout: Duration = TIMEOUT_S) -> bytes | None:
-        """The value of a key; None = it does not exist. Sees every write that was acknowledged."""
+        """The value of a key, or None if it does not exist. Reflects every acknowledged write."""
         answer = self._range(rpc.RangeRequest(key=_key(key)), timeout)
         return bytes(answer.kvs[0].value) if answer.kvs else None
 
     def get_prefix(self, prefix: Text = "", *, timeout: Duration = TIMEOUT_S) -> dict[bytes, bytes]:
-        """Keys that start with `prefix`, with their values, in order; by default all."""
+        """The keys that start with `prefix` and their values, sorted by key. By default, all
+        keys."""
         key, end = prefix_range(_bytes(prefix))
         answer = self._range(rpc.RangeRequest(key=key, range_end=end), timeout)
         return {bytes(pair.key): bytes(pair.value) for pair in answer.kvs}
 
     def revision(self, *, timeout: Duration = TIMEOUT_S) -> int:
-        """The revision of the newest write."""
+        """The revision of the latest write."""
         answer = self._range(rpc.RangeRequest(key=b"\0", count_only=True), timeout)
         return int(answer.header.revision)
 
     # Writing.
 
     def put(self, key: Text, value: Text, *, lease: int = 0, timeout: Duration = TIMEOUT_S) -> int:
-        """Write a key; returns the revision. With `lease`, the key is deleted when the lease
-        ends."""
+        """Write a key and return the revision. With `lease`, the key is deleted when the lease
+        expires or is revoked."""
         request = rpc.PutRequest(key=_key(key), value=_bytes(value), lease=lease)
         with self._writing("put", timeout) as client:
             return int(client.put(request).header.revision)
@@ -73,7 +74,7 @@ class KeyValues:
     def update(
         self, pairs: Mapping[K, Text], *, lease: int = 0, timeout: Duration = TIMEOUT_S
     ) -> None:
-        """Write many keys fast, in several transactions. `timeout` is for each."""
+        """Write many keys in batched transactions. `timeout` applies to each transaction."""
         status = self._cluster.status()
         keys_max = int(status["settings"].get("max-txn-ops", TXN_OPS_MAX))
         client = connect(status, self._cluster.token(), seconds(timeout))
@@ -84,7 +85,8 @@ class KeyValues:
     def delete(
         self, key: Text = "", *, prefix: Text | None = None, timeout: Duration = TIMEOUT_S
     ) -> int:
-        """Delete a key, or all keys that start with `prefix`; returns how many there were."""
+        """Delete a key, or all keys that start with `prefix`. Returns the number of deleted
+        keys."""
         first, end = _range_of(key, prefix)
         with self._writing("delete", timeout) as client:
             return int(
@@ -100,7 +102,7 @@ class KeyValues:
         lease: int = 0,
         timeout: Duration = TIMEOUT_S,
     ) -> bool:
-        """Write and delete keys in one step, if keys have the values in `when`.
+        """Atomically write and delete keys, if the keys in `when` have the given values.
 
         Args:
             when: expected values, as `get` returns them: None = the key does not exist.
@@ -121,12 +123,12 @@ class KeyValues:
             return bool(client.txn(request).succeeded)
 
     def grant(self, ttl: int, *, timeout: Duration = TIMEOUT_S) -> int:
-        """Grant a lease for `ttl` seconds; returns its ID, for `put`."""
+        """Grant a lease for `ttl` seconds, and return its ID for `put`."""
         with self._writing("grant", timeout) as client:
             return client.lease_grant(ttl)
 
     def revoke(self, lease: int, *, timeout: Duration = TIMEOUT_S) -> None:
-        """End a lease, which deletes its keys."""
+        """Revoke a lease, which deletes its keys."""
         with self._writing("revoke", timeout) as client:
             client.lease_revoke(lease)
 
@@ -140,7 +142,7 @@ class KeyValues:
         since: int | None = None,
         timeout: Duration = TIMEOUT_S,
     ) -> Watcher:
-        """Watch a key, or all keys that start with `prefix`: an iterator of `Change`.
+        """Watch a key, or all keys that start with `prefix`. Returns an iterator of `Change`.
 
         Args:
             since: yield the changes after this revision; None = those after this call.
@@ -152,7 +154,7 @@ class KeyValues:
         return Watcher(self._cluster, first, end, after, seconds(timeout))
 
     def wait(self, key: Text, value: Text | None, *, timeout: Duration = TIMEOUT_S) -> None:
-        """Wait until a key has a value; None = until it does not exist.
+        """Wait until a key has the given value or, with None, until it does not exist.
 
         Raises:
             WaitTimeout: it had another value all the time.

@@ -23,7 +23,8 @@ if TYPE_CHECKING:
 
 
 class ServiceHandle(ProcessHandle):
-    """A service that runs beside the nodes. Leaving the context ends it, and keeps its figures."""
+    """A service that runs alongside the nodes. Exiting its `with` block stops it, and its metrics
+    remain readable."""
 
     def __init__(self, client: ClusterClient, name: str, *, since_ms: float = 0.0) -> None:
         """`since_ms`: older records of the trace belong to an earlier service of this name."""
@@ -32,7 +33,7 @@ class ServiceHandle(ProcessHandle):
         self._last: ServiceDocument | None = None
 
     def status(self) -> ServiceDocument:
-        """The service in the status document; after `close`, its last state.
+        """The service's entry in the status. After `close`, its last state.
 
         Raises:
             NoSuchNode: the cluster has no service of this name.
@@ -50,12 +51,12 @@ class ServiceHandle(ProcessHandle):
 
     @property
     def replicas(self) -> list[str]:
-        """The names of its replicas; without any, its own."""
+        """The names of the replicas, or the service's own name if it has none."""
         return self.status().get("replicas", [self.name])
 
     @property
     def outages(self) -> list[OutageDocument]:
-        """The newest outages, oldest first."""
+        """The most recent outages, oldest first."""
         return self.status()["outages"]
 
     @property
@@ -64,8 +65,8 @@ class ServiceHandle(ProcessHandle):
         return self.status()["unavailable_max_ms"] / 1e3
 
     def trace(self) -> list[Record]:
-        """The requests of all its replicas so far, oldest first; also after `close`. A record has
-        the fields of `conclave trace --json` as attributes.
+        """The requests of all replicas so far, oldest first. Also works after `close`. Each record
+        has the fields of `conclave trace --json` as attributes.
 
         Raises:
             Conflict: the service was added without `trace=True`.
@@ -85,7 +86,7 @@ class ServiceHandle(ProcessHandle):
         return settled(each for each in records if each.time_ms >= self._since_ms)
 
     def close(self) -> None:
-        """End the service and remove it from the cluster."""
+        """Stop the service and remove it from the cluster."""
         if self._last is None:
             self._last = self.status()
             self.client.remove_service(self.name)

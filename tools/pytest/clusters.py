@@ -53,17 +53,17 @@ class PytestCluster(DrillCluster):
         timeout: Duration | None = None,
         **service_keys: Any,
     ) -> SearchReport:
-        """Run a scenario with one fault at each request of a program, as `conclave explore` does.
-        A finding fails the test, and so does an inconclusive search. Flaky runs, runs that were not
-        reached, and notes become a warning.
+        """Run a scenario with one fault at each request of a program, like `conclave explore`. A
+        finding or an inconclusive search fails the test. Flaky runs, runs that were not reached,
+        and notes produce a warning.
 
         Each run has a new cluster with the engine of this one. The program is its service `app`.
 
         Args:
-            command: a command of the shell, or a list of words. `{port}` stands for its port.
-            scenario: `scenario(cluster, service)` uses the program, and fails by an exception.
+            command: a shell command, or a list of arguments. `{port}` expands to its port.
+            scenario: `scenario(cluster, service)` uses the program, and fails by raising.
                 After the fault, it is called again if it has failed. Without a scenario, the
-                program exits by itself, and its second run has to succeed.
+                program runs to completion, and its second run must succeed.
             setup: `setup(cluster)` is called before the program starts.
             expect: `expect(cluster, service)` is repeated at the end, until it neither raises an
                 exception nor returns False.
@@ -75,7 +75,7 @@ class PytestCluster(DrillCluster):
 
         Raises:
             AssertionError: with the text of the findings. Its attribute `report` is the report.
-            BadRequest, BadDrill: an argument cannot work.
+            BadRequest, BadDrill: an argument is invalid.
         """
         __tracebackhide__ = True
         from conclave.tools.pytest import explore  # few tests need it

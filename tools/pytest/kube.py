@@ -45,16 +45,16 @@ class PytestKube(KubeControlPlane[Some]):
         recovery: Duration | None = None,
         **service_keys: Any,
     ) -> SearchReport:
-        """Run steps with one fault at each request of a controller, as `conclave explore` does.
-        After each step, the objects have to become what they were without a fault. A finding fails
-        the test, and so does an inconclusive search. Learned masks and notes become a warning.
+        """Run steps with one fault at each request of a controller, like `conclave explore`. After
+        each step, the objects must converge to the state they reach without a fault. A finding or
+        an inconclusive search fails the test. Learned masks and notes produce a warning.
 
         Each run begins with the objects that exist after `setup`, and so does the rest of the test.
-        The controller is the service `app`. A step is a command of the shell, or a function that
+        The controller is the service `app`. A step is a shell command, or a function that
         fails by an exception. It may take this control plane, and then the `ServiceHandle`.
 
         Args:
-            command: a command of the shell, or a list of words.
+            command: a shell command, or a list of words.
             scenario: one step or several. Without any, the program exits by itself, and its second
                 run has to succeed.
             setup: steps that run once, before the first run.

@@ -72,7 +72,7 @@ def pytest_collection_finish(session: pytest.Session) -> None:
 
 @pytest.fixture
 def conclave_cluster(request: pytest.FixtureRequest) -> Iterator[PytestCluster]:
-    """A new cluster for this test. It ends with the test, also if pytest is killed."""
+    """A new cluster for this test. It stops when the test ends, even if pytest is killed."""
     from conclave.tools.pytest.clusters import new_cluster
 
     with new_cluster(settings_of(request)) as cluster:
@@ -81,13 +81,14 @@ def conclave_cluster(request: pytest.FixtureRequest) -> Iterator[PytestCluster]:
 
 @pytest.fixture
 def conclave_cluster_session(request: pytest.FixtureRequest, _conclave_pool: Pool) -> PytestCluster:
-    """A cluster that tests share. At the start of each, all nodes run, without faults and data."""
+    """A cluster shared between tests. Each test starts with all nodes running, no faults and no
+    data."""
     return _conclave_pool.lend(settings_of(request))
 
 
 @pytest.fixture
 def conclave_cluster_async(conclave_cluster: PytestCluster) -> AsyncCluster:
-    """The same as `conclave_cluster`, for tests with asyncio."""
+    """Like `conclave_cluster`, for asyncio tests."""
     from conclave.tools.api.async_cluster import AsyncCluster
 
     return AsyncCluster(conclave_cluster)
@@ -95,8 +96,8 @@ def conclave_cluster_async(conclave_cluster: PytestCluster) -> AsyncCluster:
 
 @pytest.fixture(scope="session")
 def conclave_cluster_factory() -> Iterator[Callable[..., PytestCluster]]:
-    """A function that starts a cluster with fields of `ClusterConfig`. The clusters end with the
-    session."""
+    """A function that takes `ClusterConfig` fields and starts a cluster. The clusters stop at the
+    end of the session."""
     from conclave.tools.pytest.clusters import new_cluster
 
     with ExitStack() as clusters:
@@ -107,8 +108,8 @@ def conclave_cluster_factory() -> Iterator[Callable[..., PytestCluster]]:
 def conclave_kube(
     _conclave_kube_lent: PytestKube[PytestCluster],
 ) -> Iterator[PytestKube[PytestCluster]]:
-    """A Kubernetes control plane with three fake nodes. At the start of each test, all nodes run,
-    and it has the objects of a new one. During the test, KUBECONFIG names it."""
+    """A Kubernetes control plane with three fake nodes. Each test starts with all nodes running and
+    only the initial objects. KUBECONFIG points to it during the test."""
     from conclave.tools.pytest.kube import as_only_cluster
 
     with as_only_cluster(_conclave_kube_lent):  # again: an earlier fixture may have set KUBECONFIG

@@ -48,7 +48,7 @@ def outcome(check: Check, answer: bytes | None = None, tls: ssl.SSLContext | Non
         (b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nup", "ok"),
         (b"HTTP/1.0 302 Found\r\n\r\n", "ok"),
         (b"HTTP/1.1 503 No\r\nContent-Length: 0\r\n\r\n", "HTTP status 503"),
-        (b"", "the connection was closed without an answer"),
+        (b"", "the connection was closed without a response"),
         (b"hello\r\n\r\n", "invalid HTTP response: illegal status line: bytearray(b'hello')"),
     ],
 )
