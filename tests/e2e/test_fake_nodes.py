@@ -197,8 +197,8 @@ def test_pods_follow_their_spec(space):
     )
     assert space.await_phase("late", "Failed")["reason"] == "DeadlineExceeded"
     space.await_warning("typo", "did you mean conclave/exit-after?")
-    space.await_warning("outside", "move it to the annotations of the pod template")
-    space.await_warning("image", "is no name of an image")
+    space.await_warning("outside", "move it to the pod template's annotations")
+    space.await_warning("image", "is not a valid image name")
     space.await_warning("needs", 'secret "later" not found')
     space.until(lambda: "waiting" in space.container("needs")["state"])
     assert space.status("needs")["phase"] == "Pending"
@@ -225,6 +225,7 @@ def test_job_fails_by_its_exit_code_and_replaces_a_deleted_pod(space):
     space.client.delete(f"{space.core}/pods/{first}")
 
     space.until(lambda: space.client.names(running) not in ([], [first]))
+    space.until(lambda: space.client.get(f"{jobs}/long")["status"].get("failed"))
     status = space.client.get(f"{jobs}/long")["status"]
     assert (status["failed"], status.get("succeeded", 0)) == (1, 0)
 

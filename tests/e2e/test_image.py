@@ -8,7 +8,6 @@ import signal
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
-from time import sleep
 
 import pytest
 
@@ -43,10 +42,11 @@ def image(podman: Podman) -> str:
 
 
 def wait_ready(podman: Podman, name: str) -> None:
-    """The timeout of the test ends a hang."""
-    while podman.run("exec", name, "conclave", "wait", "ready").returncode:
+    def is_ready() -> bool:
         assert podman.state(name) == "running", podman("logs", name)
-        sleep(0.1)
+        return not podman.run("exec", name, "conclave", "wait", "ready").returncode
+
+    until(is_ready)
 
 
 @pytest.fixture(scope="module")
@@ -90,9 +90,11 @@ def test_health_check_succeeds(podman: Podman, container: str) -> None:
 def test_first_process_waits_for_orphans(podman: Podman, container: str) -> None:
     podman("exec", container, *LEAVE_ORPHAN)  # another is from before the cluster was ready
 
-    while "sleep" in (processes := podman("exec", container, "ps", "-eo", "stat,comm")):
-        sleep(0.1)
-    assert not [line for line in processes.splitlines() if line.startswith("Z")]
+    def processes() -> str:
+        return podman("exec", container, "ps", "-eo", "stat,comm")
+
+    until(lambda: "sleep" not in processes())
+    assert not [line for line in processes().splitlines() if line.startswith("Z")]
 
 
 def test_stop_ends_the_cluster_in_order(podman: Podman, image: str) -> None:
@@ -110,7 +112,7 @@ def test_volume_of_another_user_is_refused_with_a_way_out(
 
     assert "belongs to root, not to uid 1000" in ran.stderr
     assert "--user 0" in ran.stderr
-    assert "chown -R 1000 FOLDER, the one that is mounted at /data" in ran.stderr
+    assert "chown -R 1000 DIR, the directory mounted at /data" in ran.stderr
 
 
 def test_folder_of_the_usual_user_serves_without_any_capability(
@@ -179,7 +181,7 @@ def test_variables_of_etcd_neither_stop_nor_hide_a_cluster(
         wait_ready(podman, name)
 
         assert podman("exec", name, "etcdctl", "get", "greeting") == "greeting\nhello\n"
-        warning = "without effect: ALLOW_NONE_AUTHENTICATION, ETCD_NAME"
+        warning = "ignoring environment variables: ALLOW_NONE_AUTHENTICATION, ETCD_NAME"
         assert warning in podman.run("logs", name).stderr
 
 
@@ -226,7 +228,7 @@ def test_any_account_runs_it_and_a_second_container_on_its_volume_is_refused(
         )
 
         assert second.returncode == Exit.CONFLICT
-        assert "already runs in another container" in second.stderr
+        assert "is already running in another container" in second.stderr
         status = json.loads(podman("exec", first, "conclave", "status", "--json"))
         assert (status["state"], len(status["nodes"])) == ("READY", 1)
 

@@ -44,7 +44,7 @@ def test_rollout_ends_and_no_watch_misses_an_event(home):
     (folder,) = (home.directory / "data" / "conclave" / "drills").glob("*-kube-leader-kill")
     report = load_report(folder)
     last = [each.text for each in report.injections if each.verb == "exec"][-1]
-    assert "the rollout is complete, the watch has told of each write once" in last
+    assert "the rollout is complete and the watch delivered each write exactly once" in last
     assert {each.name for each in report.services} == set(drill["services"])
 
 
@@ -72,4 +72,4 @@ def test_external_etcd_gets_no_control_plane(home, option):
     refused = home("drill", "run", "--kube", "leader-kill", option, "unread")
 
     assert refused.returncode == Exit.USAGE
-    assert f"{option} excludes --kube" in refused.stderr
+    assert f"{option} cannot be used with --kube" in refused.stderr

@@ -190,7 +190,7 @@ def test_killed_mirror_goes_on_where_it_was(ground: Ground, ends: tuple[Seat, Se
             writer.wait_for(50)
             mirror.started.kill()
             writer.wait_for(50)
-    last = ground.mirror(*addresses)
+    last = ground.mirror(*addresses).follows()
 
     wanted = state(source)
     until(lambda: state(dest) == wanted)
@@ -202,8 +202,9 @@ def test_copy_that_was_killed_goes_on_behind_its_last_page(
     ground: Ground, ends: tuple[Seat, Seat]
 ) -> None:
     source, dest = (ground.client(seat) for seat in ends)
-    for number in range(3_000):
-        put(source, f"{number:04}", "")
+    for start in range(0, 3_000, 100):
+        puts = (rpc.PutRequest(key=b"%04d" % number) for number in range(start, start + 100))
+        source.txn(rpc.TxnRequest(success=[rpc.RequestOp(request_put=each) for each in puts]))
     addresses = ends[0].endpoint, ends[1].endpoint
     first = ground.mirror(*addresses, "--max-txn-ops=5")
     until(lambda: first.steps())
@@ -312,7 +313,7 @@ def test_second_mirror_to_the_same_place_ends_one_of_them(
         ended, running = sorted(mirrors, key=lambda mirror: mirror.started.process.poll() is None)
         writer.wait_for(20)
 
-    assert "is there another mirror?" in ended.failure()["message"]
+    assert "is a second mirror running?" in ended.failure()["message"]
     assert running.started.process.poll() is None
     wanted = state(source)
     dest = ground.client(ends[1])
@@ -369,10 +370,15 @@ def test_what_cannot_be_mirrored_is_refused(ground: Ground) -> None:
     fixture = ground.fixture(MIRROR)
     nobody = Seat("nobody").endpoint
     runs = {
-        "share keys": [seat.endpoint, seat.endpoint, "--prefix=a", "--dest-prefix=ab"],
-        "cannot be reached": [nobody, seat.endpoint, "--timeout=100ms"],
+        "source and destination overlap": [
+            seat.endpoint,
+            seat.endpoint,
+            "--prefix=a",
+            "--dest-prefix=ab",
+        ],
+        "is unreachable": [nobody, seat.endpoint, "--timeout=100ms"],
         "--delete-extras": [seat.endpoint, nobody, "--on-compaction=restart"],
-        "exclude each other": [seat.endpoint, nobody, "--dest-prefix=a", "--no-dest-prefix"],
+        "are mutually exclusive": [seat.endpoint, nobody, "--dest-prefix=a", "--no-dest-prefix"],
     }
 
     said = {text: fixture.run(*words) for text, words in runs.items()}

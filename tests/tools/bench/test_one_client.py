@@ -32,7 +32,7 @@ def test_every_member_gets_writes_and_every_watcher_sees_them(work: Work, second
 
 
 def test_endpoint_that_does_not_answer_is_an_error() -> None:
-    with pytest.raises(BenchFailed, match="no answer"):
+    with pytest.raises(BenchFailed, match="no response"):
         run_one_client(["127.0.0.1:1"], "put", 0.1, b"")
 
 

@@ -93,12 +93,12 @@ BOMB = "a0: &a0 [x, x]\n" + "".join(f"a{n}: &a{n} [*a{n - 1}, *a{n - 1}]\n" for 
 @pytest.mark.parametrize(
     ("content", "text"),
     [
-        (BOMB, "aliases make this larger"),
-        ("a: &a [*a]", "aliases make this larger"),
+        (BOMB, "too large after expanding aliases"),
+        ("a: &a [*a]", "too large after expanding aliases"),
         ("a: " + "[" * 100_000, ":1: nested deeper than 50"),
         ("a: b\n? [c]\n: d", "a.yml:2: found unhashable key"),
         ("a: b\nc: \x07", r"a.yml:2: .*U\+0007"),
-        ("a: b\nc: é".encode("latin-1"), "a.yml:2: the encoding is not UTF-8"),
+        ("a: b\nc: é".encode("latin-1"), "a.yml:2: invalid UTF-8"),
     ],
 )
 def test_file_that_cannot_be_used_is_refused_with_its_line(content: str | bytes, text: str) -> None:

@@ -203,7 +203,7 @@ def test_unprotected_peer_port_causes_one_warning() -> None:
 
     assert read(arguments, {}, FLAGS).warnings == [
         (
-            "the peer port takes no certificates, and is open to all accounts of this machine",
+            "the peer port does not use TLS and is open to all users of this machine",
             {"flags": "--peer-cert-file --peer-key-file"},
         )
     ]
@@ -233,7 +233,7 @@ def test_help_lists_every_flag_and_names_unserved_ones() -> None:
     for flag in FLAGS.values():
         at = lines.index(f"  --{flag.name} '{flag.default}'")
         assert lines.count(lines[at]) == 1
-        prefix = {Use.SERVED: "", Use.REFUSED: "Refused: "}.get(flag.use, "Has no effect: ")
+        prefix = {Use.SERVED: "", Use.REFUSED: "Not supported: "}.get(flag.use, "Has no effect: ")
         assert lines[at + 1] == f"    {prefix}{flag.help}"
 
 

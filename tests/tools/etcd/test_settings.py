@@ -102,15 +102,15 @@ def test_keepalive_of_zero_is_off() -> None:
 @pytest.mark.parametrize(
     ("arguments", "text"),
     [
-        (["--listen-peer-urls=http://10.0.0.1:2380"], "speak over loopback"),
+        (["--listen-peer-urls=http://10.0.0.1:2380"], "communicate over loopback"),
         (["--listen-peer-urls=https://127.0.0.1:2380"], "without TLS"),
-        (["--listen-peer-urls=http://127.0.0.1:1,http://127.0.0.1:2"], "one is served"),
+        (["--listen-peer-urls=http://127.0.0.1:1,http://127.0.0.1:2"], "only one is supported"),
         (["--initial-cluster=a=b"], "error setting up initial cluster"),
         (["--log-outputs=default,x"], "is not supported"),
         (["--log-format=xml"], "--log-format"),
-        (["--max-request-bytes=99999999"], "limits contradict each other"),
+        (["--max-request-bytes=99999999"], "conflicting limits"),
         (["--advertise-client-urls=http://:1"], "unexpected empty host"),
-        (["--auth-token=jwt"], "sign-method is one of"),
+        (["--auth-token=jwt"], "sign-method must be one of"),
         (["--auto-compaction-mode=never"], "auto-compaction-mode"),
         (["--auto-compaction-retention=soon"], "auto-compaction-retention"),
         (["--listen-metrics-urls=https://127.0.0.1:3"], "must be provided for metrics secure url"),
@@ -133,7 +133,7 @@ def test_keepalive_of_zero_is_off() -> None:
                 "--listen-client-urls=http://127.0.0.1:1,https://127.0.0.1:1",
                 "--advertise-client-urls=http://127.0.0.1:1",
             ],
-            "127.0.0.1:1 use one port both with and without TLS",
+            "127.0.0.1:1 use the same port with and without TLS",
         ),
     ],
 )
@@ -294,8 +294,8 @@ def test_token_makes_another_cluster() -> None:
         (members(ONE), TWO, "--initial-cluster has n1=.* but missing"),
         (members(ONE), f"{ONE},{TWO}", "--initial-advertise-peer-urls has .* but missing"),
         (members(ONE, ONE), ONE, "duplicate url"),
-        (members(ONE, "http://10.0.0.1:2"), ONE, "member n2 at http://10.0.0.1:2 cannot be"),
-        (members(ONE, "https://127.0.0.1:2"), ONE, "member n2 .* cannot be reached"),
+        (members(ONE, "http://10.0.0.1:2"), ONE, "member n2 at http://10.0.0.1:2 is unreachable"),
+        (members(ONE, "https://127.0.0.1:2"), ONE, "member n2 .* is unreachable"),
         ({}, ONE, 'couldn\'t find local name "n1"'),
     ],
 )
@@ -388,7 +388,11 @@ def test_record_that_cannot_be_used_is_refused(data_dir: DataDirectory, content:
 
 @pytest.mark.parametrize(
     ("foreign", "text"),
-    [("member/wal", "was made by etcd"), ("member/snap", "made by etcd"), ("cluster.json", "up")],
+    [
+        ("member/wal", "was created by etcd"),
+        ("member/snap", "created by etcd"),
+        ("cluster.json", "up"),
+    ],
 )
 def test_data_directory_of_another_program_is_refused(
     tmp_path: Path, foreign: str, text: str

@@ -47,6 +47,6 @@ def test_member_refuses_a_cluster_on_another_machine(tmp_path):
         members = f"default=http://localhost:2380,b=http://127.0.0.1:{port}"
         flags = read([f"--data-dir={tmp_path}", f"--initial-cluster={members}"], {}, FLAGS)
 
-        with pytest.raises(Refused, match="runs on another machine"):
+        with pytest.raises(Refused, match="is running on another machine"):
             bootstrap(build_settings(flags, peers_on_network=True), Journal([], "info", "json"))
         answering.join()

@@ -35,7 +35,7 @@ def test_path_finds_its_field(path, value):
     "path", ["", "a..b", "a[", "a[]", "{.a}", "a=1", r"a\.b", 'a[?(@.type=="Ready")]']
 )
 def test_invalid_path_is_refused(path):
-    with pytest.raises(BadProbe, match="is not a valid path"):
+    with pytest.raises(BadProbe, match="is not a valid field path"):
         Field.parse(path)
 
 

@@ -54,8 +54,8 @@ def test_certificates_in_the_kubeconfig(certificates, tmp_path):
 @pytest.mark.parametrize(
     ("server", "change", "message"),
     [
-        ("https://h:1", {"current-context": "other"}, "no context 'other'"),
-        ("https://h:1", {"clusters": []}, "no cluster 'c'"),
+        ("https://h:1", {"current-context": "other"}, "context 'other' not found"),
+        ("https://h:1", {"clusters": []}, "cluster 'c' not found"),
         ("https://h:1", {"clusters": 7}, "clusters"),
         ("h:1", {}, "https://HOST:PORT"),
         ("https://h:x", {}, "Port"),
@@ -80,5 +80,5 @@ def test_missing_files_are_named(tmp_path):
 
 def test_text_that_is_no_yaml_is_refused(tmp_path):
     (tmp_path / "config").write_text("a: [")
-    with pytest.raises(BadKubeconfig, match="no YAML"):
+    with pytest.raises(BadKubeconfig, match="is not valid YAML"):
         load_kubeconfig(tmp_path / "config")

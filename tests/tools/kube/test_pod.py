@@ -217,9 +217,7 @@ def test_probe_needs_the_port_that_it_names(probe, action, port, passes):
     pod = Pod(containers=[WEB | {"ports": ports, probe: {action: {"port": port}}}]).run(60)
 
     assert pod.holds("Ready") is passes
-    assert ['no port with the name "htpp"' in each for each in pod.warnings] == [True] * (
-        not passes
-    )
+    assert ['no port named "htpp"' in each for each in pod.warnings] == [True] * (not passes)
 
 
 @pytest.mark.parametrize(
@@ -229,7 +227,7 @@ def test_probe_needs_the_port_that_it_names(probe, action, port, passes):
 def test_container_waits_until_its_image_has_a_valid_name(image):
     pod = Pod(containers=[WEB | {"image": image}]).run(60)
     assert pod.summary() == "Pending InvalidImageName"
-    assert pod.warnings[0].startswith(f'InspectFailed: "{image}" is no name of an image')
+    assert pod.warnings[0].startswith(f'InspectFailed: "{image}" is not a valid image name')
 
     pod.object["spec"]["containers"] = [WEB]
 
@@ -535,8 +533,8 @@ def test_pod_with_any_status_can_be_read_and_deleted(state, last, since, restart
     ("name", "text", "reason"),
     [
         ("exit-after", "soon", "conclave/exit-after: 'soon' is not a duration"),
-        ("exit-code", "-1", "conclave/exit-code: write a number up to 255, not '-1'"),
-        ("ready", "no", "conclave/ready: write true or false, not 'no'"),
+        ("exit-code", "-1", "conclave/exit-code: must be a number from 0 to 255, not '-1'"),
+        ("ready", "no", "conclave/ready: must be true or false, not 'no'"),
     ],
 )
 def test_annotation_that_cannot_be_read_is_explained(name, text, reason):
@@ -558,7 +556,7 @@ def test_annotation_that_cannot_be_read_is_explained(name, text, reason):
         ("annotations", "conclave/zzz", "use conclave/start-after, "),
         ("annotations", "conclave/exit-code", "add conclave/exit-after"),
         ("annotations", "conclave/init-exit-code", "no init container"),
-        ("labels", "conclave/ready", "make it an annotation"),
+        ("labels", "conclave/ready", "must be an annotation, not a label"),
     ],
 )
 def test_annotation_without_effect_is_a_warning(place, key, advice):

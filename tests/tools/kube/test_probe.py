@@ -59,7 +59,7 @@ def test_lost_write_and_unfinished_rollout_are_found():
 
     assert [each.partition(":")[0] for each in found] == [
         "the rollout is not complete",
-        "1 acknowledged writes are lost",
+        "1 acknowledged writes were lost",
     ]
 
 
@@ -119,4 +119,4 @@ async def change_nothing():
 def test_probe_without_its_object_says_where_to_create_it(capsys):
     asyncio.run(change_nothing())
 
-    assert "/mine does not exist; create it below `setup`" in capsys.readouterr().out
+    assert "/mine does not exist; create it in `setup`" in capsys.readouterr().out

@@ -72,12 +72,16 @@ def refusal(server, **options):
 @pytest.mark.parametrize(
     ("admit", "field", "words"),
     [
-        (lambda _: {}, "spec.width", "spec.width = 1 .* absent.* schema.*kubectl explain"),
+        (lambda _: {}, "spec.width", "spec.width = 1 .* not set.* schema.*kubectl explain"),
         (lambda _: {"spec": {"size": 7}}, "spec.size", "spec.size = 1 .* is 7.* webhook"),
         (lambda _: {}, "spec.size", "did not store spec.size = 1 .* is 3"),
-        (lambda _: None, "spec.size", "refused spec.size = 1 .* at least 3.* --value"),
-        (lambda patch: patch, "status.size", "status.size = 1 .* below spec"),
-        (lambda patch: patch, "metadata.labels.size", "did not raise metadata.generation.* Labels"),
+        (lambda _: None, "spec.size", "rejected spec.size = 1 .* at least 3.* --value"),
+        (lambda patch: patch, "status.size", "status.size = 1 .* under spec"),
+        (
+            lambda patch: patch,
+            "metadata.labels.size",
+            "did not increment metadata.generation.* Labels",
+        ),
     ],
 )
 def test_change_that_the_operator_cannot_see_is_refused(admit, field, words):
@@ -91,7 +95,7 @@ def test_list_of_objects_is_refused():
 
 
 def test_name_in_the_form_of_kubectl_is_refused():
-    with pytest.raises(BadProbe, match="'shelves/a' is not a valid path of an object"):
+    with pytest.raises(BadProbe, match="'shelves/a' is not a valid object path"):
         User(None, "reconcile", Asked("shelves/a"))
 
 
@@ -116,19 +120,19 @@ def test_wait_for_the_probes_own_change_is_refused(options):
 def test_condition_that_always_holds_is_refused(options):
     server = Shelves(status={"observedGeneration": 99, "text": "1 of 2"})
 
-    assert "holds before the change" in refusal(server, **options)
+    assert "is already true for every value" in refusal(server, **options)
 
 
 @pytest.mark.parametrize("values", [("1",), ("1", "1"), ("1", "")])
 def test_values_have_to_differ(values):
-    with pytest.raises(BadProbe, match="two or more different values"):
+    with pytest.raises(BadProbe, match="at least two distinct, non-empty values"):
         User(None, "reconcile", replace(ASKED, values=values))
 
 
 @pytest.mark.parametrize(
     ("size", "options", "words"),
     [
-        (3, {}, "observedGeneration of .* reaches 2\nlast seen: .* absent.* --until"),
+        (3, {}, "observedGeneration of .* reaches 2\nlast seen: .* not set.* --until"),
         (3, {"until": "status.size"}, "status.size of .* contains 2\nlast seen: the field is 1"),
         (2, {"until": "status.size"}, "status.size of .* contains 2\nlast seen: the field is 1"),
         (3, {"until": "data.a", "until_path": MAP}, "last seen: the object does not exist"),

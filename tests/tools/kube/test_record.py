@@ -24,9 +24,9 @@ def watched(*changes):
     ("acknowledged", "existing", "changes", "found"),
     [
         ("ab", "abc", [Listed((thing("a"),)), Changed(thing("b")), Changed(thing("c"))], []),
-        ("ab", "a", [Changed(thing("a"))], ["1 acknowledged writes are lost: b"]),
-        ("a", "ab", [Changed(thing("b"))], ["the watch has missed 1 events: a"]),
-        ("a", "a", [Changed(thing("a"))] * 2, ["the watch has repeated 1 events: a"]),
+        ("ab", "a", [Changed(thing("a"))], ["1 acknowledged writes were lost: b"]),
+        ("a", "ab", [Changed(thing("b"))], ["the watch missed 1 events: a"]),
+        ("a", "a", [Changed(thing("a"))] * 2, ["the watch duplicated 1 events: a"]),
     ],
 )
 def test_difference_is_found(acknowledged, existing, changes, found):
@@ -44,7 +44,7 @@ def test_longest_time_without_an_answer_is_kept():
 @pytest.mark.parametrize(
     ("status", "waits_for"),
     [
-        ({}, "has not seen"),
+        ({}, "has not observed"),
         ({"observedGeneration": 2, "replicas": 3, "updatedReplicas": 1}, "1 of 3 new pods exist"),
         ({"observedGeneration": 2, "replicas": 4, "updatedReplicas": 3}, "1 old pods"),
         ({"observedGeneration": 2, "replicas": 3, "updatedReplicas": 3}, "0 of 3 .* available"),

@@ -63,13 +63,15 @@ def all_of(connection):
 def test_other_machines_are_refused_with_the_reason(connect, target):
     _, answer = connect(target)
 
-    assert answer.startswith("HTTP/1.1 502 conclave connects Kubernetes to this machine only")
+    assert answer.startswith(
+        "HTTP/1.1 502 conclave only allows Kubernetes to connect to this machine"
+    )
 
 
 def test_service_without_a_program_says_how_to_serve_it(connect):
     _, answer = connect("10.0.0.17:443")
 
-    assert answer.startswith("HTTP/1.1 502 no program serves this service; with type ExternalName")
+    assert answer.startswith("HTTP/1.1 502 nothing is running behind this Service; to route it")
 
 
 def test_program_on_this_machine_is_reached(connect):

@@ -75,7 +75,7 @@ def test_file_that_is_no_kubeconfig_of_ours_is_kept(tmp_path, content):
     path = tmp_path / "kubeconfig"
     path.write_text(content)
 
-    with pytest.raises(Conflict, match="is not overwritten"):
+    with pytest.raises(Conflict, match="refusing to overwrite it"):
         write_kubeconfig(path, "conclave-default", 8100, b"ca", "token")
 
     assert path.read_text() == content

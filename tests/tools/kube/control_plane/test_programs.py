@@ -75,7 +75,7 @@ def test_first_program_that_can_run_is_taken(tmp_path):
 
 
 def test_missing_program_is_named_with_the_way_to_get_it(tmp_path):
-    with pytest.raises(NoProgram, match="kube-apiserver is not on this machine") as caught:
+    with pytest.raises(NoProgram, match="kube-apiserver not found") as caught:
         require(APISERVER.program, [tmp_path])
 
     assert caught.value.hint.startswith(INSTALL)
@@ -91,10 +91,10 @@ def test_missing_controller_manager_is_noted_with_the_way_to_get_it(tmp_path):
 @pytest.mark.parametrize(
     ("answer", "expected", "text"),
     [
-        ("echo Kubernetes v1.27.9", Conflict, "the oldest that works here is 1.28"),
-        ("echo etcd Version: 3.6.1", StartFailed, "it answers 'etcd Version: 3.6.1'"),
-        ("exit 1", StartFailed, "it answers 'nothing'"),
-        ("\x7fELF", StartFailed, "no program of Kubernetes"),
+        ("echo Kubernetes v1.27.9", Conflict, "1.28 or newer is required"),
+        ("echo etcd Version: 3.6.1", StartFailed, "printed 'etcd Version: 3.6.1'"),
+        ("exit 1", StartFailed, "printed 'nothing'"),
+        ("\x7fELF", StartFailed, "is not a Kubernetes binary"),
     ],
 )
 def test_wrong_program_is_refused(tmp_path, answer, expected, text):
@@ -123,4 +123,4 @@ def test_parts_whose_versions_do_not_fit_are_left_out(tmp_path):
         CONTROLLER_MANAGER: "v1.30.9",
     }
     assert SCHEDULER not in found
-    assert "v1.32.0 does not fit v1.31.4" in notes[0]
+    assert "v1.32.0 is incompatible with kube-apiserver v1.31.4" in notes[0]
