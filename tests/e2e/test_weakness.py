@@ -97,7 +97,8 @@ def test_what_no_key_can_show_is_not_tested(cluster: LiveCluster) -> None:
         cluster.home.done("service", "rm", "gate")
 
     assert ran.returncode == Exit.DONE, ran.stderr
-    assert ran.stdout.splitlines()[-1] == "gate: 0 found, 0 no, 2 not tested (add leads, fresh)"
+    summary = ran.stdout.splitlines()[-1]
+    assert summary == "gate: 0 found, 0 not found, 2 not tested (add leads, fresh)"
 
 
 def test_probe_that_does_not_use_etcd_clears_no_client(cluster: LiveCluster) -> None:

@@ -73,7 +73,7 @@ def lose(stage: Stage) -> None:
             {"steady": Steady(operations_min=1_000), "aborted": "x"},
             Outcome.VOID,
             "too little traffic before the first fault: 500 operations per second were "
-            "acknowledged, 1000 are needed",
+            "acknowledged, but 1000 are needed",
         ),
         (
             None,

@@ -310,11 +310,11 @@ def test_advice_follows_from_what_was_seen(name, known, remedy):
 
 
 def test_row_quotes_the_last_lines_of_a_service_that_has_exited():
-    known = report(outcome="died", reason="it ended by itself", log=("panic: \x1b[2Jno leader",))
+    known = report(outcome="died", reason="it exited unexpectedly", log=("panic: \x1b[2Jno leader",))
 
     reason, quoted = evidence_lines({"kill": verdict(trial("kill"), known)})
 
-    assert reason == "  kill: it ended by itself"
+    assert reason == "  kill: it exited unexpectedly"
     assert quoted.startswith("    | panic: ")
     assert "\x1b" not in quoted
 
@@ -338,9 +338,9 @@ def test_report_has_the_verdict_of_its_row(name, known, outcome, service, reason
 def test_cost_says_which_times_count_only_after_the_fault():
     cost = Finding(found=False, outage_ms=200, failed_share=0.48, no_leader_ms=900)
 
-    assert cost_text(cost, lasting=False) == "200 ms out, no leader 900 ms, 48% failed"
+    assert cost_text(cost, lasting=False) == "200 ms outage, no leader 900 ms, 48% failed"
     assert (
-        cost_text(cost, lasting=True) == "48% failed, after the fault: 200 ms out, no leader 900 ms"
+        cost_text(cost, lasting=True) == "48% failed, after the fault: 200 ms outage, no leader 900 ms"
     )
 
 
