@@ -43,10 +43,10 @@ def given_tls(certificates: ServerCertificates, **overrides: Any) -> ClusterTls:
     [
         ({"own": True, "cert_file": "/c", "key_file": "/k"}, "not both"),
         ({"own": True, "trusted_ca_file": "/ca"}, "not both"),
-        ({"cert_file": "/c"}, "--cert-file and --key-file go together"),
-        ({"key_file": "/k"}, "--cert-file and --key-file go together"),
-        ({"client_cert_auth": True}, "TLS needs a certificate"),
-        ({"trusted_ca_file": "/ca"}, "TLS needs a certificate"),
+        ({"cert_file": "/c"}, "--cert-file and --key-file must be used together"),
+        ({"key_file": "/k"}, "--cert-file and --key-file must be used together"),
+        ({"client_cert_auth": True}, "TLS requires a certificate"),
+        ({"trusted_ca_file": "/ca"}, "TLS requires a certificate"),
         ({"cert_file": "/c", "key_file": "/k", "client_cert_auth": True}, "--trusted-ca-file"),
         ({"cert_file": "/c", "key_file": "/k", "client_cert_file": "/x"}, "--client-key-file"),
         ({"cert_file": "c", "key_file": "/k"}, "not an absolute path"),
@@ -82,7 +82,7 @@ def test_cluster_of_an_earlier_release_speaks_plain_text() -> None:
 
 @pytest.mark.parametrize("found", [None, [], "own", {"own": 1}, {"cert_file": None}, {"more": ""}])
 def test_malformed_stored_settings_are_refused(found: object) -> None:
-    with pytest.raises(BadRequest, match=r"tls is|not of type"):
+    with pytest.raises(BadRequest, match=r"invalid value for 'tls'|must be of type"):
         ClusterConfig.from_document({"tls": found})
 
 
@@ -213,7 +213,7 @@ def test_missing_client_certificate_of_the_supervisor_is_reported(
     certificates: ServerCertificates, tmp_path: Path
 ) -> None:
     # As in etcd, it then presents the server's certificate, which is not valid for clients.
-    with pytest.raises(StartFailed, match=r"server\.crt is refused") as raised:
+    with pytest.raises(StartFailed, match=r"server\.crt is rejected") as raised:
         prepare(given_tls(certificates, trusted_ca_file=str(certificates.ca)), tmp_path, "c", HOST)
 
     assert "--client-cert-file" in raised.value.hint

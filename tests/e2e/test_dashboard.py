@@ -50,18 +50,18 @@ def test_page_shows_the_leader_and_follows_when_it_is_killed(
     page: Page, cluster: LiveCluster
 ) -> None:
     connection, leader = page.locator("#connection"), cluster.leader
-    expect(connection).to_contain_text(f"{leader} leads")
+    expect(connection).to_contain_text(f"leader {leader}")
 
     cluster.client.kill([leader])
     successor = cluster.new_leader(leader)
 
-    expect(connection).to_contain_text(f"{successor} leads")
+    expect(connection).to_contain_text(f"leader {successor}")
     expect(page.locator("table.nodes tr[data-state=exited] th")).to_have_text(leader)
     alive = page.locator(".ring .link[data-kind=heartbeat]")
     expect(alive).to_have_count(1)
     expect(alive.filter(has_text=leader)).to_have_count(0)
     expect(page.locator("ol.events")).to_contain_text("leader.elected")
-    cost = re.compile(f"^{leader} killed → {successor} leads after .* → clients write after ")
+    cost = re.compile(f"^{leader} killed → {successor} elected after .* → writes resume after ")
     expect(page.locator(".last-fault")).to_have_text(cost)
 
 
@@ -69,10 +69,10 @@ def test_page_shows_the_health_first_and_none_without_contact(
     page: Page, cluster: LiveCluster
 ) -> None:
     health, follower = page.locator("#view > :first-child"), cluster.followers[0]
-    expect(health).to_have_text("healthy, 1 member may fail")
+    expect(health).to_have_text("healthy, tolerates 1 failure")
 
     cluster.client.pause([follower])
-    expect(health).to_have_text(f"degraded, no member may fail{follower} is paused")
+    expect(health).to_have_text(f"degraded, tolerates no failures{follower} is paused")
 
     supervisor = cluster.status()["supervisor"]["pid"]
     os.kill(supervisor, signal.SIGSTOP)
@@ -90,7 +90,7 @@ def test_buttons_do_what_they_say(page: Page, cluster: LiveCluster) -> None:
     page.get_by_role("button", name=f"Resume {follower}").wait_for()
     assert cluster.node(follower)["state"] == "paused"
     page.get_by_role("button", name=f"Resume {follower}").click()
-    page.get_by_role("button", name=f"Lead {follower}").click()
+    page.get_by_role("button", name=f"Make leader {follower}").click()
 
     cluster.await_true(lambda: cluster.status()["leader"] == follower, f"{follower} leads")
 
@@ -102,7 +102,7 @@ def test_service_is_shown_with_its_outage(page: Page, cluster: LiveCluster) -> N
     cluster.client.add_service(ServiceSettings(name="idle", run=("sleep", "1000"), probe=probe))
     try:
         expect(table).to_contain_text("exit code 1")
-        expect(page.locator(".ring .program")).to_contain_text("no answer for")
+        expect(page.locator(".ring .program")).to_contain_text("no response for")
         assert page.evaluate(WIDE_TABLES) == []
         page.get_by_role("button", name="Kill idle").click()
         expect(page.locator("table.services tr[data-state=exited] th")).to_have_text("idle")
@@ -144,14 +144,14 @@ def test_address_lets_in_one_browser(browser: Browser, cluster: LiveCluster) -> 
     url = cluster.client.call("dashboard")["url"]
     with visit(browser) as first, visit(browser) as second:
         first.page.goto(url)
-        first.page.get_by_text("leads").first.wait_for()
+        first.page.get_by_text("is the leader in term").first.wait_for()
         second.page.goto(url)
 
-        expect(second.page.locator("main")).to_contain_text("This browser is not authorised")
+        expect(second.page.locator("main")).to_contain_text("This browser is not authorized")
         second.complaints.clear()  # the refusal of the token
         assert second.open(cluster)
         first.page.reload()
-        first.page.get_by_text("leads").first.wait_for()
+        first.page.get_by_text("is the leader in term").first.wait_for()
 
 
 def test_seven_nodes_fit_a_phone_screen(
@@ -195,7 +195,7 @@ def test_keys_are_found_and_shown_whatever_they_are(page: Page, cluster: LiveClu
     page.get_by_role("button", name="<i>markup").click()
     expect(page.get_by_label("Value", exact=True)).to_have_text("<script>alert(1)</script>")
     page.get_by_role("button", name="large").click()
-    page.get_by_role("button", name="Show all of it").click()
+    page.get_by_role("button", name="Show all").click()
     expect(page.get_by_label("Value", exact=True)).to_have_text("x" * LARGE)
 
 
@@ -237,26 +237,26 @@ def test_open_page_reconnects_after_a_restart_of_the_cluster(
     with visit(browser) as guest:
         page = guest.open(cluster)
         cluster.home.done("down", "-c", cluster.name)
-        expect(page.locator("#connection")).to_contain_text("does not answer")
+        expect(page.locator("#connection")).to_contain_text("is not responding")
         # The node's own buttons depend on whether the page has seen it stop.
         page.get_by_role("button", name="client to n1").click()
-        expect(page.locator("#notices")).to_contain_text("to n1: the supervisor does not answer")
+        expect(page.locator("#notices")).to_contain_text("to n1: the supervisor is not responding")
         page.get_by_role("link", name="Drills").click()
         expect(page.get_by_role("heading", name="Run a drill")).to_be_visible()
         page.get_by_role("link", name="Cluster").click()
 
         cluster.up()
 
-        expect(page.locator("#connection")).to_contain_text("n1 leads")
+        expect(page.locator("#connection")).to_contain_text("leader n1")
         page.get_by_role("button", name="Pause n1").click()
         page.get_by_role("button", name="Resume n1").click()
         page.reload()
-        expect(page.locator("#connection")).to_contain_text("n1 leads")
+        expect(page.locator("#connection")).to_contain_text("leader n1")
         guest.complaints.clear()  # of requests without an answer
 
 
 def test_charts_show_the_time_under_the_pointer(page: Page) -> None:
-    chart = page.get_by_role("img", name=re.compile(r"^Committed entries a second: \d+ entries"))
+    chart = page.get_by_role("img", name=re.compile(r"^Committed entries per second: \d+ entries"))
     chart.hover()
 
     expect(page.locator("#trend .values").first).to_have_text(
@@ -276,7 +276,7 @@ def test_own_drill_runs_and_is_stopped(browser: Browser, cluster: LiveCluster) -
         page.get_by_role("button", name="Run").click()
         expect(page.locator("#run pre")).to_contain_text("<i>Mine</i>")
         page.get_by_role("button", name="Stop").click()
-        expect(page.locator("#run")).to_contain_text("mine.yaml has ended")
+        expect(page.locator("#run")).to_contain_text("mine.yaml finished:")
 
 
 def test_past_drill_shows_its_outage_its_report_and_its_replay(

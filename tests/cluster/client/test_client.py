@@ -100,7 +100,7 @@ def test_command_that_an_earlier_version_lacks_is_refused_with_a_hint(
 
     monkeypatch.setattr(client, "request_json", refuse)
 
-    with pytest.raises(BadRequest, match="has no command 'restore'") as refused:
+    with pytest.raises(BadRequest, match="does not support the command 'restore'") as refused:
         ClusterClient("demo", socket=Path("/nowhere")).restore("before")
 
     assert "conclave down -c demo" in refused.value.hint

@@ -84,7 +84,7 @@ def test_restart_of_a_leader_includes_its_transfer() -> None:
 def test_fault_is_permitted_for_its_members_only() -> None:
     PERMISSION.check_fault("kill", ["a"])
 
-    with pytest.raises(Unsafe, match="kill b was not in the plan"):
+    with pytest.raises(Unsafe, match="kill b is not in the approved plan"):
         PERMISSION.check_fault("kill", ["a", "b"])
-    with pytest.raises(Unsafe, match="pause a was not in the plan"):
+    with pytest.raises(Unsafe, match="pause a is not in the approved plan"):
         PERMISSION.check_fault("pause", ["a"])

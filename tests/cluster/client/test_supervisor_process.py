@@ -59,7 +59,7 @@ def test_down_ends_a_supervisor_whose_sockets_were_deleted(tmp_path: Path) -> No
         home.done("down")
 
         assert status.returncode == 3
-        assert "its sockets are gone" in status.stderr
+        assert "its sockets are missing" in status.stderr
         assert "conclave down" in status.stderr
         assert "is not running" in home("status").stderr
     finally:

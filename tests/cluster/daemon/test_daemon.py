@@ -261,7 +261,7 @@ def test_unwritable_file_fails_the_command(daemon: Daemon) -> None:
 
 def test_restart_after_a_signal_that_ends_nothing_is_refused(daemon: Daemon) -> None:
     """Otherwise the pending restart would follow an unrelated exit much later."""
-    with pytest.raises(BadRequest, match="SIGWINCH does not end a process"):
+    with pytest.raises(BadRequest, match="SIGWINCH does not terminate a process"):
         daemon.client.kill(["n2"], signal="SIGWINCH", restart_after_ms=1)
 
 

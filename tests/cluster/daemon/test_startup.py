@@ -43,5 +43,5 @@ def test_startup_fails_when_no_node_can_be_forked(tmp_path: Path) -> None:
         async with asyncio.timeout(60):
             await startup.run(lambda: status_of("DOWN"))
 
-    with pytest.raises(StartFailed, match="0 of 1 nodes serve"):
+    with pytest.raises(StartFailed, match="0 of 1 nodes are serving"):
         asyncio.run(start())

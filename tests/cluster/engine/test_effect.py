@@ -18,7 +18,7 @@ def test_paused_member_may_give_only_the_answers_on_their_way(answers: int, miss
     for _ in range(10):
         effect.answered(1, 0.0)
 
-    assert ("a still answers" in effect.missing) is missing
+    assert ("a still responds" in effect.missing) is missing
 
 
 @pytest.mark.parametrize(("last_commit", "missing"), [(10, False), (30, True)])
@@ -32,7 +32,7 @@ def test_member_that_is_cut_off_learns_of_no_commits(last_commit: int, missing: 
     for tick in range(30, 60):
         effect.answered(tick, tick / 10)
 
-    assert ("a still gets new entries" in effect.missing) is missing
+    assert ("a still receives new entries" in effect.missing) is missing
 
 
 @pytest.mark.parametrize(("next_start", "missing"), [(200.0, False), (100.0, True)])

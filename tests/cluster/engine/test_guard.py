@@ -39,9 +39,9 @@ def test_one_of_three_healthy_members_may_be_hit() -> None:
     ("sick", "reason"),
     [
         (member("a", State.EXITED), "a is exited"),
-        (member("a", updated_at_ns=NOW_NS - 2 * SILENT_NS), "a does not answer"),
+        (member("a", updated_at_ns=NOW_NS - 2 * SILENT_NS), "a is not responding"),
         (member("a", alarms=int(AlarmFlag.NOSPACE)), "a has raised an alarm: NOSPACE"),
-        (member("a", leader=0), "a knows no leader"),
+        (member("a", leader=0), "a has no leader"),
     ],
 )
 def test_no_member_is_hit_while_another_is_not_healthy(sick: Node, reason: str) -> None:
@@ -54,7 +54,7 @@ def test_member_that_conclave_has_hit_counts_for_the_quorum_only(state: State) -
     nodes = [member("a", state), member("b"), member("c"), member("d"), member("e")]
 
     hit(nodes, "b")
-    with pytest.raises(Unsafe, match="2 of 5 members would be left, and 3 are needed"):
+    with pytest.raises(Unsafe, match="2 of 5 members would remain, but quorum requires 3"):
         hit(nodes, "b", "c")
     hit(nodes, "b", "c", loss=True)
 

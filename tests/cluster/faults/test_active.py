@@ -131,7 +131,7 @@ def test_fault_that_is_over_may_be_healed_again(harness: Harness) -> None:
 def test_unknown_fault_cannot_be_healed(harness: Harness, number: int) -> None:
     harness.faults.set([link(1, 2)])
 
-    with pytest.raises(BadRequest, match=f"no fault has the ID {number}"):
+    with pytest.raises(BadRequest, match=f"fault {number} not found"):
         harness.faults.clear([1, number])
     assert harness.posted == [1]
 
@@ -139,7 +139,7 @@ def test_unknown_fault_cannot_be_healed(harness: Harness, number: int) -> None:
 def test_faults_beyond_the_bound_are_refused_as_a_whole(harness: Harness) -> None:
     harness.faults.set([link(1, 2)] * (FAULTS_MAX - 1))
 
-    with pytest.raises(Conflict, match="2 more faults are too many"):
+    with pytest.raises(Conflict, match="too many faults: 2 requested"):
         harness.faults.set([link(1, 2), link(2, 1)])
 
     assert len(harness.documents[-1]) == FAULTS_MAX - 1

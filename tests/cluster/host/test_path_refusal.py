@@ -64,7 +64,7 @@ def test_folders_of_the_system_stay_as_they_are(monkeypatch: pytest.MonkeyPatch)
     monkeypatch.setenv("HOME", "/nonexistent")
     monkeypatch.delenv("XDG_DATA_HOME", raising=False)
 
-    assert denied(Path("/nonexistent/.local"))[1] == "export XDG_DATA_HOME=FOLDER"
+    assert denied(Path("/nonexistent/.local"))[1] == "export XDG_DATA_HOME=DIR"
 
 
 def test_folder_closed_to_its_own_user_is_opened(home: Path) -> None:
@@ -93,8 +93,8 @@ def test_file_in_the_place_of_a_folder_is_named(
         (home / "file" / "conclave").mkdir()
 
     assert explain(refusal.value, home) == (
-        f"{home}/file is a file, not a folder",
-        "export XDG_RUNTIME_DIR=FOLDER",
+        f"{home}/file is a file, not a directory",
+        "export XDG_RUNTIME_DIR=DIR",
     )
 
 
@@ -118,4 +118,4 @@ def test_link_to_a_disk_that_is_not_mounted_is_named(home: Path) -> None:
 def test_read_only_place_is_avoided_by_its_variable(path: str, variable: str) -> None:
     assert variable_of(Path(path)) == variable
     _, hint = explain(OSError(errno.EROFS, "Read-only file system", path), Path(path))
-    assert hint == f"export {variable}=FOLDER"
+    assert hint == f"export {variable}=DIR"

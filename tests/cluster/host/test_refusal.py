@@ -38,7 +38,7 @@ def small_files() -> Iterator[None]:
 
 @pytest.mark.usefixtures("small_files")
 def test_limit_is_named_after_the_error_that_it_causes() -> None:
-    limited = "the size of a file is limited to 100 KiB (ulimit -f)"
+    limited = "file size is limited to 100 KiB (ulimit -f)"
     failed = StartFailed(f"no log: {os.strerror(errno.EFBIG)}", data={"log": ["a"]})
 
     assert with_limit("File too large").endswith(limited)
@@ -49,7 +49,7 @@ def test_limit_is_named_after_the_error_that_it_causes() -> None:
 
 @pytest.mark.usefixtures("small_files")
 def test_limit_is_suspected_only_where_nothing_else_is_named() -> None:
-    aborted = StartFailed("0 of 3 nodes serve", data={"reasons": {"n1": "crash, SIGABRT"}})
+    aborted = StartFailed("0 of 3 nodes are serving", data={"reasons": {"n1": "crash, SIGABRT"}})
     refused = StartFailed("cannot use /x: Permission denied", hint="another")
 
     assert "ulimit -f" in explained(aborted).data["cause"]
@@ -65,7 +65,7 @@ def test_up_names_the_limit_that_it_meets(home: ConclaveHome, option: str, value
     assert f"limited to {value}" in up.stderr
     assert f"ulimit {option}" in up.stderr
     assert "try: " in up.stderr
-    assert "defect" not in up.stderr
+    assert "bug in conclave" not in up.stderr
 
 
 @pytest.mark.e2e
@@ -75,8 +75,8 @@ def test_command_names_the_limit_that_it_meets(home: ConclaveHome) -> None:
     bench = home.shell("ulimit -n 16; conclave bench --clients 50")
 
     assert bench.returncode != 0
-    assert "the open files of a process are limited to 16 (ulimit -n)" in bench.stderr
-    assert "defect" not in bench.stderr
+    assert "open files per process are limited to 16 (ulimit -n)" in bench.stderr
+    assert "bug in conclave" not in bench.stderr
 
 
 def test_directory_behind_a_dangling_link_is_explained(tmp_path: Path) -> None:
@@ -92,7 +92,7 @@ def test_directory_behind_a_dangling_link_is_explained(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("number", [errno.EROFS, errno.ENOSPC, errno.EDQUOT])
 def test_unwritable_directory_has_an_alternative(tmp_path: Path, number: int) -> None:
-    assert "=FOLDER" in unusable(tmp_path, OSError(number, "no")).hint
+    assert "=DIR" in unusable(tmp_path, OSError(number, "no")).hint
 
 
 @pytest.mark.usefixtures("small_files")

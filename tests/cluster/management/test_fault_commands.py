@@ -87,7 +87,7 @@ def test_partition_one_way_loses_what_the_first_group_sends(client: ClusterClien
 def test_partition_without_a_majority_is_made_and_warned_of(client: ClusterClient) -> None:
     parted = client.partition([["n1"], ["n2"], ["n3"]])
 
-    assert "no node can reach a majority" in parted["warning"]
+    assert "quorum is lost" in parted["warning"]
     assert len(parted["faults"]) == 6
 
 
@@ -339,23 +339,23 @@ def test_killed_supervisor_ends_a_throttled_node(tmp_path: Path) -> None:
         ("partition", {"groups": [["n9"]]}, NoSuchNode, "no node matches 'n9'"),
         ("partition", {"groups": [["down"]]}, NoSuchNode, "no node matches 'down'"),
         ("partition", {"groups": [["all"]]}, BadRequest, "no links to cut"),
-        ("partition", {"groups": [[]]}, BadRequest, "name at least one node"),
+        ("partition", {"groups": [[]]}, BadRequest, "specify at least one node"),
         ("partition", {"shape": "star"}, BadRequest, "star"),
         ("partition", {"shape": "ring", "one_way": True}, BadRequest, "both directions"),
         ("link", {"ways": ["n1:n1"], "blocked": True}, BadRequest, "from n1 to itself"),
-        ("link", {"ways": ["n1"], "blocked": True}, BadRequest, "no link between nodes"),
+        ("link", {"ways": ["n1"], "blocked": True}, BadRequest, "not a valid link"),
         ("link", {"ways": [], "blocked": True}, BadRequest, "at least one link"),
-        ("link", {"ways": ["n1:n2"]}, BadRequest, "at least one impairment"),
-        ("link", {"ways": ["n1:n2"], "count": 5}, BadRequest, "at least one impairment"),
+        ("link", {"ways": ["n1:n2"]}, BadRequest, "at least one fault"),
+        ("link", {"ways": ["n1:n2"], "count": 5}, BadRequest, "at least one fault"),
         ("link", {"ways": ["n1:n2"], "loss": 5.0}, BadRequest, "<= 1"),
         ("link", {"ways": ["n1:n2"], "delay_ms": -1}, BadRequest, ">= 0"),
         ("link", {"ways": ["n1:n2"], "profile": "mars"}, BadRequest, "mars"),
         ("link", {"ways": ["n1:n2"], "latency": 5}, BadRequest, "latency"),
         ("link", {"ways": ["lockd-n1"], "duplicate": 0.1}, BadRequest, "--dup has no effect"),
         ("link", {"ways": ["client:n1"], "count": 1, "loss": 0.1}, BadRequest, "no messages"),
-        ("slow", {"nodes": ["lockd"], "fsync_ms": 5}, BadRequest, "only its processor time"),
-        ("slow", {"nodes": ["lockd"]}, BadRequest, "say what to slow down"),
-        ("slow", {"nodes": ["n1"]}, BadRequest, "say what to slow down"),
+        ("slow", {"nodes": ["lockd"], "fsync_ms": 5}, BadRequest, "only its CPU"),
+        ("slow", {"nodes": ["lockd"]}, BadRequest, "specify what to slow down"),
+        ("slow", {"nodes": ["n1"]}, BadRequest, "specify what to slow down"),
         ("slow", {"nodes": ["down"], "cpu": 0.5}, NoSuchNode, "no node matches 'down'"),
         ("slow", {"nodes": ["n1"], "cpu": 0}, BadRequest, "> 0"),
         (
@@ -368,7 +368,7 @@ def test_killed_supervisor_ends_a_throttled_node(tmp_path: Path) -> None:
             "failpoint",
             {"nodes": ["n1"], "point": "raft.before-save", "action": "sleep"},
             BadRequest,
-            "has a duration",
+            "requires a duration",
         ),
         (
             "failpoint",
@@ -376,7 +376,7 @@ def test_killed_supervisor_ends_a_throttled_node(tmp_path: Path) -> None:
             BadRequest,
             "dance",
         ),
-        ("heal", {"faults": [10**9]}, BadRequest, "no fault has the ID"),
+        ("heal", {"faults": [10**9]}, BadRequest, "fault \\d+ not found"),
         ("heal", {"ways": ["n1:n9"]}, NoSuchNode, "n9"),
     ],
 )
@@ -397,7 +397,7 @@ def test_too_many_faults_are_refused(client: ClusterClient) -> None:
     for _ in range(42):
         client.link(["all"], delay_ms=1)
 
-    with pytest.raises(Conflict, match="6 more faults are too many: 252 are active"):
+    with pytest.raises(Conflict, match="too many faults: 6 requested, 252 active"):
         client.link(["all"], delay_ms=1)
     assert len(client.faults()["faults"]) == 252
 

@@ -12,9 +12,9 @@ import sys
 import tempfile
 import threading
 from collections.abc import Iterator
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from pathlib import Path
-from time import sleep
+from time import monotonic, sleep
 from typing import Any
 
 import pytest
@@ -119,11 +119,19 @@ def test_rpc_that_cannot_be_read_is_a_bad_request(daemon: Daemon, body: bytes) -
 
 
 def test_rpc_too_large_is_refused(daemon: Daemon) -> None:
-    try:
-        status, _ = ask(daemon, "POST", "/v1/rpc", b" " * (1 << 20) + b"{}")
-    except NotRunning:
-        return  # refused and closed while we were still sending
-    assert status == 413
+    pid = daemon.client.ping()["pid"]
+    body = b" " * (1 << 20) + b"{}"
+    head = f"POST /v1/rpc HTTP/1.1\r\nHost: x\r\nContent-Length: {len(body)}\r\n\r\n".encode()
+
+    with socket.socket(socket.AF_UNIX) as connection:
+        connection.settimeout(PATIENCE_S)
+        connection.connect(str(daemon.paths.socket))
+        with suppress(ConnectionError):  # the supervisor may close before the body is sent
+            connection.sendall(head + body)
+        response = connection.recv(4096)
+
+    assert response.startswith(b"HTTP/1.1 413")
+    assert daemon.client.ping()["pid"] == pid
 
 
 def test_rpc_answers_carry_the_callers_id(daemon: Daemon) -> None:
@@ -148,12 +156,14 @@ def test_supervisor_outlives_a_crowd_that_takes_all_descriptors(daemon: Daemon) 
     held = len(os.listdir(f"/proc/{pid}/fd"))
     resource.prlimit(pid, resource.RLIMIT_NOFILE, (held + 2, usual[1]))
     with ExitStack() as stack:
+        stack.callback(resource.prlimit, pid, resource.RLIMIT_NOFILE, usual)
         for _ in range(10):
             stack.enter_context(socket.socket(socket.AF_UNIX)).connect(str(daemon.paths.socket))
+        deadline = monotonic() + PATIENCE_S
         while len(os.listdir(f"/proc/{pid}/fd")) < held + 2:
+            assert monotonic() < deadline, "the supervisor did not accept the connections"
             sleep(0.01)
         sleep(0.1)  # for the one that finds no room
-    resource.prlimit(pid, resource.RLIMIT_NOFILE, usual)
 
     assert daemon.client.ping()["pid"] == pid
 
@@ -265,6 +275,7 @@ def test_client_fails_if_the_server_is_no_supervisor(answer: bytes) -> None:
         with socket.socket(socket.AF_UNIX) as listener:
             listener.bind(str(path))
             listener.listen()
+            listener.settimeout(PATIENCE_S)
             thread = threading.Thread(target=answer_once, args=(listener, answer))
             thread.start()
             with pytest.raises(ClusterError):
@@ -275,6 +286,7 @@ def test_client_fails_if_the_server_is_no_supervisor(answer: bytes) -> None:
 def answer_once(listener: socket.socket, answer: bytes) -> None:
     connection, _ = listener.accept()
     with connection:
+        connection.settimeout(PATIENCE_S)
         connection.recv(4096)
         connection.sendall(answer)
 
@@ -289,7 +301,9 @@ def test_status_is_repeated_as_often_as_wanted(daemon: Daemon) -> None:
 
 def test_trend_has_a_sample_a_second_and_filters_by_time(daemon: Daemon) -> None:
     stream = daemon.client.events(follow=True, status_ms=100)
+    deadline = monotonic() + PATIENCE_S
     while len(samples := daemon.client.trend()) < 3:
+        assert monotonic() < deadline, samples
         next(stream)
 
     later = daemon.client.trend(since_ms=int(samples[1]["t_ms"]) + 1)

@@ -34,7 +34,9 @@ def test_change_without_a_quorum_is_refused_at_once(tmp_path: Path) -> None:
     with Daemon(tmp_path) as daemon:
         daemon.client.kill(["n1", "n2"])
 
-        with pytest.raises(Degraded, match="1 of 3 voters serve, but a membership change needs 2"):
+        with pytest.raises(
+            Degraded, match="1 of 3 voters are serving, but a membership change requires 2"
+        ):
             daemon.client.add()
 
 

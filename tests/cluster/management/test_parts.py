@@ -85,7 +85,7 @@ def test_signal_has_the_effect_that_it_has_on_a_process(
     [
         ({"signal": "STOP"}, "only pauses"),
         ({"signal": "NONE"}, "unknown signal"),
-        ({"signal": "TERM", "rolling": True}, "need SIGKILL"),
+        ({"signal": "TERM", "rolling": True}, "require SIGKILL"),
         ({"signal": "CONT", "restart_after_ms": 1}, "nothing to restart"),
         ({"gap_ms": "soon"}, "gap_ms"),
     ],
@@ -151,7 +151,7 @@ def test_partition_takes_parts_alone(fakes: Fakes) -> None:
 def test_unknown_part_and_unsupported_command_are_errors(fakes: Fakes) -> None:
     with pytest.raises(NoSuchNode, match="service fake-nodes has no 'fake-9'"):
         fakes.client.kill(["fake-9"])
-    with pytest.raises(NoSuchNode, match="fake-1 is run by the service fake-nodes"):
+    with pytest.raises(NoSuchNode, match="fake-1 is run by service fake-nodes"):
         fakes.client.slow(["fake-1"], cpu=0.5)
 
 

@@ -29,14 +29,20 @@ def die_at(number: int, saved: Path) -> bool:
                 os._exit(DIED)
 
         sys.addaudithook(count)
-        put_in_place(saved / ".next", saved / "name", saved / ".replaced")
-        os._exit(0)
-    return os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]) == DIED
+        try:
+            put_in_place(saved / ".next", saved / "name", saved / ".replaced")
+            os._exit(0)
+        finally:
+            os._exit(1)  # after an exception, the child must not go on as a second pytest
+    code = os.waitstatus_to_exitcode(os.waitpid(child, 0)[1])
+    assert code in (0, DIED)
+    return code == DIED
 
 
 def test_kill_between_any_two_steps_leaves_a_whole_state(tmp_path: Path) -> None:
     found, died = [], True
     while died:
+        assert len(found) < 100, "the replacement never completes"
         saved = tmp_path / str(len(found))
         for name, content in (("name", "earlier"), (".next", "new")):
             (saved / name).mkdir(parents=True)

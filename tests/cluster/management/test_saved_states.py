@@ -57,7 +57,7 @@ def test_restore_brings_back_keys_history_and_leases(c: Cluster) -> None:
         with EtcdClient(c.endpoints) as client:
             past = client.range(rpc.RangeRequest(key=b"k", revision=first))
             assert (past.kvs[0].value, len(client.leases())) == (b"old", 1)
-        with pytest.raises(Conflict, match="perhaps the cluster was restored"):
+        with pytest.raises(Conflict, match="the cluster may have been restored"):
             next(changes)
     assert c.wait_converged(PATIENCE).check_consistent() == saved
     assert c.kv.put("k", "again") == saved + 1
@@ -98,7 +98,7 @@ def test_running_cluster_takes_the_data_of_a_file(
 def test_refusals(c: Cluster) -> None:
     c.save("good")
 
-    with pytest.raises(BadRequest, match=r"'bad'; saved are .*good"):
+    with pytest.raises(BadRequest, match=r"'bad' not found; saved states: .*good"):
         c.restore("bad")
     with pytest.raises(BadRequest, match="use a-z"):
         c.save("../n1")

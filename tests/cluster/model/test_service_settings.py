@@ -38,7 +38,7 @@ def test_port_replaces_only_its_placeholder():
 
 @pytest.mark.parametrize("name", ["n1", "leader", "client", "", "Big", "a b", "../x"])
 def test_name_that_means_something_else_is_refused(name):
-    with pytest.raises(BadRequest, match="cannot be called"):
+    with pytest.raises(BadRequest, match="invalid service name"):
         validate(ServiceSettings(name=name, run=("true",)))
 
 

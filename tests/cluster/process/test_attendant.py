@@ -139,8 +139,8 @@ def test_attendant_does_not_start_what_it_has_never_seen(zygote: Zygote, program
 
     async def scenario() -> None:
         async with attended(zygote, program) as shop:
-            assert "does not run" in await shop.order(START)
-            assert "does not run" in (await shop.report("ended"))["reason"]
+            assert "is not running" in await shop.order(START)
+            assert "is not running" in (await shop.report("ended"))["reason"]
 
     asyncio.run(scenario())
     assert not program.state
@@ -241,7 +241,7 @@ def test_no_fault_begins_where_its_undo_cannot_wait(zygote: Zygote, program: Pro
     async def scenario() -> None:
         async with attended(zygote, program, outside) as shop:
             await shop.order(START)
-            assert "timeout is missing" in await shop.order(signal.SIGSTOP)
+            assert "not found on the host: timeout" in await shop.order(signal.SIGSTOP)
 
     asyncio.run(scenario())
     assert program.state == "S"
@@ -250,7 +250,7 @@ def test_no_fault_begins_where_its_undo_cannot_wait(zygote: Zygote, program: Pro
 @pytest.mark.parametrize(
     ("changes", "reason"),
     [
-        ({"shell": ("/bin/sh", "-c", 'exec </dev/null; eval "$0"')}, "does not arrive"),
+        ({"shell": ("/bin/sh", "-c", 'exec </dev/null; eval "$0"')}, "input is not forwarded"),
         ({"resume": "if kill -CONT $(cat pid)"}, "yntax error"),
     ],
     ids=["no input, as with ssh -n", "undo is no command"],

@@ -86,6 +86,12 @@ def zygote() -> Iterator[Zygote]:
     made.stop()
 
 
+def pid_of(zygote: Zygote) -> int:
+    """Never 0, which `os.kill` would take for pytest's own process group."""
+    assert zygote.pid, "the zygote is not running"
+    return zygote.pid
+
+
 class RunningChild:
     """One child, followed to its end inside an event loop."""
 
@@ -253,13 +259,13 @@ def test_zygote_killed_leaves_the_child_and_its_status_to_us(tmp_path: Path) -> 
     async def scenario() -> int:
         life = RunningChild(zygote, "wait", tmp_path / "log")
         await life.facts()
-        os.kill(zygote.pid or 0, signal.SIGKILL)
+        os.kill(pid_of(zygote), signal.SIGKILL)
         assert life.child.signal(signal.SIGTERM)
         return await life.end()
 
     assert asyncio.run(scenario()) == -signal.SIGTERM
     zygote.start()
-    assert psutil.pid_exists(zygote.pid or 0)
+    assert psutil.pid_exists(pid_of(zygote))
     zygote.stop()
     assert zygote.pid is None
 
@@ -285,8 +291,9 @@ def test_zygote_leaves_no_name_on_disk(tmp_path: Path, monkeypatch: pytest.Monke
     for _ in range(2):
         zygote.start()
         assert list(tmp_path.iterdir()) == []
-        os.kill(zygote.pid or 0, signal.SIGKILL)
-        os.waitid(os.P_PID, zygote.pid or 0, os.WEXITED | os.WNOWAIT)
+        pid = pid_of(zygote)
+        os.kill(pid, signal.SIGKILL)
+        os.waitid(os.P_PID, pid, os.WEXITED | os.WNOWAIT)
     zygote.start()
 
     asyncio.run(RunningChild(zygote, "exit 7", tmp_path / "log").end())

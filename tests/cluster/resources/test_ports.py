@@ -212,7 +212,7 @@ def test_choose_base_leaves_the_members_their_own_ports(tmp_path: Path) -> None:
     base = next(n for n in range(20_000, 30_000, 50) if all(is_free(n + i) for i in range(3)))
     remember(members, [base + 1])
 
-    with pytest.raises(Conflict, match="for their peers"):
+    with pytest.raises(Conflict, match="for peer traffic"):
         choose(clients, HOST, 2, base, kept=members)
 
     assert recall(clients) is None

@@ -44,7 +44,7 @@ def test_config_out_of_range_is_refused(settings: dict[str, object]) -> None:
     "settings", [{"nodes": "3"}, {"tick_ms": 10.0}, {"directory": None}, {"tls": True}]
 )
 def test_config_of_a_wrong_type_is_refused(settings: dict[str, Any]) -> None:
-    with pytest.raises(BadRequest, match=f"{next(iter(settings))} is .*, not of type"):
+    with pytest.raises(BadRequest, match=f"{next(iter(settings))} must be of type .*, not"):
         ClusterConfig(**settings)
 
 

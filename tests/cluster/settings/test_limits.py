@@ -66,7 +66,7 @@ def test_every_number_has_bounds() -> None:
 
 REFUSED: list[tuple[dict[str, Any], str]] = [
     ({"auto_compaction_mode": "hourly"}, "auto-compaction-mode"),
-    ({"auth_token": "jwt"}, "auth-token 'jwt': sign-method is one of"),
+    ({"auth_token": "jwt"}, "invalid auth-token 'jwt': sign-method must be one of"),
     ({"metrics": "all"}, "metrics 'all': use basic or extensive"),
     ({"cors": "example.org"}, "cors 'example.org'"),
     ({"cors": "*,ftp://a.example"}, "cors 'ftp://a.example'"),

@@ -31,7 +31,7 @@ def test_advertised_address_is_read(text: str, host: str, port: int) -> None:
     "text", ["http://a:1", "a b", "a:0", "a:70000", "a:port", ":2379", "a/b", "-a"]
 )
 def test_advertised_address_of_another_form_is_refused(text: str) -> None:
-    with pytest.raises(BadRequest, match="neither HOST nor HOST:PORT"):
+    with pytest.raises(BadRequest, match="must be HOST or HOST:PORT"):
         ClusterConfig(advertise=text)
 
 

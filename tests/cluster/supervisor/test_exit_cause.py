@@ -14,12 +14,12 @@ from conclave.cluster.supervisor.memory import MemoryKills
     ("status", "cause", "hint"),
     [
         (-SIGKILL, "another program or user killed it", "conclave start n2"),
-        (-SIGBUS, "cut off", "conclave start n2"),
-        (-SIGXFSZ, "limit of this shell or service for file sizes", "ulimit -f"),
-        (-SIGXCPU, "processor time", "ulimit -t"),
+        (-SIGBUS, "truncated", "conclave start n2"),
+        (-SIGXFSZ, "file size limit of this shell or service", "ulimit -f"),
+        (-SIGXCPU, "CPU time", "ulimit -t"),
         (-SIGSYS, "seccomp filter", "dmesg"),
-        (-SIGILL, "built for another processor", "conclave logs n2"),
-        (-SIGSEGV, "a compiled package crashed", "conclave logs n2"),
+        (-SIGILL, "built for a different CPU", "conclave logs n2"),
+        (-SIGSEGV, "a native extension crashed", "conclave logs n2"),
         (-SIGHUP, "sent it this signal", "conclave start n2"),
         (-40, "sent it this signal", "conclave start n2"),
         (0, "another program or user stopped it", "conclave start n2"),
@@ -63,7 +63,7 @@ def test_kill_by_the_kernel_names_the_memory(tmp_path: Path) -> None:
     kills.look()
 
     assert (before, kills.ran_out()) == (False, True)
-    assert "memory ran out" in cause_of(-SIGKILL, "n2", memory_ran_out=kills.ran_out()).cause
+    assert "out of memory" in cause_of(-SIGKILL, "n2", memory_ran_out=kills.ran_out()).cause
     kills.look()
     assert not kills.ran_out()
 

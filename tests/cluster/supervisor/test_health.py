@@ -51,9 +51,9 @@ def test_single_member_needs_no_contact() -> None:
         ({"report_age_ms": None}, "silent", "unavailable", "n3 has not reported yet"),
         ({"report_age_ms": 800.0}, "silent", "unavailable", "n3 has not reported for 0.8 s"),
         ({"corrupt": True}, "corrupt", "unavailable", "n3 has corrupt data"),
-        ({"contact_age_ms": None}, "out-of-touch", "unavailable", "with the leader n2 yet"),
+        ({"contact_age_ms": None}, "out-of-touch", "unavailable", "with leader n2 yet"),
         ({"contact_age_ms": 800.0}, "out-of-touch", "unavailable", "leader n2 for 0.8 s"),
-        ({"follows": None}, "out-of-touch", "unavailable", "n3 does not follow the leader n2"),
+        ({"follows": None}, "out-of-touch", "unavailable", "n3 is not following leader n2"),
         ({"round_trip_ms": 600.0}, "late", "degraded", "takes 600 ms"),
         ({"behind_ms": 1_500.0}, "behind", "degraded", "n3 is 1.5 s behind"),
         ({"disk_wait_ms": 1_500.0}, "behind", "degraded", "n3 has a stalled disk"),
@@ -216,7 +216,7 @@ def test_external_member_is_healthy_only_while_it_answers_the_leader() -> None:
 
     assert verdict(health_document(n3=EXTERNAL)) == ("healthy", 1, [])
     assert verdict(unheard) == ("degraded", 0, [("n3", "out-of-touch")])
-    assert unheard["reasons"][0]["text"].startswith("the external member n3 ")
+    assert unheard["reasons"][0]["text"].startswith("external member n3 ")
 
 
 def test_cluster_with_an_external_leader_is_not_seen_to_be_healthy() -> None:

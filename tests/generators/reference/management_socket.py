@@ -68,8 +68,8 @@ QUERY = {
 }
 EVENTS_REST = """\
 `seq` increases by one, across restarts too. `t_ms` counts from the start of the supervisor. A
-client that reads too slowly is disconnected when 10000 lines are queued for it, and can resume from its
-last `seq`.
+client that reads too slowly is disconnected when 10000 lines are queued for it, and can resume
+from its last `seq`.
 """
 EVENTS: Mapping[str, str] = {
     "cluster.starting, cluster.ready, cluster.start_failed": "start; `ready`: a new leader "
@@ -88,7 +88,8 @@ EVENTS: Mapping[str, str] = {
     "node.defragmented": "a node has defragmented its database",
     "node.silent": "an external member has not responded since `since_ms`",
     "node.backoff, node.failed": "a restart is delayed or abandoned",
-    "node.refused, node.quarantined, node.storage_failed, node.invariant, node.removed": "a node shut itself down; see `reason`",
+    "node.refused, node.quarantined, node.storage_failed, node.invariant, node.removed": "a node "
+    "shut itself down; see `reason`",
     "node.corrupt, node.cleared, state.differs": "the members' data is inconsistent, or "
     "consistent again",
     "node.late": "the node's process stalled for `seconds`",
@@ -97,7 +98,8 @@ EVENTS: Mapping[str, str] = {
     "fault.set, fault.hit, fault.cleared, fault.expired": "`fault` is its ID",
     "service.starting, service.spawned, service.ready": "a service starts",
     "service.unavailable, service.available": "its probe detects the start or end of an outage",
-    "service.signalled, service.stopping, service.exited, service.removed": "a service stops, exits or is removed",
+    "service.signalled, service.stopping, service.exited, service.removed": "a service stops, "
+    "exits or is removed",
     "service.paused, service.resumed": "a service is paused or resumed",
     "service.backoff, service.failed": "a restart is delayed or abandoned",
     "raft.*": "events from a node's Raft core, such as `raft.campaign`",
@@ -132,8 +134,8 @@ METHODS_HEAD = """\
 """
 METHODS_REST = """\
 The response is `{"id": …, "ok": true, "result": {…}}`. It arrives when the method has finished. If
-the client disconnects, the method stops waiting, but any work it has started continues. Unknown keys
-and parameters are rejected. Faults without `for_ms` last until `heal`.
+the client disconnects, the method stops waiting, but any work it has started continues. Unknown
+keys and parameters are rejected. Faults without `for_ms` last until `heal`.
 
 `nodes` takes names and [selectors](cli.md#nodes). `start`, `stop`, `restart`, `kill`, `pause`,
 `resume` and `logs` also take names of services.

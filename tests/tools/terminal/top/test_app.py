@@ -220,7 +220,7 @@ def test_lost_supervisor_is_shown(daemon: Daemon) -> None:
         async with opened(daemon) as pilot:
             daemon.client.down()
             title = pilot.app.query_one("#headline", Static)
-            await until(pilot, lambda: "no contact" in str(title.render()))
+            await until(pilot, lambda: "disconnected" in str(title.render()))
             assert [cell(pilot, row, 2) for row in range(3)] == ["unknown"] * 3
 
     asyncio.run(scenario())

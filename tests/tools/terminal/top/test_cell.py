@@ -22,7 +22,7 @@ def test_headline_and_rows_say_who_leads() -> None:
     status["leader"] = "n2"
 
     assert str(headline(status)).startswith(
-        "default  healthy, 1 member may fail  READY  3 of 3 voters up, 2 needed\n"
+        "default  healthy, tolerates 1 failure  READY  3 of 3 voters up, 2 needed\n"
     )
     assert "leader n2" in str(headline(status))
     assert [str(node_row(node)[0]) for node in status["nodes"]] == ["n1", "n2", "n3"]

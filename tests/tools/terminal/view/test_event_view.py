@@ -97,6 +97,6 @@ def test_history_lines_ended_and_present_reign() -> None:
 
     assert head.split()[:3] == ["LEADER", "TERM", "SINCE"]
     assert first.split()[3:] == ["1m00s", "-", "start"]
-    assert second.split()[3:] == ["still", "leads", "143", "ms", "n1", "killed"]
+    assert second.split()[3:] == ["ongoing", "143", "ms", "n1", "killed"]
     # A supervisor that was killed has recorded no end.
     assert history_lines([present, ended])[1].split()[3:] == ["-", "143", "ms", "n1", "killed"]

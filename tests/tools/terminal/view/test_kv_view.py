@@ -60,7 +60,7 @@ def test_lease_is_hexadecimal(text: str, lease: int) -> None:
 
 @pytest.mark.parametrize("text", ["", "xyz", "-1", "8000000000000000"])
 def test_other_text_is_not_a_lease(text: str) -> None:
-    with pytest.raises(ValueError, match="lease id"):
+    with pytest.raises(ValueError, match="lease ID"):
         parse_lease(text)
 
 

@@ -27,7 +27,7 @@ def test_status_lines_headline_and_row() -> None:
     lines = status_lines(status_document())
 
     assert lines[0] == (
-        f"default  healthy, 1 member may fail  READY  leader n2  term 7  commit 18{THIN}204"
+        f"default  healthy, tolerates 1 failure  READY  leader n2  term 7  commit 18{THIN}204"
         "  3 of 3 voters up, 2 needed  leaderless 0.31 s total (2 elections)  uptime 4m12s"
     )
     assert lines[1].split()[:3] == ["NODE", "ROLE", "STATE"]
@@ -42,7 +42,7 @@ def test_status_lines_begin_with_the_health_and_its_reasons() -> None:
 
     first, second, *_ = status_lines(document)
 
-    assert first.startswith("default  degraded, 1 member may fail  READY")
+    assert first.startswith("default  degraded, tolerates 1 failure  READY")
     assert second == "  n3 has not reported yet"
 
 
@@ -111,7 +111,9 @@ def test_status_lines_name_the_leaders_that_running_nodes_see(state: str) -> Non
 
     text = "\n".join(status_lines(status_document(*nodes)))
 
-    assert ("split view: n1 follow n1; n2 follow n2" in text) is (state == "running")
+    assert ("nodes disagree on the leader: n1 follow n1; n2 follow n2" in text) is (
+        state == "running"
+    )
 
 
 def test_status_lines_wide_adds_own_views_and_links() -> None:
@@ -127,7 +129,7 @@ def test_status_lines_wide_adds_own_views_and_links() -> None:
 
     lines = status_lines(status_document(links=[link]), wide=True)
 
-    assert {"TERM", "SEES"} <= set(lines[1].split())
+    assert {"TERM", "LEADER"} <= set(lines[1].split())
     assert " ".join(lines[-1].split()) == "n1→n2 0.2 ms 0.9 ms 3.0 ms 12 ms 4 711"
 
 
@@ -151,7 +153,7 @@ def test_status_lines_full_store_with_the_way_out() -> None:
     full = [node_document(name, faults=["alarm", "nospace"]) for name in ("n1", "n2", "n3")]
     lines = status_lines(status_document(*full))
 
-    assert [line for line in lines if "the store is full" in line] == lines[-1:]
+    assert [line for line in lines if "the database quota is exceeded" in line] == lines[-1:]
     assert lines[-1].endswith("etcdctl alarm disarm")
     assert "full" not in "\n".join(status_lines(status_document()))
 
@@ -175,6 +177,6 @@ def test_members_that_etcdctl_has_added_are_named() -> None:
 
     assert status_lines(document)[-2:] == [
         "member a1 (voter) was added by etcdctl",
-        "member b2 (learner) was added by etcdctl and does not run: start it with the settings"
+        "member b2 (learner) was added by etcdctl and is not running: start it with the settings"
         " that etcdctl printed",
     ]
