@@ -143,7 +143,7 @@ def test_replica_that_answers_no_more_is_not_hidden_by_the_others(cluster, tmp_p
 
     (service,) = load.report.services
     assert service.outcome == "down"
-    assert "did not answer" in service.reason
+    assert "did not respond" in service.reason
 
 
 def test_lost_answer_is_applied_once_among_all_members(cluster):

@@ -94,9 +94,14 @@ def test_outage_of_a_killed_service_ends_when_it_answers_again(cluster):
         (["echo"], {"signal": "SIGNOTHING"}, BadRequest, "SIGNOTHING"),
         (["echo"], {"signal": "SIGSTOP"}, BadRequest, "SIGSTOP"),
         (["echo", "n9"], {}, NoSuchNode, "no node matches 'n9'"),
-        (["echo"], {"power_loss": True}, BadRequest, "--power-loss is for nodes, and echo is"),
-        (["echo", "n1"], {"rolling": True}, BadRequest, "--rolling is for nodes"),
-        (["echo"], {"gap_ms": 5}, BadRequest, "--gap is for nodes"),
+        (
+            ["echo"],
+            {"power_loss": True},
+            BadRequest,
+            "--power-loss applies only to nodes, but echo is",
+        ),
+        (["echo", "n1"], {"rolling": True}, BadRequest, "--rolling applies only to nodes"),
+        (["echo"], {"gap_ms": 5}, BadRequest, "--gap applies only to nodes"),
     ],
 )
 def test_refused_kill_leaves_the_service_alone(cluster, nodes, options, error, reason):
@@ -148,7 +153,7 @@ def test_heal_resumes_a_paused_service(cluster):
 def test_command_for_nodes_says_that_it_takes_no_service(cluster):
     with (
         cluster.service("echo", ECHO, ready=URL),
-        pytest.raises(NoSuchNode, match="echo is a service, and remove needs a node"),
+        pytest.raises(NoSuchNode, match="echo is a service, but remove requires a node"),
     ):
         cluster.client.remove(["echo"])
 
@@ -227,7 +232,7 @@ def test_service_that_cannot_work_is_refused_and_leaves_nothing(
 def test_taken_port_is_named(cluster):
     port = int(cluster.endpoints[0].rpartition(":")[2])
 
-    with pytest.raises(ClusterError, match=f"port {port} on 127.0.0.1 is held"):
+    with pytest.raises(ClusterError, match=f"port {port} on 127.0.0.1 is already in use"):
         cluster.service("echo", ECHO, port=port)
 
 

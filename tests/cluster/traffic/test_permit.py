@@ -85,7 +85,7 @@ def test_other_requests_do_not_reach_the_member(
     assert client.range(EVERYTHING).kvs == before.kvs
     assert (client.leases(), len(client.members())) == ([lease], 1)
     (refusal,) = proxy.reports
-    assert refusal["why"].startswith("the key 'theirs' is not the drill's own")
+    assert refusal["why"].startswith("the key 'theirs' does not belong to the drill")
 
 
 def test_answer_larger_than_all_buffers_arrives(
@@ -184,7 +184,7 @@ def test_refused_request_is_in_the_trace(proxy: ServedProxy, client: EtcdClient)
     with pytest.raises(CallFailed):
         client.put(rpc.PutRequest(key=b"theirs"))
 
-    assert "is not the drill's own" in proxy.until("put", "error").response
+    assert "does not belong to the drill" in proxy.until("put", "error").response
 
 
 @pytest.mark.parametrize("lent", ["root", "alice"])

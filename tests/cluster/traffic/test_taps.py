@@ -120,7 +120,7 @@ def test_trap_needs_a_traced_service_and_a_possible_point(cluster, supervisor):
     cluster.service("plain", ["sleep", "600"])
 
     for name in ("plain", "unknown", "n1", ""):
-        with pytest.raises((NoSuchNode, BadRequest), match=r"no .*service"):
+        with pytest.raises((NoSuchNode, BadRequest), match=r"service .* not found"):
             supervisor.set_trap(name, "put", "lost")
     for wrong in ({"key": "k" * 5_000}, {"occurrence": 0}, {"reject_ms": -1}):
         with pytest.raises(BadRequest):

@@ -238,7 +238,7 @@ def test_keys_are_compared_and_cleared_although_the_first_node_is_a_learner(
 
 
 def test_node_in_place_of_its_name_is_refused(c: Cluster) -> None:
-    with pytest.raises(BadRequest, match="neither text nor a number"):
+    with pytest.raises(BadRequest, match="must be a string or a number"):
         c.kill(c["n2"])  # type: ignore[arg-type]
 
 

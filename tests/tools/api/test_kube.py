@@ -62,7 +62,7 @@ def test_transactions_are_small_enough_for_etcd():
 @pytest.mark.parametrize(
     ("given", "said"),
     [
-        ({}, "kube-apiserver is not on this machine"),
+        ({}, "kube-apiserver not found"),
         ({"bin_folder": "/no/such/folder"}, "'/no/such/folder' is not a directory"),
         ({"fake_nodes": -1}, "must be between 0 and 1000"),
         ({"node_timeout_ms": -1}, "node_timeout must not be negative"),

@@ -149,7 +149,7 @@ def test_write_without_a_majority_has_an_unknown_outcome(c: Cluster) -> None:
             c.kv.get("k", timeout="100ms")
     assert not isinstance(refused.value, OutcomeUnknown)
 
-    with c.paused("all"), pytest.raises(Degraded, match="no node serves"):
+    with c.paused("all"), pytest.raises(Degraded, match="no node is serving"):
         c.kv.put("k", "v")
 
 

@@ -109,7 +109,7 @@ def test_group_names_its_untraced_replica_and_explains_an_empty_trace(run: RunCo
 def test_older_supervisor_is_explained(run: RunConclave, server: ManagementServer) -> None:
     server.verbs["traces"] = raising(BadRequest("unknown command", data={"verbs": ["logs"]}))
 
-    assert "after an update of conclave" in run("trace").stderr
+    assert "if conclave was upgraded" in run("trace").stderr
 
 
 def test_trace_in_the_settings_file_differs_from_a_service_without_one() -> None:
