@@ -110,7 +110,7 @@ def test_up_without_a_quorum_fails_and_says_why(tmp_path: Path) -> None:
         status = daemon.client.status()
 
     assert error["code"] == "start-failed"
-    assert "1 of 3 nodes serve, 2 are needed" in error["message"]
+    assert "1 of 3 nodes are serving, 2 needed" in error["message"]
     assert status["state"] != "READY"
 
 
