@@ -60,7 +60,7 @@ class Visit:
     def open(self, cluster: LiveCluster) -> Page:
         """Come by an invitation, and wait until the page shows the cluster."""
         self.page.goto(cluster.client.call("dashboard")["url"])
-        self.page.get_by_text("leads", exact=False).first.wait_for()
+        self.page.get_by_text("is the leader in term").first.wait_for()
         return self.page
 
     def close(self) -> None:

@@ -100,7 +100,7 @@ def take_drill(page: Page) -> None:
     page.get_by_role("link", name="Drills").click()
     page.get_by_label("Drill", exact=True).select_option("leader-kill")
     page.get_by_role("button", name="Run").click()
-    outcome = page.get_by_text("leader-kill has ended").inner_text(timeout=120_000)
+    outcome = page.get_by_text("leader-kill finished:").inner_text(timeout=120_000)
     if "passed" not in outcome:
         sys.exit(f"{outcome}; take the pictures on a quiet machine")
     page.wait_for_timeout(SETTLE_MS)
