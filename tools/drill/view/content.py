@@ -233,7 +233,9 @@ def cost(report: Report) -> list[Block]:
     others = [limit_item(report, line) for line in other_budget(report) if "." not in line.name]
     return [
         Note(
-            "the results below are for etcd, measured with the built-in workload" if report.services else ""
+            "the results below are for etcd, measured with the built-in workload"
+            if report.services
+            else ""
         ),
         Note("" if report.services else leader_loss_note(report.leader_loss)),
         Table("metrics", [Column(title, title in titles[1:4]) for title in titles], rows),

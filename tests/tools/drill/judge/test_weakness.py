@@ -310,7 +310,9 @@ def test_advice_follows_from_what_was_seen(name, known, remedy):
 
 
 def test_row_quotes_the_last_lines_of_a_service_that_has_exited():
-    known = report(outcome="died", reason="it exited unexpectedly", log=("panic: \x1b[2Jno leader",))
+    known = report(
+        outcome="died", reason="it exited unexpectedly", log=("panic: \x1b[2Jno leader",)
+    )
 
     reason, quoted = evidence_lines({"kill": verdict(trial("kill"), known)})
 
@@ -340,7 +342,8 @@ def test_cost_says_which_times_count_only_after_the_fault():
 
     assert cost_text(cost, lasting=False) == "200 ms outage, no leader 900 ms, 48% failed"
     assert (
-        cost_text(cost, lasting=True) == "48% failed, after the fault: 200 ms outage, no leader 900 ms"
+        cost_text(cost, lasting=True)
+        == "48% failed, after the fault: 200 ms outage, no leader 900 ms"
     )
 
 
