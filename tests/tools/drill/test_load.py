@@ -24,7 +24,7 @@ def test_load_reports_steps_and_costs(tmp_path: Path) -> None:
             old = c.leader.kill()
             c.wait_leader()
             c.start()
-        with pytest.raises(BadDrill, match="rate cannot be -1"):
+        with pytest.raises(BadDrill, match="invalid value -1 for rate"):
             c.load(rate=-1)
         with pytest.raises(ZeroDivisionError), c.load(rate=50) as broken:
             raise ZeroDivisionError
