@@ -48,8 +48,8 @@ def test_idle_connection_is_used_again(certificates: ServerCertificates) -> None
     ("strict", "scheme", "shown", "text"),
     [
         (True, "https", False, "certificate required"),
-        (False, "http", False, "for TLS, write https://"),
-        (None, "https", False, "no TLS connection"),
+        (False, "http", False, "for TLS, use https://"),
+        (None, "https", False, "TLS handshake failed"),
     ],
 )
 def test_rejected_client_gets_the_reason(
@@ -73,11 +73,11 @@ def test_untrusted_server_is_refused(certificates: ServerCertificates, tmp_path:
     with (
         ServedMember(ApiMember(), tls=certificates.server_files()) as served,
         EtcdClient([f"https://{served.address}"], tls=other) as client,
-        pytest.raises(Unreachable, match=r"no TLS connection: .*(issuer|self-signed)"),
+        pytest.raises(Unreachable, match=r"TLS handshake failed: .*(issuer|self-signed)"),
     ):
         client.range(rpc.RangeRequest(key=b"k"))
 
 
 def test_unusable_files_are_refused_before_the_first_call(tmp_path: Path) -> None:
-    with pytest.raises(ClientError, match="cannot read authority"):
+    with pytest.raises(ClientError, match="cannot read CA certificate"):
         EtcdClient(["https://127.0.0.1:1"], tls=ClientFiles(cacert=str(tmp_path / "none")))

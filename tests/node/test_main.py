@@ -117,7 +117,7 @@ def test_unreadable_state_at_the_start_is_quarantined(place: Place) -> None:
     child = place.start()
     reason = child.wait_for("quarantined")["reason"]
 
-    assert str(reason) == "found while starting: Corruption: block checksum mismatch"
+    assert str(reason) == "data corruption detected at startup: Corruption: block checksum mismatch"
     assert child.ended() == EXIT_QUARANTINE
 
 

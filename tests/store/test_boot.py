@@ -134,7 +134,9 @@ def test_older_copy_of_the_database_is_noticed(written: Written, tmp_path: Path)
     shutil.rmtree(path)
     shutil.copytree(written.path, path)
 
-    with pytest.raises(Quarantined, match="the disk lost its tail: batch 661 was acknowledged"):
+    with pytest.raises(
+        Quarantined, match="the most recent writes were lost: batch 661 was acknowledged"
+    ):
         open_at(path)
 
 
@@ -163,7 +165,9 @@ def test_start_advances_an_older_mark_to_the_database(written: Written, tmp_path
     shutil.rmtree(path)
     shutil.copytree(written.path, path)
 
-    with pytest.raises(Quarantined, match="the disk lost its tail: batch 661 was acknowledged"):
+    with pytest.raises(
+        Quarantined, match="the most recent writes were lost: batch 661 was acknowledged"
+    ):
         open_at(path)
     shutil.rmtree(path)
     newer.rename(path)
@@ -282,7 +286,7 @@ def empty_directory(path: Path) -> None:
     path.mkdir()
 
 
-LOST_TAIL = "the disk lost its tail"
+LOST_TAIL = "the most recent writes were lost"
 REFUSED = "LevelDB cannot open the database"
 
 DAMAGES: dict[str, tuple[Callable[[Path], None], str]] = {
@@ -304,13 +308,13 @@ DAMAGES: dict[str, tuple[Callable[[Path], None], str]] = {
     "an entry deleted": (edit(record.entry_key(77), None), "entry 77 is missing"),
     "an entry replaced": (
         edit(record.entry_key(77), record.encode_entry(1, 78, 0, b"")),
-        "entry 77 fails its checksum",
+        "checksum mismatch in entry 77",
     ),
     "head deleted": (edit(record.HEAD, None), "missing"),
     "mark deleted": (remove_mark, "n1.mark is missing"),
-    "mark overwritten": (damage_mark, "no intact slot"),
-    "directory emptied": (empty_directory, "the database is gone"),
-    "directory deleted": (shutil.rmtree, "the database is gone"),
+    "mark overwritten": (damage_mark, "no valid slot"),
+    "directory emptied": (empty_directory, "the database was lost"),
+    "directory deleted": (shutil.rmtree, "the database was lost"),
 }
 
 

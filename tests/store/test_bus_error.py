@@ -90,8 +90,8 @@ def test_table_that_is_cut_off_quarantines(tmp_path: Path, how: str) -> None:
     child = run_child(tmp_path / "n1", how)
 
     assert child.returncode == 71, child.stderr
-    assert ".ldb was cut off while it was in use: it has only 4096 bytes" in child.stderr
-    assert ".ldb was cut off" in (tmp_path / "n1.fatal").read_text()
+    assert ".ldb was truncated while in use: it has only 4096 bytes" in child.stderr
+    assert ".ldb was truncated" in (tmp_path / "n1.fatal").read_text()
 
 
 def test_mark_that_is_cut_off_quarantines(tmp_path: Path) -> None:
@@ -101,7 +101,7 @@ def test_mark_that_is_cut_off_quarantines(tmp_path: Path) -> None:
 
     assert child.returncode == 71, child.stderr
     assert (
-        "n1.mark was cut off while it was in use: it has only 0 bytes"
+        "n1.mark was truncated while in use: it has only 0 bytes"
         in (tmp_path / "n1.fatal").read_text()
     )
 
@@ -131,7 +131,7 @@ def test_mark_on_a_full_copy_on_write_disk_is_a_refused_write(tmp_path: Path) ->
         pytest.skip("this machine allows no mounts in a namespace")
 
     assert child.returncode == 70, child.stderr
-    assert "the disk refused a write: n1.mark: No space left on device" in child.stderr
+    assert "failed to write to disk: n1.mark: No space left on device" in child.stderr
 
 
 def test_other_mapped_file_that_is_cut_off_is_named(tmp_path: Path) -> None:
@@ -139,7 +139,7 @@ def test_other_mapped_file_that_is_cut_off_is_named(tmp_path: Path) -> None:
     child = run_child(tmp_path / "n1", "foreign")
 
     assert child.returncode == 70, child.stdout + child.stderr
-    assert f"{tmp_path}/elsewhere/other was cut off" in (tmp_path / "n1.fatal").read_text()
+    assert f"{tmp_path}/elsewhere/other was truncated" in (tmp_path / "n1.fatal").read_text()
 
 
 def test_sigbus_sent_by_a_process_has_its_default_effect(tmp_path: Path) -> None:

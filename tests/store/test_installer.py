@@ -217,7 +217,7 @@ def test_snapshot_from_the_past_is_a_bug() -> None:
     store = member_with_old_state()
     installer = Installer(store.engine, store.writer)
 
-    with pytest.raises(InvariantViolated, match="from the past"):
+    with pytest.raises(InvariantViolated, match="outdated snapshot"):
         installer.finish(Position(5, 1), b"", HardState(1, MEMBER, 5))
 
 

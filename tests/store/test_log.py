@@ -110,14 +110,17 @@ DAMAGES: dict[str, tuple[Callable[[MemoryEngine], list[Operation]], str]] = {
     "the first entry is gone": (put(record.entry_key(3), None), "entry 3 is missing"),
     "the last entry is gone": (put(record.entry_key(9), None), "ends at"),
     "an entry too many": (put(record.entry_key(10), record.encode_entry(2, 10, 0, b"")), "ends at"),
-    "an entry was changed": (flip(7), "entry 7 fails its checksum"),
+    "an entry was changed": (flip(7), "checksum mismatch in entry 7"),
     "a term goes back": (
         put(record.entry_key(8), record.encode_entry(1, 8, 0, b"")),
         "entry 8 has term 1 after 2",
     ),
     "no head": (put(record.HEAD, None), "missing"),
     "no meta": (put(record.META, None), "missing"),
-    "a changed floor": (put(record.FLOOR, b"1234" + bytes(24)), "floor fails its checksum"),
+    "a changed floor": (
+        put(record.FLOOR, b"1234" + bytes(24)),
+        "checksum mismatch in record floor",
+    ),
     "commit ahead of the log": (
         put(record.HEAD, head(HardState(2, 1, 10), Position(9, 2))),
         "out of order",

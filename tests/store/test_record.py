@@ -81,7 +81,7 @@ def test_meta_of_a_newer_format_is_refused(monkeypatch: pytest.MonkeyPatch) -> N
         newer_release.setattr(record, "FORMAT", record.FORMAT + 1)
         value = record.encode_meta(Meta(bytes(16), 1, 1))
 
-    with pytest.raises(FormatTooNew, match="format 2, this release reads up to 1"):
+    with pytest.raises(FormatTooNew, match="format 2, but this release supports up to 1"):
         record.decode_meta(value)
 
 

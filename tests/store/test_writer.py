@@ -281,7 +281,7 @@ def test_full_disk_ends_the_process_and_loses_nothing_acknowledged(tmp_path: Pat
     store = open_at(tmp_path / "n1", first=False)
 
     assert child.returncode == 70
-    assert "the disk refused a write" in exit_message
+    assert "failed to write to disk" in exit_message
     assert exit_message.partition(" ")[2] in child.stderr
     assert acknowledged > 10
     assert store.image.last.index >= acknowledged
@@ -295,7 +295,7 @@ def test_broken_invariant_of_the_writer_ends_the_process(tmp_path: Path) -> None
 
     assert child.returncode == 72
     assert child.stdout.split()[-1] == "4"
-    assert "an invariant of the store is broken" in (tmp_path / "n1.fatal").read_text()
+    assert "store invariant violated" in (tmp_path / "n1.fatal").read_text()
 
 
 def test_compaction_that_meets_damage_quarantines(tmp_path: Path) -> None:
@@ -312,9 +312,7 @@ def test_compaction_that_meets_damage_quarantines(tmp_path: Path) -> None:
     child = run_child(tmp_path / "n1", "compact")
 
     assert child.returncode == 71, child.stderr
-    text = (
-        "damaged data was found while writing: CorruptionError: Corruption: block checksum mismatch"
-    )
+    text = "data corruption detected while writing: CorruptionError: Corruption: block checksum mismatch"
     assert text in (tmp_path / "n1.fatal").read_text()
 
 

@@ -28,7 +28,9 @@ def test_legacy_encoding_is_refused_with_its_line_and_a_command_to_convert_it(
     path = tmp_path / "my drill.yaml"
     path.write_bytes(TEXT.replace("name", "\nname").encode("cp1252"))
 
-    with pytest.raises(BadText, match=r"my drill.yaml:2: .*not UTF-8 .*0xeb.*Windows-1252") as bad:
+    with pytest.raises(
+        BadText, match=r"my drill.yaml:2: .*invalid UTF-8 .*0xeb.*Windows-1252"
+    ) as bad:
         read_text(path)
 
     assert bad.value.line == 2
@@ -37,7 +39,7 @@ def test_legacy_encoding_is_refused_with_its_line_and_a_command_to_convert_it(
 
 
 def test_utf_16_that_is_cut_short_is_refused() -> None:
-    with pytest.raises(BadText, match="begins as UTF-16"):
+    with pytest.raises(BadText, match="looks like UTF-16"):
         decode_text(TEXT.encode("utf-16")[:-1], "a.toml")
 
 

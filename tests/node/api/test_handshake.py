@@ -111,7 +111,7 @@ def test_log_has_a_line_a_second_and_counts_the_rest(time: Time) -> None:
     for _ in range(1_000):
         refusals.note(Socket(), "not tls", "http request")
     time.now += LOG_SECONDS
-    refusals.note(Socket(), "timed out", "no handshake in time")
+    refusals.note(Socket(), "timed out", "TLS handshake timed out")
 
     reported = [(facts["peer"], facts["cause"], facts["count"]) for _, facts in time.said]
     assert reported == [

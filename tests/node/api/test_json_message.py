@@ -155,7 +155,7 @@ def test_txn_with_two_requests_in_one_operation_writes_nothing(served: ServedMem
     status, _, body = post(served, "/v3/kv/txn", json.dumps({"success": [operation]}))
 
     assert (status, json.loads(body)["code"]) == (400, 3)
-    assert b"only one of these may be given: request_range, request_put" in body
+    assert b"only one of these fields may be set: request_range, request_put" in body
     assert served.call(lambda: served.member.machine.revision) == 1
 
 

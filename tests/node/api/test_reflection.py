@@ -193,4 +193,4 @@ def test_client_that_asks_without_end_and_does_not_read_is_ended(
     )
 
     (end,) = (event for event in events if isinstance(event, CallEnded))
-    assert (end.status, end.text) == (8, "too many reflection requests unanswered")
+    assert (end.status, end.text) == (8, "too many pending reflection requests")

@@ -193,7 +193,7 @@ def test_verified_tokens_are_remembered_and_their_number_is_bounded(
 @pytest.mark.parametrize(
     ("keys", "complaint"),
     [
-        ("sign-method=RS256,priv-key=nowhere", "nowhere cannot be read: No such file"),
+        ("sign-method=RS256,priv-key=nowhere", "cannot read key file .*nowhere: No such file"),
         ("sign-method=RS256,priv-key=secret", "secret does not contain a usable key"),
         ("sign-method=RS256,pub-key=RS.pem", "RS.pem does not contain a usable key"),
         ("sign-method=RS256,priv-key=ES256.pem", "ES256.pem does not contain a key for RS256"),

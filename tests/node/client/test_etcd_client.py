@@ -241,7 +241,7 @@ def test_write_that_lost_its_connection_is_not_repeated(
 
     with (
         EtcdClient([endpoint], timeout_s=10.0) as client,
-        pytest.raises(Unreachable, match="before the answer"),
+        pytest.raises(Unreachable, match="before the response"),
     ):
         client.put(rpc.PutRequest(key=b"a"))
 
@@ -250,5 +250,5 @@ def test_write_that_lost_its_connection_is_not_repeated(
     "endpoint", ["", "localhost", "https://localhost", "ftp://a:1", "a:b", "/x:1/"]
 )
 def test_invalid_endpoint_is_refused(endpoint: str) -> None:
-    with pytest.raises(ClientError, match="not an endpoint"):
+    with pytest.raises(ClientError, match="invalid endpoint"):
         EtcdClient([endpoint])

@@ -58,7 +58,7 @@ def test_unpack_refuses_a_short_credential() -> None:
 def test_unpack_refuses_a_name_that_is_no_text() -> None:
     whole = pack(RequestKind.PUT, 1, 2, b"", Credential("alice", 7))
 
-    with pytest.raises(InvariantViolated, match="not UTF-8"):
+    with pytest.raises(InvariantViolated, match="not valid UTF-8"):
         unpack(whole[:-1] + b"\xff")
 
 
@@ -66,7 +66,7 @@ def test_unpack_refuses_a_later_form() -> None:
     data = bytearray(pack(RequestKind.PUT, 1, 2, b"request"))
     data[1] = 4
 
-    with pytest.raises(InvariantViolated, match="form 4"):
+    with pytest.raises(InvariantViolated, match="format 4"):
         unpack(bytes(data))
 
 

@@ -165,7 +165,7 @@ def test_txn_is_refused_for_its_first_operation_that_cannot_be(order: int) -> No
 
 
 def test_unknown_kind_ends_the_process() -> None:
-    with pytest.raises(InvariantViolated, match="unknown kind 99"):
+    with pytest.raises(InvariantViolated, match="unknown type 99"):
         Machine(MemoryView()).apply(1, 99, b"")
 
 

@@ -194,8 +194,11 @@ def broken(change: Callable[[Buckets], object]) -> Buckets:
             lambda found: found[b"auth"].update({b"authRevision": b"\xff" * 8}),
             "invalid auth revision",
         ),
-        (lambda found: found[b"authUsers"].update({b"alice": b"\xff"}), "does not decode"),
-        (lambda found: found[b"authUsers"].update({b"\xff": b"\x0a\x01\xff"}), "does not decode"),
+        (lambda found: found[b"authUsers"].update({b"alice": b"\xff"}), "failed to decode a user"),
+        (
+            lambda found: found[b"authUsers"].update({b"\xff": b"\x0a\x01\xff"}),
+            "failed to decode a user",
+        ),
         (lambda found: found[b"authUsers"].update({b"": b""}), "contains the name"),
         (
             lambda found: found[b"authRoles"].update(
@@ -210,7 +213,7 @@ def broken(change: Callable[[Buckets], object]) -> Buckets:
         ),
         (
             lambda found: found[b"key"].update({b"\0" * 7 + b"\x09_" + bytes(8): b"\xff"}),
-            "does not decode",
+            "failed to decode a key version",
         ),
         (
             lambda found: found[b"key"].update(

@@ -148,7 +148,7 @@ def test_member_with_a_failing_disk_ends(members: RealMembers, trouble: str) -> 
     with pytest.raises(ClientError):
         write_on(members, member)
     event = members.children[member].wait_for("storage_failed")
-    assert "the disk refused a write" in str(event["reason"])
+    assert "failed to write to disk" in str(event["reason"])
     assert members.children[member].ended() == EXIT_STORAGE
     members.post()
     members.start(member)

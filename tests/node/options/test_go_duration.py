@@ -34,7 +34,7 @@ def test_duration_is_parsed_as_in_go(text: str, seconds: float) -> None:
     "text", ["", "-", "5", "1d", "m", "1m 5s", "1..5s", ".s", "--1s", "٥s", "1h3"]
 )
 def test_invalid_duration_is_refused(text: str) -> None:
-    with pytest.raises(ValueError, match="not a duration"):
+    with pytest.raises(ValueError, match="invalid duration"):
         go_duration(text)
 
 

@@ -204,7 +204,7 @@ def test_persisted_twice_is_fatal() -> None:
 def test_persisted_of_what_was_never_handed_out_is_fatal() -> None:
     member = lead()
 
-    with pytest.raises(InvariantViolated, match="never handed out"):
+    with pytest.raises(InvariantViolated, match="never issued"):
         member.core.persisted(PersistToken(99, 2, 2, 2))
 
 

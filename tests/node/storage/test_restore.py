@@ -18,7 +18,7 @@ from conclave.node.storage.restore import digest_of
         (os.mkfifo, "is not a regular file"),
         (Path.touch, "is empty"),
         (lambda path: path.write_text("hello"), "is not an etcd snapshot: "),
-        (lambda _: None, "cannot be read: "),
+        (lambda _: None, "cannot read .*saved.db: "),
     ],
 )
 def test_digest_of_another_file_is_refused(

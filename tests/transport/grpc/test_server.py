@@ -208,9 +208,9 @@ def test_messages_never_completed_are_bounded() -> None:
 @pytest.mark.parametrize(
     ("body", "text"),
     [
-        (b"", "a unary request without a message"),
-        (encode_message(b"a") + encode_message(b"b"), "a unary request with several messages"),
-        (b"\x00\x00\x00\x00\x05abc", "an incomplete message"),
+        (b"", "unary request has no message"),
+        (encode_message(b"a") + encode_message(b"b"), "unary request has more than one message"),
+        (b"\x00\x00\x00\x00\x05abc", "incomplete message"),
         (b"\x01\x00\x00\x00\x01a", "grpc: compressed flag set with identity or empty encoding"),
     ],
 )

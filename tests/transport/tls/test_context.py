@@ -49,12 +49,12 @@ def swap_keys(certificates: ServerCertificates) -> None:
 SPOILS: list[tuple[Callable[[ServerCertificates], object], str]] = [
     (lambda p: p.cert.unlink(), "cannot read certificate .*server.crt: No such file"),
     (lambda p: p.key.unlink(), "cannot read key .*server.key: No such file"),
-    (lambda p: p.ca.unlink(), "cannot read authority .*ca.crt: No such file"),
-    (lambda p: p.cert.write_text("no"), "certificate .*server.crt or its key .* is unusable"),
-    (lambda p: p.key.write_bytes(b""), "certificate .*server.crt or its key .* is unusable"),
-    (lambda p: p.ca.write_text("no"), "authority .*ca.crt is unusable: no certificate or crl"),
+    (lambda p: p.ca.unlink(), "cannot read CA certificate .*ca.crt: No such file"),
+    (lambda p: p.cert.write_text("no"), "certificate .*server.crt or its key .* is invalid"),
+    (lambda p: p.key.write_bytes(b""), "certificate .*server.crt or its key .* is invalid"),
+    (lambda p: p.ca.write_text("no"), "CA certificate .*ca.crt is invalid: no certificate or crl"),
     (lambda p: encrypt(p.key), "key .*server.key is encrypted"),
-    (swap_keys, "key .*server.key does not belong to certificate .*server.crt"),
+    (swap_keys, "key .*server.key does not match certificate .*server.crt"),
 ]
 
 
@@ -96,7 +96,7 @@ def test_client_certificate_or_key_alone_is_refused(
 ) -> None:
     half = ClientFiles(cacert=str(certificates.ca), **{field: str(certificates.client_cert)})
 
-    with pytest.raises(BadCertificate, match="was given without its"):
+    with pytest.raises(BadCertificate, match="was specified without its"):
         client_context(half)
 
 
@@ -152,20 +152,20 @@ def misfits(tmp_path: Path) -> list[tuple[ServerFiles, ClientFiles, str, str]]:
             "IP address mismatch.*127.0.0.1",
         ),
         (good.server_files(), other.client_files(), HOST, "unable to get local issuer|self-signed"),
-        (strict, good.client_files(shown=False), HOST, "without a certificate is refused"),
+        (strict, good.client_files(shown=False), HOST, "without a certificate is rejected"),
         (
             strict,
             ClientFiles(
                 cacert=str(good.ca), cert=str(other.client_cert), key=str(other.client_key)
             ),
             HOST,
-            "client.crt is refused: ",
+            "client.crt is rejected: ",
         ),
         (
             strict,
             ClientFiles(cacert=str(good.ca), cert=str(good.cert), key=str(good.key)),
             HOST,
-            "server.crt is refused: un(suitable|supported) certificate purpose",
+            "server.crt is rejected: un(suitable|supported) certificate purpose",
         ),
     ]
 
