@@ -171,6 +171,17 @@ def test_drill_is_shown_with_its_variables(
     assert "tok-12345" not in shown.output + "".join(one.output for one in wrong)
 
 
+def test_replay_uses_the_seed_of_its_report(run: RunConclave, home: Path) -> None:
+    folder = new_folder(Path("theirs"), "leader-kill", datetime.now(UTC))
+    write_report(replace(leader_kill(), plan="seed: 77\nsteps: [heal]"), folder)
+
+    shown = run("drill", "replay", str(folder), "--dry-run")
+    described = " ".join(run("drill", "replay", "--help").stdout.split())
+
+    assert yaml.safe_load(shown.stdout)["seed"] == 77
+    assert "[default: the report's seed]" in described
+
+
 def test_report_from_elsewhere_is_repeated_after_a_question(run: RunConclave, home: Path) -> None:
     plan = "steps: [{exec: 'make deploy'}]"
     folder = new_folder(Path("theirs"), "leader-kill", datetime.now(UTC))
