@@ -72,7 +72,7 @@ def refusal(server, **options):
 @pytest.mark.parametrize(
     ("admit", "field", "words"),
     [
-        (lambda _: {}, "spec.width", "spec.width = 1 .* not set.* schema.*kubectl explain"),
+        (lambda _: {}, "spec.width", "spec.width = 1 .* absent.* schema.*kubectl explain"),
         (lambda _: {"spec": {"size": 7}}, "spec.size", "spec.size = 1 .* is 7.* webhook"),
         (lambda _: {}, "spec.size", "did not store spec.size = 1 .* is 3"),
         (lambda _: None, "spec.size", "rejected spec.size = 1 .* at least 3.* --value"),

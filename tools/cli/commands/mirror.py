@@ -199,8 +199,8 @@ def progress_printer(session: Session, gauge: ProgressBar) -> Callable[[Progress
 
 
 def progress_line(progress: Progress) -> str:
-    """`followed to revision 18, 3 put, 1 deleted`."""
-    words = {"copy": "copying revision", "follow": "followed to revision"}[progress.phase]
+    """`synced to revision 18, 3 put, 1 deleted`."""
+    words = {"copy": "copying revision", "follow": "synced to revision"}[progress.phase]
     line = f"{words} {progress.revision}, {progress.puts} put, {progress.deletes} deleted"
     return f"{line}, {progress.extras} only at the destination" if progress.extras else line
 

@@ -38,6 +38,6 @@ def test_mirror_prints_the_last_of_many_changes(monkeypatch: pytest.MonkeyPatch)
 
     printed = [lines.get(timeout=DEADLINE_S) for _ in range(2)]
     assert [line.split(",")[0] for line in printed] == [
-        "followed to revision 7",
-        "followed to revision 9",
+        "synced to revision 7",
+        "synced to revision 9",
     ]
