@@ -177,7 +177,8 @@ def test_up_starts_the_other_services_if_one_fails(passing: ConclaveHome) -> Non
         settings.unlink()
 
     assert up.returncode == Exit.FAILED
-    assert "the cluster runs, but service bad ended before it was ready: exit code 3" in up.stderr
+    said = "the cluster is running, but service bad exited before it was ready: exit code 3"
+    assert said in up.stderr
     assert passing.done("service", "rm", "good") == "good removed\n"
 
 
@@ -192,7 +193,8 @@ def test_up_names_a_service_whose_settings_have_changed(passing: ConclaveHome) -
         settings.unlink()
         passing.done("service", "rm", "sleeper")
 
-    assert ["sleeper keeps its earlier settings" in text for text in told] == [False, False, True]
+    warning = "sleeper still uses its previous settings"
+    assert [warning in text for text in told] == [False, False, True]
 
 
 @pytest.mark.parametrize("options", ["", "-w json"])

@@ -44,7 +44,7 @@ def test_supervisor_with_much_to_remove_is_waited_for(monkeypatch: pytest.Monkey
 def test_supervisor_that_does_not_end_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(client, "GRACE_MS", 100)
 
-    with pytest.raises(WaitTimeout, match="still runs"):
+    with pytest.raises(WaitTimeout, match="is still running"):
         ClusterClient("default").down(timeout_ms=100)
 
 

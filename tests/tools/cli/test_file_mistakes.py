@@ -50,7 +50,7 @@ def refusal(run: RunConclave, command: str, name: str, text: str | bytes) -> tup
         ),
         ("d.yaml", DRILL.replace("kill:", "kill\uff1a"), ":5: the line has a fullwidth colon"),
         ("d.yaml", DRILL.replace("  - kill", "\t- kill"), ":5: invalid YAML: the line has a tab"),
-        ("d.yaml", f"```yaml\n{DRILL}```\n", ":1: a code fence of Markdown"),
+        ("d.yaml", f"```yaml\n{DRILL}```\n", ":1: a Markdown code fence"),
         ("d.json", '{\n// why\n"title": "x",\n"steps": ["heal"]}', ":2: a comment with //"),
         ("d.json", '{"steps": [{\u201ckill\u201d: "n1"}]}', ":1: the line has a left double"),
         ("d.toml", 'title = "a\u2013b"\nsteps =\xa0["heal"]', ":2: the line has a no-break space"),
@@ -89,7 +89,13 @@ def test_harmless_character_is_not_blamed(run: RunConclave, title: str) -> None:
     [
         ("drill run", "f.yaml", TARGET, "is a target file", "conclave target check f.yaml"),
         ("drill show", "f.yaml", COMPOSE, "is a compose file", "add --compose f.yaml"),
-        ("drill show", "f.yaml", "apiVersion: v1\nkind: Pod", "a manifest", "diff -f f.yaml"),
+        (
+            "drill show",
+            "f.yaml",
+            "apiVersion: v1\nkind: Pod",
+            "a Kubernetes manifest",
+            "diff -f f.yaml",
+        ),
         ("drill show", "f.toml", "[up]\nnodes = 3", "is a settings file", "conclave up"),
         (
             "drill show",

@@ -153,7 +153,7 @@ def test_doctor_reads_what_the_next_up_will_read(run: RunConclave, home: Path) -
     said = run("doctor", "--data", str(data))
 
     assert said.exit_code == Exit.FAILED
-    assert "cluster.json is damaged" in said.stdout
+    assert "cluster.json is corrupt" in said.stdout
 
 
 @pytest.mark.parametrize(

@@ -17,5 +17,5 @@ def test_probes_of_a_service_may_have_names():
 
 
 def test_probe_with_an_invalid_name_is_refused():
-    with pytest.raises(Failure, match="cannot be called 'Read orders'"):
+    with pytest.raises(Failure, match="invalid probe name 'Read orders'"):
         configured("shop", {"run": "shop", "probe": {"Read orders": "./order.sh"}})

@@ -354,6 +354,13 @@ class Root(Settable, Group):
         # An alias has the variables and settings of its command.
         return self.aliases.get(name or "", name), command, rest
 
+    def format_help(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        """Print the description as the first line, before the usage."""
+        formatter.write(f"{self.help}\n\n")
+        self.format_usage(ctx, formatter)
+        self.format_options(ctx, formatter)
+        self.format_epilog(ctx, formatter)
+
     def format_options(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         """Print the commands before the options."""
         self.format_commands(ctx, formatter)

@@ -65,7 +65,8 @@ def test_folder_in_the_place_of_a_file_is_no_defect(run: RunConclave, home: Path
 def test_status_tells_a_killed_supervisor(run: RunConclave, home: Path) -> None:
     stopped_cluster(home)  # with its socket left behind
 
-    assert "cause: the supervisor ended without a message, as after kill -9" in run("status").stderr
+    cause = "cause: the supervisor exited without a message, possibly after kill -9"
+    assert cause in run("status").stderr
 
 
 def test_up_on_a_running_cluster_succeeds(run: RunConclave, server: ManagementServer) -> None:

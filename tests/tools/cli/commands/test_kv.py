@@ -194,7 +194,7 @@ def test_watch_before_a_compaction_names_the_revision_to_take(
         (["get", "a", "--min-mod-rev", "3", "--max-mod-rev", "2"], "greater than --max-mod-rev"),
         (["get", "a", "--timeout", "5"], "use 5s for seconds or 5ms"),
         (["put", "a", "1", "--ignore-value"], "are mutually exclusive"),
-        (["put", "a", "1", "--lease", "xyz"], "'xyz' is not a lease id"),
+        (["put", "a", "1", "--lease", "xyz"], "'xyz' is not a valid lease ID"),
     ],
 )
 def test_usage_errors(kv: Kv, arguments: list[str], said: str) -> None:

@@ -91,7 +91,7 @@ def test_history(run: RunConclave, server: ManagementServer) -> None:
     document = {"schema": "conclave/history.v1", "cluster": "default", "reigns": []}
     server.verbs["history"] = lambda _: document
 
-    assert run("history").stdout == "there has been no leader yet\n"
+    assert run("history").stdout == "no leader has been elected yet\n"
     assert document_of(run("history", "--json")) == document
 
 

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import json
+import re
 
 import pytest
 
 from conclave.cluster.model.document import HealthDocument
 from conclave.cluster.model.errors import WaitTimeout
 from conclave.tools.cli.framework.exit import Exit
+from conclave.tools.terminal.view.status_view import COLUMNS
 from tests.support.command import RunConclave, document_of
 from tests.support.management_server import ManagementServer, raising
 from tests.support.status_document import health_document
@@ -18,8 +20,17 @@ def test_status_of_a_ready_cluster(run: RunConclave, server: ManagementServer) -
     result = run("status")
 
     assert result.exit_code == Exit.DONE
-    assert result.stdout.startswith("default  healthy, 1 member may fail  READY  leader n2")
+    assert result.stdout.startswith("default  healthy, tolerates 1 failure  READY  leader n2")
     assert result.stderr == ""
+
+
+def test_help_of_status_explains_the_columns(run: RunConclave) -> None:
+    plain = {"NODE", "PID", "UPTIME", "RESTARTS"}
+    heads = {title.partition(" p50")[0] for title, _ in COLUMNS} - plain
+
+    rows = re.findall(r"^  ([A-Z].*?)  ", run("status", "--help").stdout, re.MULTILINE)
+
+    assert {head for row in rows for head in row.split(", ")} == heads
 
 
 def test_status_json_is_the_document(run: RunConclave, server: ManagementServer) -> None:
@@ -44,13 +55,13 @@ def test_status_of_an_unready_cluster_exits_6(
 @pytest.mark.parametrize(
     ("health", "code", "printed"),
     [
-        (health_document(5), 0, "default  healthy, 2 members may fail\n"),
+        (health_document(5), 0, "default  healthy, tolerates 2 failures\n"),
         (
             health_document(n3={"behind_ms": 4_000}),
             5,
-            "default  degraded, no member may fail\n  n3 is 4.0 s behind the leader's log\n",
+            "default  degraded, tolerates no failures\n  n3 is 4.0 s behind the leader's log\n",
         ),
-        (health_document(leader=None), 6, "default  unavailable\n  no leader serves\n"),
+        (health_document(leader=None), 6, "default  unavailable\n  no leader is available\n"),
     ],
 )
 def test_health_prints_a_line_and_the_reasons(

@@ -79,12 +79,10 @@ def test_help_groups_cluster_options_with_the_usual_ones_first(
 
 
 def test_help_begins_with_what_conclave_is(run: RunConclave) -> None:
-    usage, description, *_ = run("--help").stdout.split("\n\n")
+    first, _, usage, *_ = run("--help").stdout.splitlines()
 
+    assert first == "A local etcd-compatible cluster for fault injection and resilience testing."
     assert usage.startswith("Usage: conclave")
-    assert description.strip() == (
-        "A local etcd-compatible cluster for fault injection and resilience testing."
-    )
 
 
 def test_help_lists_flags_that_share_a_parameter(run: RunConclave) -> None:

@@ -96,7 +96,7 @@ def test_wrong_value_has_its_origin(
         ("[wait]\nfor = 2", ["wait", "ready"], "invalid value for '--for'"),
         ("[wait]\nperiod = 2", ["wait", "ready"], "invalid value for '--for'"),
         ("[wait]\nfro = 2", ["wait", "ready"], "cluster, color, condition, for, json,"),
-        ('[up]\nleader = "n9"', ["up"], "no node 'n9' to lead first"),
+        ('[up]\nleader = "n9"', ["up"], "the first leader 'n9' is not a node of the cluster"),
         ('[up]\nquota-backend-bytes = "much"', ["up"], "for '--quota-backend-bytes': 'much'"),
         ('[up]\nquota_backend_bytes = "much"', ["up"], "for '--quota-backend-bytes': 'much'"),
         ('[kv.get]\nkey = "nowhere"', ["kv", "get", "a"], "invalid value for '--key'"),
@@ -184,7 +184,7 @@ def test_settings_that_every_account_can_change_are_ignored(run: RunConclave, ho
 
     result = run("status")
 
-    assert f"note: {file} is ignored: every account can write to it" in result.stderr
+    assert f"note: {file} is ignored: it is world-writable" in result.stderr
     assert "cluster 'default' is not running" in result.stderr
 
 
