@@ -259,7 +259,7 @@ def test_service_may_be_removed_while_it_starts(cluster):
 
 
 def test_unknown_service_is_named(cluster):
-    with pytest.raises(NoSuchNode, match="no service 'nothing'"):
+    with pytest.raises(NoSuchNode, match="service 'nothing' not found"):
         cluster.client.remove_service("nothing")
 
 

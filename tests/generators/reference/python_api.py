@@ -96,8 +96,8 @@ It has the methods of `Cluster` as coroutines, with the same parameters, except 
 and `followers`. The table lists only the differences. Methods that return a `NodeHandle` in
 `Cluster` return a name here. `up`, `attach`, `service` and the methods that return a `Fault` also
 work with `async with`. The attribute `blocking` is a blocking `Cluster` for the same cluster. `kv`
-has the methods of [KeyValues](#keyvalues) as coroutines, and its `watch` works with `async with` and
-`async for`.
+has the methods of [KeyValues](#keyvalues) as coroutines, and its `watch` works with `async with`
+and `async for`.
 """,
     NodeHandle: """\
 Returned by `cluster["n2"]`, `cluster.leader` and `cluster.add()`. The methods shared with `Cluster`
