@@ -312,7 +312,10 @@ def test_compaction_that_meets_damage_quarantines(tmp_path: Path) -> None:
     child = run_child(tmp_path / "n1", "compact")
 
     assert child.returncode == 71, child.stderr
-    text = "data corruption detected while writing: CorruptionError: Corruption: block checksum mismatch"
+    text = (
+        "data corruption detected while writing: "
+        "CorruptionError: Corruption: block checksum mismatch"
+    )
     assert text in (tmp_path / "n1.fatal").read_text()
 
 
