@@ -47,7 +47,8 @@ from conclave.transport.shared_memory.document import DocumentWriter, create_doc
 from conclave.transport.tls import ClientFiles, ServerFiles
 
 HINT: Final = (
-    "use --engine conclave; a real etcd supports kill, pause, partition, link, conclave slow --cpu"
+    "use the conclave engine; a real etcd supports kill, pause, partition, link, conclave slow "
+    "--cpu"
 )
 CLIENT_LINKS_HINT: Final = "conclave down, then conclave up --engine etcd --client-links"
 ANY_PORT: Final = 0
