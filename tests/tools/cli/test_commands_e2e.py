@@ -122,8 +122,8 @@ OTHER_SETTINGS = {
     "5": "3 nodes, not 5",
     "--tls": "without TLS",
     "--engine etcd": "engine conclave, not etcd",
-    "--ports 14000": "another port base",
-    "--restart-policy always": "another restart policy",
+    "--ports 14000": "different settings: port base",
+    "--restart-policy always": "different settings: restart policy",
 }
 
 
