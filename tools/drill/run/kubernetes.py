@@ -36,7 +36,7 @@ def require_programs(plan: KubernetesPlan | None, running: ClusterClient | None)
     """
     if plan is None or (running and APISERVER.name in plane.part_names(running.status())):
         return
-    folder = _folder(plan)
+    folder = bin_directory(plan)
     if folder is not None and not os.path.isdir(folder):
         raise BadDrill(
             f"kubernetes.bin: {folder!r} is not a directory",
@@ -106,11 +106,12 @@ def _start(plan: KubernetesPlan, client: ClusterClient) -> None:
         client,
         fake_nodes=plan.nodes,
         node_timeout_ms=None,
-        bin_folder=_folder(plan),
+        bin_folder=bin_directory(plan),
         flags=[str(each) for each in plan.flags],
     )
     KubeControlPlane(Nodes(client), parts, plan.nodes)  # waits until pods can run
 
 
-def _folder(plan: KubernetesPlan) -> str | None:
+def bin_directory(plan: KubernetesPlan) -> str | None:
+    """Return the directory that `bin` names; None = the default of `conclave kube up`."""
     return os.path.expanduser(plan.bin) if plan.bin else None

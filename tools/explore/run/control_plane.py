@@ -20,6 +20,7 @@ from conclave.tools.api.cluster import Cluster
 from conclave.tools.api.kube import KubeControlPlane, start_parts
 from conclave.tools.drill.plan.drill import KubernetesPlan
 from conclave.tools.drill.run.cluster import own_cluster
+from conclave.tools.drill.run.kubernetes import bin_directory
 from conclave.tools.explore.objects.stored import STORES_JSON
 from conclave.tools.explore.run.client import RunClient
 from conclave.tools.explore.run.workspace import Workspace
@@ -39,7 +40,7 @@ def new_kube(config: ClusterConfig, plan: KubernetesPlan) -> Iterator[KubeContro
             client,
             fake_nodes=plan.nodes,
             node_timeout_ms=None,
-            bin_folder=plan.bin or None,
+            bin_folder=bin_directory(plan),
             flags=[*plan.flags, STORES_JSON],
             at_once=True,
             probe=False,

@@ -16,6 +16,7 @@ from conclave.tools.api.kube import KubeControlPlane
 from conclave.tools.drill.plan.drill import KubernetesPlan
 from conclave.tools.drill.plan.validate import validate_new_cluster
 from conclave.tools.drill.run.cluster import cluster_config, own_cluster
+from conclave.tools.drill.run.kubernetes import require_programs
 from conclave.tools.explore.objects.expected import Expected
 from conclave.tools.explore.plan.scenario import ONE_NODE, Scenario
 from conclave.tools.explore.result import RunResult
@@ -37,6 +38,7 @@ class Runs:
 
     Raises:
         BadDrill, BadRequest: the cluster, a service or a mask of the scenario cannot work.
+        ClusterError: a program of Kubernetes is missing.
     """
 
     def __init__(
@@ -49,6 +51,8 @@ class Runs:
         self.config = cluster_config(drill.cluster or ONE_NODE, "explore")
         # The validation rejects Python functions in `setup`. A file's `setup` is validated already.
         validate_new_cluster(structs.replace(drill, setup=()), self.config)
+        if kube is None:
+            require_programs(drill.kubernetes, None)
         self._variables = (
             workspace.kubernetes_variables if drill.kubernetes else workspace.variables
         )

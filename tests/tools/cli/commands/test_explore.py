@@ -23,6 +23,7 @@ FILES = {
     "app.yaml": "services: {app: {run: ./app}}\nsteps: [{exec: ./test}]",
     "container.yaml": "services: {app: {container: app-1}}\nsteps: [{exec: ./test}]",
     "fault.yaml": "services: {app: {run: ./app}}\nsteps: [{kill: leader}]",
+    "bin.yaml": "kubernetes: {bin: ~/no}\nservices: {app: {run: ./app}}\nsteps: [{exec: ./test}]",
     "shell.yaml": "services: {app: {run: './app ${CONCLAVE_CLUSTER}'}}\nsteps: [{exec: ./test}]",
 }
 LOCKING_JOB = """
@@ -48,6 +49,7 @@ REPORTS = ("--html", "it.html", "--junit", "it.xml")
         (["container.yaml"], "app is a container"),
         (["fault.yaml"], "explore injects the faults"),
         (["shell.yaml"], "write $CONCLAVE_CLUSTER without braces"),
+        (["bin.yaml"], "kubernetes.bin: '/"),
         (["app.yaml", "-c", "mine"], "never uses a running cluster"),
         (["app.yaml", "--target", "staging.yaml"], "never uses a running cluster"),
         (["app.yaml", "--etcd", sys.executable], "--etcd requires --engine etcd"),
