@@ -55,7 +55,7 @@ class StoreConfig:
     compact_idle_seconds: float = 1.0
 
     def __post_init__(self) -> None:
-        check(self.group_bytes_max <= self.queue_bytes_max, "a group must fit into the queue")
-        check(self.group_bytes_max <= self.write_buffer_bytes, "a group must fit a write buffer")
+        check(self.group_bytes_max <= self.queue_bytes_max, "a group commit must fit the queue")
+        check(self.group_bytes_max <= self.write_buffer_bytes, "a group commit must fit the buffer")
         check(self.queue_batches_max > 0, "the queue needs room for a batch")
         check(self.sweep_records > 0, "a sweep must delete at least one record")

@@ -32,7 +32,7 @@ LOCK_KEY: Final = KEYS + b"lock"
 """Exists while a drill runs on a target."""
 LEASE_BITS: Final = 32
 """The number of random low bits in a lease ID. The upper bits are `Permission.lease_mark`."""
-COMPACTION_HINT: Final = "--allow-compaction, if no client needs the history of the keys"
+COMPACTION_HINT: Final = "add --allow-compaction if no client needs the key history"
 PUTS: Final = ("KV/Put", "KV/Txn", "Lock/Lock", "Election/Campaign", "Election/Proclaim")
 """The methods that may add keys or values."""
 READS: Final = {

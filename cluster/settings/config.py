@@ -498,8 +498,8 @@ def settle(wanted: ClusterConfig, stored: ClusterConfig | None) -> ClusterConfig
     if wanted.nodes != stored.nodes:
         raise Conflict(
             f"cluster {stored.name!r} has {stored.nodes} nodes, not {wanted.nodes}",
-            hint=f"conclave up -n {stored.nodes}, then conclave add or conclave remove; "
-            "or another name (-c)",
+            hint=f"conclave up -n {stored.nodes}, then resize it with conclave add or conclave "
+            "remove; for a separate cluster, choose another name with -c",
             data={"nodes": stored.nodes},
         )
     return replace(

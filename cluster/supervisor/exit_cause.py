@@ -63,8 +63,8 @@ BY_SIGNAL: Final[Mapping[int, ExitCause]] = {
     ),
     signal.SIGSYS: ExitCause(
         "a seccomp filter of the container or service blocked one of its system calls",
-        f"allow the call (dmesg shows which), then {RESTART_CLUSTER}",
-        f"allow the call (dmesg shows which), then {UP}",
+        f"find the blocked call in dmesg and allow it, then {RESTART_CLUSTER}",
+        f"find the blocked call in dmesg and allow it, then {UP}",
     ),
     signal.SIGILL: ExitCause(
         "a native extension was built for a different CPU; see the log for its name", LOGS

@@ -74,7 +74,7 @@ def test_table_cut_off_under_a_node_quarantines_it(restarting: LiveCluster) -> N
             api.get(b"mapped/%04d" % number)
     restarting.await_event(since, "node.failed", NODE)
 
-    assert_left_alone(restarting, ".ldb was cut off", f"conclave replace {NODE}")
+    assert_left_alone(restarting, ".ldb was truncated", f"conclave replace {NODE}")
     restarting.home.done("replace", NODE, "-c", restarting.name)
     restarting.client.wait("converged")
     restarting.assert_equal_contents()
@@ -88,5 +88,5 @@ def test_crash_of_compiled_code_leaves_its_stacks_in_the_log(restarting: LiveClu
     restarting.await_event(since, "node.serving", NODE)
 
     assert (ended["signal"], ended["reason"]) == ("SIGSEGV", "crash")
-    assert "a compiled package crashed" in ended["detail"]
+    assert "a native extension crashed" in ended["detail"]
     assert "Segmentation fault" in (restarting.data / NODE / "log").read_text()

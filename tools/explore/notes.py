@@ -85,7 +85,7 @@ class Notes:
         for name, trials in self._exits.items():
             yield (
                 f"{name} exited on its own and was restarted in {counted(len(trials), 'run')},"
-                f" such as '{trials[0]}'; with 'restart: never', that is a finding"
+                f" such as '{trials[0]}'; set 'restart: never' to report such exits"
             )
         for title, rows in list(self._creations.items())[:LISTED_MAX]:
             (trial, found, usual), runs = rows[0], counted(len(rows), "run")

@@ -40,8 +40,8 @@ MEANINGS: Mapping[Exit, str] = {
     Exit.NOT_RUNNING: "the cluster or node was not found, or is not running",
     Exit.TIMED_OUT: "the command timed out",
     Exit.PARTLY_DONE: "some nodes or requests failed; `conclave health`: degraded",
-    Exit.DEGRADED: "the cluster is not ready, for example because quorum is lost; "
-    "`conclave health`: unavailable",
+    Exit.DEGRADED: "the cluster is not ready (for example, quorum is lost), "
+    "or `conclave health` reports it as unavailable",
     Exit.CONFLICT: "the command conflicts with the cluster's current state",
     Exit.BUDGET: "a drill exceeded its budget",
     Exit.VIOLATED: "a drill or check found lost, duplicated or stale data; "
