@@ -27,6 +27,7 @@ from conclave.node.raft.raft import Raft
 from conclave.node.raft.read_round import ReadRounds
 from conclave.node.raft.ready import Ready
 from conclave.node.raft.tracker import Tracker
+from conclave.node.requests.reads import Reads
 from conclave.node.watch import WatchHub
 from conclave.store import commit, record
 from tests.simulator.invariants.catalogue import CHECKS
@@ -297,6 +298,18 @@ def test_stale_read_is_found(unguarded: pytest.MonkeyPatch) -> None:
 
     with pytest.raises(SimulationFailed, match="a stale read index"):
         watched.tick()
+
+
+def test_read_of_old_state_is_found(unguarded: pytest.MonkeyPatch) -> None:
+    """No read index is requested, so only the check of the served state can find it."""
+    unguarded.setattr(Reads, "add", lambda _, done, now: done(None))
+    watched = Watched()
+    watched.lead(1)
+    watched.cluster.cut_off(3)
+    watched.cluster.put(1)
+
+    with pytest.raises(SimulationFailed, match="a read of old state"):
+        watched.cluster[3].read()
 
 
 def test_effect_that_depends_on_the_member_is_found(unguarded: pytest.MonkeyPatch) -> None:
