@@ -55,7 +55,7 @@ def found(text: str = "") -> SearchReport:
         row(1, "failed", "step 2 fails", 1),
         row(2, "failed", "step 2 fails", 1),
         row(3, "flaky", "step 1 hangs in 1 of 2 runs"),
-        row(4, "not-reached", "the fault did not strike in 2 runs"),
+        row(4, "not-reached", "the fault was not injected in 2 runs"),
         row(6, "left"),
     )
     finding = Finding(

@@ -113,7 +113,7 @@ def test_inconclusive_search_fails_the_test():
 def test_search_that_has_not_shown_all_warns():
     runs = tuple(row for row in found().runs if row.outcome != "failed")
 
-    with pytest.warns(pytest.PytestWarning, match=r"(?s)FLAKY.*NOT REACHED.*no request of audit"):
+    with pytest.warns(pytest.PytestWarning, match=r"(?s)FLAKY.*NOT REACHED.*requests from audit"):
         require_pass(replace(found(), outcome="passed", findings=(), runs=runs))
 
 

@@ -22,7 +22,7 @@ def test_each_run_is_a_case_with_its_reason():
         run: [("failure", "step 2 fails if bank crashes after its put of bank/a")],
         f"{run} #2": [("failure", f"step 2 fails, as with '{run}'")],
         f"{run} #3": [("skipped", "flaky: step 1 hangs in 1 of 2 runs")],
-        f"{run} #4": [("skipped", "not reached: the fault did not strike in 2 runs")],
+        f"{run} #4": [("skipped", "not reached: the fault was not injected in 2 runs")],
         f"{run} #5": [],
         f"{run} #6": [("skipped", "left: the search ended before this run")],
     }
@@ -35,7 +35,7 @@ def test_failure_has_the_finding_and_the_document_has_counts_and_notes():
     assert counts == ["6", "2", "0", "3", "9.000"]
     assert "the total is 90" in root.findtext(".//failure")
     assert "--only 'crash at bank put bank/a'" in root.findtext(".//failure")
-    assert "no request of audit was seen" in root.findtext(".//system-out")
+    assert "no requests from audit were seen" in root.findtext(".//system-out")
 
 
 @pytest.mark.parametrize(

@@ -77,7 +77,7 @@ def test_page_has_the_command_the_notes_and_all_runs_with_failures_first():
         "conclave explore bank.yaml --only 'crash at bank put bank/a'",
         "the total is 90",
         "step 1 hangs in 1 of 2 runs",
-        "no request of audit was seen",
+        "no requests from audit were seen",
         "Not tested: 1 of 6 runs.",
     ):
         assert text in text_of(body)
