@@ -16,6 +16,7 @@ import asyncio
 import signal
 import time
 from collections.abc import Awaitable, Callable, Mapping
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from conclave.cluster.management.commands import Commands
@@ -45,6 +46,8 @@ LEAVE_MS = 3_000
 KILL_MS = 5_000
 DOWN_MS = 2_000
 """Time for the members to promote a node that is down, which they do if it had caught up."""
+APPLY_MS = 5_000
+"""Time for a promoted node to apply its promotion. Until then, it refuses writes."""
 COMPARE_MS = 30_000
 COMING = frozenset({State.STARTING, State.STOPPING, State.BACKOFF})
 """States of a node that may serve soon. A stopping one may be restarting."""
@@ -285,6 +288,12 @@ class MemberCommands:
         await self._supervisor.until(
             lambda: not node.learner, _left_ms(deadline), f"waiting for {node.name} to be promoted"
         )
+        with suppress(WaitTimeout):  # a fault may keep the news from it, but it is a voter
+            await self._supervisor.until(
+                lambda: not _serves_as_learner(node),
+                min(APPLY_MS, _left_ms(deadline)),
+                f"waiting for {node.name} to apply its promotion",
+            )
 
     async def _ask(
         self,
@@ -353,6 +362,11 @@ class MemberCommands:
                 # A full disk must not end the cluster. The next `up` starts the node again, and
                 # then finds that its member was removed.
                 supervisor.events.append("roll.unwritten", node.name, reason=str(error))
+
+
+def _serves_as_learner(node: Node) -> bool:
+    page = node.page.status()
+    return node.state is State.RUNNING and page is not None and bool(page.is_learner)
 
 
 def _deadline(timeout_ms: int) -> float:

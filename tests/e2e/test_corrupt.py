@@ -80,7 +80,6 @@ def test_changed_record_is_found_at_start_and_replace_heals(fresh: Fresh) -> Non
 
     # The suggested command repairs it.
     cluster.home.done("replace", victim, "-c", cluster.name)
-    cluster.client.wait("converged")  # it refuses writes until it has applied its promotion
     assert Etcdctl(cluster.endpoints).done("alarm", "list") == ""
     cluster.assert_serves(victim)
     cluster.assert_equal_contents()

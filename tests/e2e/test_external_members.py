@@ -87,7 +87,7 @@ def test_cluster_grows_and_restarts_around_a_member_from_outside(
     until(lambda: cluster.client.status()["state"] == "READY")
 
     cluster.client.add()
-    cluster.client.wait("converged")  # it refuses writes until it has applied its promotion
+    cluster.client.wait("converged")
     cluster.client.restart(["all"])
     until(lambda: cluster.client.status()["state"] == "READY")
     Etcdctl(cluster.endpoints).done("put", "a", "1")

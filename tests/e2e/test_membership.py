@@ -96,8 +96,19 @@ def test_learner_is_promoted(cluster: LiveCluster) -> None:
     conclave(cluster, "promote", "n4")
     assert conclave(cluster, "promote", "n4")["unchanged"] == ["n4"]
     assert cluster.status()["quorum"]["voters"] == 4
-    cluster.client.wait("converged")  # it refuses writes until it has applied its promotion
     Etcdctl([added["client"]]).done("put", "k", "v")
+
+
+def test_promotion_returns_when_the_node_accepts_writes(cluster: LiveCluster) -> None:
+    """The other members apply the promotion first."""
+    added = conclave(cluster, "add", "--learner")
+    cluster.client.wait("converged")
+    conclave(cluster, "link", "leader:n4", "--delay", "1s")
+
+    cluster.client.promote(["n4"])
+
+    with EtcdClient([added["client"]]) as client:
+        assert not client.status().isLearner
 
 
 def test_learner_that_is_down_stays_a_learner(cluster: LiveCluster) -> None:

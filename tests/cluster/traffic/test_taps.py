@@ -75,7 +75,7 @@ def test_ports_follow_the_nodes_until_the_tap_is_closed(cluster, supervisor):
     cluster.add(timeout=DEADLINE_S)
     first, second = open_tap(supervisor)
     with EtcdClient([second], timeout_s=DEADLINE_S) as client:
-        client.status()  # n2 may not have applied its promotion yet, and would refuse a write
+        client.status()
 
     for _ in range(5):
         supervisor.kill(["n2"])
