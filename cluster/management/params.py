@@ -382,7 +382,7 @@ class ServicePromises(ServiceAnswers, frozen=True):
 class Slow(OnNodes, frozen=True):
     """Limit nodes' CPU, slow down or fail their disks, or skew their clocks.
 
-    Services can only have less processor time.
+    For services, only the CPU can be limited.
     """
 
     cpu: Annotated[float, msgspec.Meta(gt=0, lt=1)] | None = None

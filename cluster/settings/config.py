@@ -100,7 +100,7 @@ class ClusterConfig(ClusterLimits):
     directory: str = ""
     """Data directory; "" = $XDG_DATA_HOME/conclave/NAME, or a temporary one when ephemeral."""
     ephemeral: bool = False
-    """The data directory is deleted when the cluster ends."""
+    """The data directory is deleted when the cluster stops."""
     unsafe_no_fsync: bool = False
     """As etcd's flag: writes survive the end of all processes, but not a power cut. Only for
     ephemeral clusters. `Cluster.up(ephemeral=True)` sets it."""

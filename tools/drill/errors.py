@@ -29,7 +29,7 @@ class ExecFailed(ClusterError):
 
 
 class ExecKilled(ExecFailed):
-    """A command of the drill had not exited when its time was over."""
+    """A command of the drill timed out."""
 
 
 class NotSteady(ClusterError):
@@ -40,7 +40,7 @@ class NotSteady(ClusterError):
 
 
 class NoLoad(ClusterError):
-    """No endpoint answers the probe, or the probe has died."""
+    """No endpoint responds to the built-in workload, or its process has exited."""
 
     code: ClassVar[str] = "no-load"
     exit_code: ClassVar[int] = 12

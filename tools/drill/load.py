@@ -62,7 +62,7 @@ class Load:
         self._drill = Drill(name="load", seed=seed, workload=workload, steady=steady, steps=())
 
     def live(self) -> Live:
-        """Return the figures of the last two seconds."""
+        """Return the metrics of the last two seconds."""
         return self._recorded.probe.live()
 
     def __enter__(self) -> Self:
@@ -114,7 +114,7 @@ class DrillCluster(Cluster):
 
     def load(self, rate: float = 200.0, *, seed: int = 1, **workload: Any) -> Load:
         """Run clients that write `rate` times a second until the `with` block ends. Services with
-        `leads`, `writes` or `fresh` are judged too.
+        `leads`, `writes` or `fresh` are checked too.
 
         Args:
             workload: other fields of `Workload`, such as `writers` or `keys`.
