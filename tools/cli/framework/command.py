@@ -196,6 +196,10 @@ class Command(Settable):
         self.own = len(self.params)
         self.params += common_options()
 
+    def get_help_option_names(self, ctx: click.Context) -> list[str]:
+        """The same in every context, because click keeps the option that it builds first."""
+        return list(CONTEXT_SETTINGS["help_option_names"])
+
     def option_sections(self) -> dict[str, list[click.Parameter]]:
         """The command's own options by heading, in the order of `--help`."""
         options = {

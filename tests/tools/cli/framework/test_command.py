@@ -269,3 +269,14 @@ def test_dash_is_the_name_of_a_file_where_no_stream_is_offered(
 
     assert result.exit_code == Exit.DONE, result.stderr
     assert "steps" in (home / "-").read_text()
+
+
+def test_short_help_option_works_after_a_context_without_settings() -> None:
+    """Suggestions for a mistyped command list the options in such a context."""
+    command = Command("any")
+    command.get_params(click.Context(command))
+
+    assert command.get_help_option(click.Context(command, **command.context_settings)).opts == [
+        "-h",
+        "--help",
+    ]
