@@ -41,7 +41,7 @@ def check_hit(
         raise Unsafe(
             f"{len(left)} of {nodes.voters} members would remain, but quorum requires "
             f"{nodes.quorum_needed}",
-            hint="--allow-quorum-loss, if no client needs the cluster",
+            hint="add --allow-quorum-loss if no client needs the cluster",
         )
 
 

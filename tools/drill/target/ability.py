@@ -124,7 +124,7 @@ def refuse_impossible(
         if not quorum_loss and _takes_quorum(step, members):
             raise BadDrill(
                 f"{path} {describe_step(step)}: the cluster would lose quorum",
-                hint="--allow-quorum-loss, if no client needs the cluster",
+                hint="add --allow-quorum-loss if no client needs the cluster",
                 data={"key": path},
             )
 
@@ -287,9 +287,9 @@ def objection_to(drill: Drill, members: Abilities) -> str:
     except BadDrill as error:
         return error.message
     flags = []
-    for quorum_loss in (False, True):
+    for withheld, quorum_loss in (("--allow-quorum-loss", False), ("--allow-compaction", True)):
         try:
             refuse_impossible(drill, members, quorum_loss=quorum_loss, compaction=not quorum_loss)
-        except BadDrill as error:
-            flags.append(error.hint.partition(",")[0])
+        except BadDrill:
+            flags.append(withheld)
     return f"with {' '.join(flags)}" if flags else ""
