@@ -36,6 +36,15 @@ LOOK_MS = 100
 """An event may have come between a look at the past and a wait for the future."""
 
 
+def open_files(pid: int) -> dict[Path, str]:
+    """The links in /proc of a process's descriptors, and their targets."""
+    found = {}
+    for link in Path(f"/proc/{pid}/fd").iterdir():
+        with suppress(FileNotFoundError):  # closed since it was listed
+            found[link] = os.readlink(link)
+    return found
+
+
 class Daemon:
     """One supervisor; ended, with all it has started, when the context is left."""
 
@@ -91,10 +100,7 @@ class Daemon:
         """Mappings and open files in /dev/shm of the supervisor and all its descendants."""
         pids = [self.process.pid, *(process.pid for process in self.descendants())]
         maps = [line for pid in pids for line in Path(f"/proc/{pid}/maps").read_text().splitlines()]
-        links: list[str] = []
-        for link in [link for pid in pids for link in Path(f"/proc/{pid}/fd").iterdir()]:
-            with suppress(FileNotFoundError):  # closed since it was listed
-                links.append(os.readlink(link))
+        links = [target for pid in pids for target in open_files(pid).values()]
         return [text for text in (*maps, *links) if "/dev/shm" in text]
 
     def node(self, name: str) -> Mapping[str, Any]:

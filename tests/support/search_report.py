@@ -92,7 +92,7 @@ def found(text: str = "") -> SearchReport:
         points=3,
         runs=runs,
         findings=(finding,),
-        notes=(f"no request of audit{text} was seen",),
+        notes=(f"no requests from audit{text} were seen",),
     )
 
 

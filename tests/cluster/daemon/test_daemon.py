@@ -27,7 +27,7 @@ from conclave.cluster.model.errors import (
 )
 from conclave.cluster.settings.config import load
 from conclave.tools.settings.service_declaration import build_settings
-from tests.support.cluster_daemon import Daemon
+from tests.support.cluster_daemon import Daemon, open_files
 from tests.support.process_end import wait_ended
 
 WAIT_MS = 20_000
@@ -178,11 +178,7 @@ def test_second_supervisor_of_the_name_is_refused(daemon: Daemon, tmp_path: Path
 def test_shared_memory_has_no_names(daemon: Daemon) -> None:
     """Memory without a name cannot be left behind, in whatever order the processes die."""
     assert daemon.named_memory() == []
-    assert any("memfd:conclave-n1-page" in link for link in open_files(daemon.process.pid))
-
-
-def open_files(pid: int) -> list[str]:
-    return [os.readlink(link) for link in Path(f"/proc/{pid}/fd").iterdir()]
+    assert any("memfd:conclave-n1-page" in link for link in open_files(daemon.process.pid).values())
 
 
 @pytest.mark.e2e

@@ -3,7 +3,6 @@ published document."""
 
 from __future__ import annotations
 
-import os
 import signal
 import time
 from collections.abc import Iterator
@@ -26,7 +25,7 @@ from conclave.node.faults.schema import FaultSet, LinkFault, decode_faults
 from conclave.node.faults.service_sockets import processes_below
 from conclave.tools.settings.service_declaration import build_settings
 from conclave.transport.shared_memory.document import DocumentReader
-from tests.support.cluster_daemon import PATIENCE_S, Daemon
+from tests.support.cluster_daemon import PATIENCE_S, Daemon, open_files
 
 
 @pytest.fixture(scope="module")
@@ -49,8 +48,8 @@ def client(daemon: Daemon) -> ClusterClient:
 
 def published_faults(daemon: Daemon) -> FaultSet:
     """The faults that the supervisor has published to the members."""
-    links = Path(f"/proc/{daemon.process.pid}/fd").iterdir()
-    path = next(link for link in links if "conclave-cluster-faults" in os.readlink(link))
+    links = open_files(daemon.process.pid)
+    path = next(link for link, target in links.items() if "conclave-cluster-faults" in target)
     with closing(DocumentReader(str(path))) as reader:
         return decode_faults(reader.read() or b"\x90")
 
