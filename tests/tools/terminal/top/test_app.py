@@ -118,7 +118,7 @@ def test_question_mark_lists_the_keys_that_work(daemon: Daemon, read_only: bool)
             await pilot.press("question_mark")
             assert isinstance(pilot.app.screen, Help)
             text = str(pilot.app.screen.query_one(Static).render())
-            assert ("the log" in text, "kill the node" in text) == (True, not read_only)
+            assert ("node's log" in text, "kill the node" in text) == (True, not read_only)
             await until(pilot, lambda: pilot.app.screen.query_one(Static).region.x > 0)
 
     asyncio.run(scenario())
