@@ -7,7 +7,6 @@ plane, as with the fixture `conclave_kube`.
 from __future__ import annotations
 
 import os
-import shutil
 from pathlib import Path
 
 import pytest
@@ -48,7 +47,6 @@ def needs_installed(*paths):
 
 NEEDS_OLD_KOPF = needs_installed(".cache/kopf-1.37.1")
 NEEDS_KOPF = needs_installed(".cache/kopf-1.42.2")
-NEEDS_NODE = pytest.mark.skipif(not shutil.which("node"), reason="needs node")
 
 
 @pytest.fixture(scope="module")
@@ -68,8 +66,9 @@ def plane(clusters, tmp_path_factory):
             home.close()
 
 
-@pytest.fixture
+@pytest.fixture(scope="module")
 def kube(plane):
+    """Each search restores the objects. Only the CRD stays, which saves its discovery."""
     with plane.lend() as lent:
         yield lent
 
@@ -189,18 +188,12 @@ def test_controller_that_compares_states_misses_no_change(explore):
     assert_passed(report, CHANGE_IS_MISSED)
 
 
-@NEEDS_NODE
-@needs_installed("node_modules/@kubernetes/client-node")
+@NEEDS_KOPF
 def test_search_passes_a_correct_controller_that_loses_each_response(explore):
-    report = explore("finalizer.yaml", steps=1, faults="lost", recovery=LONG)
+    report = explore("states.yaml", steps=1, faults="lost", recovery=LONG)
 
     outcomes = outcomes_of(report)
     assert (report.outcome, report.count("flaky")) == ("passed", 0), summary_of(report)
-    # Whether a write is repeated depends on the pod's speed, so only the first ones are certain.
-    for key in (
-        "databases/default/mine",
-        "configmaps/kube-public/default.mine",
-        "deployments/default/mine",
-        "databases/default/mine/status",
-    ):
-        assert outcomes.get(f"lost at app patch {key}") == "passed", outcomes
+    # Whether a write is repeated depends on the controller's speed, so only these are certain.
+    for write in ("create configmaps/default/mine", "patch databases/default/mine/status"):
+        assert outcomes.get(f"lost at app {write}") == "passed", outcomes
