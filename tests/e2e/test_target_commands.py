@@ -48,7 +48,7 @@ def test_failed_command_is_named_with_its_output(operator: Operator) -> None:
     ("start", "reason"),
     [
         ("[ -e {service}.mended ] || {{ echo disk is full; exit 1; }}", "disk is full"),
-        ("[ -e {service}.mended ] || exit 0", "does not run after 1 s"),
+        ("[ -e {service}.mended ] || exit 0", "is still not running after 1 s"),
     ],
     ids=["start fails", "start has no effect"],
 )
@@ -63,7 +63,9 @@ def test_member_that_does_not_return_is_reported_with_its_repair(
     state, checks = ended.report["target"], {each["name"]: each for each in ended.report["checks"]}
     assert ended.code == Exit.ABORTED
     assert reason in ended.report["reasons"][0]
-    assert f"not as it was found: {name} does not serve" in ended.reasons
+    assert (
+        f"the target was not restored to its initial state: {name} is unavailable" in ended.reasons
+    )
     assert ended.report["failovers"][0]["recover_ms"] is None
     assert checks["agreement"]["result"] == "unchecked"
     staging.end_logins()
@@ -80,7 +82,7 @@ def test_command_without_effect_aborts_the_drill(operator: Operator) -> None:
     ended = operator.run(path, operator.every_member("pause", "true"))
 
     assert ended.code == Exit.ABORTED
-    assert ended.reasons.startswith("b still answers after its command 'pause'")
+    assert ended.reasons.startswith("b still responds after its 'pause' command")
 
 
 def test_hanging_command_is_named_and_undone(operator: Operator, staging: Staging) -> None:
@@ -89,7 +91,7 @@ def test_hanging_command_is_named_and_undone(operator: Operator, staging: Stagin
     ended = operator.run(operator.drill({"kill": "any-follower"}), target)
 
     assert ended.code == Exit.ABORTED
-    assert "no answer" in ended.reasons
+    assert "timed out after" in ended.reasons
 
 
 def test_leader_that_moves_before_it_is_killed_is_noticed(
@@ -105,7 +107,7 @@ def test_leader_that_moves_before_it_is_killed_is_noticed(
     ended = operator.run(operator.drill({"kill": "leader"}), operator.every_member("kill", move))
 
     assert ended.code == Exit.ABORTED
-    assert f"{leader} did not lead any more" in ended.reasons
+    assert f"{leader} was no longer the leader" in ended.reasons
 
 
 def test_check_finds_each_program_also_behind_sudo(operator: Operator, staging: Staging) -> None:
@@ -145,7 +147,7 @@ def test_refused_login_is_named_before_anything_begins(
     ended = operator.run(operator.drill({"kill": "b"}), target)
 
     assert ended.code == Exit.DEGRADED
-    assert "a: check: no answer by ssh -l stranger" in ended.reasons
+    assert "a: check: no response via ssh -l stranger" in ended.reasons
     assert "Permission denied" in ended.reasons
 
 
@@ -157,4 +159,4 @@ def test_nothing_begins_on_a_sick_cluster(operator: Operator, staging: Staging) 
 
     staging.run(name, "start")
     staging.await_service()
-    assert (ended.code, f"{name} does not answer" in ended.reasons) == (Exit.DEGRADED, True)
+    assert (ended.code, f"{name} is unavailable at" in ended.reasons) == (Exit.DEGRADED, True)

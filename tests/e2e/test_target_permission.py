@@ -73,10 +73,10 @@ def conclave(words):
     return subprocess.run(command, capture_output=True, text=True, timeout=120).stderr
 
 for words, said in {
-    f"kv del --prefix registry/ -c {name}": "not the drill's own",
+    f"kv del --prefix registry/ -c {name}": "does not belong to the drill",
     f"bench put --total 1 -c {name}": "not allowed on a target",
-    f"mirror {name} {name} --prefix registry/ --dest-prefix copy/": "not the drill's own",
-    f"drill run leader-pause -c {name}": "another drill runs",
+    f"mirror {name} {name} --prefix registry/ --dest-prefix copy/": "does not belong to the drill",
+    f"drill run leader-pause -c {name}": "another drill is running",
     "pause leader": "'default' is not running",
 }.items():
     assert said in conclave(words), words
@@ -90,7 +90,7 @@ def post(path, document, key=""):
 key, pair = post("/session", {"token": token})["key"], {"key": b64encode(theirs.encode()).decode()}
 assert post("/v3/kv/range", pair, key)["count"] == "1"
 for path in ("/v3/kv/put", "/v3/kv/deleterange"):
-    assert "changes no key of a target" in str(post(path, pair, key)), path
+    assert "cannot modify keys on a target" in str(post(path, pair, key)), path
 
 kv.put("drill/.conclave/own/kept", "1", lease=kv.grant(3_600))
 kv.revoke(kv.grant(60))
@@ -139,7 +139,7 @@ def test_programs_get_through_no_door(operator: Operator, step: str) -> None:
     ended = operator.run(path, None, "--allow-writes=/shop/")
 
     assert ended.code == Exit.ABORTED
-    assert ended.reasons.startswith("a request of your program was refused: the range of keys")
+    assert ended.reasons.startswith("a request from your program was refused: the key range")
 
 
 def test_flag_allows_a_compaction(staging: Staging, tmp_path: Path) -> None:
@@ -168,11 +168,11 @@ def test_plan_shows_all_that_may_happen(operator: Operator) -> None:
         "defrag b (b)",
         "runs your program: ./tidy-up",
         "runs your program: ./is-tidy",
-        "they may also change and delete all keys below '/shop/'",
-        "a program that connects to a member's own address can write any key",
+        "they may also change and delete all keys under '/shop/'",
+        "a program that connects directly to a member can write any key",
         "the history of all keys may be compacted",
-        "keys of others below drill/ stay untouched: drill/rig-7/depth",
-        "of history each second",
+        "other clients' keys under drill/ are not touched: drill/rig-7/depth",
+        "of history per second",
     ):
         assert text in asked.stderr
     assert "del --prefix" not in asked.stderr
@@ -190,8 +190,8 @@ def test_quorum_stays_without_a_flag(operator: Operator, staging: Staging) -> No
     refused = operator.run(operator.drill({"kill": "majority"}))
 
     for ended in endings:
-        assert (ended.code, "1 of 3 members would be left" in ended.reasons) == (Exit.ABORTED, True)
-    assert (refused.code, "lose its quorum" in refused.reasons) == (Exit.USAGE, True)
+        assert (ended.code, "1 of 3 members would remain" in ended.reasons) == (Exit.ABORTED, True)
+    assert (refused.code, "lose quorum" in refused.reasons) == (Exit.USAGE, True)
 
 
 def test_second_drill_is_refused_after_its_question(operator: Operator, staging: Staging) -> None:
@@ -205,7 +205,7 @@ def test_second_drill_is_refused_after_its_question(operator: Operator, staging:
         stderr=subprocess.PIPE,
     )
     assert waiting.stderr
-    assert any(b"of history each second" in line for line in waiting.stderr)
+    assert any(b"of history per second" in line for line in waiting.stderr)
     first = operator.begin(path)
     wait(lambda: LOCK_KEY in [key for key, *_ in keys_of(staging)], "the first did not begin")
 
@@ -216,7 +216,10 @@ def test_second_drill_is_refused_after_its_question(operator: Operator, staging:
     report = json.loads(first.communicate(timeout=DEADLINE_S)[0])
     os.close(keyboard)
     os.close(terminal)
-    assert (waiting.returncode, b"another drill runs there" in said) == (Exit.DEGRADED, True)
+    assert (waiting.returncode, b"another drill is running on this target" in said) == (
+        Exit.DEGRADED,
+        True,
+    )
     assert report["outcome"] == "passed", report["reasons"]
 
 

@@ -48,7 +48,7 @@ from conclave.tools.kube.control_plane.programs import find_with_preset
 from conclave.tools.kube.rest.access import OBJECTS, Access
 from conclave.tools.kube.rest.kinds import Kinds
 from conclave.tools.kube.rest.look import Rest
-from conclave.tools.quantity import parse_duration
+from conclave.tools.settings.quantity import parse_duration
 
 C = TypeVar("C", bound=Nodes)
 NOT_READY: Final = b"node.kubernetes.io/not-ready"
@@ -57,7 +57,7 @@ SETTLED_S: Final = 120.0
 
 
 class KubeControlPlane(Generic[C]):
-    """A running control plane. Leaving its context ends it."""
+    """A running control plane. Exiting its `with` block stops it."""
 
     def __init__(self, cluster: C, parts: Sequence[plane.Started], fake_nodes: int) -> None:
         self.cluster = cluster
@@ -84,7 +84,7 @@ class KubeControlPlane(Generic[C]):
         self.down()
 
     def down(self) -> None:
-        """End the control plane. The cluster runs on and keeps the objects."""
+        """Stop the control plane. The cluster keeps running and retains the objects."""
         client = self.cluster.client
         with suppress(NotRunning):
             plane.end(client, client.status())
@@ -108,7 +108,7 @@ class KubeControlPlane(Generic[C]):
         return found
 
     def is_at_rest(self) -> bool:
-        """Look once, without a pause, for the state that `wait_at_rest` waits for. A single look
+        """Check once, without waiting, for the state that `wait_at_rest` waits for. A single check
         can miss an event that is on its way to a controller."""
         return self._rest.is_reached()
 
@@ -129,27 +129,27 @@ class KubeControlPlane(Generic[C]):
         a few milliseconds.
 
         Raises:
-            WaitTimeout: a kind is not served, or the controller manager does not start.
+            WaitTimeout: a kind is unavailable, or the controller manager does not start.
         """
         self._kinds.discover()
         return self
 
     def save(self, name: str = "clean") -> Self:
-        """Remember all objects under a name, for `restore` of this object. First calls
-        `discover_kinds`, and waits up to 20 s for rest."""
+        """Save all objects under a name, for this object's `restore`. First calls `discover_kinds`,
+        and waits up to 20 s for the objects to stop changing."""
         self.saved[name] = self._restorer.save()
         return self
 
     def restore(self, name: str = "clean") -> Self:
-        """Bring back the objects of `save`, and delete newer ones; returns when no earlier work of
-        Kubernetes can change them. Controllers notice it as any other change.
+        """Restore the saved objects, and delete newer ones. Returns once no pending work in
+        Kubernetes can change them. Controllers see the restore like any other change.
 
         Raises:
             BadRequest: nothing was saved under this name.
-            WaitTimeout: another program creates objects again and again.
+            WaitTimeout: another program keeps recreating objects.
         """
         if name not in self.saved:
-            raise BadRequest(f"no objects were saved as {name!r}", hint="kube.save() first")
+            raise BadRequest(f"no objects were saved as {name!r}", hint="call kube.save() first")
         self._restorer.restore(self.saved[name])
         return self
 
@@ -162,9 +162,7 @@ class KubeControlPlane(Generic[C]):
         deadline = time.monotonic() + SETTLED_S
         while waits := self._waits_for():
             if time.monotonic() > deadline:
-                raise WaitTimeout(
-                    f"Kubernetes has not made {waits}", hint="conclave logs apiserver"
-                )
+                raise WaitTimeout(f"timed out waiting for {waits}", hint="conclave logs apiserver")
             time.sleep(0.1)
 
     def _waits_for(self) -> str:
@@ -175,7 +173,7 @@ class KubeControlPlane(Generic[C]):
             return "the default service account"
         for name, key in nodes.items():
             if NOT_READY in (kv.get(key) or NOT_READY):
-                return f"node {name} ready"
+                return f"node {name} to become ready"
         return ""
 
 
@@ -201,11 +199,11 @@ def start_parts(
         StartFailed: for any other reason, with the end of a log if there is one.
     """
     if not 0 <= fake_nodes <= FAKE_NODES_MAX:
-        raise StartFailed(f"fake_nodes is {fake_nodes}, but must be from 0 to {FAKE_NODES_MAX}")
+        raise StartFailed(f"fake_nodes must be between 0 and {FAKE_NODES_MAX}, got {fake_nodes}")
     if (node_timeout_ms or 0) < 0:
-        raise StartFailed("node_timeout is negative", hint='node_timeout="5s"')
+        raise StartFailed("node_timeout must not be negative", hint='node_timeout="5s"')
     if bin_folder is not None and not os.path.isdir(bin_folder):
-        raise StartFailed(f"bin_folder {os.fspath(bin_folder)!r} is no folder")
+        raise StartFailed(f"bin_folder {os.fspath(bin_folder)!r} is not a directory")
     folder = None if bin_folder is None else Path(bin_folder).resolve()
     try:
         wanted = plane.Wanted(
@@ -230,4 +228,4 @@ def start_parts(
         said = "\n".join([error.message, *map(str, error.data.get("log", ()))])
         raise StartFailed(said, hint=error.hint, data=error.data) from error
     except OSError as error:
-        raise StartFailed(f"cannot write the files of the control plane: {error}") from error
+        raise StartFailed(f"cannot write the control plane's files: {error}") from error

@@ -19,8 +19,8 @@ from conclave.cluster.model.document import EVENT_SNAPSHOT
 from conclave.cluster.model.errors import NotRunning
 from conclave.tools.cli.framework.exit import Failure
 from conclave.tools.cli.framework.session import Session, encode
-from conclave.tools.signals import Terminated
-from conclave.tools.view.event_view import event_line
+from conclave.tools.terminal.signals import Terminated
+from conclave.tools.terminal.view.event_view import event_line
 
 LAST_EVENT = "cluster.stopped"
 CLEARING_S = 600.0
@@ -73,7 +73,7 @@ def show_until_end(session: Session, client: ClusterClient) -> None:
     if last.get("type") != LAST_EVENT or "reason" in last:
         cause = str(last.get("reason", "")) or exit_message.read(client.runtime)
         raise Failure(
-            "the supervisor ended unexpectedly", cause=cause, hint="conclave up, conclave doctor"
+            "the supervisor exited unexpectedly", cause=cause, hint="conclave up, conclave doctor"
         )
 
 
@@ -91,7 +91,7 @@ def end(session: Session, client: ClusterClient, *, gently: bool) -> None:
     """Stop the cluster, or kill it. It may have ended already."""
     with contextlib.suppress(NotRunning):
         if gently:
-            session.note("stopping the cluster; Ctrl-C again kills it")
+            session.note("stopping the cluster; press Ctrl-C again to kill it")
             client.down(timeout_ms=10_000)
         else:
             client.kill(["all"])

@@ -23,7 +23,7 @@ from conclave.cluster.model.file_mistake import FileKind, Problem, real_cause
 from conclave.tools.etcd.errors import Refused
 from conclave.tools.etcd.flag import Kind, current_name
 from conclave.tools.etcd.flag_table import FLAGS
-from conclave.tools.yaml_tree import BadYaml, parse_yaml
+from conclave.tools.settings.yaml_tree import BadYaml, parse_yaml
 from conclave.transport.text_file import BadText, decode_text
 
 _SECTIONS: Final = {"client-transport-security": "", "peer-transport-security": "peer-"}
@@ -69,7 +69,7 @@ def _document(text: str, path: str) -> dict[Any, Any] | Problem:
         line = error.problem_mark.line + 1 if error.problem_mark is not None else 1
         return Problem(f"{path}:{line}: {error.problem}", line)
     if not isinstance(document, dict):
-        return Problem("the configuration file has no keys with values", hint="name: m1")
+        return Problem("the configuration file must be a YAML mapping", hint="name: m1")
     return document
 
 

@@ -26,8 +26,8 @@ from conclave.cluster.model.errors import (
     WaitTimeout,
 )
 from conclave.cluster.settings.config import load
-from conclave.tools.service_declaration import build_settings
-from tests.support.cluster_daemon import Daemon
+from conclave.tools.settings.service_declaration import build_settings
+from tests.support.cluster_daemon import Daemon, open_files
 from tests.support.process_end import wait_ended
 
 WAIT_MS = 20_000
@@ -110,7 +110,7 @@ def test_up_without_a_quorum_fails_and_says_why(tmp_path: Path) -> None:
         status = daemon.client.status()
 
     assert error["code"] == "start-failed"
-    assert "1 of 3 nodes serve, 2 are needed" in error["message"]
+    assert "1 of 3 nodes are serving, 2 needed" in error["message"]
     assert status["state"] != "READY"
 
 
@@ -178,11 +178,7 @@ def test_second_supervisor_of_the_name_is_refused(daemon: Daemon, tmp_path: Path
 def test_shared_memory_has_no_names(daemon: Daemon) -> None:
     """Memory without a name cannot be left behind, in whatever order the processes die."""
     assert daemon.named_memory() == []
-    assert any("memfd:conclave-n1-page" in link for link in open_files(daemon.process.pid))
-
-
-def open_files(pid: int) -> list[str]:
-    return [os.readlink(link) for link in Path(f"/proc/{pid}/fd").iterdir()]
+    assert any("memfd:conclave-n1-page" in link for link in open_files(daemon.process.pid).values())
 
 
 @pytest.mark.e2e
@@ -261,7 +257,7 @@ def test_unwritable_file_fails_the_command(daemon: Daemon) -> None:
 
 def test_restart_after_a_signal_that_ends_nothing_is_refused(daemon: Daemon) -> None:
     """Otherwise the pending restart would follow an unrelated exit much later."""
-    with pytest.raises(BadRequest, match="SIGWINCH does not end a process"):
+    with pytest.raises(BadRequest, match="SIGWINCH does not terminate a process"):
         daemon.client.kill(["n2"], signal="SIGWINCH", restart_after_ms=1)
 
 

@@ -10,8 +10,8 @@ from conclave.cluster.model.service_settings import (
     start_order,
     validate,
 )
-from conclave.tools.service_declaration import read_check
-from conclave.tools.shell_command import shell_command
+from conclave.tools.settings.service_declaration import read_check
+from conclave.tools.settings.shell_command import shell_command
 
 
 def test_check_is_a_url_or_a_command():
@@ -38,7 +38,7 @@ def test_port_replaces_only_its_placeholder():
 
 @pytest.mark.parametrize("name", ["n1", "leader", "client", "", "Big", "a b", "../x"])
 def test_name_that_means_something_else_is_refused(name):
-    with pytest.raises(BadRequest, match="cannot be called"):
+    with pytest.raises(BadRequest, match="invalid service name"):
         validate(ServiceSettings(name=name, run=("true",)))
 
 

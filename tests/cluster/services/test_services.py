@@ -16,7 +16,7 @@ import pytest
 from conclave import BadRequest, Cluster, ClusterError, NoSuchNode, StartFailed, WaitTimeout
 from conclave.cluster.model.service_settings import ServiceSettings
 from conclave.tools.api.service_handle import ServiceHandle
-from conclave.tools.service_declaration import build_settings
+from conclave.tools.settings.service_declaration import build_settings
 from tests.support.conclave_process import DEADLINE_S
 from tests.support.process_end import wait_ended
 
@@ -94,9 +94,14 @@ def test_outage_of_a_killed_service_ends_when_it_answers_again(cluster):
         (["echo"], {"signal": "SIGNOTHING"}, BadRequest, "SIGNOTHING"),
         (["echo"], {"signal": "SIGSTOP"}, BadRequest, "SIGSTOP"),
         (["echo", "n9"], {}, NoSuchNode, "no node matches 'n9'"),
-        (["echo"], {"power_loss": True}, BadRequest, "--power-loss is for nodes, and echo is"),
-        (["echo", "n1"], {"rolling": True}, BadRequest, "--rolling is for nodes"),
-        (["echo"], {"gap_ms": 5}, BadRequest, "--gap is for nodes"),
+        (
+            ["echo"],
+            {"power_loss": True},
+            BadRequest,
+            "--power-loss applies only to nodes, but echo is",
+        ),
+        (["echo", "n1"], {"rolling": True}, BadRequest, "--rolling applies only to nodes"),
+        (["echo"], {"gap_ms": 5}, BadRequest, "--gap applies only to nodes"),
     ],
 )
 def test_refused_kill_leaves_the_service_alone(cluster, nodes, options, error, reason):
@@ -148,7 +153,7 @@ def test_heal_resumes_a_paused_service(cluster):
 def test_command_for_nodes_says_that_it_takes_no_service(cluster):
     with (
         cluster.service("echo", ECHO, ready=URL),
-        pytest.raises(NoSuchNode, match="echo is a service, and remove needs a node"),
+        pytest.raises(NoSuchNode, match="echo is a service, but remove requires a node"),
     ):
         cluster.client.remove(["echo"])
 
@@ -193,7 +198,7 @@ def test_paused_service_does_not_answer(cluster):
             sleep(0.02)
         service.resume()
 
-    assert service.outages[0]["error"] == "no answer within 200 ms"
+    assert service.outages[0]["error"] == "no response within 200 ms"
 
 
 @pytest.mark.parametrize(
@@ -203,7 +208,7 @@ def test_paused_service_does_not_answer(cluster):
         (
             "sh -c 'echo why >&2; exit 3'",
             {"ready": "false"},
-            "ended before it was ready: exit code 3",
+            "exited before it was ready: exit code 3",
         ),
         ("sh -c 'sleep 1000 &'", {"ready": "false"}, "must run in the foreground"),
         ("sleep 1000", {"ready": URL, "ready_timeout": 0.3}, "not ready within 0.3 s"),
@@ -227,7 +232,7 @@ def test_service_that_cannot_work_is_refused_and_leaves_nothing(
 def test_taken_port_is_named(cluster):
     port = int(cluster.endpoints[0].rpartition(":")[2])
 
-    with pytest.raises(ClusterError, match=f"port {port} on 127.0.0.1 is held"):
+    with pytest.raises(ClusterError, match=f"port {port} on 127.0.0.1 is already in use"):
         cluster.service("echo", ECHO, port=port)
 
 
@@ -254,7 +259,7 @@ def test_service_may_be_removed_while_it_starts(cluster):
 
 
 def test_unknown_service_is_named(cluster):
-    with pytest.raises(NoSuchNode, match="no service 'nothing'"):
+    with pytest.raises(NoSuchNode, match="service 'nothing' not found"):
         cluster.client.remove_service("nothing")
 
 
@@ -272,7 +277,7 @@ def test_service_that_is_never_ready_says_so_in_time(cluster):
     with pytest.raises(WaitTimeout) as late:
         cluster.service("late", "sleep 1000", ready="tcp://127.0.0.1:{port}", ready_timeout=0.1)
 
-    assert "in a drill file `timeout` below `ready`" in late.value.hint
+    assert "`timeout` under `ready` in a drill file" in late.value.hint
 
 
 def log_of(cluster, name):
@@ -304,7 +309,7 @@ def test_conclave_in_a_command_is_this_installation(cluster):
 
 
 def test_command_that_the_shell_cannot_read_is_refused_at_once(cluster):
-    with pytest.raises(BadRequest, match="cannot read the command"):
+    with pytest.raises(BadRequest, match="cannot parse the command"):
         cluster.service("open", "echo 'never closed")
 
 
@@ -347,7 +352,7 @@ def test_services_start_after_those_they_need_and_stop_before(cluster):
 
 
 def test_unknown_need_is_refused(cluster):
-    with pytest.raises(BadRequest, match="needs db, which the cluster does not have"):
+    with pytest.raises(BadRequest, match="depends on db, which does not exist"):
         cluster.service("app", "sleep 1000", depends_on=["db"])
 
 

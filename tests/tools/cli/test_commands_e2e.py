@@ -122,8 +122,8 @@ OTHER_SETTINGS = {
     "5": "3 nodes, not 5",
     "--tls": "without TLS",
     "--engine etcd": "engine conclave, not etcd",
-    "--ports 14000": "another port base",
-    "--restart-policy always": "another restart policy",
+    "--ports 14000": "different settings: port base",
+    "--restart-policy always": "different settings: restart policy",
 }
 
 
@@ -177,7 +177,8 @@ def test_up_starts_the_other_services_if_one_fails(passing: ConclaveHome) -> Non
         settings.unlink()
 
     assert up.returncode == Exit.FAILED
-    assert "the cluster runs, but service bad ended before it was ready: exit code 3" in up.stderr
+    said = "the cluster is running, but service bad exited before it was ready: exit code 3"
+    assert said in up.stderr
     assert passing.done("service", "rm", "good") == "good removed\n"
 
 
@@ -192,7 +193,8 @@ def test_up_names_a_service_whose_settings_have_changed(passing: ConclaveHome) -
         settings.unlink()
         passing.done("service", "rm", "sleeper")
 
-    assert ["sleeper keeps its earlier settings" in text for text in told] == [False, False, True]
+    warning = "sleeper still uses its previous settings"
+    assert [warning in text for text in told] == [False, False, True]
 
 
 @pytest.mark.parametrize("options", ["", "-w json"])
@@ -260,7 +262,7 @@ def test_attached_cluster_is_killed_by_the_second_ctrl_c(home: ConclaveHome) -> 
 
     attached.send_signal(signal.SIGINT)
     assert attached.stderr is not None
-    while "again kills" not in attached.stderr.readline():
+    while "again to kill" not in attached.stderr.readline():
         assert attached.poll() is None
     attached.send_signal(signal.SIGINT)
     attached.communicate(timeout=DEADLINE_S)

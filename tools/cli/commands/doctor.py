@@ -13,9 +13,9 @@ from conclave.tools.cli.framework.chosen_cluster import created_name
 from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.exit import Failure
 from conclave.tools.cli.framework.session import Session, pass_session
-from conclave.tools.click_types import PathType
-from conclave.tools.view.colour import Paint
-from conclave.tools.view.table import columns, printable
+from conclave.tools.settings.click_types import PathType
+from conclave.tools.terminal.view.colour import Paint
+from conclave.tools.terminal.view.table import columns, printable
 
 if TYPE_CHECKING:
     from conclave.cluster.settings.config import ClusterConfig
@@ -29,12 +29,13 @@ MARKS: Mapping[str, tuple[str, str]] = {
 }
 
 
-@click.command("doctor", cls=Command, short_help="Check this machine, and suggest fixes.")
+@click.command("doctor", cls=Command, short_help="Diagnose this machine and suggest fixes.")
 @click.option("--data", type=PathType(file_okay=False), help="Data directory to check.")
 @pass_session
 def doctor_command(session: Session, data: str | None) -> None:
     """Check Python, packages, limits, ports, memory, directories, disk and running supervisors.
-    Nothing is changed.
+
+    This command makes no changes.
     """
     from conclave.cluster.client.client import known_clusters
     from conclave.cluster.directories.known_clusters import describe
@@ -57,7 +58,7 @@ def doctor_command(session: Session, data: str | None) -> None:
     if failed:
         raise Failure(
             f"checks failed: {', '.join(failed)}",
-            hint="apply the fixes above, then conclave doctor",
+            hint="apply the fixes above, then rerun conclave doctor",
         )
 
 

@@ -14,7 +14,7 @@ from conclave.tools.cli.framework.chosen_cluster import connect
 from conclave.tools.cli.framework.command import option_group
 from conclave.tools.cli.framework.session import Session
 from conclave.tools.cli.own_tap import through_own_tap
-from conclave.tools.click_types import FILE
+from conclave.tools.settings.click_types import FILE
 
 if TYPE_CHECKING:
     from conclave.cluster.model.document import StatusDocument
@@ -22,9 +22,9 @@ if TYPE_CHECKING:
 
 
 client_tls_options = option_group(
-    click.option("--cacert", type=FILE, help="CA certificate of the servers."),
-    click.option("--cert", type=FILE, help="Client certificate."),
-    click.option("--key", "key_file", type=FILE, help="Key of the client certificate."),
+    click.option("--cacert", type=FILE, help="CA certificate used to verify the servers."),
+    click.option("--cert", type=FILE, help="Client TLS certificate."),
+    click.option("--key", "key_file", type=FILE, help="Private key for the client certificate."),
 )
 
 

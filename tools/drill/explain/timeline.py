@@ -19,8 +19,8 @@ from conclave.cluster.model.trace import CUT, Record
 from conclave.tools.drill.explain.finding import Recorded
 from conclave.tools.drill.judge.excerpt import NUMBER
 from conclave.tools.drill.report.document import RowKind, TraceRow
-from conclave.tools.view.table import ESCAPE
-from conclave.tools.view.trace_view import Repeated, folded, summary
+from conclave.tools.terminal.view.table import ESCAPE
+from conclave.tools.terminal.view.trace_view import Repeated, folded, summary
 
 TEXT_MAX: Final = 200
 """Characters of a key, a request, a response or a line."""
@@ -144,7 +144,7 @@ def _faults(service: Recorded) -> Iterator[Entry]:
     for step in service.report.injections:
         if step.harmful:
             place += 1
-            marks = [(step.at_ms, f"fault {place}: {step.text}")]
+            marks = [(step.at_ms, f"fault {place}: {step.label}")]
             marks += [] if step.ended_ms is None else [(step.ended_ms, f"fault {place} ends")]
         else:
             marks = [(step.at_ms, step.text)] if step.verb in ("exec", "expect", "compact") else []
@@ -165,7 +165,7 @@ def _states(service: Recorded) -> Iterator[Entry]:
     result = service.result
     for span in result.spans:
         if span.kind == "leader":
-            entry = mark(span.began_ms, "state", "says that it leads", span.replicas[0])
+            entry = mark(span.began_ms, "state", "claims to be leader", span.replicas[0])
             yield entry._replace(
                 until_ms=span.began_ms + span.length_ms(service.report.duration_ms)
             )

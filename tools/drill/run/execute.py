@@ -16,8 +16,8 @@ from conclave.node.kernel import readable
 from conclave.tools.drill.errors import ExecFailed, ExecKilled
 from conclave.tools.drill.plan.step import Shell
 from conclave.tools.drill.plan.variable import for_shell, variables_in
-from conclave.tools.shell_command import shell_command
-from conclave.tools.signals import held_signals
+from conclave.tools.settings.shell_command import shell_command
+from conclave.tools.terminal.signals import held_signals
 
 POLL_S: Final = 0.1
 CHUNK_BYTES: Final = 1 << 20
@@ -71,9 +71,9 @@ def execute(
     end = f": {text}" if text else ""
     if code is None:
         waited_s = min(timeout_s, round(time.monotonic() - began_s, 1))
-        raise ExecKilled(f"it was killed after {waited_s:g} s{end}")
+        raise ExecKilled(f"killed after {waited_s:g} s{end}")
     if code:
-        raise ExecFailed(f"exit code {code}{end}" if code > 0 else f"signal {-code} ended it{end}")
+        raise ExecFailed(f"exit code {code}{end}" if code > 0 else f"killed by signal {-code}{end}")
     return text.rpartition("\n")[2]
 
 

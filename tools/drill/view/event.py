@@ -13,7 +13,7 @@ from conclave.tools.drill.report.document import Report
 from conclave.tools.drill.view.block import Column, Depth, Row, Table
 from conclave.tools.drill.view.story import moment
 from conclave.tools.drill.view.word import clipped
-from conclave.tools.view.event_view import facts_of
+from conclave.tools.terminal.view.event_view import facts_of
 
 EVENTS_MAX: Final = 1_500
 FACTS_MAX: Final = 240
@@ -38,7 +38,7 @@ def event_table(report: Report) -> Table:
     ]
     return Table(
         "events",
-        [Column("at", number=True), Column("event"), Column("node"), Column("facts")],
+        [Column("at", number=True), Column("event"), Column("node"), Column("details")],
         rows,
         Depth.EVIDENCE,
         whole="events.jsonl",

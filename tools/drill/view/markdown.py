@@ -31,7 +31,7 @@ from conclave.tools.drill.view.markup import put
 from conclave.tools.drill.view.story import course_rows
 from conclave.tools.drill.view.trace import is_problem, left_out_text, moment, row_text
 from conclave.tools.drill.view.word import clipped, first, fit
-from conclave.tools.view.status_view import number
+from conclave.tools.terminal.view.status_view import number
 
 CELLS: Final = 72
 ROWS_MAX: Final = 50
@@ -135,7 +135,7 @@ def table(block: Table) -> str:
 def lanes_text(block: Lanes) -> str:
     """Return the rows around a finding as a table. Faults and problems are bold."""
     finding = block.finding.shortened(ROWS_MAX)
-    rows = [["at", "replica", "member", "request, or what happened"], ["---:", *["---"] * 3]]
+    rows = [["at", "replica", "member", "request or event"], ["---:", *["---"] * 3]]
     for row in finding.rows:
         text, bold = plain(row_text(row), TRACE_ROW_MAX), is_problem(row) or row.kind == "fault"
         cells = (moment(row.at_ms), plain(row.replica), plain(row.member))

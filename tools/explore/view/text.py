@@ -6,8 +6,8 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from conclave.tools.explore.report import ExcerptLine, Finding, RunOutcome, SearchReport
-from conclave.tools.view.colour import PLAIN, Paint
-from conclave.tools.view.table import columns, printable
+from conclave.tools.terminal.view.colour import PLAIN, Paint
+from conclave.tools.terminal.view.table import columns, printable
 
 LISTED_MAX: Final = 5
 """Runs of one kind that the summary names. The JSON and HTML reports have all."""
@@ -55,7 +55,7 @@ def summary_lines(report: SearchReport, paint: Paint = PLAIN) -> list[str]:
     for finding in report.findings:
         if finding.also:
             more = counted(len(finding.also), "more run")
-            lines.append(f"The symptom of '{printable(finding.run)}' also showed in {more}:")
+            lines.append(f"The symptom of '{printable(finding.run)}' also occurred in {more}:")
             lines += _some(finding.also)
     for outcome, word in (("flaky", "FLAKY"), ("not-reached", "NOT REACHED"), ("passed", "SLOW")):
         rows = [row for row in report.runs if row.outcome == outcome and row.note]
@@ -64,7 +64,7 @@ def summary_lines(report: SearchReport, paint: Paint = PLAIN) -> list[str]:
         lines += (f"{paint(word, 'yellow')}  {text}" for text in texts)
     lines += (f"{paint('MASK', 'yellow')}  {each}" for each in mask_lines(report))
     if report.outcome != "inconclusive" and (left := _names(report, "left")):
-        lines += [f"{counted(len(left), 'run')} left, and not tested:", *_some(left)]
+        lines += [f"{counted(len(left), 'run')} left (not tested):", *_some(left)]
     if any(each.differences for each in report.findings):
         lines.append("note: if a difference is harmless, list it in `ignore`")
     lines += (f"note: {printable(note)}" for note in report.notes)

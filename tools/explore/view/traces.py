@@ -10,8 +10,8 @@ from conclave.cluster.model.trace import CONNECT, DISCONNECT
 from conclave.tools.drill.view.markup import Html, details, element, join, note
 from conclave.tools.drill.view.word import clipped, plural
 from conclave.tools.explore.report import Finding, Trace
-from conclave.tools.view.table import printable
-from conclave.tools.view.trace_view import Repeated, folded, summary
+from conclave.tools.terminal.view.table import printable
+from conclave.tools.terminal.view.trace_view import Repeated, folded, summary
 
 ROWS_BEFORE: Final = 8
 ROWS_AFTER: Final = 16
@@ -42,7 +42,7 @@ def _side(title: str, trace: Trace) -> Html:
     middle = next(points, sum(row.time_ms < trace.time_ms for row in rows))
     first, end = max(0, middle - ROWS_BEFORE), middle + ROWS_AFTER
     earlier, later = rows[:first], rows[end:]
-    omitted = f"Left out: {plural(trace.omitted, 'record')} far from the point."
+    omitted = f"Omitted: {plural(trace.omitted, 'record')} far from the point."
     return element(
         "div",
         element("h3", title),

@@ -84,14 +84,14 @@ def test_events_of_an_absent_cluster_exits_3(run: RunConclave) -> None:
     result = run("events")
 
     assert result.exit_code == Exit.NOT_RUNNING
-    assert "there is no cluster 'default'" in result.stderr
+    assert "cluster 'default' not found" in result.stderr
 
 
 def test_history(run: RunConclave, server: ManagementServer) -> None:
     document = {"schema": "conclave/history.v1", "cluster": "default", "reigns": []}
     server.verbs["history"] = lambda _: document
 
-    assert run("history").stdout == "there has been no leader yet\n"
+    assert run("history").stdout == "no leader has been elected yet\n"
     assert document_of(run("history", "--json")) == document
 
 

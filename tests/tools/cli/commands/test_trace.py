@@ -18,8 +18,8 @@ from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.service_settings import configured, difference
 from tests.support.command import RunConclave
 from tests.support.management_server import ManagementServer, raising
-from tests.tools.view.test_trace_marks import event
-from tests.tools.view.test_trace_view import record, renewal
+from tests.tools.terminal.view.test_trace_marks import event
+from tests.tools.terminal.view.test_trace_view import record, renewal
 
 
 def write_trace(directory: Path, *records: Record) -> None:
@@ -109,14 +109,16 @@ def test_group_names_its_untraced_replica_and_explains_an_empty_trace(run: RunCo
 def test_older_supervisor_is_explained(run: RunConclave, server: ManagementServer) -> None:
     server.verbs["traces"] = raising(BadRequest("unknown command", data={"verbs": ["logs"]}))
 
-    assert "after an update of conclave" in run("trace").stderr
+    assert "if conclave was upgraded" in run("trace").stderr
 
 
 def test_trace_in_the_settings_file_differs_from_a_service_without_one() -> None:
     traced = configured("app", {"run": "true", "trace": True})
 
     assert traced.trace
-    assert difference(traced, configured("app", {"run": "true"})) == "keeps its earlier settings"
+    assert (
+        difference(traced, configured("app", {"run": "true"})) == "still uses its previous settings"
+    )
 
 
 def test_group_cannot_be_traced() -> None:

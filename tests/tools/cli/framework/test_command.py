@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import subprocess
 import sys
 from contextlib import ExitStack
@@ -11,9 +12,10 @@ from pathlib import Path
 import click
 import pytest
 
-from conclave.tools.cli.framework.command import CommandGroup
+from conclave.tools.cli.framework.command import Command, CommandGroup
 from conclave.tools.cli.framework.exit import Exit
 from conclave.tools.cli.program import SECTIONS, conclave
+from conclave.tools.settings.cluster_options.config import OPTION_SECTIONS
 from tests.support.command import RunConclave, document_of, error_of
 from tests.support.management_server import ManagementServer
 from tests.support.status_document import status_document
@@ -42,6 +44,62 @@ def test_command_explains_its_options_and_takes_the_common_ones(verb: str) -> No
         assert [option.name for option in options if not option.help] == []
 
 
+def sections_of(text: str) -> dict[str, list[str]]:
+    """The headings of a help text, each with its commands or long options."""
+    blocks = re.findall(r"^(\w.*):\n((?:  .*\n?)+)", text, re.MULTILINE)
+    return {
+        title: re.findall(r"^  (?:-\w, )?(?:--)?(\w[\w-]*)", rows, re.MULTILINE)
+        for title, rows in blocks
+    }
+
+
+@pytest.mark.parametrize(
+    ("verb", "first"),
+    [
+        ("up", {"Options": "nodes attach data ephemeral timeout retain ports from-snapshot"}),
+        (
+            "run",
+            {
+                "Options": "nodes data ephemeral timeout ports from-snapshot trace kube",
+                "Drill": "drill service probe budget",
+            },
+        ),
+    ],
+)
+def test_help_groups_cluster_options_with_the_usual_ones_first(
+    run: RunConclave, verb: str, first: dict[str, str]
+) -> None:
+    sections = sections_of(run(verb, "--help").stdout)
+
+    assert list(sections.items()) == [
+        *((title, names.split()) for title, names in first.items()),
+        *((title, list(names)) for title, names in OPTION_SECTIONS.items()),
+        ("Global options", ["cluster", "json", "color", "verbose", "quiet", "help"]),
+    ]
+
+
+def test_help_begins_with_what_conclave_is(run: RunConclave) -> None:
+    first, _, usage, *_ = run("--help").stdout.splitlines()
+
+    assert first == "A local etcd-compatible cluster for fault injection and resilience testing."
+    assert usage.startswith("Usage: conclave")
+
+
+def test_help_lists_flags_that_share_a_parameter(run: RunConclave) -> None:
+    assert {"disk-full", "disk-error"} <= set(sections_of(run("slow", "--help").stdout)["Options"])
+
+
+def test_help_of_a_group_lists_its_sections_after_the_other_commands() -> None:
+    commands = [Command(name) for name in ("exec", "up", "probe", "down")]
+    group = CommandGroup("kube", commands=commands, sections={"For drills": ("probe", "exec")})
+
+    assert list(sections_of(group.get_help(click.Context(group))).items()) == [
+        ("Options", ["help"]),
+        ("Commands", ["down", "up"]),
+        ("For drills", ["probe", "exec"]),
+    ]
+
+
 def test_conclave_without_a_command_lists_every_command(run: RunConclave) -> None:
     result = run()
 
@@ -54,28 +112,31 @@ def test_conclave_without_a_command_lists_every_command(run: RunConclave) -> Non
     [
         (["stauts"], "did you mean status"),
         (["up", "--nodse", "3"], "--nodse"),
-        (["up", "--timeout", "30"], "'30' has no unit: write 30s for seconds or 30ms"),
-        (["up", "3", "-n", "5"], "3 nodes and -n 5 contradict each other"),
-        (["up", "--ports", "80"], "'80' is neither auto nor a port"),
+        (["up", "--timeout", "30"], "'30' has no unit: use 30s for seconds or 30ms"),
+        (["up", "3", "-n", "5"], "conflicting node counts: 3 and -n 5"),
+        (["up", "--ports", "80"], "'80' must be auto or a port from 1024 to 65535"),
         (["up", "0"], "0 is not in the range"),
         (["kill"], "missing argument 'NODE...'"),
         (["pause", "n1", "--for", "soon"], "'soon' is not a duration"),
-        (["wait", "ready", "--for", "2"], "write 2s for seconds or 2ms"),
+        (["wait", "ready", "--for", "2"], "use 2s for seconds or 2ms"),
         (["status", "-c", "../x"], "'../x' is not a valid cluster name"),
-        (["kill", "n1", "--signal", "SIGNOPE"], "there is no signal 'SIGNOPE'"),
+        (["kill", "n1", "--signal", "SIGNOPE"], "unknown signal 'SIGNOPE'"),
         (["logs", "--grep", "("], "--grep"),
-        (["bench", "--total", "0", "--endpoints", "127.0.0.1:1"], "neither a total nor a duration"),
+        (
+            ["bench", "--total", "0", "--endpoints", "127.0.0.1:1"],
+            "count or a duration is required",
+        ),
         (["link", "all", "--loss", "500%"], "the maximum is 100%"),
-        (["link", "all", "--loss", "5"], "write for example 5%"),
-        (["link", "all", "--rate", "1MB"], "write for example 64KiB/s"),
-        (["link", "all", "--delay", "20"], "write 20s for seconds or 20ms"),
+        (["link", "all", "--loss", "5"], "use a value such as 5%"),
+        (["link", "all", "--rate", "1MB"], "use a value such as 64KiB/s"),
+        (["link", "all", "--delay", "20"], "use 20s for seconds or 20ms"),
         (["link", "all", "--profile", "mars"], "is not one of 'lan', 'wan'"),
         (["partition", "n1//n2"], "a group is empty"),
         (["partition", "n1:n2"], "conclave link n1:n2 --block"),
         (["partition"], "missing argument"),
         (["slow", "n1", "--clock-rate", "50"], "0.1<=x<=10"),
-        (["failpoint", "n1"], "write POINT=panic"),
-        (["failpoint", "n1", "a=dance"], "write POINT=panic"),
+        (["failpoint", "n1"], "expected POINT=panic"),
+        (["failpoint", "n1", "a=dance"], "expected POINT=panic"),
         (["heal", "--fault", "n1"], "not a valid integer"),
     ],
 )
@@ -108,9 +169,7 @@ def test_usage_error_is_one_json_object_with_json(run: RunConclave) -> None:
         "schema": "conclave/error.v1",
         "exit": 2,
         "code": "usage",
-        "message": (
-            "invalid value for '--timeout': '30' has no unit: write 30s for seconds or 30ms"
-        ),
+        "message": ("invalid value for '--timeout': '30' has no unit: use 30s for seconds or 30ms"),
         "cause": "usage: conclave up [OPTIONS] [N]",
         "hint": "conclave up --help",
         "data": {},
@@ -210,3 +269,14 @@ def test_dash_is_the_name_of_a_file_where_no_stream_is_offered(
 
     assert result.exit_code == Exit.DONE, result.stderr
     assert "steps" in (home / "-").read_text()
+
+
+def test_short_help_option_works_after_a_context_without_settings() -> None:
+    """Suggestions for a mistyped command list the options in such a context."""
+    command = Command("any")
+    command.get_params(click.Context(command))
+
+    assert command.get_help_option(click.Context(command, **command.context_settings)).opts == [
+        "-h",
+        "--help",
+    ]

@@ -73,7 +73,7 @@ def lose(stage: Stage) -> None:
             {"steady": Steady(operations_min=1_000), "aborted": "x"},
             Outcome.VOID,
             "too little traffic before the first fault: 500 operations per second were "
-            "acknowledged, 1000 are needed",
+            "acknowledged, but 1000 are needed",
         ),
         (
             None,
@@ -145,4 +145,4 @@ def test_fault_without_traffic_passes_only_between_members(between: bool, outcom
     report = judge_run(run, stage.history())
 
     assert report.exit_code == outcome
-    assert ("was in place" in report.warnings[0]) is between
+    assert ("was active" in report.warnings[0]) is between

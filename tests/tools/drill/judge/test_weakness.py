@@ -236,9 +236,9 @@ WAITS = elected(("a", 0, 4_200), ("", 4_200, 8_500), ("b", 8_500, None))
         ("kill", ELECTS, 0, STAYS, "pass without etcd", "fresh"),
         ("kill", "leads", 3, STAYS, "pass without etcd", "replicas"),
         ("kill", "probe writes", 3, STAYS, "pass without etcd", "fresh"),
-        ("compaction", ELECTS, 3, STAYS, "only an election", ""),
+        ("compaction", ELECTS, 3, STAYS, "only a leader check", ""),
         ("compaction", "probe", 3, STAYS, "if it serves data from etcd", "fresh"),
-        ("compaction", "fresh", 3, STAYS, "the cut kept no change from it", ""),
+        ("compaction", "fresh", 3, STAYS, "it missed no update while disconnected", ""),
         ("compaction", "fresh", 3, stale(1_100, 8_500), "", ""),
         ("answer", "writes", 3, STAYS, "none of its writes lost its response", ""),
         ("lease", ELECTS, 3, HANDS_OVER, "none of its leases expired", ""),
@@ -259,7 +259,7 @@ def test_member_that_was_struck_only_as_the_leader_is_not_tested():
 
     found = verdict(Trial("pause", subject("probe")), known)
 
-    assert (found.found, found.reason) == (None, "n1 was not struck as a follower")
+    assert (found.found, found.reason) == (None, "no fault was injected into n1 as a follower")
 
 
 def test_service_without_a_lease_is_not_told_to_add_leads():
@@ -310,11 +310,13 @@ def test_advice_follows_from_what_was_seen(name, known, remedy):
 
 
 def test_row_quotes_the_last_lines_of_a_service_that_has_exited():
-    known = report(outcome="died", reason="it ended by itself", log=("panic: \x1b[2Jno leader",))
+    known = report(
+        outcome="died", reason="it exited unexpectedly", log=("panic: \x1b[2Jno leader",)
+    )
 
     reason, quoted = evidence_lines({"kill": verdict(trial("kill"), known)})
 
-    assert reason == "  kill: it ended by itself"
+    assert reason == "  kill: it exited unexpectedly"
     assert quoted.startswith("    | panic: ")
     assert "\x1b" not in quoted
 
@@ -338,9 +340,10 @@ def test_report_has_the_verdict_of_its_row(name, known, outcome, service, reason
 def test_cost_says_which_times_count_only_after_the_fault():
     cost = Finding(found=False, outage_ms=200, failed_share=0.48, no_leader_ms=900)
 
-    assert cost_text(cost, lasting=False) == "200 ms out, no leader 900 ms, 48% failed"
+    assert cost_text(cost, lasting=False) == "200 ms outage, no leader 900 ms, 48% failed"
     assert (
-        cost_text(cost, lasting=True) == "48% failed, after the fault: 200 ms out, no leader 900 ms"
+        cost_text(cost, lasting=True)
+        == "48% failed, after the fault: 200 ms outage, no leader 900 ms"
     )
 
 

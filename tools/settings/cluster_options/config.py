@@ -1,0 +1,251 @@
+"""All options of `conclave up`, and the `ClusterConfig` that they describe."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import replace
+from typing import Any, get_args
+
+import click
+
+from conclave.cluster.client.launch import with_absolute_directory
+from conclave.cluster.directories.known_clusters import describe
+from conclave.cluster.model.errors import BadRequest
+from conclave.cluster.model.state import RestartPolicy
+from conclave.cluster.settings.config import (
+    ANY_PORTS,
+    ClusterConfig,
+    EngineName,
+    LeaderLoss,
+    Transport,
+    load,
+    paths_of,
+)
+from conclave.cluster.settings.engine_defaults import default_config, leader_loss_settings
+from conclave.tools.settings.click_types import FILE, PathType, duration
+from conclave.tools.settings.cluster_options.limits import (
+    chosen_settings,
+    chosen_ticks,
+    limit_options,
+)
+from conclave.tools.settings.cluster_options.tls import chosen_tls, tls_options
+
+DEFAULT_ENGINE = "conclave"
+DIRECTORY = PathType(file_okay=False, resolve_path=True)
+OPTION_SECTIONS = {
+    "Engine": ("engine", "etcd", "client-links", "transport", "metrics"),
+    "Elections and restarts": (
+        *("leader", "leader-loss", "heartbeat-interval", "election-timeout", "restart-policy"),
+    ),
+    "Network access": ("listen", "advertise", "open-to-network", "cors"),
+    "TLS and authentication": (
+        *("tls", "client-cert-auth", "cert-file", "key-file", "trusted-ca-file"),
+        *("client-cert-file", "client-key-file", "auth-token", "auth-token-ttl", "bcrypt-cost"),
+    ),
+    "Storage": (
+        *("quota-backend-bytes", "auto-compaction-mode", "auto-compaction-retention"),
+        *("snapshot-count", "lease-checkpoint-interval", "corrupt-check-time"),
+    ),
+    "Requests and connections": (
+        *("max-request-bytes", "max-txn-ops", "max-concurrent-streams"),
+        *("grpc-keepalive-min-time", "grpc-keepalive-interval", "grpc-keepalive-timeout"),
+        "watch-progress-notify-interval",
+    ),
+}
+"""Headings of `--help`. The most used options are in no section, so they come first."""
+
+
+def up_options() -> list[click.Parameter]:
+    """New instances of the options."""
+    return [
+        click.Argument(["size"], metavar="[N]", type=click.IntRange(1), required=False),
+        click.Option(
+            ["-n", "--nodes"], type=click.IntRange(1), help="Number of nodes.  [default: 3]"
+        ),
+        click.Option(
+            ["--engine"],
+            type=click.Choice(get_args(EngineName)),
+            help="Server to run on each node: conclave or a real etcd binary.",
+        ),
+        click.Option(
+            ["--etcd", "etcd_path"],
+            metavar="PATH",
+            type=FILE,
+            help="Path to the etcd binary, for --engine etcd.",
+        ),
+        click.Option(
+            ["--client-links/--no-client-links"],
+            default=None,
+            help="With --engine etcd, enable faults between clients and nodes.",
+        ),
+        click.Option(
+            ["-a", "--attach"],
+            is_flag=True,
+            help="Stay in the foreground and print events. Ctrl-C stops the cluster.",
+        ),
+        click.Option(["--data"], type=DIRECTORY, help="Data directory."),
+        click.Option(
+            ["--ephemeral"],
+            is_flag=True,
+            default=None,
+            help="Delete the data when the cluster stops.",
+        ),
+        click.Option(
+            ["--timeout"],
+            type=duration,
+            default="30s",
+            show_default=True,
+            help="Maximum time to wait for the cluster to become ready.",
+        ),
+        click.Option(
+            ["--retain"],
+            is_flag=True,
+            help="Keep the nodes running if the cluster does not become ready.",
+        ),
+        click.Option(
+            ["--ports"], metavar="auto|BASE", help="First port to use, or auto to pick free ports."
+        ),
+        click.Option(
+            ["--listen"],
+            metavar="ADDRESS",
+            multiple=True,
+            help="Additional address to listen on for clients: a local address, 0.0.0.0 for all "
+            "interfaces, or `containers`.",
+        ),
+        click.Option(
+            ["--advertise"],
+            metavar="HOST[:PORT]",
+            help="Address to advertise to remote clients.  [default: the first --listen]",
+        ),
+        click.Option(
+            ["--open-to-network/--no-open-to-network"],
+            default=None,
+            help="Allow other machines to read and write without authentication.",
+        ),
+        click.Option(
+            ["--restart-policy"],
+            type=click.Choice(get_args(RestartPolicy)),
+            help="When to restart nodes that exit.",
+        ),
+        click.Option(
+            ["--leader", "first_leader"],
+            metavar="NODE",
+            help="Node to elect as the initial leader.",
+        ),
+        click.Option(
+            ["--leader-loss"],
+            type=click.Choice(get_args(LeaderLoss)),
+            help="How soon a failed leader is replaced: fast, or after 1 to 2 s like etcd.  "
+            "[default: fast]",
+        ),
+        click.Option(
+            ["--transport"],
+            type=click.Choice(get_args(Transport)),
+            help="Transport for log replication.  [default: shared-memory]",
+        ),
+        click.Option(
+            ["--from-snapshot", "seed_path"],
+            metavar="FILE",
+            type=FILE,
+            help="Initialize the data from an etcd snapshot.",
+        ),
+        *tls_options(),
+        *limit_options(),
+    ]
+
+
+def config_from(name: str, arguments: list[str]) -> ClusterConfig:
+    """The cluster that `conclave up -c NAME ARGUMENTS` would start.
+
+    Raises:
+        BadRequest: `up` would refuse the arguments.
+    """
+    parser = click.Command("up", params=up_options(), add_help_option=False)
+    try:
+        return cluster_config(name, parser.make_context("up", arguments).params)
+    except click.UsageError as error:
+        raise BadRequest(error.format_message(), hint="conclave up --help") from error
+
+
+def cluster_config(
+    name: str, options: Mapping[str, Any], *, usual_leader_loss: str = "fast"
+) -> ClusterConfig:
+    """The stored settings of a cluster, or the defaults, changed by the options that were typed.
+
+    Args:
+        usual_leader_loss: the default of `--leader-loss` for a new cluster. A real etcd ignores it.
+
+    Raises:
+        click.UsageError: a value is wrong.
+        BadRequest: the options contradict each other.
+    """
+    given = {
+        "nodes": size_of(options),
+        "directory": options["data"],
+        "ephemeral": options["ephemeral"],
+        "port_base": port_base(options["ports"]),
+        "listen": ",".join(options["listen"]) if options["listen"] else None,
+        "advertise": options["advertise"],
+        "open_to_network": options["open_to_network"],
+        "restart_policy": options["restart_policy"],
+        "first_leader": options["first_leader"],
+        "transport": options["transport"],
+        "seed_path": options["seed_path"],
+        "etcd_path": options["etcd_path"],
+        "client_links": options["client_links"],
+    }
+    chosen = {key: value for key, value in given.items() if value is not None}
+    chosen |= chosen_settings(options)
+    place = {key: chosen[key] for key in ("directory", "ephemeral") if key in chosen}
+    config = with_absolute_directory(ClusterConfig(name=name, **place))
+    stored = stored_config(config)
+    engine = options["engine"] or (stored.engine if stored is not None else DEFAULT_ENGINE)
+    if stored is None or stored.engine != engine:
+        # The supervisor refuses another engine for stored data.
+        stored = default_config(name, engine, None if engine == "etcd" else usual_leader_loss)
+    base = replace(
+        stored,
+        name=name,
+        directory=config.directory,
+        ephemeral=config.ephemeral,
+        unsafe_no_fsync=stored.unsafe_no_fsync and config.ephemeral,
+    )
+    if options["leader_loss"] not in (None, base.leader_loss):
+        chosen |= leader_loss_settings(engine, options["leader_loss"])
+    chosen |= chosen_ticks(options, base.tick_ms)
+    return replace(base, tls=chosen_tls(options, base.tls), **chosen)
+
+
+def size_of(options: Mapping[str, Any]) -> int | None:
+    """The number of nodes: `up 5` and `up -n 5` mean the same."""
+    size, nodes = options["size"], options["nodes"]
+    if size is not None and nodes is not None and size != nodes:
+        raise click.UsageError(f"conflicting node counts: {size} and -n {nodes}")
+    chosen = size if size is not None else nodes
+    return None if chosen is None else int(chosen)
+
+
+def stored_config(config: ClusterConfig) -> ClusterConfig | None:
+    """The settings that this cluster runs with or ran with last; None = it is new."""
+    known = describe(config.name)
+    if known.state == "running":
+        found = load(known.directory / "cluster.json")
+    else:
+        # Settings that an ephemeral cluster left behind when it was killed do not count.
+        found = None if config.ephemeral else load(paths_of(config).config)
+    return found[0] if found is not None else None
+
+
+def port_base(text: str | None) -> int | None:
+    """The first port; ANY_PORTS for `auto`.
+
+    Raises:
+        click.BadParameter: neither `auto` nor a port.
+    """
+    if text is None or text == "auto":
+        return None if text is None else ANY_PORTS
+    if text.isdecimal() and 1024 <= int(text) <= 65_535:
+        return int(text)
+    raise click.BadParameter(
+        f"{text!r} must be auto or a port from 1024 to 65535", param_hint="--ports"
+    )
