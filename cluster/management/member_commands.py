@@ -288,7 +288,7 @@ class MemberCommands:
         await self._supervisor.until(
             lambda: not node.learner, _left_ms(deadline), f"waiting for {node.name} to be promoted"
         )
-        with suppress(WaitTimeout):  # a fault may keep the news from it, but it is a voter
+        with suppress(WaitTimeout):  # the promotion is committed, even if the node is cut off
             await self._supervisor.until(
                 lambda: not _serves_as_learner(node),
                 min(APPLY_MS, _left_ms(deadline)),

@@ -5,7 +5,6 @@ from __future__ import annotations
 import shutil
 from collections.abc import Callable, Iterator
 from pathlib import Path
-from time import monotonic, sleep
 
 import pytest
 
@@ -15,7 +14,7 @@ from conclave.node.proto import rpc
 from conclave.tools.cli.framework.exit import Exit
 from tests.support.api_client import Failed
 from tests.support.burst import put_all
-from tests.support.live_cluster import DEADLINE_S, LiveCluster, sizes_in
+from tests.support.live_cluster import LiveCluster
 
 pytestmark = pytest.mark.e2e
 
@@ -73,17 +72,6 @@ def files(home: Path, pattern: str) -> list[Path]:
     return found
 
 
-def await_rest(home: Path) -> None:
-    """Wait until LevelDB has finished its compactions after a start: no table comes, goes or
-    grows."""
-    before: dict[Path, int] = {}
-    deadline = monotonic() + DEADLINE_S
-    while (now := sizes_in(home / "db", "*.ldb")) != before:
-        assert monotonic() < deadline, "LevelDB keeps compacting"
-        before = now
-        sleep(0.5)
-
-
 def flip_after(head: bytes) -> Damage:
     """Flip one bit of the value after `head` in every table. A second call restores it."""
 
@@ -138,7 +126,7 @@ def test_up_names_quarantined_nodes_and_continues(shared: LiveCluster, stopped: 
 def flipped(shared: LiveCluster, stopped: Path) -> Iterator[str]:
     """A running node with an unreadable value. It is repaired after the test."""
     shared.client.start([NODE])  # first: a start reads everything
-    await_rest(stopped)
+    shared.settled_tables(NODE)
     flip_after(IN_STATE)(stopped)
     yield NODE
     shared.client.stop([NODE])

@@ -4,12 +4,10 @@ from __future__ import annotations
 
 import os
 import signal
-import time
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
-import psutil
 import pytest
 
 from tests.support.burst import put_all
@@ -18,7 +16,6 @@ from tests.support.live_cluster import LiveCluster, running_cluster
 pytestmark = pytest.mark.e2e
 
 NODE = "n2"
-DEADLINE_S = 120
 VALUE = bytes(range(256)) * 4096
 
 
@@ -27,20 +24,6 @@ def restarting(tmp_path: Path) -> Iterator[LiveCluster]:
     """A cluster that restarts every node that ends."""
     with running_cluster(tmp_path, "signals", 3, "--restart-policy", "always") as cluster:
         yield cluster
-
-
-def settled_tables(pid: int, database: Path) -> set[Path]:
-    """Wait until LevelDB has finished its compactions, which replace tables in the background."""
-    deadline = time.monotonic() + DEADLINE_S
-    tables: set[Path] = set()
-    while True:
-        assert time.monotonic() < deadline, f"the tables in {database} do not settle: {tables}"
-        before, tables = tables, set(database.glob("*.ldb"))
-        files = psutil.Process(pid).open_files()
-        is_writing = any(each.path.endswith(".ldb") and each.mode != "r" for each in files)
-        if tables and tables == before and not is_writing:
-            return tables
-        time.sleep(1)
 
 
 def fill(port: int) -> None:
@@ -67,7 +50,7 @@ def test_table_cut_off_under_a_node_quarantines_it(restarting: LiveCluster) -> N
     restarting.client.wait("converged")
     since = restarting.last_event()
 
-    for table in settled_tables(restarting.pid(NODE), restarting.data / NODE / "db"):
+    for table in restarting.settled_tables(NODE):
         os.truncate(table, 4096)
     with restarting.api(NODE) as api, suppress(AssertionError):
         for number in range(40):

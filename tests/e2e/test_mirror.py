@@ -368,7 +368,7 @@ def test_each_end_may_require_a_user(ground: Ground, ends: tuple[Seat, Seat]) ->
 def test_what_cannot_be_mirrored_is_refused(ground: Ground) -> None:
     seat = ground.single(CONCLAVE)
     fixture = ground.fixture(MIRROR)
-    nobody = Seat("nobody").endpoint
+    closed = Seat("closed").endpoint
     runs = {
         "source and destination overlap": [
             seat.endpoint,
@@ -376,9 +376,9 @@ def test_what_cannot_be_mirrored_is_refused(ground: Ground) -> None:
             "--prefix=a",
             "--dest-prefix=ab",
         ],
-        "is unreachable": [nobody, seat.endpoint, "--timeout=100ms"],
-        "--delete-extras": [seat.endpoint, nobody, "--on-compaction=restart"],
-        "are mutually exclusive": [seat.endpoint, nobody, "--dest-prefix=a", "--no-dest-prefix"],
+        "is unreachable": [closed, seat.endpoint, "--timeout=100ms"],
+        "--delete-extras": [seat.endpoint, closed, "--on-compaction=restart"],
+        "are mutually exclusive": [seat.endpoint, closed, "--dest-prefix=a", "--no-dest-prefix"],
     }
 
     said = {text: fixture.run(*words) for text, words in runs.items()}

@@ -47,8 +47,8 @@ def test_failed_command_is_named_with_its_output(operator: Operator) -> None:
 @pytest.mark.parametrize(
     ("start", "reason"),
     [
-        ("[ -e {service}.mended ] || {{ echo disk is full; exit 1; }}", "disk is full"),
-        ("[ -e {service}.mended ] || exit 0", "is still not running after 1 s"),
+        ("[ -e {service}.fixed ] || {{ echo disk is full; exit 1; }}", "disk is full"),
+        ("[ -e {service}.fixed ] || exit 0", "is still not running after 1 s"),
     ],
     ids=["start fails", "start has no effect"],
 )
@@ -69,10 +69,10 @@ def test_member_that_does_not_return_is_reported_with_its_repair(
     assert ended.report["failovers"][0]["recover_ms"] is None
     assert checks["agreement"]["result"] == "unchecked"
     staging.end_logins()
-    mended = Path(f"{staging.service(name)}.mended")
-    mended.touch()
+    fixed = Path(f"{staging.service(name)}.fixed")
+    fixed.touch()
     subprocess.run(state["repairs"][0], shell=True, check=True)
-    mended.unlink()
+    fixed.unlink()
     staging.await_service()
 
 

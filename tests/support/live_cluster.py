@@ -13,7 +13,7 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from itertools import count
 from pathlib import Path
-from time import monotonic
+from time import monotonic, sleep
 
 import psutil
 
@@ -138,6 +138,19 @@ class LiveCluster:
                     with suppress(FileNotFoundError):
                         found += [t for t in [os.readlink(descriptor)] if "/dev/shm" in t]
         return found
+
+    def settled_tables(self, node: str) -> list[Path]:
+        """Wait until LevelDB has finished its compactions, which replace tables at any time."""
+        deadline = monotonic() + DEADLINE_S
+        sizes: dict[Path, int] = {}
+        while True:
+            assert monotonic() < deadline, f"LevelDB keeps compacting: {sizes}"
+            before, sizes = sizes, sizes_in(self.data / node / "db", "*.ldb")
+            files = psutil.Process(self.pid(node)).open_files()
+            is_writing = any(each.path.endswith(".ldb") and each.mode != "r" for each in files)
+            if sizes and sizes == before and not is_writing:
+                return list(sizes)
+            sleep(1)
 
     # The supervisor's word.
 

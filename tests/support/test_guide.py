@@ -6,7 +6,7 @@ from conclave.tools.cli.framework.exit import Exit
 from tests.support.guide import HANGS, Newcomer, Typed, hurried, stumbles
 
 PASSED = "mine  ✓ PASSED  seed 9  5 faults"
-BUSY = "mine  ? INCONCLUSIVE  the machine was too busy: load 18 on 2 processors"
+BUSY = "mine  ? INCONCLUSIVE  the machine was too busy: load 18 on 2 CPUs"
 SLOW = "mine  ✗ OVER BUDGET  unavailable_max was 5.2s, the limit is 4s"
 COST = "unavailable  35 ms  max ≤ 4s ✓"
 OVER = "unavailable  5.2 s  max ≤ 4s ✗"

@@ -37,7 +37,7 @@ from conclave.tools.cli.framework.settings import (
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Mapping, Sequence
+    from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 
     Sections = Mapping[str, Sequence[str]]
     """Headings of `--help`, each with the names of its options or commands, in order."""
@@ -146,13 +146,12 @@ def help_rows(parameters: Iterable[click.Parameter], ctx: click.Context) -> list
     ]
 
 
-def by_section(names: Iterable[str], first: str, sections: Sections) -> dict[str, list[str]]:
+def by_section(names: Collection[str], first: str, sections: Sections) -> dict[str, list[str]]:
     """Group names by heading. Names in no section come first. Empty sections are left out."""
-    rest = list(names)
-    groups = {first: rest}
+    placed = {name for members in sections.values() for name in members}
+    groups = {first: [name for name in names if name not in placed]}
     for title, members in sections.items():
-        groups[title] = [name for name in members if name in rest]
-        rest[:] = [name for name in rest if name not in members]
+        groups[title] = [name for name in members if name in names]
     return {title: members for title, members in groups.items() if members}
 
 

@@ -1,6 +1,6 @@
 """Finds causes outside of the drill for a violation, or for a slow or aborted run. Pure.
 
-    busy machine     there were many more processes than processors
+    busy machine     there were many more processes than cpus
     killed nodes     by another program, or by Linux because memory ran out
     stalled disks    without a disk fault of a drill
     replaced data    by `restore`, which takes back later writes
@@ -18,18 +18,18 @@ from typing import Any, Final
 from conclave.tools.drill.report.document import Report, Window
 
 LOAD_MAX: Final = 4.0
-"""Running processes for each processor. Above this, members wait for processors."""
+"""Running processes for each processor. Above this, members wait for cpus."""
 LATE_MAX_MS: Final = 100.0
 """How late the drill's clients may send (p99). A container's CPU quota shows only in this delay."""
 
 
 def busy_machine(environment: Mapping[str, Any]) -> str:
     """Return why the machine was too busy for a verdict on speed; "" = it was not."""
-    processors, late_ms = environment.get("processors") or 1, environment["probe_late_p99_ms"]
+    cpus, late_ms = environment.get("processors") or 1, environment["probe_late_p99_ms"]
     load = environment["load_peak"]
-    if load > LOAD_MAX * processors:
-        several = "" if processors == 1 else "s"
-        return f"the machine was too busy: load {load:.0f} on {processors} CPU{several}"
+    if load > LOAD_MAX * cpus:
+        several = "" if cpus == 1 else "s"
+        return f"the machine was too busy: load {load:.0f} on {cpus} CPU{several}"
     if late_ms > LATE_MAX_MS:
         return f"the machine was too busy: clients waited {late_ms:.0f} ms for a CPU"
     return ""

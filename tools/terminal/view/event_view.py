@@ -108,18 +108,18 @@ def history_lines(reigns: Sequence[Reign], paint: Paint = PLAIN) -> list[str]:
     titles = ("LEADER", "TERM", "SINCE", "DURATION", "LEADERLESS BEFORE", "REASON")
     rows = [[paint(title, "bold") for title in titles]]
     *past, last = reigns
-    return columns([*rows, *(reign_row(reign, NONE) for reign in past), reign_row(last)])
+    return columns([*rows, *(leadership_row(each, NONE) for each in past), leadership_row(last)])
 
 
-def reign_row(reign: Mapping[str, object], unended: str = "ongoing") -> list[str]:
+def leadership_row(leadership: Mapping[str, object], unended: str = "ongoing") -> list[str]:
     """The row of a leader. `unended` is printed if no end was recorded."""
-    began = parse_time(reign["since"])
-    length, gap, term = reign["duration_ms"], reign["gap_ms"], reign["term"]
+    began = parse_time(leadership["since"])
+    length, gap, term = leadership["duration_ms"], leadership["gap_ms"], leadership["term"]
     return [
-        printable(str(reign["leader"])),
+        printable(str(leadership["leader"])),
         number(term) if isinstance(term, int) else NONE,
         local_clock(began) if began else NONE,
         format_duration(length) if isinstance(length, int | float) else unended,
         f"{gap:.0f} ms" if isinstance(gap, int | float) else NONE,
-        printable(str(reign["reason"])),
+        printable(str(leadership["reason"])),
     ]
