@@ -6,7 +6,6 @@ a data directory. `close` ends all its processes, and fails if one had to be kil
 
 from __future__ import annotations
 
-import os
 import shutil
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
@@ -24,6 +23,7 @@ from conclave.node.proto import rpc
 from conclave.tools.cli.framework.exit import Exit
 from conclave.transport.tls import ClientFiles
 from tests.support.api_client import ApiClient
+from tests.support.cluster_daemon import open_files
 from tests.support.conclave_process import ConclaveHome
 from tests.support.ports import free_block
 from tests.support.process_end import end_all
@@ -134,9 +134,7 @@ class LiveCluster:
             with suppress(FileNotFoundError, ProcessLookupError):
                 maps = Path(f"/proc/{process.pid}/maps").read_text()
                 found += [line for line in maps.splitlines() if "/dev/shm" in line]
-                for descriptor in Path(f"/proc/{process.pid}/fd").iterdir():
-                    with suppress(FileNotFoundError):
-                        found += [t for t in [os.readlink(descriptor)] if "/dev/shm" in t]
+                found += [path for path in open_files(process.pid).values() if "/dev/shm" in path]
         return found
 
     def settled_tables(self, node: str) -> list[Path]:

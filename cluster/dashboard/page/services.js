@@ -42,14 +42,14 @@ export function makeServices(context) {
 function probeText({ available, probes, outages }) {
   if (available === null) return "none";
   if (!probes) return "not yet";
-  return available ? "answered" : outages.at(-1).error;
+  return available ? "ok" : outages.at(-1).error;
 }
 
 // State and availability in a few words. `now_ms` is on the clock of events.
 export function describeService({ state, available, probes, outages }, now_ms) {
   const runs = state === "running";
   if (!probes) return { words: state, kind: runs || state === "starting" ? "" : "bad" };
-  if (available) return { words: `${state}, answers`, kind: runs ? "good" : "bad" };
+  if (available) return { words: `${state}, available`, kind: runs ? "good" : "bad" };
   const lasting = duration(now_ms - outages.at(-1).began_ms);
   return { words: runs ? `no response for ${lasting}` : `${state}, down for ${lasting}`, kind: "bad" };
 }

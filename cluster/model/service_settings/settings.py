@@ -71,7 +71,7 @@ class Fresh(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 class ServiceBudget(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """Limits on a drill's impact on the service's users. An unset limit is not checked.
 
-    Lost and doubled writes are never allowed and need no budget.
+    Lost and duplicated writes are never allowed and need no budget.
     """
 
     unavailable_max_ms: float | None = None

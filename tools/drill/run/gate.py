@@ -81,7 +81,8 @@ def line_of(number: int, runs: int, report: Report) -> str:
     gaps = [w.ended_ms - w.began_ms for w in report.windows if w.client == FAILOVER]
     why = f"  {report.reasons[0]}" if report.reasons else ""
     return (
-        f"{number:>{len(str(runs))}}/{runs}  {outcome_name(report.outcome):<8}  {report.name:<10}"
+        f"{number:>{len(str(runs))}}/{runs}  {outcome_name(report.outcome):<12}"
+        f"  {report.name:<10}"
         f"  seed {report.seed:<6}  {report.duration_ms / 1e3:5.1f} s"
         f"  gap {max(gaps, default=0.0):5.0f} ms  acked {report.operations.acked:>6}{why}"
     )
