@@ -186,7 +186,7 @@ def failure_of(report: SearchReport, session: Session, options: Mapping[str, Any
     cause, code = "\n".join(causes) if session.json else "", Exit(report.exit_code)
     if report.outcome == "inconclusive":
         return Failure("the search is inconclusive", code=code, cause=cause, hint=report.hint)
-    traces = "the same command with --html FILE shows the full traces" * (not options["html"])
+    traces = "rerun with --html FILE to see the full traces" * (not options["html"])
     return Failure(
         f"{report.name} has {counted(len(report.findings), 'finding')}",
         code=code,

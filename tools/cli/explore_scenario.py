@@ -126,13 +126,13 @@ def _require_program(word: str) -> None:
         return
     if " " in word:
         cause, hint = (
-            "it was passed as a single argument",
+            "the program and its arguments were passed as a single argument",
             f"for a shell command: -- sh -c {shlex.quote(word)}",
         )
     elif not os.path.isfile(word):
-        cause, hint = "program not found", "check its name, and PATH"
+        cause, hint = "program not found", "check the program's name and your PATH"
     elif os.access(word, os.X_OK):
-        cause, hint = "it is not on PATH", f"write ./{word}"
+        cause, hint = "the file exists, but is not on PATH", f"write ./{word}"
     else:
-        cause, hint = "it is not executable", f"chmod +x {shlex.quote(word)}"
+        cause, hint = "the file is not executable", f"chmod +x {shlex.quote(word)}"
     raise Failure(f"cannot run {word!r}", code=Exit.USAGE, cause=cause, hint=hint)

@@ -24,7 +24,11 @@ LOOP_S = "1s"
 @click.option("--fail", is_flag=True, help="Terminate the pod's containers now.")
 @click.option("--crash-loop", is_flag=True, help="Terminate containers 1 s after each start.")
 @click.option(
-    "--code", type=click.IntRange(0, 255), default=1, show_default=True, help="Container exit code."
+    "--code",
+    type=click.IntRange(0, 255),
+    default=1,
+    show_default=True,
+    help="Container exit code for --fail and --crash-loop.",
 )
 @click.option("--ready/--not-ready", default=None, help="Set the readiness probe result.")
 @click.option("--evict", is_flag=True, help="Evict the pod from its node.")

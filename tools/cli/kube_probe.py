@@ -58,18 +58,20 @@ SERVICES = ("create", "get", "list", "watch", "reconcile")
     "--value",
     "values",
     multiple=True,
-    help="Values to set the field to, in turn. Specify at least two.  [default: 1 and 2]",
+    help="Value that `reconcile` writes to --field. Repeat for at least two values, which are "
+    "used in turn.  [default: 1 and 2]",
 )
 @click.option(
     "--until",
     metavar="FIELD",
-    help="Wait until this field contains the value. A field whose name ends with `generation` "
-    "must reach the object's generation.  [default: status.observedGeneration]",
+    help="Field that `reconcile` waits on until it contains the new --value. A field whose name "
+    "ends with `generation` must reach the object's generation instead.  "
+    "[default: status.observedGeneration]",
 )
 @click.option(
     "--until-object",
     metavar="PATH",
-    help="Object that contains the --until field.  [default: the changed object]",
+    help="API path of the object that contains the --until field.  [default: the changed object]",
 )
 @click.option(
     "--until-command",

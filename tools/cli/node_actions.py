@@ -57,7 +57,7 @@ member_timeout_option = click.option(
     type=whole_duration,
     default="30s",
     show_default=True,
-    help="Maximum time to wait.",
+    help="Maximum time to wait for the membership change.",
 )
 
 

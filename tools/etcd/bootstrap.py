@@ -124,7 +124,7 @@ def _digest_of(snapshot: Path) -> str:
     try:
         return digest_of(snapshot)
     except ConfigError as error:
-        raise Refused(str(error), "save it again: etcdctl snapshot save FILE") from error
+        raise Refused(str(error), "save the snapshot again: etcdctl snapshot save FILE") from error
 
 
 def _check_one_machine(settings: Settings) -> None:
@@ -133,7 +133,7 @@ def _check_one_machine(settings: Settings) -> None:
     if any(each.machine not in ("", machine_id()) for each in _introductions(others)):
         raise Refused(
             "a member in --initial-cluster is running on another machine",
-            "run all containers of a cluster on one machine, or use a real etcd",
+            "run all containers of a cluster on one machine, or use etcd instead of conclave",
         )
 
 

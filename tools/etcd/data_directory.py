@@ -90,7 +90,7 @@ class DataDirectory:
         try:
             document = parse_json(self._record.read_bytes())
             if document.get("format", 0) > FORMAT:
-                raise Refused(f"{self._record} was written by a newer release")
+                raise Refused(f"{self._record} was written by a newer release of conclave")
             return Record(
                 identity=_read_identity(document["founding"]),
                 join=bool(document["join"]),

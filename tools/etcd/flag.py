@@ -323,7 +323,9 @@ def read_gates(text: str) -> str:
         if not equals:
             raise ValueError(f"missing bool value for {name}")
         if value not in TRUE | FALSE:
-            raise ValueError(f"invalid value of {name}={value}")
+            raise ValueError(
+                f"invalid value of {name}={value}: a feature gate must be true or false"
+            )
         if name not in FEATURES:
             raise ValueError(f"unrecognized feature gate: {name}")
         if FEATURES[name].enabled is not (value in TRUE):

@@ -156,9 +156,10 @@ def _data_directory(
     named = member_variables(environment)
     if named and container.has_cluster() and not os.path.exists(directory):
         raise Refused(
-            f"{container.DATA} contains a `conclave up` cluster, but {', '.join(named)} would "
-            "start an empty member instead",
-            "remove these variables, or use another volume",
+            f"{container.DATA} contains a cluster created by `conclave up`, but setting "
+            f"{', '.join(named)} would start a new, empty member instead of that cluster",
+            "unset these variables to start the existing cluster, or mount another volume for a "
+            "new member",
         )
     return directory
 

@@ -33,7 +33,10 @@ def _enable(endpoint: str, password: str, journal: Journal) -> None:
                 client.log_in("root", password)
             except CallFailed as error:
                 if "authentication failed" in error.text:
-                    text = "ETCD_ROOT_PASSWORD has no effect: root already has a different password"
+                    text = (
+                        "ETCD_ROOT_PASSWORD has no effect: the etcd user 'root' already has a "
+                        "different password"
+                    )
                     journal.write("warn", text, {"hint": "etcdctl user passwd root"})
                     return
                 if "authentication is not enabled" in error.text:

@@ -112,7 +112,7 @@ def _check_up(*, has_own_place: bool) -> None:
     if named := protecting_variables(os.environ):
         _refuse(f"{', '.join(named)} would have no effect on `conclave up`")
     if not has_own_place and not container.has_cluster() and (volume := _etcd_volume()):
-        _refuse(f"`conclave up` would not keep its data in {volume}")
+        _refuse(f"`conclave up` would not store its data in the volume at {volume}")
     prefixed = (name for name in os.environ if name.startswith("ETCD_"))
     if ignored := sorted({*prefixed, *member_variables(os.environ)}):
         sys.stderr.write(f"warning: ignoring environment variables: {', '.join(ignored)}\n")

@@ -106,7 +106,7 @@ def read_variables(environment: Mapping[str, str]) -> Variables:
     allows_no_password = given.get("ALLOW_NONE_AUTHENTICATION", "").lower() in YES
     if not password and not allows_no_password and asking:
         raise Refused(
-            f"{asking[0]} requires a root password, but none is set",
+            f"{asking[0]} is set, but the password for the etcd user 'root' is empty or missing",
             "set ETCD_ROOT_PASSWORD to a non-empty value, or set ALLOW_NONE_AUTHENTICATION=yes",
         )
     of_etcd = {name: value for name, value in given.items() if name not in KNOWN - OF_ETCD}
@@ -137,7 +137,10 @@ def _with_files(environment: Mapping[str, str]) -> dict[str, str]:
             try:
                 given[name] = Path(path).read_text().rstrip("\r\n")
             except (OSError, ValueError) as error:
-                raise Refused(f"failed to read {variable}: {error}", "mount the file") from error
+                raise Refused(
+                    f"failed to read {variable}: {error}",
+                    f"mount the file into the container, or correct the path in {variable}",
+                ) from error
             if not given[name]:
                 raise Refused(
                     f"{variable}: {path} is empty",

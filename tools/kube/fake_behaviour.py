@@ -147,7 +147,10 @@ def outside_template(workload: Document) -> Iterator[str]:
     of_pods = (template.get("metadata") or {}).get("annotations") or {}
     for key in annotations_of(workload):
         if key not in of_pods and _is_meant_for_us(key):
-            yield f"{key} has no effect here: move it to the pod template's annotations"
+            yield (
+                f"{key} has no effect on the workload itself: move it to the pod template's "
+                "annotations"
+            )
 
 
 def _is_meant_for_us(key: str) -> bool:

@@ -111,7 +111,7 @@ class Checkpoint:
             if phase not in ("copy", "follow"):
                 raise ValueError(f"phase {phase!r}")
             if not (type(revision) is int and revision >= 0 and type(part) is int and part >= 0):
-                raise ValueError("no revision")
+                raise ValueError("invalid revision or part number")
             return cls(
                 int(document["source"], 16),
                 bytes.fromhex(document["prefix"]),

@@ -58,7 +58,7 @@ def parse_duration(text: str) -> float:
     parts = DURATION_PART.findall(text)
     milliseconds = sum(float(number) * MILLISECONDS[unit] for number, unit in parts)
     if milliseconds > DURATION_MS_MAX:
-        raise ValueError(f"{text[:20]!r} is too long: the maximum is 100 years")
+        raise ValueError(f"duration {text[:20]!r} is too long: the maximum is 100 years")
     return milliseconds
 
 
@@ -86,7 +86,7 @@ def parse_size(text: str) -> int:
         raise ValueError(f"{text!r} is not a size: use a value such as 256B, 64KiB, 1.5MB or 2GiB")
     count = float(matched[1]) * BYTES[matched[2]]
     if count > SIZE_MAX:
-        raise ValueError(f"{text[:20]!r} is too large")
+        raise ValueError(f"size {text[:20]!r} is too large: the maximum is 2^60 bytes")
     return round(count)
 
 

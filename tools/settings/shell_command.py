@@ -31,7 +31,10 @@ def shell_command(text: str) -> tuple[str, ...]:
         read = subprocess.run([SHELL, "-n", "-c", text], capture_output=True, check=False)
         if read.returncode:
             reason = read.stderr.decode(errors="replace").strip()
-            raise BadRequest(f"cannot parse the command {text!r}: {reason}", hint="quote it")
+            raise BadRequest(
+                f"cannot parse the command {text!r}: {reason}",
+                hint="check the command's quotes and shell syntax",
+            )
     if OWN_COMMAND.search(text):
         own = shlex.join(conclave_command())
         text = f'conclave() {{ {own} "$@"; }}\n{text}'

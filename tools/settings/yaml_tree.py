@@ -88,11 +88,11 @@ def _check_depth(text: str, aliases: bool) -> None:
     depth = 0
     for event in yaml.parse(text, Loader=yaml.SafeLoader):
         if isinstance(event, yaml.AliasEvent) and not aliases:
-            raise BadYaml("aliases are not supported here", line_of(event))
+            raise BadYaml("YAML aliases (*name) are not supported in this file", line_of(event))
         depth += isinstance(event, yaml.CollectionStartEvent)
         depth -= isinstance(event, yaml.CollectionEndEvent)
         if depth > DEPTH_MAX:
-            raise BadYaml(f"nested deeper than {DEPTH_MAX}", line_of(event))
+            raise BadYaml(f"the document is nested deeper than {DEPTH_MAX} levels", line_of(event))
 
 
 def _check_size(root: yaml.Node) -> None:
@@ -102,7 +102,11 @@ def _check_size(root: yaml.Node) -> None:
         node = waiting.pop()
         seen += 1
         if seen > NODES_MAX:
-            raise BadYaml("the document is too large after expanding aliases", line_of(node))
+            raise BadYaml(
+                f"the document is too large after expanding aliases: the maximum is {NODES_MAX} "
+                "YAML nodes",
+                line_of(node),
+            )
         if isinstance(node, yaml.SequenceNode):
             waiting += node.value
         elif isinstance(node, yaml.MappingNode):

@@ -95,7 +95,7 @@ BOMB = "a0: &a0 [x, x]\n" + "".join(f"a{n}: &a{n} [*a{n - 1}, *a{n - 1}]\n" for 
     [
         (BOMB, "too large after expanding aliases"),
         ("a: &a [*a]", "too large after expanding aliases"),
-        ("a: " + "[" * 100_000, ":1: nested deeper than 50"),
+        ("a: " + "[" * 100_000, ":1: the document is nested deeper than 50 levels"),
         ("a: b\n? [c]\n: d", "a.yml:2: found unhashable key"),
         ("a: b\nc: \x07", r"a.yml:2: .*U\+0007"),
         ("a: b\nc: é".encode("latin-1"), "a.yml:2: invalid UTF-8"),

@@ -107,7 +107,7 @@ async def misplace(collection, spec):
 def test_annotation_outside_the_template_becomes_an_event_of_the_workload(version, kind, spec):
     (event,) = asyncio.run(misplace(f"/apis/{version}/namespaces/default/{kind.lower()}s", spec))
 
-    assert event["message"].startswith("conclave/ready has no effect here: move it")
+    assert event["message"].startswith("conclave/ready has no effect on the workload")
     assert {"apiVersion": version, "kind": kind}.items() <= event["involvedObject"].items()
 
 

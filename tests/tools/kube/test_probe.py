@@ -119,4 +119,4 @@ async def change_nothing():
 def test_probe_without_its_object_says_where_to_create_it(capsys):
     asyncio.run(change_nothing())
 
-    assert "/mine does not exist; create it in `setup`" in capsys.readouterr().out
+    assert "/mine does not exist; create the object in" in capsys.readouterr().out

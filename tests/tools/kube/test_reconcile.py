@@ -80,7 +80,7 @@ def refusal(server, **options):
         (
             lambda patch: patch,
             "metadata.labels.size",
-            "did not increment metadata.generation.* Labels",
+            "did not increment metadata.generation.* labels",
         ),
     ],
 )
@@ -113,7 +113,7 @@ def test_object_without_a_generation_is_refused():
     ],
 )
 def test_wait_for_the_probes_own_change_is_refused(options):
-    assert "without an operator" in refusal(Shelves(), **options)
+    assert "changes together with" in refusal(Shelves(), **options)
 
 
 @pytest.mark.parametrize("options", [{}, {"until": "status.text"}, {"until_command": "true"}])

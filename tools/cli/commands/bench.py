@@ -48,23 +48,39 @@ WORKLOADS = (
     help="Number of connections.  [default: one per client, up to 100]",
 )
 @click.option(
-    "--total", type=click.IntRange(0), default=10_000, show_default=True, help="Number of requests."
+    "--total",
+    type=click.IntRange(0),
+    default=10_000,
+    show_default=True,
+    help="Number of requests to send; 0 = no limit (requires --for).",
 )
-@click.option("--for", "period", type=duration, default="0", help="Stop after this duration.")
+@click.option(
+    "--for",
+    "period",
+    type=duration,
+    default="0",
+    help="Stop after this duration, even if --total has not been reached.",
+)
 @click.option(
     "--key-size",
     type=size,
     default="8B",
     show_default=True,
-    help="Key size, excluding the prefix.",
+    help="Size of each key without the prefix, such as 8B or 1KiB.",
 )
 @click.option(
     "--key-space",
     type=click.IntRange(0),
     default=0,
-    help="Number of random keys.  [default: sequential keys]",
+    help="Pick each key at random from this many keys.  [default: sequential keys]",
 )
-@click.option("--value-size", type=size, default="256B", show_default=True, help="Value size.")
+@click.option(
+    "--value-size",
+    type=size,
+    default="256B",
+    show_default=True,
+    help="Size of each value, such as 256B or 1KiB.",
+)
 @click.option("--prefix", default="bench/", show_default=True, help="Prefix for all keys.")
 @endpoints_option
 @client_tls_options

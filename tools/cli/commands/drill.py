@@ -214,7 +214,8 @@ run_options = option_group(
         metavar="NAME",
         multiple=True,
         shell_complete=complete_service,
-        help="Also check this service of the cluster; repeatable.",
+        help="Also measure how the drill affects this service (see `conclave service`); "
+        "repeatable.",
     ),
     click.option("--with", "more", hidden=True, default="{}", help="Services as JSON."),
 )
@@ -235,7 +236,8 @@ def refuse_endpoint_options() -> None:
         if context.params[name] is not None:
             option = name.removesuffix("_file")
             raise click.UsageError(
-                f"--{option} requires --endpoints; clusters that conclave runs do not need it"
+                f"--{option} requires --endpoints; clusters that conclave runs do not need this "
+                "option"
             )
 
 
@@ -245,7 +247,9 @@ def refuse_endpoint_options() -> None:
     "--repeat", type=click.IntRange(1), default=1, show_default=True, help="Number of runs."
 )
 @click.option(
-    "--endpoints", metavar="HOST:PORT,…", help="Run only the load and checks, on any etcd."
+    "--endpoints",
+    metavar="HOST:PORT,…",
+    help="Run the load and checks against these etcd endpoints, without injecting faults.",
 )
 @click.option(
     "--for",
@@ -258,10 +262,13 @@ def refuse_endpoint_options() -> None:
 @click.option(
     "--target",
     type=PathType(dir_okay=False, path_type=Path),
-    help="Target file of an external etcd; see conclave target.",
+    help="Run the drill on the external etcd cluster that this file describes; see `conclave "
+    "target`.",
 )
 @click.option(
-    "--allow-quorum-loss", is_flag=True, help="With --target: allow steps that lose quorum."
+    "--allow-quorum-loss",
+    is_flag=True,
+    help="With --target: allow steps that make the cluster lose quorum.",
 )
 @click.option(
     "--allow-compaction", is_flag=True, help="With --target: allow steps that compact the history."
@@ -315,21 +322,28 @@ def run_command(session: Session, /, name: str, repeat: int, found: bool, **opti
 
 
 @drill_command.command("chaos", short_help="Inject random faults.")
-@click.option("--for", "period", type=duration, default="1m", show_default=True, help="Duration.")
+@click.option(
+    "--for",
+    "period",
+    type=duration,
+    default="1m",
+    show_default=True,
+    help="Total duration of the run.",
+)
 @click.option("--faults", metavar="KIND,…", help="Fault types to inject.  [default: all]")
 @click.option(
     "--every",
     default="3s..8s",
     show_default=True,
     metavar="TIME..TIME",
-    help="Time between faults.",
+    help="Minimum and maximum time between faults.",
 )
 @click.option(
     "--window",
     type=duration,
     default=WINDOW,
     show_default=True,
-    help="Length of each separately checked period.",
+    help="Split a long run into windows of this duration, and check each separately.",
 )
 @click.option(
     "-n",
@@ -381,14 +395,15 @@ def chaos_command(session: Session, /, **options: Any) -> None:
 @click.option(
     "--faults",
     metavar="FAULT,…",
-    help="Run only the drills for these faults.  [default: all but restore]",
+    help="Run only the drills for these faults.  [default: all except `restore`]",
 )
 @click.option(
     "--allowed",
     type=duration,
     default="5s",
     show_default=True,
-    help="Longest acceptable outage. Fault durations scale with it.",
+    help="Longest acceptable outage of the service. A larger value also makes the faults last "
+    "longer.",
 )
 @seed_option("random")
 @click.option("--dry-run", is_flag=True, help="Print the drills without running them.")
@@ -423,7 +438,11 @@ def service_command(session: Session, /, name: str, faults: str | None, **option
 
 @drill_command.command("replay", short_help="Replay the run recorded in a report.")
 @click.argument("run", metavar="REPORT", shell_complete=complete_report, default="")
-@click.option("--yes", is_flag=True, help="Skip the confirmation prompt for an imported report.")
+@click.option(
+    "--yes",
+    is_flag=True,
+    help="Skip the confirmation prompt for a report outside your data directory.",
+)
 @seed_option("the report's seed")
 @run_options
 @pass_session
@@ -460,7 +479,7 @@ def replay_command(session: Session, /, run: str, yes: bool, **options: Any) -> 
     type=PathType(dir_okay=False, path_type=Path),
     help="Write a JUnit XML file for CI.",
 )
-@click.option("--github", is_flag=True, help="Append to the job summary of GitHub Actions.")
+@click.option("--github", is_flag=True, help="Append the report to the GitHub Actions job summary.")
 @pass_session
 def report_command(
     session: Session, runs: tuple[str, ...], junit: Path | None, github: bool
@@ -476,7 +495,9 @@ def report_command(
 
 
 @drill_command.command("reports", short_help="List reports, or delete old ones.")
-@click.option("--keep", type=click.IntRange(0), metavar="N", help="Delete all except the newest N.")
+@click.option(
+    "--keep", type=click.IntRange(0), metavar="N", help="Delete all reports except the newest N."
+)
 @click.option("--older-than", type=duration, help="Delete reports older than this, such as 7d.")
 @click.option("--dry-run", is_flag=True, help="Only list the reports that would be deleted.")
 @pass_session
@@ -593,7 +614,7 @@ def compare_command(session: Session, a: str, b: str, fail: bool) -> None:
         cause, hint = "\n".join(void), "run the drill again"
     else:
         cause = "a metric needs at least five samples on each side"
-        hint = "use more faults, or conclave drill run --repeat 5"
+        hint = "add more faults to the drill, or use conclave drill run --repeat 5"
     if fail:
         raise Failure("the comparison is inconclusive", code=Exit.VOID, cause=cause, hint=hint)
     session.note(f"the comparison is inconclusive: {cause}; {hint}")

@@ -89,7 +89,8 @@ def env_command(session: Session, shell: str, unset: bool, place: str, trace: st
     reach = status.get("reach")
     if place == "network" and reach and reach["open_to"] == "containers":
         session.note(
-            "note: other machines are refused; to allow them: conclave up --listen ADDRESS"
+            "note: the cluster refuses connections from other machines; to allow them: conclave "
+            "up --listen ADDRESS"
         )
     lines = [export_line(*pair, shell) for pair in variables.items()]
     # TLS variables of another cluster would keep etcdctl from connecting to this one.

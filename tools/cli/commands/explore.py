@@ -71,8 +71,8 @@ def own_clusters_only(option: str) -> Failure:
     return Failure(
         f"{option} does not work with explore, which never uses a running cluster",
         code=Exit.USAGE,
-        cause="each run needs a new, empty cluster, so that it sends the same requests",
-        hint=f"the same command without {option}; for a real etcd, add --engine etcd",
+        cause="each run needs a new, empty cluster, so that your program sends the same requests",
+        hint=f"rerun without {option}; to test against the etcd binary, add --engine etcd",
     )
 
 
@@ -100,7 +100,12 @@ def complete_faults(
 @click.argument(
     "file", metavar="FILE | -- PROGRAM...", required=False, shell_complete=complete_file
 )
-@click.option("--list", "only_list", is_flag=True, help="List the runs without injecting faults.")
+@click.option(
+    "--list",
+    "only_list",
+    is_flag=True,
+    help="List the planned runs (one per request and fault) without injecting faults.",
+)
 @click.option(
     "--faults",
     metavar="NAME,…",
@@ -112,14 +117,20 @@ def complete_faults(
     "--only",
     metavar="POINT",
     multiple=True,
-    help="Perform only this run from --list; omit the fault for all runs at a point. Repeatable.",
+    help="Perform only this run from --list, such as 'lost at app txn lock/*'. Omit 'lost at' to "
+    "inject every fault at that request. Repeatable.",
 )
-@click.option("--for", "period", type=duration, help="Do not start new runs after this time.")
-@click.option("--shard", metavar="K/N", help="Run only shard K of N, for parallel CI jobs.")
+@click.option("--for", "period", type=duration, help="Stop starting new runs after this duration.")
+@click.option(
+    "--shard",
+    metavar="K/N",
+    help="Split the runs into N shards and perform only shard K, for parallel CI jobs.",
+)
 @click.option(
     "--engine",
     type=click.Choice(["conclave", "etcd"]),
-    help="Server for each run: conclave's own node, or a real etcd.  [default: conclave]",
+    help="Server for each run: conclave's built-in server, or the etcd binary.  "
+    "[default: conclave]",
 )
 @click.option(
     "--etcd",
@@ -131,33 +142,44 @@ def complete_faults(
 @click.option(
     "--kube",
     is_flag=True,
-    help="Explore requests to a Kubernetes control plane, as with 'kubernetes: true'.",
+    help="Inject faults into requests to a Kubernetes API server. Same as 'kubernetes: true' in "
+    "FILE.",
 )
 @click.option(
-    "--html", type=PathType(dir_okay=False, path_type=Path), help="Write an HTML report to FILE."
+    "--html",
+    type=PathType(dir_okay=False, path_type=Path),
+    help="Write an HTML report to this file.",
 )
 @click.option(
-    "--junit", type=PathType(dir_okay=False, path_type=Path), help="Write JUnit XML to FILE."
+    "--junit",
+    type=PathType(dir_okay=False, path_type=Path),
+    help="Write a JUnit XML report to this file.",
 )
 @click.option(
     "--scenario",
     metavar="COMMAND",
-    help="With PROGRAM: a test command that uses it at $PORT and must succeed.",
+    help="Command to run as a test against PROGRAM, which listens on $PORT. The run fails if the "
+    "command exits non-zero.",
 )
-@click.option("--setup", metavar="COMMAND", help="With PROGRAM: command to run before it starts.")
 @click.option(
-    "--expect", metavar="COMMAND", help="With PROGRAM: final check, retried until it succeeds."
+    "--setup", metavar="COMMAND", help="Command to run before PROGRAM starts, in each run."
+)
+@click.option(
+    "--expect",
+    metavar="COMMAND",
+    help="Command that checks PROGRAM's result at the end of each run. It is retried until it "
+    "exits with 0 or times out.",
 )
 @click.option(
     "--ready",
     metavar="CHECK",
-    help="With --scenario: readiness check for PROGRAM, a URL or a command."
-    "  [default: it listens on {port}]",
+    help="With --scenario: URL or command that succeeds once PROGRAM is ready.  "
+    "[default: wait until PROGRAM listens on {port}]",
 )
 @click.option(
     "--step-timeout",
     type=duration,
-    help="With PROGRAM: timeout for the scenario, for --expect, and for a PROGRAM that exits.",
+    help="Timeout for each of --scenario, --expect, and a PROGRAM that runs to completion.",
 )
 @click.pass_context
 def explore_command(ctx: click.Context, /, file: str | None, **options: Any) -> None:

@@ -19,7 +19,7 @@ from conclave.tools.cli.node_actions import joined
     "faults",
     type=int,
     multiple=True,
-    help="Fault ID from `conclave faults`. Can be repeated.",
+    help="Remove the fault with this ID, as listed by `conclave faults`. Can be repeated.",
 )
 @pass_session
 def heal_command(session: Session, words: tuple[str, ...], faults: tuple[int, ...]) -> None:

@@ -72,7 +72,8 @@ kube_command.add_command(pod_command)
 @click.option(
     "--fake-nodes",
     type=click.IntRange(0, FAKE_NODES_MAX),
-    help="Number of fake nodes, which simulate pods.  [default: the previous value]",
+    help="Number of fake Kubernetes nodes, which simulate pods without running containers.  "
+    "[default: the previous value]",
 )
 @click.option(
     "--node-timeout",

@@ -26,15 +26,15 @@ from conclave.tools.settings.click_types import duration, share, throughput
     "--dup",
     "duplicate",
     type=share,
-    help="Percentage of messages to duplicate. Between nodes only.",
+    help="Percentage of messages to duplicate. Only for links between nodes.",
 )
 @click.option(
-    "--reorder", type=share, help="Percentage of messages to reorder. Between nodes only."
+    "--reorder", type=share, help="Percentage of messages to reorder. Only for links between nodes."
 )
 @click.option(
     "--corrupt",
     type=share,
-    help="Percentage of messages to corrupt by flipping one bit. Between nodes only.",
+    help="Percentage of messages to corrupt by flipping one bit. Only for links between nodes.",
 )
 @click.option("--rate", "rate_bytes", type=throughput, help="Bandwidth limit, such as 1MB/s.")
 @click.option(
@@ -50,7 +50,7 @@ from conclave.tools.settings.click_types import duration, share, throughput
 @click.option(
     "--profile",
     type=click.Choice(get_args(ProfileName)),
-    help="Apply the delay, jitter and loss of a typical network.",
+    help="Apply the delay, jitter and loss that are typical of this kind of network.",
 )
 @for_option
 @pass_session
@@ -58,7 +58,7 @@ def link_command(session: Session, /, **params: Any) -> None:
     """Inject network faults into links.
 
     LINK is n1:n2 (from n1 to n2), n1-n2 (both directions), leader-followers or all. One end can be
-    a service, as in lockd-n2, or `client` for all etcd clients.
+    a service, as in lockd-n2 for a service named lockd, or the word `client` for all etcd clients.
 
     Services and clients connect over TCP, so all their data eventually arrives. Blocked data
     arrives when the fault ends, and lost data is retransmitted after 200ms or more. On these links,

@@ -63,7 +63,7 @@ def end_options(side: str) -> Callable[[Function], Function]:
             f"--{side}-password",
             metavar="TEXT",
             callback=warn_about_ps(variable),
-            help=f"Password. Visible in `ps`; prefer {variable}.",
+            help=f"Password for --{side}-user. Visible in `ps`; prefer {variable}.",
         ),
     )
 
@@ -93,7 +93,8 @@ def end_options(side: str) -> Callable[[Function], Function]:
     type=click.Choice(["error", "restart"]),
     default="error",
     show_default=True,
-    help="Whether to fail or copy again if SOURCE has compacted the next revision.",
+    help="Action if SOURCE has compacted changes that are not mirrored yet: exit with an error, "
+    "or restart with a full copy.",
 )
 @click.option(
     "--timeout",

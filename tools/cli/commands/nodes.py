@@ -54,7 +54,10 @@ start_command = _command(
     "Start nodes that are down.",
     "Start nodes and services. Any that are already running are skipped.",
     click.option(
-        "--wait/--no-wait", default=True, show_default=True, help="Wait until they are ready."
+        "--wait/--no-wait",
+        default=True,
+        show_default=True,
+        help="Wait until the nodes and services are ready.",
     ),
 )
 stop_command = _command(
@@ -132,7 +135,7 @@ defrag_command = _command(
         type=whole_duration,
         default="2m",
         show_default=True,
-        help="Maximum time to wait.",
+        help="Maximum time to wait for all nodes to be defragmented.",
     ),
 )
 promote_command = _command(

@@ -34,7 +34,7 @@ def partition_command(session: Session, /, groups: tuple[str, ...], **params: An
     """Partition the network between groups of nodes, such as `minority` or `n1 n2/n3`.
 
     Nodes that are not listed form a separate group. A group can include services, as in `lockd n1`,
-    or `client` for all etcd clients.
+    or the word `client` for all etcd clients.
 
     You can specify a shape instead of groups. In a `ring`, each node reaches a different majority.
     In a `bridge`, one node reaches both halves.

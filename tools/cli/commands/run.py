@@ -67,7 +67,9 @@ Tracing = contextlib.AbstractContextManager[dict[str, str] | None]
     help="Run this drill while CMD is running.",
 )
 @click.option(
-    "--service", is_flag=True, help="Treat CMD as a service, and stop it after the drill."
+    "--service",
+    is_flag=True,
+    help="Treat CMD as a long-running service, and stop it when the drill finishes.",
 )
 @probe_option("Health check that runs periodically to measure service outages.")
 @click.option(

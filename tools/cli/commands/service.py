@@ -36,25 +36,31 @@ def service_command() -> None:
 @click.option(
     "--run",
     metavar="COMMAND",
-    help="Shell command to run in the foreground.",
+    help="Shell command that runs the service. The command must stay in the foreground.",
 )
 @click.option(
-    "--container", metavar="CONTAINER", help="Attach a running Docker or Podman container."
+    "--container",
+    metavar="CONTAINER",
+    help="Use this running Docker or Podman container as the service.",
 )
 @click.option(
     "--compose",
     metavar="FILE",
     type=PathType(exists=True, dir_okay=False),
-    help="Attach the running containers of this Compose file: services NAME…, or all.",
+    help="Add the running containers of this Compose file as services. NAME… selects Compose "
+    "services; the default is all.",
 )
-@click.option("--group", metavar="SERVICE,…", help="Use these existing services as the replicas.")
+@click.option(
+    "--group", metavar="SERVICE,…", help="Group these existing services as the replicas of NAME."
+)
 @click.option(
     "--replicas", type=click.IntRange(1), help="Number of replicas, named NAME-1, NAME-2, …"
 )
 @click.option(
     "--ports",
     metavar="PORT,…",
-    help="Additional named ports: listen on {port.PORT}, and advertise {announce.PORT}.",
+    help="Names of additional ports, for traffic between services that faults can block. For a "
+    "port named pg, listen on {port.pg} and advertise {announce.pg} to peers.",
 )
 @click.option(
     "--port",
@@ -62,7 +68,7 @@ def service_command() -> None:
     default=0,
     help="Service port. Defaults to a free port, or a container's first published port.",
 )
-@click.option("--ready", metavar="CHECK", help="Readiness check to wait for.")
+@click.option("--ready", metavar="CHECK", help="Check that succeeds once the service is ready.")
 @click.option(
     "--ready-timeout",
     type=duration,
@@ -74,25 +80,30 @@ def service_command() -> None:
 @click.option(
     "--leads",
     metavar="CHECK",
-    help="Check that succeeds on a replica that considers itself the leader.",
+    help="Check that succeeds only on a replica that considers itself the leader. Used to detect "
+    "split brain.",
 )
 @click.option(
     "--writes-put",
     metavar="COMMAND",
-    help="Command that writes {id} during drills. Exit code 0 means acknowledged.",
+    help="Detect lost writes: drills run this command to write {id} through the service. Exit "
+    "code 0 means the write was acknowledged.",
 )
 @click.option(
     "--writes-list",
     metavar="COMMAND",
-    help="Command that prints all IDs after a drill, one per line.",
+    help="Command that prints the stored IDs from --writes-put, one per line. Runs after a drill.",
 )
 @click.option(
     "--fresh",
     metavar="KEY=CHECK",
-    help="Detect stale reads: drills write KEY, and the response must contain the value.",
+    help="Detect stale reads: drills write values to the etcd key KEY, and CHECK's response must "
+    "contain the latest value.",
 )
 @click.option(
-    "--fresh-value", metavar="TEMPLATE", help="Value that --fresh writes; must contain {value}."
+    "--fresh-value",
+    metavar="TEMPLATE",
+    help="Template for the values that --fresh writes; must contain {value}.",
 )
 @click.option(
     "--budget",
@@ -100,7 +111,9 @@ def service_command() -> None:
     multiple=True,
     help="Limit that the service must meet in drills, such as stale_max=2s.",
 )
-@click.option("--every", type=duration, default="100ms", show_default=True, help="Probe interval.")
+@click.option(
+    "--every", type=duration, default="100ms", show_default=True, help="Time between probes."
+)
 @click.option(
     "--probe-timeout",
     type=duration,
@@ -195,8 +208,8 @@ def _warn_of_guessed_port(session: Session, container: str) -> None:
         found = asyncio.run(find_container(container, os.environ))
         if ports := ", ".join(map(str, found.unordered_ports)):
             session.note(
-                f"warning: the engine does not know which of the ports {ports} was published "
-                f"first. {{port}} is {found.port}; use --port to choose another"
+                f"warning: the container engine does not report which of the ports {ports} was "
+                f"published first. {{port}} is {found.port}; use --port to choose another"
             )
 
 

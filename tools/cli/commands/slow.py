@@ -35,6 +35,6 @@ def slow_command(session: Session, /, **params: Any) -> None:
     These faults persist across node restarts. Services support only --cpu.
     """
     if params["cpu"] in (0, 1):
-        reason = "must be above 0% and below 100%; for 0%, use conclave pause"
+        reason = "must be above 0% and below 100%; to give a process no CPU, use `conclave pause`"
         raise click.BadParameter(reason, param_hint="--cpu")
     change_faults(session, "slow", **params)

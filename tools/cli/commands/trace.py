@@ -33,7 +33,9 @@ LINES_BEFORE_FOLLOWING = 100
     type=click.IntRange(0),
     help=f"Number of recent lines to show.  [default: all; {LINES_BEFORE_FOLLOWING} with -f]",
 )
-@click.option("--since", type=duration, help="Show only requests newer than this, such as 5m.")
+@click.option(
+    "--since", type=duration, help="Show only requests newer than this duration, such as 5m."
+)
 @click.option("--close", is_flag=True, help="Close the endpoints of `conclave env --trace`.")
 @pass_session
 def trace_command(

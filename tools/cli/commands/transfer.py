@@ -15,7 +15,11 @@ from conclave.tools.settings.quantity import format_duration
 @click.command("transfer", cls=Command, short_help="Transfer leadership to another node.")
 @click.argument("to", metavar="[TO]", required=False, shell_complete=complete_node)
 @click.option(
-    "--timeout", type=duration, default="5s", show_default=True, help="Maximum time to wait."
+    "--timeout",
+    type=duration,
+    default="5s",
+    show_default=True,
+    help="Maximum time to wait for the transfer.",
 )
 @pass_session
 def transfer_command(session: Session, to: str | None, timeout: float) -> None:

@@ -40,7 +40,8 @@ user_options = option_group(
         "--user",
         metavar="NAME[:PASSWORD]",
         callback=warn_about_ps(PASSWORD),
-        help=f"etcd user. Without a password, reads {PASSWORD} or prompts.",
+        help=f"etcd user name. If the password is omitted, it is read from {PASSWORD} or prompted "
+        "for.",
     ),
     click.option(
         "--password",
@@ -72,6 +73,6 @@ def read_login(options: Mapping[str, Any], variable: str = PASSWORD) -> tuple[st
         password = typed if colon else os.environ.get(variable)
     if password is None:
         if not sys.stdin.isatty():
-            raise click.UsageError(f"no password for {name}: set {variable}")
+            raise click.UsageError(f"no password for user {name}: set {variable}")
         password = click.prompt("Password", hide_input=True, err=True)
     return name, str(password)

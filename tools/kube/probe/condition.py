@@ -85,20 +85,22 @@ class FieldCondition:
         metadata = response["metadata"]
         if self._of_generation and metadata.get("generation", 0) < change.generation:
             cause = (
-                "Labels, annotations and the status usually do not affect it"
+                "Changes to labels, annotations and status usually do not increment the generation"
                 if "generation" in metadata
                 else "This kind of object has no generation"
             )
             raise BadProbe(
-                f"changing {field} did not increment metadata.generation, so {self._field} "
-                f"cannot reflect the change. {cause}",
-                hint="choose a --field under spec, or wait for the value with --until",
+                f"changing {field} did not increment metadata.generation, so {self._field} cannot "
+                f"show whether the operator reacted. {cause}",
+                hint="choose a --field under spec, or set --until to a field that the operator "
+                "copies the value to",
             )
         # Paths such as NAME/scale lead to the same object.
         same = self._found.get("metadata", {}).get("uid") == metadata.get("uid")
         if same and self._holds(change, response):
             raise BadProbe(
-                f"{self._field} changes together with {field}, even without an operator",
+                f"{self._field} changes together with {field}, so it cannot show whether the "
+                "operator reacted",
                 hint=OTHER_WAIT,
             )
 

@@ -114,7 +114,8 @@ class Reconcile:
                     f"{self._condition.describe(changes[0])}",
                     hint="make the command compare against $VALUE"
                     if self._asked.until_command
-                    else f"{OTHER_WAIT}, or set --value to values that it does not contain",
+                    else f"{OTHER_WAIT}, or set --value to values that the --until field does not "
+                    "already contain",
                 )
             self._log(current, seen)
             await asyncio.sleep(POLL_S)
@@ -172,7 +173,10 @@ class Reconcile:
         except Refused as error:
             if error.status != HTTPStatus.NOT_FOUND:
                 raise
-            advice = "create it in `setup`: a drill's steps only start once this probe is ready"
+            advice = (
+                "create the object in the drill's `setup`: the steps only start once this probe "
+                "is ready"
+            )
             raise KubeError(f"{path} does not exist; {advice}") from error
         if "items" in thing and thing.get("kind", "").endswith("List"):
             raise BadProbe(

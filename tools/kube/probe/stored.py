@@ -47,5 +47,5 @@ def prove_own(path: str, field: Field, sent: Document, response: Document) -> No
         raise BadProbe(
             f"the API server did not store {field} = {shown(field.read(sent))} in {path}: the "
             f"field is {shown(stored)}. A mutating webhook or policy probably changes the object",
-            hint="exempt the namespace conclave-drill from it",
+            hint="exempt the namespace conclave-drill from the webhook or policy",
         )

@@ -65,7 +65,7 @@ def up_options() -> list[click.Parameter]:
         click.Option(
             ["--engine"],
             type=click.Choice(get_args(EngineName)),
-            help="Server to run on each node: conclave or a real etcd binary.",
+            help="Server to run on each node: conclave's built-in server, or the etcd binary.",
         ),
         click.Option(
             ["--etcd", "etcd_path"],
@@ -76,7 +76,8 @@ def up_options() -> list[click.Parameter]:
         click.Option(
             ["--client-links/--no-client-links"],
             default=None,
-            help="With --engine etcd, enable faults between clients and nodes.",
+            help="With --engine etcd, route clients through a relay so that faults can be "
+            "injected between clients and nodes.",
         ),
         click.Option(
             ["-a", "--attach"],
@@ -103,7 +104,9 @@ def up_options() -> list[click.Parameter]:
             help="Keep the nodes running if the cluster does not become ready.",
         ),
         click.Option(
-            ["--ports"], metavar="auto|BASE", help="First port to use, or auto to pick free ports."
+            ["--ports"],
+            metavar="auto|BASE",
+            help="First port number for the nodes, or `auto` to pick free ports.",
         ),
         click.Option(
             ["--listen"],
@@ -135,8 +138,8 @@ def up_options() -> list[click.Parameter]:
         click.Option(
             ["--leader-loss"],
             type=click.Choice(get_args(LeaderLoss)),
-            help="How soon a failed leader is replaced: fast, or after 1 to 2 s like etcd.  "
-            "[default: fast]",
+            help="How soon a failed leader is replaced: `fast`, or `etcd` for 1 to 2 s as in "
+            "etcd.  [default: fast]",
         ),
         click.Option(
             ["--transport"],
@@ -247,5 +250,5 @@ def port_base(text: str | None) -> int | None:
     if text.isdecimal() and 1024 <= int(text) <= 65_535:
         return int(text)
     raise click.BadParameter(
-        f"{text!r} must be auto or a port from 1024 to 65535", param_hint="--ports"
+        f"{text!r} must be 'auto' or a port from 1024 to 65535", param_hint="--ports"
     )

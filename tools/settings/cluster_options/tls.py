@@ -35,7 +35,9 @@ def tls_options() -> list[click.Parameter]:
             help="CA used to verify client certificates. Makes client certificates required.",
         ),
         click.Option(
-            ["--client-cert-file"], type=FILE, help="Client certificate for conclave commands."
+            ["--client-cert-file"],
+            type=FILE,
+            help="Client certificate that conclave's own commands use to connect to the cluster.",
         ),
         click.Option(["--client-key-file"], type=FILE, help="Private key for --client-cert-file."),
     ]

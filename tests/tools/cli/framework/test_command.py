@@ -114,7 +114,7 @@ def test_conclave_without_a_command_lists_every_command(run: RunConclave) -> Non
         (["up", "--nodse", "3"], "--nodse"),
         (["up", "--timeout", "30"], "'30' has no unit: use 30s for seconds or 30ms"),
         (["up", "3", "-n", "5"], "conflicting node counts: 3 and -n 5"),
-        (["up", "--ports", "80"], "'80' must be auto or a port from 1024 to 65535"),
+        (["up", "--ports", "80"], "'80' must be 'auto' or a port from 1024 to 65535"),
         (["up", "0"], "0 is not in the range"),
         (["kill"], "missing argument 'NODE...'"),
         (["pause", "n1", "--for", "soon"], "'soon' is not a duration"),

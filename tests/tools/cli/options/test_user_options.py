@@ -50,7 +50,7 @@ def test_user_is_read_as_etcdctl_reads_it(
         ("", None, "missing a name"),
         (":tea", None, "missing a name"),
         (None, "tea", "requires --user"),
-        ("alice", None, "no password for alice"),
+        ("alice", None, "no password for user alice"),
     ],
 )
 def test_half_a_user_is_refused(user: str | None, password: str | None, complaint: str) -> None:

@@ -141,7 +141,7 @@ def test_errors_name_line_and_key(rewrite: bool) -> None:
 def test_deep_nesting_is_refused() -> None:
     text = "steps: " + "[" * 5_000 + "]" * 5_000
 
-    assert errors_of(text) == "x.yaml:1: nested deeper than 50"
+    assert errors_of(text) == "x.yaml:1: the document is nested deeper than 50 levels"
 
 
 def test_name_is_that_of_a_folder() -> None:
