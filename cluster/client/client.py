@@ -406,7 +406,7 @@ class ClusterClient:
             )
         raise WaitTimeout(
             "the supervisor is still running in another container",
-            hint=f"kill -9 {pid} in that container",
+            hint=f"run kill -9 {pid} in that container",
         )
 
     def compact(self) -> int:

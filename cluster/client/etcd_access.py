@@ -90,10 +90,7 @@ def _to_cluster_error(what: str, error: ClientError, writes: bool) -> ClusterErr
     if isinstance(error, CallFailed) and error.status not in UNANSWERED:
         data = {"grpc_status": int(error.status)}
         if error.text.endswith(USER_NAME_EMPTY):
-            hint = (
-                "etcdctl auth disable, because a real etcd requires an authenticated user for "
-                "this request"
-            )
+            hint = "this request is sent without an etcd user; to allow it: etcdctl auth disable"
             return ClusterError(text, hint=hint, data=data)
         kind = BadRequest if error.status == Status.INVALID_ARGUMENT else ClusterError
         return kind(text, data=data)

@@ -194,8 +194,9 @@ def _check_directory(config: ClusterConfig, paths: ClusterPaths) -> None:
         return
     if paths.data != usual and os.path.exists(usual / "cluster.json"):
         raise Conflict(
-            f"cluster {config.name!r} has its data in {usual}",
-            hint=f"choose another name (-c), or first: conclave rm {config.name}",
+            f"cluster {config.name!r} already has its data in {usual}",
+            hint="choose another name (-c), or delete that cluster first: "
+            f"conclave rm {config.name}",
         )
     if found := own_paths(paths.data):
         raise Conflict(
@@ -263,7 +264,8 @@ def _check_tls(wanted: ClusterConfig, stored: ClusterConfig) -> None:
     if wanted.tls != stored.tls:
         how = "with TLS" if stored.tls.on else "without TLS"
         raise Conflict(
-            f"cluster {stored.name!r} is running {how}, or with other certificates",
+            f"cluster {stored.name!r} is running {how}, and its TLS settings cannot change while "
+            "it runs",
             hint="conclave down, then run the command again",
         )
 

@@ -114,9 +114,9 @@ def end_by_signal(cluster: KnownCluster, timeout_s: float, *, kill: bool = False
     process = _locking_process(lock, cluster.pid or 0)
     if process is None:
         raise Held(
-            f"cluster {cluster.name!r} is running in another container and is unreachable from "
-            "here",
-            hint=f"kill {cluster.pid}, in that container",
+            f"cluster {cluster.name!r} is running in another container and cannot be stopped from "
+            "outside that container",
+            hint=f"run kill {cluster.pid} in that container",
             data={"directory": str(cluster.directory), "pid": cluster.pid},
         )
     try:

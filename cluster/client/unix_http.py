@@ -122,8 +122,10 @@ def dial(path: Path, timeout_s: float | None) -> socket.socket:
         owner = peer_uid(connection)
         if not is_trusted(owner) and os.geteuid() != 0:
             raise Forbidden(
-                f"the process listening on {path} belongs to {user_name(owner)}",
-                hint=f"rm {quote(str(path))}, or run the command as {user_name(owner)}",
+                f"cannot trust the socket {path}: the process listening on it belongs to another "
+                f"user, {user_name(owner)}",
+                hint=f"run the command as {user_name(owner)}, or delete the socket: "
+                f"rm {quote(str(path))}",
             )
     except BaseException:
         connection.close()

@@ -137,7 +137,7 @@ class Drills:
         options = ["--cluster", self._cluster, "--report-dir", str(self._root), *seed, *found]
         async with self._beginning:
             if self._process is not None:
-                raise Conflict(f"{self._name} is still running")
+                raise Conflict(f"drill {self._name} is still running")
             with self.list.directory() as directory:
                 self._process = await asyncio.create_subprocess_exec(
                     *[*self._program, "drill", "run", *options, "--", wanted.name],

@@ -56,7 +56,9 @@ class Keyspace:
     async def _forward(self, request: Request, response: Responder) -> None:
         try:
             if request.path not in PATHS or request.method != "POST":
-                raise BadRequest(f"use POST and one of {', '.join(sorted(PATHS))}")
+                raise BadRequest(
+                    f"unsupported request: use POST with one of {', '.join(sorted(PATHS))}"
+                )
             if self._read_only and request.path in WRITES:
                 raise Unsafe("the dashboard cannot modify keys on a target: this etcd is shared")
             client = await self._connect()

@@ -52,7 +52,7 @@ class Reports:
         """
         run, _, name = path.partition("/")
         if name not in FILES:
-            raise BadRequest(f"a report has the files {', '.join(FILES)}")
+            raise BadRequest(f"unknown report file {name!r}: use one of {', '.join(FILES)}")
         try:
             if run not in os.listdir(self._root):
                 raise NotRunning(f"report {run!r} not found", hint="conclave drill reports")

@@ -122,8 +122,8 @@ def expect_down(name: str, patience_s: float = EXIT_TIMEOUT_S) -> KnownCluster:
     while (known := describe(name)).state == "running":
         if time.monotonic() >= until:
             raise Held(
-                f"cluster {name!r} is running (supervisor {known.pid}), but is unreachable from "
-                "here",
+                f"cluster {name!r} is running (supervisor {known.pid}), but its management socket "
+                "is unreachable",
                 hint=f"conclave down -c {name}",
                 data={"directory": str(known.directory), "pid": known.pid},
             )

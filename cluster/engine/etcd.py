@@ -47,8 +47,8 @@ from conclave.transport.shared_memory.document import DocumentWriter, create_doc
 from conclave.transport.tls import ClientFiles, ServerFiles
 
 HINT: Final = (
-    "use the conclave engine; a real etcd supports kill, pause, partition, link, conclave slow "
-    "--cpu"
+    "use the conclave engine; the etcd engine supports kill, pause, partition, link and "
+    "conclave slow --cpu"
 )
 CLIENT_LINKS_HINT: Final = "conclave down, then conclave up --engine etcd --client-links"
 ANY_PORT: Final = 0
@@ -157,20 +157,21 @@ class EtcdEngine(Engine):
             case LinkFault(answer=str(), source=source):
                 if not source:
                     raise BadRequest(
-                        "a real etcd's responses can be changed only for a traced service",
+                        "with --engine etcd, --answer works only on the links of a traced service",
                         hint="conclave service add NAME --trace, then conclave link NAME-all",
                     )
             case LinkFault(impairment=wrong) if self._is_relayed(fault):
                 if tcp_part(wrong) != wrong:
                     raise BadRequest(
-                        "a real etcd's links use TCP, which discards duplicated and corrupted data",
-                        hint="conclave link with block, delay, jitter, loss or rate",
+                        "--engine etcd does not support --dup, --reorder, --corrupt, or --count "
+                        "without --answer: its links use TCP",
+                        hint="use another link fault: block, delay, jitter, loss or rate",
                     )
             case CpuFault() | PauseFault():
                 return
             case _:
                 raise BadRequest(
-                    f"a real etcd does not support this fault: {reason_of(fault)}",
+                    f"--engine etcd does not support this fault: {reason_of(fault)}",
                     hint=CLIENT_LINKS_HINT if isinstance(fault, LinkFault) else HINT,
                 )
 
@@ -181,7 +182,7 @@ class EtcdEngine(Engine):
     def check_power_loss(self) -> None:
         """Not supported: etcd does not record what it has synced."""
         raise BadRequest(
-            "a real etcd does not support --power-loss: it does not record what it has synced",
+            "--engine etcd does not support --power-loss: etcd does not record what it has synced",
             hint=HINT,
         )
 
@@ -305,15 +306,15 @@ def reason_of(fault: InjectedFault) -> str:
     """Why a real etcd does not support a fault."""
     match fault:
         case LinkFault():
-            return "its clients connect to it directly, except services"
+            return "clients other than services connect to etcd directly"
         case DiskFault():
-            return "it uses the machine's disk"
+            return "etcd uses the machine's disk directly"
         case ClockFault():
-            return "it uses the machine's clock"
+            return "etcd uses the machine's clock directly"
         case PointFault():
-            return "it has no failpoints"
+            return "conclave cannot set failpoints in etcd"
         case _:
-            return "it is injected inside the node's process"
+            return "conclave cannot inject it into an etcd process"
 
 
 def _write_report(pipe: int, event: str, **facts: object) -> None:

@@ -64,9 +64,9 @@ FIXED: Final = "conclave does not manage the members of an external etcd"
 REFUSED: Final[Mapping[str, str]] = MappingProxyType(
     {
         **dict.fromkeys(("add", "promote", "remove", "replace", "save", "restore"), FIXED),
-        "slow": "the target has no command for it",
-        "failpoint": "a real etcd has no failpoints",
-        "link": "a member can only be isolated from all others; use partition",
+        "slow": "the target has no command for this fault",
+        "failpoint": "failpoints are not supported on a target",
+        "link": "a target's member can only be isolated from all other members; use 'partition'",
     }
 )
 

@@ -109,7 +109,7 @@ class DrillLock:
             ) from error
         if self.rival:
             self.release()
-            raise Unsafe(another_drill(self.rival), hint="wait for it to finish")
+            raise Unsafe(another_drill(self.rival), hint="wait for that drill to finish")
 
     def renew(self) -> None:
         """Renew the lock's lease. If it has expired during a fault, acquire the lock again."""

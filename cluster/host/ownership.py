@@ -252,7 +252,9 @@ def not_ours(path: Path) -> Conflict:
 
     found = path.lstat()
     if stat.S_ISLNK(found.st_mode):
-        return Conflict(f"{path} is a symbolic link, which is not safe here", hint=advice(path))
+        return Conflict(
+            f"{path} is a symbolic link, but must be a private directory", hint=advice(path)
+        )
     return Conflict(
         f"{path} belongs to {user_name(found.st_uid)}, not to {user_name(os.geteuid())}",
         hint=advice(path),

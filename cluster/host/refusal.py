@@ -203,7 +203,10 @@ def explain(error: OSError, path: Path) -> tuple[str, str]:
     if error.errno in (errno.ENOTDIR, errno.EEXIST) and not (place := existing(path)).is_dir():
         return f"{place} is a file, not a directory", f"export {variable_of(place)}=DIR"
     if error.errno == errno.ELOOP and os.path.exists(path):
-        return f"{path} is a symbolic link, which is not followed here", f"rm {quote(str(path))}"
+        return (
+            f"{path} is a symbolic link, which conclave does not follow",
+            f"rm {quote(str(path))}",
+        )
     if error.errno in MISSING and (link := dangling(path)) is not None:
         target = os.readlink(link)
         return f"{link} is a link to {target}, which does not exist", f"mount it, or rm {link}"

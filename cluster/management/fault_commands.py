@@ -128,7 +128,8 @@ class FaultCommands:
         if params.shape is not None:
             if params.one_way:
                 raise BadRequest(
-                    f"a {params.shape} always cuts both directions", hint="remove --one-way"
+                    f"a {params.shape} partition always cuts both directions",
+                    hint="remove --one-way",
                 )
             return self._block_links(params, params.shape, SHAPES[params.shape](nodes, random))
         groups = [self._with_replicas(group) for group in params.groups]
@@ -151,7 +152,7 @@ class FaultCommands:
         if others:
             raise BadRequest(
                 f"{parts[0].name} can only be partitioned from Kubernetes, not from {others[0]}",
-                hint="use one command for each",
+                hint="run a separate partition command for each of them",
             )
         if params.one_way:
             parts = self._parts.split(params.groups[0])[0]
@@ -206,8 +207,9 @@ class FaultCommands:
             check_links(self._services[service])
         if service and not source and not kernel_answers():
             raise BadRequest(
-                f"this kernel does not show which connections belong to {link.client} (sock_diag)",
-                hint="use client for all clients, such as client-n2",
+                f"cannot identify connections from {link.client}: the kernel does not support "
+                "sock_diag",
+                hint="use 'client' to select all clients, as in client-n2",
             )
         return str(link), LinkFault(
             id=UNNUMBERED,
@@ -333,7 +335,7 @@ def impairment_of(params: Link, link: LinkDirection) -> Impairment:
             raise BadRequest(
                 f"--{OPTIONS.get(hidden, hidden)} has no effect between {link.client} and a node: "
                 f"TCP {HIDDEN[hidden]}",
-                hint="--block, --delay, --jitter, --loss or --rate",
+                hint="use --block, --delay, --jitter, --loss or --rate",
             )
         found = tcp_part(found)
     found = msgspec.structs.replace(found, **{n: value for n, value in given.items() if value})

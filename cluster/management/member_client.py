@@ -180,7 +180,7 @@ def _refusal(what: str, error: ClientError, *, repeatable: bool = False) -> Clus
         if repeatable and error.status in (Status.DEADLINE_EXCEEDED, Status.UNAVAILABLE):
             return Degraded(text, hint="conclave status")
         if "in sync with leader" in error.text:
-            return NotReady(text, hint="try again when it has caught up")
+            return NotReady(text, hint="try again when the learner has caught up")
         if "unhealthy cluster" in error.text or "not enough started" in error.text:
             return Degraded(text, hint="conclave start down")
         if error.text.endswith("not supported for learner"):
@@ -190,8 +190,7 @@ def _refusal(what: str, error: ClientError, *, repeatable: bool = False) -> Clus
             # A real etcd does not accept the supervisor's token.
             return ClusterError(
                 text,
-                hint="etcdctl auth disable, because a real etcd requires an authenticated user "
-                "for this request",
+                hint="this request is sent without an etcd user; to allow it: etcdctl auth disable",
             )
         if "too many learner" in error.text:
             return ClusterError(text, hint="promote or remove the other learner first")

@@ -147,7 +147,7 @@ class MemberCommands:
 
         async def act(node: Node) -> bool:
             if node.state is not State.RUNNING:
-                raise Degraded(f"it is {node.state.value}", hint="conclave status")
+                raise Degraded(f"the node is {node.state.value}", hint="conclave status")
             self._commands.check_hit("defrag", [node.name])
             with self._commands.hitting([node.name]):
                 members = await asyncio.to_thread(self._load_members)
@@ -216,7 +216,8 @@ class MemberCommands:
         voters, serving = nodes.voters - 1, nodes.voters_up - (node.state is State.RUNNING)
         if serving <= voters // 2:
             raise Degraded(
-                f"without {node.name} only {serving} of {voters} voters would be serving",
+                f"quorum would be lost: without {node.name} only {serving} of {voters} voters "
+                "would be serving",
                 hint="conclave start down",
             )
 

@@ -315,5 +315,8 @@ def ending_signal(name: str) -> signal.Signals:
     if number is None:
         raise BadRequest(f"unknown signal {name!r}", hint="for example SIGTERM")
     if number in STOPS:
-        raise BadRequest(f"{number.name} only pauses a process", hint="conclave pause")
+        raise BadRequest(
+            f"cannot kill with {number.name}: this signal only pauses a process",
+            hint="conclave pause",
+        )
     return number

@@ -53,7 +53,7 @@ class Rolling:
         if isinstance(subject, Part) and subject.is_all:
             raise BadRequest(
                 f"{subject.name!r} cannot be {self._done} one at a time",
-                hint="list them by name",
+                hint="list the nodes by name",
             )
         if subject.name not in self._places:
             self._places[subject.name] = place

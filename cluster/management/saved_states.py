@@ -54,7 +54,8 @@ def check_engine(engine: str) -> None:
     """
     if engine != "conclave":
         raise BadRequest(
-            "a real etcd cannot be saved and restored while it is running",
+            "this cluster runs etcd, but only the conclave engine can save and restore a running "
+            "cluster",
             hint="etcdctl snapshot save, then etcdutl snapshot restore",
         )
 

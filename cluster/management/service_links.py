@@ -36,16 +36,16 @@ def check_links(service: Service) -> None:
     container = service.container
     if container is not None and container.rootless:
         raise BadRequest(
-            f"{container.engine} is rootless, so members cannot identify connections from "
-            f"{container.name}",
-            hint="use client for all clients, such as client-n2",
+            f"cannot identify connections from container {container.name}: {container.engine} is "
+            "rootless",
+            hint="use 'client' to select all clients, as in client-n2",
         )
     if container is not None and service.state in SERVING and not service.pid:
         raise BadRequest(
-            f"the processes of {container.name} are not visible here, so members cannot identify "
-            "its connections",
-            hint="use client for all clients, such as client-n2, or run conclave on the host of "
-            f"{container.engine}",
+            f"cannot identify connections from container {container.name}: its processes are not "
+            "visible from this host",
+            hint="use 'client' to select all clients, as in client-n2, "
+            f"or run conclave on the host of {container.engine}",
         )
 
 

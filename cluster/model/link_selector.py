@@ -97,7 +97,10 @@ def resolve_links(
     if not texts:
         raise BadRequest("specify at least one link", hint=FORMS)
     if len(texts) > SELECTORS_MAX:
-        raise BadRequest(f"too many link selectors: {len(texts)}", hint="for example: all")
+        raise BadRequest(
+            f"too many link selectors: {len(texts)}, the limit is {SELECTORS_MAX}",
+            hint="for example: all",
+        )
     return _unique(
         link for text in texts for link in _resolve(text.strip(), nodes, random, clients)
     )
@@ -160,12 +163,13 @@ def part(
         if twice := set(one) & set(other):
             raise BadRequest(
                 f"{min(twice)} is in two groups",
-                hint="a single group is isolated from all other nodes: conclave partition n1",
+                hint="name each node once; to isolate a node from all others: "
+                "conclave partition n1",
             )
     named = {name for side in sides for name in side}
     if CLIENT in named and (others := sorted(named & {*clients} - {CLIENT})):
         raise BadRequest(
-            f"{CLIENT} means all clients, including {others[0]}", hint=f"remove {CLIENT}"
+            f"'{CLIENT}' means all clients, including {others[0]}", hint=f"remove '{CLIENT}'"
         )
     rest = [node.name for node in nodes if node.name not in named]
     sides += [rest] if rest else []
@@ -245,8 +249,9 @@ def _shuffled(shape: str, nodes: Nodes, random: Random) -> list[str]:
     voters = [node.name for node in nodes if not node.learner]
     if len(voters) < SHAPED_MIN:
         raise BadRequest(
-            f"a {shape} requires {SHAPED_MIN} voters, but the cluster has {len(voters)}",
-            hint="conclave partition n1, conclave add",
+            f"a {shape} partition requires at least {SHAPED_MIN} voters, but the cluster has "
+            f"{len(voters)}",
+            hint="add nodes with conclave add, or isolate a node: conclave partition n1",
         )
     return random.sample(voters, len(voters))
 

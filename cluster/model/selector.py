@@ -62,7 +62,11 @@ def resolve(selector: str, nodes: Nodes, random: Random) -> list[str]:
     """
     parts = [part.strip() for part in selector.split(",", SELECTORS_MAX)]
     if len(parts) > SELECTORS_MAX or any(len(part) > TERM_CHARACTERS_MAX for part in parts):
-        raise BadRequest("the selector is too long", hint=f"keywords: {', '.join(WORDS)}")
+        raise BadRequest(
+            f"the selector is too long: the limit is {SELECTORS_MAX} comma-separated parts of "
+            f"{TERM_CHARACTERS_MAX} characters each",
+            hint=f"keywords: {', '.join(WORDS)}",
+        )
     chosen = {node.name for part in parts for node in _resolve_term(part, nodes, random)}
     return [node.name for node in nodes if node.name in chosen]
 
@@ -76,7 +80,10 @@ def resolve_all(selectors: Sequence[str], nodes: Nodes, random: Random) -> list[
     if not selectors:
         raise BadRequest("specify at least one node", hint="for example: leader, n2, all")
     if len(selectors) > SELECTORS_MAX:
-        raise BadRequest(f"too many selectors: {len(selectors)}", hint="for example: all")
+        raise BadRequest(
+            f"too many selectors: {len(selectors)}, the limit is {SELECTORS_MAX}",
+            hint="for example: all",
+        )
     chosen = {name for selector in selectors for name in resolve(selector, nodes, random)}
     return [node.name for node in nodes if node.name in chosen]
 

@@ -215,7 +215,7 @@ class Attendant:
             pid = await self._find_pid()
             if pid is None:
                 if not self._seen:
-                    raise CommandFailed("it is not running", "start it first")
+                    raise CommandFailed("the process is not running", "start it first")
                 await self._run("start")
                 pid = await self._wait_started()
         except CommandFailed as failure:
@@ -252,7 +252,9 @@ class Attendant:
                 while (pid := await self._find_pid()) is None:
                     await asyncio.sleep(next(pauses))
                 return pid
-        raise CommandFailed(self._outside.start, f"it is still not running after {limit_s:g} s")
+        raise CommandFailed(
+            self._outside.start, f"the process is still not running after {limit_s:g} s"
+        )
 
     async def _follow_process(self, since: float) -> None:
         """Copy the log until the process ends. Then report its end, and its next start."""
@@ -467,10 +469,13 @@ class Attendant:
         text: str = getattr(self._outside, action)
         name = signal.Signals(number).name.removeprefix("SIG")
         if not text:
-            reason = self._outside.reason or "no command is configured for this"
-            raise CommandFailed(f"cannot {action} it", reason)
+            reason = self._outside.reason or f"no {action!r} command is configured"
+            raise CommandFailed(f"cannot {action} the process", reason)
         if action == "kill" and number != signal.SIGKILL and SIGNAL not in text:
-            raise CommandFailed(f"cannot send {name}", "only KILL and TERM are supported")
+            raise CommandFailed(
+                f"cannot send signal SIG{name}",
+                "the configured commands support only SIGKILL and SIGTERM",
+            )
         return text.replace(SIGNAL, name)
 
 

@@ -204,7 +204,7 @@ def reserve_block(host: str, nodes: int, floor: int, addresses: Addresses = ()) 
         with suppress(_PortTaken):
             return _reserve(host, ports, addresses)
     raise Conflict(
-        f"no {nodes} free ports below {floor} on {host}", hint="conclave up --ports BASE"
+        f"cannot find {nodes} free ports below {floor} on {host}", hint="conclave up --ports BASE"
     )
 
 
@@ -255,7 +255,8 @@ def choose(
         asked = range(base, base + nodes)
         if asked[-1] > PORT_MAX:
             raise Conflict(
-                f"--ports {base}: fewer than {nodes} ports remain from that port up",
+                f"--ports {base}: {nodes} nodes need ports {base} to {asked[-1]}, but the highest "
+                f"port is {PORT_MAX}",
                 hint="use a lower port",
             )
         if kept is not None and not set(asked).isdisjoint(recall(kept) or ()):

@@ -174,7 +174,11 @@ async def _inspect(shell: Shell, engine: str, name: str) -> dict[str, Any] | str
             return f"{engine} is not responding: {failure.reason}"
         names = listed.split()
         more = " …" if len(names) > NAMES_SHOWN else ""
-        has = f"it has {' '.join(names[:NAMES_SHOWN])}{more}" if names else "it has no containers"
+        has = (
+            f"its containers are {' '.join(names[:NAMES_SHOWN])}{more}"
+            if names
+            else "it has no containers"
+        )
         return f"container {name} not found in {engine}: {has}"
     return dict(found)
 

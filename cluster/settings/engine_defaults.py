@@ -43,7 +43,7 @@ def leader_loss_settings(engine: str, leader_loss: str) -> dict[str, Any]:
     """
     if engine == "etcd" and leader_loss != "etcd":
         raise BadRequest(
-            f"a real etcd does not support the leader-loss mode {leader_loss!r}",
+            f"--engine etcd does not support --leader-loss {leader_loss}",
             hint="remove the setting, or use the conclave engine",
         )
     return {"leader_loss": leader_loss, **TICKS.get(leader_loss, {})}

@@ -179,8 +179,8 @@ def find_reach(listen: str, advertise: str, loopback: str, *, guards: bool = Tru
     guests = CONTAINERS in wanted and not everywhere
     if guests and not guards and not bridges(own):
         raise BadRequest(
-            "--listen containers: a real etcd listens on container bridge networks, and none was "
-            "found",
+            "--listen containers: no container bridge network found, and --engine etcd requires "
+            "one",
             hint="start a container first, so that docker or podman creates one",
         )
     if guests:

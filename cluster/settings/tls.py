@@ -176,7 +176,7 @@ def prepare(
         except (OSError, ValueError) as error:
             raise StartFailed(
                 f"cannot generate certificates: {error}",
-                hint=f"rm -r {directory}, the certificate directory",
+                hint=f"delete the certificate directory: rm -r {directory}",
             ) from error
     for name in PUBLIC_FILES if tls.own else ():
         with suppress(OSError):  # `examine` reports a missing file
@@ -255,5 +255,8 @@ def _hint(tls: ClusterTls, directory: Path, reason: str) -> str:
     if "expired" in reason:
         return "replace the expired file, or use --no-tls"
     if tls.trusted_ca_file and not tls.client_cert_file:
-        return "--client-cert-file and --client-key-file for the supervisor, or --tls"
+        return (
+            "give the supervisor a client certificate with --client-cert-file and "
+            "--client-key-file, or use --tls"
+        )
     return "use other files: --cert-file, --key-file, --trusted-ca-file; or --tls, or --no-tls"

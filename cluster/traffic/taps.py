@@ -254,7 +254,7 @@ class Taps:
             )
         if for_containers and not self._reach.addresses:
             raise Conflict(
-                "containers cannot reach this cluster, so they cannot be traced",
+                "cannot trace a container: this cluster is not reachable from containers",
                 hint="conclave down, then conclave up --listen containers",
             )
         if len(msgspec.msgpack.encode(self._plan())) > PLAN_BYTES_MAX:

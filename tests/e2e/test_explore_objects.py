@@ -121,5 +121,5 @@ def test_change_that_a_resync_brings_too_is_a_mask_and_not_a_finding(kube):
 
 
 def test_pause_is_rejected(kube):
-    with pytest.raises(BadRequest, match="pause is not supported on Kubernetes"):
+    with pytest.raises(BadRequest, match="'pause' is not supported on Kubernetes"):
         kube.explore(controller(), CREATE, faults="crash,pause")

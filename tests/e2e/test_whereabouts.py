@@ -176,6 +176,6 @@ def test_cluster_has_one_directory(home: ConclaveHome) -> None:
     refused = home("up", "1", "--data", "elsewhere", *ports)
 
     assert refused.returncode == Exit.CONFLICT
-    assert "cluster 'default' has its data in" in refused.stderr
+    assert "cluster 'default' already has its data in" in refused.stderr
     home.done("up")
     assert home.done("kv", "get", "key") == "key\nkept\n"

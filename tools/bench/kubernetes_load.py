@@ -94,7 +94,8 @@ class Run:
         answer = rpc.TxnResponse.FromString(answer_of(result)[0])
         if not answer.succeeded:
             raise BenchFailed(
-                "an object is left over from an earlier run or was written by another client"
+                "a transaction's comparison failed: its key is left over from an earlier run or "
+                "was written by another client"
             )
         if measured:
             self.ended = time.perf_counter()

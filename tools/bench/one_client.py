@@ -145,7 +145,10 @@ async def _write(
         if work == "transaction":
             answer = rpc.TxnResponse.FromString(message)
             if not answer.succeeded:
-                raise BenchFailed("an object was written by another client")
+                raise BenchFailed(
+                    "a transaction's comparison failed: another client wrote to the benchmark's "
+                    "keys"
+                )
             revision = answer.header.revision
     return Waits(
         len(answers),

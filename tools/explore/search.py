@@ -111,7 +111,7 @@ class Search:
     ) -> None:
         if scenario.drill.kubernetes and "pause" in {*choice.faults, *dict(choice.only)}:
             raise BadRequest(
-                "the fault pause is not supported on Kubernetes",
+                "the fault 'pause' is not supported on Kubernetes",
                 hint="choose from crash, lost, reject, delay, gap and down",
             )
         self._scenario = scenario
@@ -211,7 +211,8 @@ class Search:
             self._require_point(trial, runs, points)
         if not trials and self._choice.shard[1] == 1:
             raise Inconclusive(
-                "these faults do not apply to any point in the scenario", "conclave explore --list"
+                "the selected faults do not apply to any point in the scenario",
+                "conclave explore --list",
             )
         return trials
 

@@ -64,7 +64,7 @@ def validate(settings: ServiceSettings) -> None:
                 hint="use up to 32 characters from a-z 0-9 - _, such as read or write",
             )
     if settings.ready is not None:
-        _validate_check(f"ready of service {name}", settings.ready)
+        _validate_check(f"'ready' of service {name}", settings.ready)
     for each, check in settings.all_probes.items():
         _validate_check(f"probe {each} of service {name}".replace("  ", " "), check)
     _validate_ports(settings)
@@ -116,11 +116,12 @@ def _validate_replicas(settings: ServiceSettings) -> None:
     name = settings.name
     if not 0 <= settings.replicas <= SERVICES_MAX:
         raise BadRequest(
-            f"service {name} cannot have {settings.replicas} replicas", hint=f"1 to {SERVICES_MAX}"
+            f"service {name} cannot have {settings.replicas} replicas",
+            hint=f"use 1 to {SERVICES_MAX}",
         )
     if not all(map(NAME.fullmatch, settings.replica_names)):
         raise BadRequest(
-            f"the replica names of {name} are invalid",
+            f"service {name} has an invalid replica name",
             hint="use up to 32 characters from a-z 0-9 - _",
         )
     if settings.replicas > 1 and settings.container and REPLICA not in settings.container:
@@ -136,11 +137,12 @@ def _validate_replicas(settings: ServiceSettings) -> None:
         )
     if settings.group and settings.trace:
         raise BadRequest(
-            f"service {name} is a group of other services, and sends no requests to trace",
-            hint=f"set trace on {', '.join(settings.group)}; conclave trace {name} shows them all",
+            f"cannot trace service {name}: it is a service group and sends no requests itself",
+            hint=f"set 'trace' on {', '.join(settings.group)}; "
+            f"conclave trace {name} shows them all",
         )
     if name in settings.group or len({*settings.group}) < len(settings.group):
-        raise BadRequest(f"the group {name} names a service twice, or itself")
+        raise BadRequest(f"service group {name} lists a service twice, or lists itself")
 
 
 def _validate_ports(settings: ServiceSettings) -> None:
@@ -156,7 +158,8 @@ def _validate_ports(settings: ServiceSettings) -> None:
         )
     if ports and settings.container:
         raise BadRequest(
-            f"service {name}: a container's ports are the ones it publishes", hint="remove ports"
+            f"service {name} cannot set 'ports': a container uses the ports that it publishes",
+            hint="remove 'ports'",
         )
     texts = [*settings.run, *settings.environment.values()]
     for check in (settings.ready, *settings.all_probes.values(), *settings.promises.values()):
@@ -172,7 +175,7 @@ def _validate_ports(settings: ServiceSettings) -> None:
 def _validate_promises(settings: ServiceSettings) -> None:
     name, writes, fresh = settings.name, settings.writes, settings.fresh
     for key, check in settings.promises.items():
-        _validate_check(f"{key} of service {name}", check)
+        _validate_check(f"'{key}' of service {name}", check)
         if key in settings.probes:
             raise BadRequest(
                 f"service {name} has both '{key}' and a probe with that name",
@@ -180,16 +183,16 @@ def _validate_promises(settings: ServiceSettings) -> None:
             )
     if writes and not any(ID in word for word in writes.put.command):
         raise BadRequest(
-            f"writes of service {name}: 'put' must contain {ID}", hint=f"./insert.sh {ID}"
+            f"'writes' of service {name}: 'put' must contain {ID}", hint=f"./insert.sh {ID}"
         )
     if fresh and (not fresh.key or fresh.check.url.startswith("tcp:")):
         raise BadRequest(
-            f"fresh of service {name} requires a key, and a response that can contain its value",
-            hint="such as the key /routes/canary, and http://127.0.0.1:{port}/canary",
+            f"'fresh' of service {name} requires a key, and a response that can contain its value",
+            hint="for example, the key /routes/canary, and http://127.0.0.1:{port}/canary",
         )
     if fresh and VALUE not in fresh.value:
         raise BadRequest(
-            f"fresh of service {name}: the value must contain {VALUE}", hint=f"v{VALUE}"
+            f"'fresh' of service {name}: the value must contain {VALUE}", hint=f"v{VALUE}"
         )
     for limit in settings.budget.limits:
         key = PROMISE_OF.get(limit, "")

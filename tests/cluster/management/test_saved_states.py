@@ -106,7 +106,7 @@ def test_refusals(c: Cluster) -> None:
         c.restore("good")
     with (
         Cluster.up(1, engine="etcd", ephemeral=True, ready_timeout=PATIENCE) as real,
-        pytest.raises(BadRequest, match="real etcd"),
+        pytest.raises(BadRequest, match="only the conclave engine"),
     ):
         real.save("x")
 

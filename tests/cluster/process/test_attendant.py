@@ -168,7 +168,7 @@ def test_signal_without_an_undo_is_refused_before_it_is_sent(
     async def scenario() -> None:
         async with attended(zygote, program, outside) as shop:
             await shop.order(START)
-            assert "cannot resume it" in await shop.order(ARM + signal.SIGSTOP)
+            assert "cannot resume the process" in await shop.order(ARM + signal.SIGSTOP)
 
     asyncio.run(scenario())
     assert program.state == "S"
@@ -320,7 +320,7 @@ def test_attendant_names_the_command_that_fails(zygote: Zygote, program: Program
             await shop.order(START)
             error = await shop.order(signal.SIGSTOP)
             assert error == "echo no such cgroup >&2; exit 3: no such cgroup"
-            assert await shop.order(signal.SIGKILL) == "cannot kill it: it is precious"
+            assert await shop.order(signal.SIGKILL) == "cannot kill the process: it is precious"
 
     asyncio.run(scenario())
     assert program.state == "S"
@@ -332,7 +332,10 @@ def test_attendant_refuses_a_fault_that_it_could_not_undo(zygote: Zygote, progra
     async def scenario() -> None:
         async with attended(zygote, program, outside) as shop:
             await shop.order(START)
-            assert await shop.order(signal.SIGTERM) == "cannot start it: its engine deletes it"
+            assert (
+                await shop.order(signal.SIGTERM)
+                == "cannot start the process: its engine deletes it"
+            )
 
     asyncio.run(scenario())
     assert program.state == "S"

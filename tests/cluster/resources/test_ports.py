@@ -203,7 +203,7 @@ def test_choose_any_ports_does_not_insist_on_the_remembered_ones(tmp_path: Path)
 
 
 def test_choose_base_needs_so_many_ports(tmp_path: Path) -> None:
-    with pytest.raises(Conflict, match="fewer than 4 ports"):
+    with pytest.raises(Conflict, match="but the highest port is 65535"):
         choose(tmp_path / "ports.json", HOST, 4, 65_533)
 
 

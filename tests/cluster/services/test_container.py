@@ -107,7 +107,12 @@ def test_container_of_two_engines_is_chosen_by_the_engine(install: Install) -> N
             "docker is not responding: Cannot connect",
             "docker container ls",
         ),
-        ("cart", {"podman": engine("a")}, "cart not found in podman: it has shop db", "ls"),
+        (
+            "cart",
+            {"podman": engine("a")},
+            "cart not found in podman: its containers are shop db",
+            "ls",
+        ),
         ("a b", {"podman": engine("a")}, "'a b' is not a valid container name", "ls"),
         ("shop", {"podman": engine("a", "paused")}, "is paused", "podman container unpause shop"),
         (

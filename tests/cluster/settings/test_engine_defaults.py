@@ -25,7 +25,7 @@ def test_leader_loss_brings_its_timeouts(engine, chosen, found, heartbeat_ms, el
 
 
 def test_real_etcd_cannot_lose_its_leader_fast():
-    with pytest.raises(BadRequest, match="real etcd"):
+    with pytest.raises(BadRequest, match="--engine etcd does not support"):
         default_config("one", "etcd", "fast")
 
 

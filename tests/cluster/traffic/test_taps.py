@@ -94,7 +94,7 @@ def test_trace_needs_a_name_of_its_own(cluster, supervisor):
     for name, error in [("../x", BadRequest), ("n2", BadRequest), ("plain", Conflict)]:
         with pytest.raises(error):
             supervisor.open_trace(name)
-    with pytest.raises(Conflict, match="containers cannot reach"):
+    with pytest.raises(Conflict, match="not reachable from containers"):
         supervisor.open_trace("shop", containers=True)
     with pytest.raises(NoSuchNode):
         supervisor.traces(["../x"])

@@ -76,7 +76,7 @@ def not_testable(fault: str, subject: Subject, *, named: bool) -> Finding | None
     if weakness.hands_over and not subject.lease_ms:
         return Finding(reason="it holds no lease")
     if fault == "restore" and not subject.snapshot:
-        return Finding(reason="a real etcd cannot be restored while it is running")
+        return Finding(reason="only the conclave engine can restore a running cluster")
     if missing and fault in ("leader-cut", "restore"):
         return _lacking(Finding(), missing, subject)
     if weakness.hands_over and subject.lease_ms > LEASE_MS_MAX and not named:

@@ -163,7 +163,9 @@ def read_drill(
             f"invalid name {values['name']!r}: it must not contain '/' or start with '.'"
         )
     if not values.get("steps"):
-        raise source.wrong("'steps' is missing or empty", hint="conclave drill show leader-kill")
+        raise source.wrong(
+            "the drill has no steps: 'steps' is missing or empty", hint=EXAMPLES[FileKind.DRILL]
+        )
     return Drill(**values)
 
 

@@ -179,7 +179,7 @@ def check_encoding(content: bytes, path: Path) -> None:
     if b"\0" in content:
         line = content.count(b"\n", 0, content.index(b"\0")) + 1
         text = f"{path}:{line}: the line contains a NUL byte; the file may be UTF-16"
-        raise BadDrill(text, hint=f"delete it, and save {path} as UTF-8")
+        raise BadDrill(text, hint=f"delete the NUL byte, and save {path} as UTF-8")
     try:
         encoding = tokenize.detect_encoding(io.BytesIO(content).readline)[0]
     except SyntaxError:  # the first lines are not UTF-8, or name an unknown encoding

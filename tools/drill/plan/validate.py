@@ -189,14 +189,14 @@ def refuse_unsupported(
             refuse_unsupported(branch, f"{place}.steps", client_links=client_links, traced=traced)
         if isinstance(step, Link) and step.answer and not _names_only(step.ways, traced):
             raise BadDrill(
-                f"{place} {describe_step(step)}: a real etcd supports injected error "
-                "responses only for a traced service",
+                f"{place} {describe_step(step)}: the etcd engine supports injected error responses "
+                "only for a traced service",
                 hint="name a service with 'trace: true' (--trace), or use the conclave engine",
                 data={"key": place},
             )
         if why := _unsupported(step, client_links):
             raise BadDrill(
-                f"{place} {describe_step(step)}: a real etcd does not support {why}",
+                f"{place} {describe_step(step)}: the etcd engine does not support {why}",
                 hint="remove the step, or use the conclave engine",
                 data={"key": place},
             )
@@ -219,7 +219,7 @@ def _unsupported(step: Step, client_links: bool) -> str:
         case Failpoint():
             return "failpoints"
         case Kill(power_loss=True):
-            return "power loss: it does not record what it has synced"
+            return "power loss: etcd does not record what it has synced"
         case Link() if step.duplicate or step.corrupt:
             return "duplicated or corrupted data, which TCP repairs"
         case Link() if not client_links and any(CLIENT in re.split("[-:,]", w) for w in step.ways):

@@ -125,7 +125,7 @@ def lock_cluster(client: ClusterClient) -> Iterator[Path]:
     except Claimed as error:
         raise Conflict(
             f"another drill is running on cluster {client.name!r} (process {error.holder})",
-            hint="wait for it to finish: a cluster runs one drill at a time",
+            hint="wait for that drill to finish: a cluster runs one drill at a time",
         ) from error
     try:
         yield folder

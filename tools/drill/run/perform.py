@@ -66,6 +66,7 @@ SERVED_S = 60.0
 POLL_MS = 20.0
 PING_S = 2.0
 """A sleeping step notices after this time that the cluster has ended."""
+STOPPED = "the drill was stopped by an interrupt, an abort condition or a failed parallel step"
 
 
 def all_running(status: StatusDocument) -> bool:
@@ -138,7 +139,7 @@ class Performer:
             Stopped: `stop` was called.
         """
         if self._stopped.is_set():
-            raise Stopped("the drill was stopped")
+            raise Stopped(STOPPED)
 
     def perform(self, steps: Iterable[Step], random: Random) -> list[Step]:
         """Execute steps in order, and return them as they were executed.
@@ -243,7 +244,7 @@ class Performer:
                     raise
                 if error.data.get("done"):
                     self._note(done_step(step, error.data, at_ms, self.now_ms()))
-                raise Stopped("the drill was stopped") from error
+                raise Stopped(STOPPED) from error
             self._note(done_step(step, answer, at_ms, self.now_ms()))
             return answer
 
@@ -258,7 +259,7 @@ class Performer:
             )
             raise StepFailed(
                 f"the step had no effect: {states or 'no node matches'}",
-                hint="add a step such as start or wait before it",
+                hint="add a 'start' or 'wait' step before this step",
             )
         return answer
 
@@ -318,7 +319,7 @@ class Performer:
         last = self.compactions[-1].request if self.compactions else None
         if not isinstance(last, Compaction):
             raise StepFailed(
-                "no earlier step has run a compaction", hint="add a compact step before it"
+                "no earlier step has run a compaction", hint="add a 'compact' step before this step"
             )
         status, deadline_s = self._cluster.status(), time.monotonic() + timeout_ms / 1e3
         for endpoint in endpoints_of(status):
@@ -336,7 +337,7 @@ class Performer:
             output = self._output_of(step)
         except ExecFailed as error:
             if self._stopped.is_set():
-                raise Stopped("the drill was stopped") from error
+                raise Stopped(STOPPED) from error
             self.failed_step = self.failed_step or At(at_ms=at_ms, steps=(step,))
             raise ExecFailed(f"{step.command}: {error.message}") from error
         if output:
@@ -424,7 +425,7 @@ class Performer:
         end_s = time.monotonic() + for_ms / 1e3
         while (left_s := end_s - time.monotonic()) > 0:
             if self._stopped.wait(min(left_s, PING_S)):
-                raise Stopped("the drill was stopped")
+                raise Stopped(STOPPED)
             if left_s > PING_S:
                 with suppress(WaitTimeout):  # the supervisor is busy
                     self._cluster.ping()

@@ -103,7 +103,7 @@ def _require_traces(plans: Mapping[str, ServicePlan], status: StatusDocument) ->
         if plan.trace not in (None, rows[name].get("trace", False)):
             has, option = ("without", " --trace") if plan.trace else ("with", "")
             raise BadDrill(
-                f"services.{name}.trace: the cluster runs {name} {has} a trace",
+                f"services.{name}.trace: the cluster already runs service {name} {has} tracing",
                 hint=f"conclave service rm {name}, then conclave service add {name}{option} …",
             )
 

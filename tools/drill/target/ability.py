@@ -63,9 +63,9 @@ AS_ETCD: Final = frozenset({"engine", "leader-loss", "client-links"})
 SIGNALS: Final = ("sigkill", "kill")
 NEVER: Final[Mapping[type[Step], str]] = {
     **dict.fromkeys((Add, Promote, Remove, Replace), "a target's membership cannot be changed"),
-    Failpoint: "a real etcd does not support failpoints",
+    Failpoint: "failpoints are not supported on a target",
     Slow: "not supported on a target",
-    Link: "a target supports only isolating a member; use partition",
+    Link: "a target supports only isolating a member; use 'partition'",
 }
 """Steps that no target can do, and why."""
 

@@ -171,14 +171,15 @@ def _check_members(target: Target, source: YamlValue) -> None:
         member, keys = target.members[name], row.items()
         if not NAME.fullmatch(name) or name in RESERVED:
             raise row.wrong(
-                f"invalid name {name!r}: use a-z 0-9 - _, and no reserved word such as leader"
+                f"invalid member name {name!r}: use up to 32 characters from a-z 0-9 - _; "
+                "selectors such as 'leader' are reserved"
             )
         try:
             address = str(Address.parse(member.endpoint))
         except ClientError as error:
             raise keys["endpoint"].wrong(str(error)) from error
         if address in seen:
-            raise keys["endpoint"].wrong(f"{seen[address]} has the same endpoint")
+            raise keys["endpoint"].wrong(f"member {seen[address]} has the same endpoint")
         seen[address] = name
         _check_via(member, keys["via"])
         _check_commands(target, member, row)
@@ -188,10 +189,10 @@ def _check_via(member: Member, source: YamlValue) -> None:
     try:
         words = shlex.split(member.via)
     except ValueError as error:
-        raise source.wrong(f"{member.via!r}: {error}") from error
+        raise source.wrong(f"invalid command {member.via!r}: {error}") from error
     if words != [LOCAL] and not (len(words) > 1 and words[0] == "ssh"):
         raise source.wrong(
-            f"{member.via!r} is neither an ssh command nor {LOCAL}",
+            f"{member.via!r} is neither an ssh command nor '{LOCAL}'",
             hint=f"via: ssh HOST, or via: {LOCAL} for this machine",
         )
 
@@ -216,7 +217,9 @@ def _check_commands(target: Target, member: Member, row: YamlValue) -> None:
             if own
             else "the member has no commands"
         )
-        raise row.wrong(text, hint="add unit, container or pod, or custom commands with check")
+        raise row.wrong(
+            text, hint="add 'unit', 'container' or 'pod', or custom commands with 'check'"
+        )
 
 
 def _with_absolute_paths(target: Target, folder: Path) -> Target:

@@ -146,7 +146,7 @@ def read_name(text: str) -> tuple[Fault | None, Point]:
         )
     if fault is not None and fault not in faults_at(point.verb):
         raise BadRequest(
-            f"the fault {fault} cannot be injected at {point}",
+            f"the fault '{fault}' cannot be injected at {point}",
             hint=f"choose from {', '.join(faults_at(point.verb))}",
         )
     return fault, point

@@ -122,5 +122,5 @@ def test_trace_in_the_settings_file_differs_from_a_service_without_one() -> None
 
 
 def test_group_cannot_be_traced() -> None:
-    with pytest.raises(Failure, match="is a group of other services, and sends no requests"):
+    with pytest.raises(Failure, match="is a service group and sends no requests"):
         configured("both", {"group": ["a", "b"], "trace": True})

@@ -62,7 +62,7 @@ def test_step_that_failed_on_a_busy_machine_names_the_machine() -> None:
 
 
 def test_step_that_can_never_work_is_not_explained_by_load() -> None:
-    why = "slow n1 fsync 50ms: a real etcd does not support this fault"
+    why = "slow n1 fsync 50ms: --engine etcd does not support this fault"
 
     report = judged(aborted=why, refused=True)
 

@@ -29,7 +29,10 @@ NAMES = ["n1", "n2", "n3"]
         ("{link: {ways: client-n2, duplicate: 5%}}", "steps[0] link client-n2 duplicate 5%: --dup"),
         ("{slow: n1}", "steps[0] slow n1: specify what to slow down"),
         ("{slow: {nodes: n1, cpu: 100%}}", "steps[0] slow n1 cpu 100%: slow: Expected `float` < 1"),
-        ("{kill: {nodes: n1, signal: STOP}}", "steps[0] kill n1 signal STOP: SIGSTOP only pauses"),
+        (
+            "{kill: {nodes: n1, signal: STOP}}",
+            "steps[0] kill n1 signal STOP: cannot kill with SIGSTOP",
+        ),
         ("{transfer: n9}", "steps[0] transfer n9: no node matches 'n9'"),
         ("{partition: 'n1,n2/n2'}", "steps[0] partition n1,n2/n2: n2 is in two groups"),
         ("{expect: 'if true'}", "steps[0] expect if true: cannot parse the command"),

@@ -101,12 +101,12 @@ def test_paths_begin_at_the_folder_of_the_file(tmp_path):
         (
             "t.yaml",
             MEMBER.replace("  a:", "  leader:"),
-            "t.yaml:2: members.leader: invalid name 'leader'",
+            "t.yaml:2: members.leader: invalid member name 'leader'",
         ),
         (
             "t.yaml",
             f"{MEMBER}    unit: x\n  b: {{endpoint: 'a:2379', via: local, unit: x}}",
-            "t.yaml:6: members.b.endpoint: a has the same endpoint",
+            "t.yaml:6: members.b.endpoint: member a has the same endpoint",
         ),
         (
             "t.yaml",

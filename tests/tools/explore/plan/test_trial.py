@@ -33,8 +33,8 @@ def test_name_is_read(text, fault, point):
         ("down at app step 0", "is not a valid run name"),
         ("down at app step 1 #2", "is not a valid run name"),
         ("crahs at app put a", "did you mean 'crash'"),
-        ("lost at app range a", "the fault lost cannot be injected at app range a"),
-        ("down at app put a", "the fault down cannot be injected"),
+        ("lost at app range a", "the fault 'lost' cannot be injected at app range a"),
+        ("down at app put a", "the fault 'down' cannot be injected"),
     ],
 )
 def test_wrong_name_is_refused(text, message):
