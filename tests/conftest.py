@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import os
 import signal
 
@@ -11,6 +12,9 @@ from hypothesis import settings
 # grpcio's handler for fork() waits for its threads, at times for ever, and no alarm ends that wait.
 # No test uses gRPC in a forked child.
 os.environ["GRPC_ENABLE_FORK_SUPPORT"] = "0"
+
+# Python's default of 700 suits small programs. The suite has millions of objects.
+gc.set_threshold(50_000, 20, 100)
 
 pytest_plugins = ["tests.support.marks", "tests.support.skips", "tests.support.time_limit"]
 
@@ -28,6 +32,11 @@ def pytest_configure() -> None:
     ):
         if signal.getsignal(number) is signal.SIG_IGN:
             signal.signal(number, usual)
+
+
+def pytest_collection_finish() -> None:
+    """Exempt the collected tests from later garbage collections."""
+    gc.freeze()
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:

@@ -7,7 +7,6 @@ starts them with a changed copy, which replaces a function of the product first.
 from __future__ import annotations
 
 import sys
-from pathlib import Path
 
 import pytest
 
@@ -66,24 +65,25 @@ steps:
 
 
 @pytest.mark.parametrize(
-    ("bug", "drill", "count"),
+    ("bug", "nodes", "drill", "count"),
     [
+        # Several nodes with this bug may never converge, and the drill would wait for minutes.
+        pytest.param(ANSWERS_BEFORE_ITS_SYNC, 1, POWER_LOSS, "lost", id="answers before its sync"),
         pytest.param(
-            ANSWERS_BEFORE_ITS_SYNC,
-            POWER_LOSS,
-            "lost",
-            id="answers before its sync",
-        ),
-        pytest.param(
-            READS_WITHOUT_ASKING, PAUSE, "stale", id="reads without asking", marks=pytest.mark.smoke
+            READS_WITHOUT_ASKING,
+            3,
+            PAUSE,
+            "stale",
+            id="reads without asking",
+            marks=pytest.mark.smoke,
         ),
     ],
 )
-def test_planted_bug_is_detected(tmp_path: Path, bug: str, drill: str, count: str) -> None:
+def test_planted_bug_is_detected(tmp_path, bug, nodes, drill, count):
     start = tmp_path / "start.py"
     start.write_text(START.format(bug=bug))
     (tmp_path / "drill.yaml").write_text(drill)
-    cluster = LiveCluster(tmp_path / "home", "bad")
+    cluster = LiveCluster(tmp_path / "home", "bad", nodes)
     cluster.home.program = (sys.executable, "-I", str(start), "conclave.tools.cli")
     try:
         cluster.up("--timeout", "55s")

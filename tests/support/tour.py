@@ -68,9 +68,10 @@ class Recording:
 
 
 def anonymous(text: str) -> str:
+    # JSON comes first: a cluster ID with 16 decimal digits looks like a lease ID.
+    text = "\n".join(plain_json(line) for line in text.splitlines())
     text = re.sub(r"\b[0-9a-f]{13,16}\b", "LEASE", text)
-    text = re.sub(r"remaining\(\d+s\)", "remaining(SECONDS)", text)
-    return "\n".join(plain_json(line) for line in text.splitlines())
+    return re.sub(r"remaining\(\d+s\)", "remaining(SECONDS)", text)
 
 
 def plain_json(line: str) -> str:
