@@ -9,15 +9,16 @@ down, but its name is not known. So a later `kill n1` is not refused here.
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from fnmatch import fnmatchcase
 from random import Random
+from typing import Final
 
 from msgspec.structs import fields
 
 from conclave.cluster.management.commands import check_node_options
-from conclave.cluster.management.condition import NODE, parse
+from conclave.cluster.management.condition import HINT, NODE, parse
 from conclave.cluster.management.fault_commands import check_point, check_slow, impairment_of
 from conclave.cluster.management.methods import METHODS
 from conclave.cluster.management.params import OnNodes, parse_params
@@ -71,6 +72,11 @@ FIXED_RANDOM = Random(0)  # noqa: S311  only syntax and counts matter
 
 TOLERANT_SIZE = 3
 """The smallest cluster that can elect a leader while one member is down."""
+FAULT_EXAMPLES: Final[Mapping[type[Step], str]] = {
+    Link: "for example link: {ways: n1-n2, block: true}; or use delay, loss or profile",
+    Slow: "for example slow: {nodes: n1, cpu: 20%}; or use fsync, disk or clock",
+}
+"""Hints for steps without a fault. Those of the supervisor show command-line options."""
 
 
 @dataclass(slots=True)
@@ -220,8 +226,10 @@ def _unsupported(step: Step, client_links: bool) -> str:
             return "failpoints"
         case Kill(power_loss=True):
             return "power loss: etcd does not record what it has synced"
-        case Link() if step.duplicate or step.corrupt:
-            return "duplicated or corrupted data, which TCP repairs"
+        case Link() if step.duplicate or step.reorder or step.corrupt:
+            return "duplicated, reordered or corrupted data, which TCP repairs"
+        case Link() if step.count and not step.answer:
+            return "'count' without 'answer', because its links use TCP"
         case Link() if not client_links and any(CLIENT in re.split("[-:,]", w) for w in step.ways):
             return "faults on client links without `client-links: true`"
         case Partition() if not client_links and any(CLIENT in group for group in step.groups):
@@ -253,7 +261,14 @@ def _check_step(step: Step, path: str, expected: ExpectedState) -> None:
                 _check_single(step, path, expected)
             except ClusterError as error:
                 text = f"{path} {describe_step(step)}: {error.message}"
-                raise BadDrill(text, hint=error.hint, data={"key": path}) from error
+                raise BadDrill(text, hint=_hint(step, error), data={"key": path}) from error
+
+
+def _hint(step: Step, error: ClusterError) -> str:
+    """Return the hint of an error in the words of drill files."""
+    if error.hint.startswith("for example --"):
+        return FAULT_EXAMPLES.get(type(step), error.hint)
+    return error.hint.replace(HINT, f"{NEW_LEADER}, {COMPACTED}, {HINT}")
 
 
 def _check_single(step: Step, path: str, expected: ExpectedState) -> None:

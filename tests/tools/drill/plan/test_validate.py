@@ -77,6 +77,21 @@ def test_possible_step_is_accepted(steps: str) -> None:
     validate_drill(read_drill(f"steps: [{steps}]", "x.yaml", {}), NAMES)
 
 
+@pytest.mark.parametrize(
+    ("step", "hint"),
+    [
+        ("link: n1-n2", "link: {ways: n1-n2, block: true}"),
+        ("slow: n1", "slow: {nodes: n1, cpu: 20%}"),
+        ("wait: new-leader", "one of: new leader, compacted, healthy, "),
+    ],
+)
+def test_hint_uses_the_words_of_drill_files(step: str, hint: str) -> None:
+    with pytest.raises(BadDrill) as caught:
+        validate_drill(read_drill(f"steps: [{step}]", "x.yaml", {}), NAMES)
+
+    assert hint in caught.value.hint
+
+
 @pytest.mark.parametrize("size", [1, 2])
 def test_wait_for_an_impossible_leader_is_refused(size: int) -> None:
     steps = "{kill: leader}, {wait: new leader}, start"
@@ -102,6 +117,8 @@ def test_repeated_steps_are_walked_twice() -> None:
         ("failpoint: {point: raft.before-save, nodes: n1, action: panic}", "failpoints"),
         ("kill: {nodes: n1, power_loss: true}", "power loss:"),
         ("link: {ways: n1-n2, corrupt: 5%}", "TCP repairs"),
+        ("link: {ways: n1-n2, reorder: 5%}", "TCP repairs"),
+        ("link: {ways: n1-n2, loss: 5%, count: 3}", "'count' without 'answer'"),
         ("link: {ways: client-n2, delay: 5ms}", "client-links"),
         ("repeat: 2, steps: [{slow: {nodes: n1, disk: full}}]", "disk faults"),
     ],
@@ -124,7 +141,7 @@ def validate_lost_response(keys: str, ways: str) -> None:
     text = (
         f"cluster: {{settings: {{engine: etcd}}}}\n"
         f"services: {{app: {{run: x, replicas: 2, {keys}}}}}\n"
-        f"steps: [{{link: {{ways: '{ways}', answer: lost}}}}]"
+        f"steps: [{{link: {{ways: '{ways}', answer: lost, count: 1}}}}]"
     )
     drill = read_drill(text, "x.yaml", {})
     assert drill.cluster is not None
