@@ -20,9 +20,9 @@ from conclave.tools.drill.plan.file import STEP_LISTS
 from conclave.tools.drill.plan.notation import (
     PLAIN,
     fields_of,
+    options_of,
     plain_type,
     quantity_of,
-    spellings_of,
     write_value,
 )
 from conclave.tools.drill.plan.service import (
@@ -135,6 +135,9 @@ steps:
 `${NAME}` expands to an environment variable, and `$${NAME}` to a literal `${NAME}`. A variable that
 a command sets itself, as in `for i in 1 2; do echo ${i}; done`, is left to the shell. Random
 choices are determined by the drill's seed.
+
+In the keys of steps, services and budgets, `-` and `_` are interchangeable: `power-loss` is
+`power_loss`.
 """
 STEPS = """## Steps
 
@@ -185,7 +188,7 @@ def key_table(kind: type[msgspec.Struct]) -> str:
         (code(key), value_of(field), default_of(field), docs[field.name])
         for key, field in fields_of(kind).items()
     ]
-    for option, each in spellings_of(kind).items():
+    for option, each in options_of(kind).items():
         if each.value is None:
             value, text = value_of(fields_of(kind)[each.key]), f"Alias of `{each.key}`."
         else:

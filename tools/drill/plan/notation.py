@@ -51,10 +51,6 @@ SPELLINGS: Final = {
     "disk-full": Spelling("disk", "full"),
     "disk-error": Spelling("disk", "error"),
     "no-wait": Spelling("wait", False),
-    **{
-        option: Spelling(option.replace("-", "_"))
-        for option in ("power-loss", "restart-after", "one-way", "clock-rate", "depends-on")
-    },
 }
 
 
@@ -141,9 +137,20 @@ def fields_of(kind: type[msgspec.Struct]) -> dict[str, msgspec.structs.FieldInfo
     return {key_of(field.name): field for field in msgspec.structs.fields(kind)}
 
 
-def spellings_of(kind: type[msgspec.Struct]) -> dict[str, Spelling]:
-    """Return the options that may stand for keys of a class."""
+def options_of(kind: type[msgspec.Struct]) -> dict[str, Spelling]:
+    """Return the rows of `SPELLINGS` that apply to a class."""
     return {option: each for option, each in SPELLINGS.items() if each.key in fields_of(kind)}
+
+
+def spellings_of(kind: type[msgspec.Struct]) -> dict[str, Spelling]:
+    """Return the words that may stand for keys of a class: its options, each key with hyphens, and
+    each option with underscores."""
+    options = options_of(kind)
+    return {
+        **{key.replace("_", "-"): Spelling(key) for key in fields_of(kind) if "_" in key},
+        **{option.replace("-", "_"): each for option, each in options.items()},
+        **options,
+    }
 
 
 def read_struct(kind: type[Value], source: YamlValue) -> Value:
@@ -169,7 +176,7 @@ def _read_values(kind: type[msgspec.Struct], items: dict[str, YamlValue]) -> dic
     known, spellings = fields_of(kind), spellings_of(kind)
     for word, inner in items.items():
         if word not in known and word not in spellings:
-            raise inner.unknown("key", word, known)
+            raise inner.unknown("key", word, [*known, *options_of(kind)])
     values: dict[str, Any] = {}
     words: dict[str, str] = {}
     for word, inner in items.items():

@@ -62,6 +62,8 @@ def test_schema_accepts_commands_in_each_list_of_steps(step: str) -> None:
     [
         ("link: {ways: all, block: true, dup: 5%}", True),
         ("slow: {nodes: n1, disk-full: true, clock-rate: 1.1}", True),
+        ("slow: {nodes: n1, disk_full: true}", True),
+        ("exec: {command: a, allow-failure: true}", True),
         ("slow: {nodes: n1, disk-full: full}", False),
         ("kill: {nodes: n1, block: true}", False),
     ],

@@ -30,6 +30,10 @@ def drill_with(step: str) -> Drill:
         ("kill: {nodes: n1, KEYS}", "restart-after: 1s", "restart_after: 1s"),
         ("partition: {groups: n1, KEYS}", "one-way: true", "one_way: true"),
         ("start: {nodes: n1, KEYS}", "no-wait: true", "wait: false"),
+        ("slow: {nodes: n1, KEYS}", "disk_full: true", "disk: full"),
+        ("exec: {command: x, KEYS}", "allow-failure: true", "allow_failure: true"),
+        ("partition: {groups: n1, KEYS}", "majority-lost: true", "majority_lost: true"),
+        ("heal\nbudget: {KEYS}", "unavailable-max: 2s", "unavailable_max: 2s"),
         ("heal\nservices: {a: {run: x}, b: {run: y, KEYS}}", "depends-on: a", "depends_on: a"),
     ],
 )
@@ -48,6 +52,11 @@ def test_option_is_read_and_written_as_its_key(template: str, option: str, key: 
         ("slow: {nodes: n1, disk-full: full}", "slow.disk-full: expected true or false"),
         ("link: {ways: all, dup: often}", "mine.yaml:2: steps[0].link.dup: "),
         ("kill: {nodes: n1, block: true}", "unknown key 'block'"),
+        ("link: {ways: all, blok: true}", "did you mean block?"),
+        ("link: {nodes: all}", "block, blocked, corrupt, count, delay, dup, duplicate"),
+        ("slow: {nodes: n1, disk_ful: true}", "did you mean disk-full?"),
+        ("kill: {nodes: n1, power-los: true}", "did you mean power_loss?"),
+        ("kill: {nodes: n1, power-loss: true, power_loss: false}", "cannot be combined"),
     ],
 )
 def test_mistake_names_the_spelling_in_the_file(step: str, message: str) -> None:
