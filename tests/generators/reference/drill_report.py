@@ -58,7 +58,7 @@ If the drill checks a [service](services.md), the report starts with the service
 checks of its [guarantees](promises.md), a chart, and one sentence per fault. A table with one row
 per outage follows, with the unusual log lines since the fault. The line `failed` shows the
 percentage of failed requests overall and in the worst second. Failures before the first fault do
-not count.
+not count. The line `not tested` names each missing check, with the service key that it requires.
 
 | column | meaning |
 |---|---|
@@ -110,7 +110,9 @@ comparison of its retry for a conflict and ran the transaction again.
 ## Impact
 
 Each row shows the minimum, median and maximum of one metric over all faults, and its budget.
-`detect`, `elect`, `commit` and `client` are the consecutive phases of `unavailable`.
+`detect`, `elect`, `commit` and `client` are the consecutive phases of a failover, which starts at
+the fault. `unavailable` starts at the client's first failed or slow write, so it can differ from
+their sum. The table of [faults](#faults) shows the same metric as `outage`.
 
 | row | meaning |
 |---|---|
@@ -157,7 +159,7 @@ start of the fault.
 |---|---|
 | at, lasted | the start of the fault, relative to the start of the workload, and its duration |
 | detect, elect, commit, client | the end of each phase; see [Impact](#impact) |
-| outage | the longest write outage that the fault caused |
+| outage | the longest write outage that the fault caused; `unavailable` in [Impact](#impact) |
 | recover | the recovery time, measured from the end of the fault |
 | new leader | the next leader and its term |
 

@@ -70,6 +70,8 @@ class ServiceRun(msgspec.Struct, frozen=True, kw_only=True):
     failed: int = 0
     answers: tuple[ProbeResult, ...] = ()
     """The results of its probes; () = they are not known, as in older recordings."""
+    early_errors: dict[str, str] = {}
+    """The errors of outages that had begun before the load, by probe. They have no event."""
     down: str = ""
     """Why it did not answer any more after all faults had ended; "" = it did."""
     logs: dict[int, tuple[str, ...]] = {}
@@ -106,7 +108,8 @@ def service_results(
         answers = by_probe(service.answers, ended_ms)
         for probe, rows in answers.items():
             known = [each for each in outages if each.probe == probe]
-            outages += _silent_outages(probe, rows, known, injections, first_ms, ended_ms)
+            early = service.early_errors.get(probe, "")
+            outages += _silent_outages(probe, rows, known, injections, first_ms, ended_ms, early)
         outages.sort(key=lambda each: each.began_ms)
         lengths: dict[str, list[float]] = defaultdict(list)
         for each in outages:
@@ -248,18 +251,22 @@ def _silent_outages(
     injections: Sequence[Injection],
     first_ms: float,
     ended_ms: float,
+    early_error: str,
 ) -> Iterator[ServiceOutage]:
-    """Yield the outages in which no probe failed: its time limit is longer than users wait."""
+    """Yield the outages that no event reports: the probe's time limit is longer than users wait,
+    or the probe was already failing with `early_error` when the load began."""
+    served_ms = min((each.known_ms for each in answers if each.ok), default=inf)
     for began_ms, until_ms in silences(answers, first_ms, ended_ms):
         last_ms = ended_ms if until_ms is None else until_ms
         failures = (
             each.began_ms < last_ms and (each.ended_ms or ended_ms) > began_ms for each in known
         )
         if last_ms > first_ms and not any(failures):
+            silence = f"no response for {(last_ms - began_ms) / 1e3:.1f} s"
             yield ServiceOutage(
                 began_ms=began_ms,
                 ended_ms=until_ms,
-                error=f"no response for {(last_ms - began_ms) / 1e3:.1f} s",
+                error=early_error if early_error and began_ms < served_ms else silence,
                 injection=_cause(injections, last_ms),
                 probe=probe,
             )

@@ -278,8 +278,10 @@ def await_steady(
         if since_s is not None and now_s - since_s >= steady.for_ms / 1e3:
             return
         if now_s > deadline_s:
-            what = "a service" if last.startswith("service ") else "the cluster"
-            raise NotSteady(f"{what} was not steady: {last}", hint="conclave status")
+            what = "the cluster was not steady"
+            if last.startswith("service "):
+                what = "a service was failing before the first fault"
+            raise NotSteady(f"{what}: {last}", hint="conclave status")
         time.sleep(POLL_S)
 
 

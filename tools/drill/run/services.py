@@ -9,6 +9,7 @@ from __future__ import annotations
 import os
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
+from math import inf
 from pathlib import Path
 from typing import Any, Final
 
@@ -226,6 +227,11 @@ def service_run(
         probes=len(known),
         failed=sum(not each.ok for each in known),
         answers=answers,
+        early_errors={
+            each.get("probe", ""): hide(each["error"])
+            for each in row["outages"]
+            if each["began_ms"] <= -offset_ms < (each["ended_ms"] or inf)
+        },
         promises=promises,
         lines=timed_lines(paths, began_at_ms, hide),
         logs={

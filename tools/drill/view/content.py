@@ -57,6 +57,7 @@ from conclave.tools.drill.view.service_summary import (
     fault_sentences,
     service_figures,
     service_highlights,
+    untested_figures,
 )
 from conclave.tools.drill.view.story import Fault, faults, tone
 from conclave.tools.drill.view.target import target_blocks
@@ -349,7 +350,7 @@ def service_blocks(report: Report) -> list[Block]:
     limits = [limit_item(report, line) for line in report.budget if "." in line.name]
     own, among_requests = own_checks(report), summary_log_lines(report)
     return [
-        *map(service_figures, report.services),
+        *(of(each) for each in report.services for of in (service_figures, untested_figures)),
         Items("budget", limits),
         Items("checks", [check_item(report, each) for each in report.checks if each not in own]),
         Note(leader_loss_note(report.leader_loss) if report.services else ""),

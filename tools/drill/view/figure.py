@@ -87,7 +87,7 @@ def slow_note(report: Report) -> str:
         return ""
     return (
         f"with a leader, only responses slower than {format_measured(report.stall_ms)} "
-        "count as an outage"
+        "count as an outage (twice the p99 latency before the first fault)"
     )
 
 

@@ -58,24 +58,29 @@ def service_highlights(report: Report) -> list[Highlight]:
 
 
 def service_figures(service: ServiceResult) -> Items:
-    """Return the figures of a service, and the keys that would measure more."""
+    """Return the figures of a service."""
     items = [
         Item(f"{each.label} {each.value}", meaning=each.below) for each in highlights_of(service)
     ]
     if service.restarts:
         items.append(Item(f"exited, recovered after {plural(service.restarts, 'restart')}"))
-    figures = {
-        "leads": service.no_leader_max_ms,
-        "writes": service.writes if has_acked_writes(service) else None,
-        "fresh": service.stale_max_ms,
-    }
-    missing = ["probe"] * (not service.probes) + [key for key in figures if figures[key] is None]
-    if service.silent_leader:
-        missing.append(f"two leaders ('leads' of {service.silent_leader} timed out)")
-    elif service.no_leader_max_ms is not None and service.two_leaders_max_ms is None:
-        missing.append("replicas")
-    items += [Item(f"{NOT_TESTED}: {', '.join(missing)}")] if missing else []
     return Items("service", [Item(service.name), *items])
+
+
+def untested_figures(service: ServiceResult) -> Items:
+    """Return what was not measured, each with the key of the service that would measure it."""
+    measured = {
+        "outages (probe)": service.probes > 0,
+        "split brain (leads)": service.no_leader_max_ms is not None,
+        "lost writes (writes)": has_acked_writes(service),
+        "stale reads (fresh)": service.stale_max_ms is not None,
+    }
+    missing = [name for name, done in measured.items() if not done]
+    if service.silent_leader:
+        missing.append(f"split brain ('leads' of {service.silent_leader} timed out)")
+    elif service.no_leader_max_ms is not None and service.two_leaders_max_ms is None:
+        missing.append("split brain (replicas)")
+    return Items(NOT_TESTED, [Item(each) for each in missing])
 
 
 def fault_sentences(report: Report) -> list[Note]:
@@ -115,8 +120,8 @@ def _effects(report: Report, fault: Injection) -> str:
         longest: dict[str, float] = {}
         earlier: list[str] = []
         effects: list[tuple[str, ServiceOutage | ServiceSpan]] = [
-            *((f"an outage{f' of {e.probe}' if e.probe else ''}", e) for e in service.outages),
-            *((FINDING_NAMES[e.kind], e) for e in service.spans if e.kind in SPANS),
+            *((f"was unavailable{f' ({e.probe})' if e.probe else ''}", e) for e in service.outages),
+            *((f"had {FINDING_NAMES[e.kind]}", e) for e in service.spans if e.kind in SPANS),
         ]
         for name, effect in effects:
             length_ms = effect.length_ms(report.duration_ms)
@@ -126,8 +131,9 @@ def _effects(report: Report, fault: Injection) -> str:
                 earlier.append(name)
         subject = short(service.name, TEXT_MAX)
         if longest:
-            said = (f"{name} for {format_measured(ms)}" for name, ms in longest.items())
-            sentences.append(f"{subject} had {', '.join(said)}")
+            said = [f"{name} for {format_measured(ms)}" for name, ms in longest.items()]
+            sentences.append(f"{subject} {listed(said, 'and')}")
         if lasting := [name for name in dict.fromkeys(earlier) if name not in longest]:
-            sentences.append(f"{subject} still had {', '.join(lasting)}")
+            still = f"still {listed(lasting, 'and')}".replace("still was", "was still")
+            sentences.append(f"{subject} {still}")
     return "; ".join(sentences[: 2 * SERVICES_MAX])

@@ -34,7 +34,6 @@ from conclave.tools.drill.view.story import course_rows
 from conclave.tools.drill.view.trace import gist, is_problem, left_out_text, moment, row_text
 from conclave.tools.drill.view.word import plural, short
 from conclave.tools.terminal.view.colour import PLAIN, Paint
-from conclave.tools.terminal.view.status_view import number
 from conclave.tools.terminal.view.table import GAP, columns, printable, width
 
 WIDTH: Final = 80
@@ -150,7 +149,7 @@ def table_lines(table: Table, paint: Paint) -> list[str]:
         ]
         for place, row in enumerate(rows)
     ]
-    more = [f"  {number(hidden)} more {table.name} in the report"] if hidden else []
+    more = [f"  {plural(hidden, 'more row')} in the report"] if hidden else []
     return [*columns(written), *more]
 
 

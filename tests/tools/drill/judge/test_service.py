@@ -6,10 +6,11 @@ from msgspec.structs import replace
 from conclave.tools.drill.judge.judge import judge_run
 from conclave.tools.drill.judge.promise import PromiseRun
 from conclave.tools.drill.judge.service import ServiceRun, service_results
+from conclave.tools.drill.judge.users import ProbeResult
 from conclave.tools.drill.plan.service import ServiceBudget
 from conclave.tools.drill.report.document import Outcome
 from conclave.tools.drill.view.service import service_rows
-from conclave.tools.drill.view.service_summary import service_figures
+from conclave.tools.drill.view.service_summary import untested_figures
 from tests.tools.drill.judge.test_judge import play
 from tests.tools.drill.row import fault
 
@@ -61,6 +62,17 @@ def test_outage_before_the_first_step_or_after_the_run_does_not_count(first_ms, 
     (lockd,) = service_results([LOCKD], OUTAGE, [fault(first_ms)], ended_ms)
 
     assert lockd.outages == ()
+
+
+def test_outage_that_began_before_the_drill_keeps_its_error():
+    """No event of the run reports it. A later silence is another outage."""
+    failed = [ProbeResult("", 100.0 * number, 5.0, False) for number in range(30)]
+    answers = (*failed, ProbeResult("", 3_000.0, 5.0, True), ProbeResult("", 3_100.0, None, False))
+    known = replace(LOCKD, answers=answers, early_errors={"": "HTTP status 503"})
+
+    (lockd,) = service_results([known], [], [], 6_100.0)
+
+    assert [each.error for each in lockd.outages] == ["HTTP status 503", "no response for 3.0 s"]
 
 
 def test_service_that_a_step_killed_has_not_died():
@@ -151,7 +163,11 @@ def test_single_replica_says_nothing_about_two_leaders():
     (lockd,) = service_results([alone], [], [], 200.0)
 
     assert (lockd.two_leaders_max_ms, lockd.no_leader_max_ms) == (None, 0)
-    assert service_figures(lockd).items[-1].text == "not tested: writes, fresh, replicas"
+    assert [each.text for each in untested_figures(lockd).items] == [
+        "lost writes (writes)",
+        "stale reads (fresh)",
+        "split brain (replicas)",
+    ]
 
 
 def test_list_without_any_id_points_to_its_format():

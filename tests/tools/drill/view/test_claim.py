@@ -303,7 +303,7 @@ def test_outage_that_lasts_into_the_next_fault_is_named_for_both() -> None:
 
     text = views_of(replace(report, services=services)).terminal
 
-    assert re.search("Fault 1.*app had an outage for 95 ms.*Fault 2.*app still had an outage", text)
+    assert re.search("Fault 1.*app was unavailable for 95 ms.*Fault 2.*was still unavailable", text)
 
 
 def test_terminal_explains_the_columns_of_a_service_outage() -> None:

@@ -101,7 +101,7 @@ def test_report_lines_of_many_faults_choose_the_longest_gaps() -> None:
     worst = max(report.failovers, key=lambda found: found.unavailable_ms)
     text = "\n".join(report_lines(report))
 
-    assert "20 more faults in the report" in text
+    assert "20 more rows in the report" in text
     assert re.search(rf"^ *{(worst.injection + 1) // 2} +kill leader", text, re.M)
 
 
