@@ -113,7 +113,7 @@ def print_findings(session: Session, service: str, found: Mapping[str, Finding])
 def finding_lines(found: Mapping[str, Finding], paint: Paint) -> list[str]:
     """The table: each weakness, whether it was found, its cost, and the usual fix."""
     words = {True: ("FOUND", "red"), False: ("no", "green"), None: ("not tested", "yellow")}
-    titles = ("FAULT", "CLIENT WEAKNESS", "FOUND", "IMPACT", "SUGGESTED FIX")
+    titles = ("FAULT", "CLIENT WEAKNESS", "RESULT", "IMPACT", "SUGGESTED FIX")
     rows = [
         [
             fault,
@@ -128,11 +128,12 @@ def finding_lines(found: Mapping[str, Finding], paint: Paint) -> list[str]:
 
 
 def evidence_lines(found: Mapping[str, Finding]) -> list[str]:
-    """What each drill has found, and the last log lines of a service that has exited."""
+    """What each drill has found, the reasons that the table cuts off, and the last log lines of a
+    service that has exited."""
     lines = []
     for fault, each in found.items():
-        if each.found or each.log:
-            lines.append(f"  {fault}: {short(each.reason, LINE_MAX)}")
+        if each.found or each.log or len(each.reason) > REASON_MAX:
+            lines.append(f"  {fault}: {short(each.reason, 2 * LINE_MAX)}")
             lines += [f"    | {short(line, LINE_MAX)}" for line in each.log[-LOG_LINES:]]
     return lines
 

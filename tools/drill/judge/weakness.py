@@ -98,7 +98,7 @@ def verdict(trial: Trial, report: Report) -> Finding:
     weakness, result = seen.weakness, seen.result
     cost, wrong = _cost(seen), symptoms(seen)
     if any(each.certain for each in wrong):
-        return _found(cost, wrong[0])
+        return _found(cost, _with_own_remedy(wrong, weakness.remedy))
     if seen.faults and all(each.idle for each in seen.faults):
         return Finding(reason="the fault did not affect its traffic")
     if why := _inconclusive(report, has_symptoms=bool(wrong)):
@@ -155,6 +155,15 @@ def with_finding(report: Report, trial: Trial) -> Report:
 
 def _found(cost: Finding, symptom: Symptom) -> Finding:
     return replace(cost, found=True, reason=symptom.text, remedy=symptom.remedy)
+
+
+def _with_own_remedy(wrong: list[Symptom], remedy: str) -> Symptom:
+    """Return the first symptom. A wrong write must not hide the fix for the drill's own weakness,
+    if the service shows that too."""
+    first = wrong[0]
+    if first.kind in ("lost", "duplicated") and remedy in {each.remedy for each in wrong[1:]}:
+        return first._replace(remedy=f"{remedy}; {first.remedy}")
+    return first
 
 
 def _cost(seen: Observation) -> Finding:

@@ -20,6 +20,7 @@ from conclave.tools.drill.report.document import (
     ServicePhase,
     ServiceResult,
     ServiceSpan,
+    ServiceWrites,
     Window,
 )
 from tests.support.drill_report import leader_kill
@@ -307,6 +308,23 @@ def test_replica_has_to_take_over_after_it_has_lost_its_lease(led_again_ms, foun
 )
 def test_advice_follows_from_what_was_seen(name, known, remedy):
     assert verdict(trial(name), known).remedy == remedy
+
+
+def test_advice_for_a_wrong_write_follows_that_for_the_weakness_of_the_row():
+    hung = outage(1_000, 8_000).services[0].outages
+    writes = ServiceWrites(acked=9, unanswered=0, lost=(), doubled=(7,))
+    own = WEAKNESSES["pause"].remedy
+
+    assert verdict(trial("pause"), report(writes=writes)).remedy == symptom.COMPARE
+    both = verdict(trial("pause"), report(writes=writes, outages=hung))
+    assert both.remedy == f"{own}; {symptom.COMPARE}"
+
+
+def test_reason_that_the_table_cuts_off_is_printed_below_it():
+    reason = f"{'long ' * 40}error: 503"
+
+    assert evidence_lines({"kill": Finding(undecided=True, reason=reason)}) == [f"  kill: {reason}"]
+    assert evidence_lines({"kill": Finding(reason="it holds no lease")}) == []
 
 
 def test_row_quotes_the_last_lines_of_a_service_that_has_exited():
