@@ -19,7 +19,7 @@ from conclave.tools.terminal.view.health_view import (
     reason_lines,
     verdict,
 )
-from conclave.tools.terminal.view.status_view import NONE, number
+from conclave.tools.terminal.view.status_view import NONE, index, number
 from conclave.tools.terminal.view.table import printable
 
 NODE_COLUMNS = ("NODE", "ROLE", "STATE", "HEALTH", "APPLIED", "LAG", "WRITE p99", "CPU", "RSS")
@@ -39,8 +39,8 @@ def headline(status: StatusDocument) -> Text:
     text.append(f"  {quorum_text(status['quorum'])}\n")
     parts = [
         f"leader {printable(status['leader'] or NONE)}",
-        f"term {number(status['term'])}",
-        f"commit {number(status['commit'])}",
+        f"term {index(status['term'])}",
+        f"commit {index(status['commit'])}",
         f"leaderless {status['leaderless_ms'] / 1e3:.1f} s",
         f"uptime {format_duration(status['uptime_ms'])}",
     ]
@@ -62,7 +62,7 @@ def node_row(node: NodeDocument) -> list[Text]:
         Text(printable(node["role"]), "bold green" if node["role"] == "leader" else ""),
         Text(printable(state), style),
         Text(printable(health), HEALTH_COLOURS.get(health, "")),
-        Text(number(node["applied"]), justify="right"),
+        Text(index(node["applied"]), justify="right"),
         Text(number(node["lag"]), justify="right"),
         Text(format_measured(node["write_p99_ms"]), justify="right"),
         Text(NONE if cpu is None else f"{cpu:.0f}%", justify="right"),

@@ -91,8 +91,8 @@ def headline(document: StatusDocument, paint: Paint) -> str:
         paint(state_text(state), STATE_COLOURS.get(state.lower(), ""), "bold"),
         *([] if document["engine"] == "conclave" else [f"engine {printable(document['engine'])}"]),
         f"leader {printable(document['leader'] or NONE)}",
-        f"term {number(document['term'])}",
-        f"commit {number(document['commit'])}",
+        f"term {index(document['term'])}",
+        f"commit {index(document['commit'])}",
         quorum_text(quorum),
         f"leaderless {document['leaderless_ms'] / 1000:.2f} s total ({elections} {noun})",
         f"uptime {format_duration(document['uptime_ms'])}",
@@ -173,6 +173,11 @@ def number(value: int | None) -> str:
     return NONE if value is None else f"{value:,}".replace(",", "\N{NARROW NO-BREAK SPACE}")
 
 
+def index(value: int | None) -> str:
+    """A term or a log index, in plain digits as etcdctl prints it."""
+    return NONE if value is None else str(value)
+
+
 def state_cell(node: NodeDocument, paint: Paint) -> str:
     """The process state, with the exit code or signal of a process that ended."""
     state, ended = node["state"], node["exit"]
@@ -197,7 +202,7 @@ def applied_cell(node: NodeDocument, _: Paint) -> str:
     """The applied index, with its age if it is older than a second."""
     applied, age = node["applied"], node["age_ms"]
     stale = applied is not None and age is not None and age > STALE_MS
-    return f"{number(applied)} ({format_duration(age or 0)} ago)" if stale else number(applied)
+    return f"{index(applied)} ({format_duration(age or 0)} ago)" if stale else index(applied)
 
 
 def rtt_cell(node: NodeDocument, _: Paint) -> str:
@@ -245,7 +250,7 @@ COLUMNS: Sequence[tuple[str, Cell]] = (
     ("PID", pid_cell),
     ("UPTIME", uptime_cell),
     ("RESTARTS", lambda node, _: str(node["restarts"])),
-    ("TERM", lambda node, _: number(node["term"])),
+    ("TERM", lambda node, _: index(node["term"])),
     ("LEADER", lambda node, _: printable(node["leader"] or NONE)),
     ("APPLIED", applied_cell),
     ("LAG", lambda node, _: number(node["lag"])),

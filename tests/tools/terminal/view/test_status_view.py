@@ -10,8 +10,6 @@ from conclave.cluster.model.document import Exit, LinkDocument, NodeDocument, St
 from conclave.tools.terminal.view.status_view import status_lines
 from tests.support.status_document import health_document, node_document, status_document
 
-THIN = "\N{NARROW NO-BREAK SPACE}"
-
 
 def row_of(lines: list[str], name: str) -> str:
     """The table row of one node."""
@@ -27,12 +25,12 @@ def test_status_lines_headline_and_row() -> None:
     lines = status_lines(status_document())
 
     assert lines[0] == (
-        f"default  healthy, tolerates 1 failure  READY  leader n2  term 7  commit 18{THIN}204"
+        "default  healthy, tolerates 1 failure  READY  leader n2  term 7  commit 18204"
         "  3 of 3 voters up, 2 needed  leaderless 0.31 s total (2 elections)  uptime 4m12s"
     )
     assert lines[1].split()[:3] == ["NODE", "ROLE", "STATE"]
     assert " ".join(row_of(lines, "n1").split()) == (
-        "n1 follower running healthy 24112 4m12s 0 18 204 0 8.2 ms 0.21 / 0.9 ms 1.8 ms 2% 61M"
+        "n1 follower running healthy 24112 4m12s 0 18204 0 8.2 ms 0.21 / 0.9 ms 1.8 ms 2% 61M"
         " 127.0.0.1:2379 -"
     )
 
@@ -102,7 +100,7 @@ def test_status_lines_missing_figures_are_dashes() -> None:
 def test_status_lines_stale_figure_carries_its_age() -> None:
     node = node_document("n1", state="paused", age_ms=4_100.0)
 
-    assert f"18{THIN}204 (4s ago)" in row_of(status_lines(status_document(node)), "n1")
+    assert "18204 (4s ago)" in row_of(status_lines(status_document(node)), "n1")
 
 
 @pytest.mark.parametrize("state", ["running", "paused"])
