@@ -56,7 +56,11 @@ class EtcdSettings:
         "periodic", "Retain history by time or by revision count.", choices=("periodic", "revision")
     )
     auto_compaction_retention: str = _setting(
-        "0", "History to keep: 1 (hour), 30m, or N revisions.", metavar="TIME|N", default_text="all"
+        "0",
+        "History to keep: a duration such as 30m, or a number of hours. With "
+        "--auto-compaction-mode revision, a number of revisions.",
+        metavar="TIME|N",
+        default_text="all",
     )
     """History to keep: hours (`1`), a duration (`30m`) or a number of revisions; 0 = all."""
     lease_checkpoint_interval_ms: int = _setting(

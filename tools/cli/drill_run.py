@@ -13,7 +13,7 @@ import click
 
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.model.errors import NotRunning
-from conclave.tools.cli.framework.chosen_cluster import connect
+from conclave.tools.cli.framework.chosen_cluster import connect, failure_from
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session
 from conclave.tools.cli.launch_progress import tilde
@@ -32,6 +32,7 @@ if TYPE_CHECKING:
 
 
 FILES = (".yaml", ".yml", ".json", ".toml", ".py")
+OWN_HINT = "add --own to run the drill on a temporary cluster"
 
 
 def find_drill(session: Session, name: str, *, found: bool = False, kube: bool = False) -> Drill:
@@ -181,14 +182,16 @@ def running_cluster(session: Session) -> ClusterClient | None:
     """The running cluster; None = none is running.
 
     Raises:
-        NotRunning: the cluster that `-c` names is not running.
+        Failure: the cluster that `-c` names is not running.
     """
     client = connect(session)
     try:
         client.ping()
-    except NotRunning:
+    except NotRunning as error:
         if session.cluster:
-            raise
+            failure = failure_from(error, session)
+            failure.hint = "; or ".join(filter(None, [failure.hint, OWN_HINT]))
+            raise failure from error
         return None
     return client
 

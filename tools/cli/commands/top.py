@@ -28,7 +28,13 @@ def top_command(session: Session, refresh: float, read_only: bool) -> None:
 
     Keyboard shortcuts act on the selected node or link. Press ? to list them.
     """
-    if session.json or not (sys.stdin.isatty() and sys.stdout.isatty()):
+    if session.json:
+        raise Failure(
+            "conclave top is interactive and has no JSON output",
+            code=Exit.USAGE,
+            hint="conclave status --watch --json",
+        )
+    if not (sys.stdin.isatty() and sys.stdout.isatty()):
         raise Failure(
             "conclave top requires a terminal",
             code=Exit.USAGE,

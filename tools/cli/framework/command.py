@@ -108,7 +108,7 @@ def common_options() -> list[click.Option]:
             is_flag=True,
             is_eager=True,  # before callbacks of other options print something
             callback=store_quiet,
-            help="Print only errors.",
+            help="Hide progress and success messages.",
             **shared,
         ),
     ]

@@ -277,3 +277,11 @@ def test_drill_on_kubernetes_names_the_missing_program_at_once(
 
     assert refused.exit_code == Exit.NOT_FOUND
     assert "kube-apiserver not found" in refused.stderr
+
+
+def test_run_on_a_stopped_cluster_suggests_a_temporary_one(run: RunConclave) -> None:
+    result = run("drill", "run", "leader-kill", "-c", "gone")
+
+    assert result.exit_code == Exit.NOT_RUNNING
+    assert "conclave up -c gone" in result.stderr
+    assert "add --own" in result.stderr
