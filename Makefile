@@ -21,7 +21,7 @@ compile: .venv/installed ; $(BIN)/python -m compileall -q conclave conclave/*/
 test: check compile ; $(PYTEST) -n 3 -m "smoke or not (e2e or slow)"
 test-rest: compile
 	$(PYTEST) -n $(JOBS) -m "(e2e or slow) and not (smoke or quiet)"; parallel=$$?; \
-	$(PYTEST) -m quiet && exit $$parallel
+	$(PYTEST) -n 2 --dist worksteal -m quiet && exit $$parallel
 test-all: test test-rest
 test-fast: compile ; $(PYTEST) -n 2 -m "not (e2e or slow)"
 install-check: .venv/installed ; $(BIN)/python -m tests.install

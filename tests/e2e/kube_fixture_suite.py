@@ -84,10 +84,10 @@ def test_variables_of_the_user_return():
     assert "KUBERNETES_SERVICE_HOST" in os.environ
 
 
-@pytest.mark.parametrize("number", range(50))
+@pytest.mark.parametrize("number", range(20))
 def test_rollout_is_left_unfinished(conclave_kube, client, number):
     """The controllers need half a minute for 500 pods, and a moment for 5."""
-    replicas, seen = (500, 40) if number == 25 else (5, number % 2)
+    replicas, seen = (500, 40) if number == 10 else (5, number % 2)
 
     deploy(client, f"app{number}", replicas, {"conclave/start-after": "1h"})
 

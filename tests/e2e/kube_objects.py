@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import threading
+import time
 from contextlib import suppress
 from itertools import count
 from typing import Self
@@ -12,6 +13,8 @@ from tests.support.live_cluster import DEADLINE_S
 
 LAST = "own-last"
 ALREADY_EXISTS = 409
+PAUSE_S = 0.03
+"""Without a pause, the writer takes the CPU from the controllers."""
 
 
 class ConfigMaps:
@@ -63,6 +66,7 @@ class ConfigMaps:
             if self._stopping:
                 break
             self._write(f"own-{number:06}")
+            time.sleep(PAUSE_S)
         while LAST not in self.acknowledged:
             self._write(LAST)
 

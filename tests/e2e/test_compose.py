@@ -11,9 +11,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.containers import DEADLINE_S, Podman, need_podman, until
+from tests.support.containers import DEADLINE_S, Podman, need_podman
 from tests.support.etcdctl import Etcdctl
 from tests.support.other_host import own_network
+from tests.support.polling import until
 
 pytestmark = pytest.mark.e2e
 HOST = Etcdctl(["127.0.0.1:2379"])

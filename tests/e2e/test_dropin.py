@@ -30,9 +30,9 @@ from tests.support.dropin import (
     Seat,
     get,
     put,
-    until,
 )
 from tests.support.etcdctl import Etcdctl
+from tests.support.polling import until
 
 INSECURE = "serving client traffic insecurely; this is strongly discouraged!"
 

@@ -19,9 +19,9 @@ from tests.support.dropin import (
     Trio,
     get,
     put,
-    until,
     written,
 )
+from tests.support.polling import until
 
 BIG = 3 << 20
 

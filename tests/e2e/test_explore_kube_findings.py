@@ -15,9 +15,9 @@ import yaml
 from conclave.tools.explore.objects.compare import Difference
 from conclave.tools.pytest.clusters import new_cluster
 from conclave.tools.pytest.explore import SearchFailed
-from conclave.tools.pytest.kube import SharedPlane, new_plane
+from conclave.tools.pytest.kube import SharedPlane
 from tests.support.conclave_process import ConclaveHome
-from tests.support.control_plane import NEEDS_ALL, SEARCH_PATH, needs
+from tests.support.control_plane import NEEDS_ALL, SEARCH_PATH, needs, unprobed_plane
 
 pytestmark = [
     NEEDS_ALL,
@@ -60,7 +60,7 @@ def plane(clusters, tmp_path_factory):
             patch.setenv(name, value)
         patch.chdir(EXPLORED)
         try:
-            with new_cluster({"nodes": 1}) as cluster, new_plane(cluster) as kube:
+            with new_cluster({"nodes": 1}) as cluster, unprobed_plane(cluster) as kube:
                 yield SharedPlane(kube)
         finally:
             home.close()

@@ -10,9 +10,10 @@ import pytest
 
 from conclave.cluster.model.errors import Degraded
 from conclave.tools.cli.framework.exit import Exit
-from tests.support.dropin import Fixture, Seat, Started, until
+from tests.support.dropin import Fixture, Seat, Started
 from tests.support.etcdctl import Etcdctl
 from tests.support.live_cluster import LiveCluster
+from tests.support.polling import until
 
 pytestmark = pytest.mark.e2e
 

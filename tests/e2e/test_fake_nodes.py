@@ -16,6 +16,7 @@ import pytest
 
 from conclave.tools.kube.fake_addresses import NODE_POOL
 from tests.support.control_plane import DEADLINE_S, NEEDS_ALL, ControlPlane, needs
+from tests.support.polling import until
 
 pytestmark = [pytest.mark.e2e, NEEDS_ALL]
 
@@ -37,7 +38,7 @@ class Namespace:
         self.until(lambda: self.client.names(f"{self.core}/serviceaccounts"))
 
     def until(self, holds):
-        self.plane.await_true(holds, f"line {holds.__code__.co_firstlineno}")
+        until(holds, f"line {holds.__code__.co_firstlineno}")
 
     def add_pod(self, name, annotations=None, **spec):
         pod = template(annotations, **spec)

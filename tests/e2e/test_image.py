@@ -12,8 +12,9 @@ from pathlib import Path
 import pytest
 
 from conclave.tools.cli.framework.exit import Exit
-from tests.support.containers import Podman, need_podman, until
+from tests.support.containers import Podman, need_podman
 from tests.support.etcdctl import BINARY, Etcdctl
+from tests.support.polling import until
 from tests.support.ports import free_block
 
 pytestmark = pytest.mark.e2e

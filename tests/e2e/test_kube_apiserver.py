@@ -18,6 +18,7 @@ from tests.e2e.kube_objects import ConfigMaps
 from tests.support.control_plane import NEEDS_BOTH, PLACES, ControlPlane
 from tests.support.kube_client import Document, KubeClient, Refused
 from tests.support.live_cluster import LiveCluster
+from tests.support.polling import until
 
 pytestmark = [pytest.mark.e2e, NEEDS_BOTH]
 
@@ -29,6 +30,48 @@ GONE = 410
 PAUSE_MS = 2_000
 STORE_FLAGS = ("--etcd-compaction-interval=5s", "--event-ttl=5s")
 """Both happen within the time of a test."""
+
+
+@pytest.fixture
+def only_api_server(tmp_path_factory: pytest.TempPathFactory) -> list[str]:
+    """Options of `kube up` that start no other part."""
+    folder = tmp_path_factory.mktemp("programs")
+    (folder / "kube-apiserver").symlink_to(require("kube-apiserver", PLACES))
+    return ["--bin", str(folder)]
+
+
+def test_objects_and_control_plane_return_with_a_real_etcd_over_tls(
+    fresh: Callable[..., LiveCluster], only_api_server: list[str]
+) -> None:
+    cluster = fresh(1, "--engine=etcd", "--tls")
+    with ControlPlane(cluster, *only_api_server) as plane:
+        plane.client.create("/api/v1/namespaces", "kept")
+        cluster.down()
+        cluster.up()
+        until(plane.ready, "the API server is ready")
+
+        assert "kept" in plane.client.names("/api/v1/namespaces")
+
+
+def test_lists_are_right_after_a_restore_over_tls(
+    fresh: Callable[..., LiveCluster], only_api_server: list[str], tmp_path: Path
+) -> None:
+    cluster, file, path = fresh(1, "--tls"), str(tmp_path / "saved.db"), f"{DEFAULT}/configmaps"
+    with ControlPlane(cluster, *only_api_server) as plane:
+        until(lambda: plane.client.text(DEFAULT)[0] == 200, "the default namespace")
+        plane.client.create(path, "before")
+        cluster.home.done("-c", cluster.name, "snapshot", "save", file)
+        plane.client.create(path, "later")
+        plane.client.delete(f"{path}/before")
+
+        told = cluster.home.done("-c", cluster.name, "snapshot", "restore", file, "--yes")
+
+        assert "apiserver" in told
+        assert plane.client.names(path) == ["before"]
+        assert refused(plane.client, f"{path}/later") == 404
+
+
+# The other tests share one control plane. They come last, so that it does not idle meanwhile.
 
 
 @pytest.fixture(scope="module")
@@ -63,7 +106,7 @@ def test_deployment_makes_pods_scales_and_is_collected(plane: ControlPlane) -> N
     client.delete(f"{DEPLOYMENTS}/web")
 
     await_pods(plane, 0)
-    plane.await_true(lambda: client.names(REPLICA_SETS) == [], "no replica set")
+    until(lambda: client.names(REPLICA_SETS) == [], "no replica set")
 
 
 def test_namespace_is_emptied_and_deleted(plane: ControlPlane) -> None:
@@ -73,7 +116,7 @@ def test_namespace_is_emptied_and_deleted(plane: ControlPlane) -> None:
 
     client.delete("/api/v1/namespaces/short")
 
-    plane.await_true(lambda: "short" not in client.names("/api/v1/namespaces"), "no namespace")
+    until(lambda: "short" not in client.names("/api/v1/namespaces"), "no namespace")
 
 
 def test_event_expires_by_a_lease(plane: ControlPlane) -> None:
@@ -83,7 +126,7 @@ def test_event_expires_by_a_lease(plane: ControlPlane) -> None:
     plane.client.create(events, "brief", involvedObject=about, reason="Test")
 
     assert "brief" in plane.client.names(events)
-    plane.await_true(lambda: "brief" not in plane.client.names(events), "the event's end")
+    until(lambda: "brief" not in plane.client.names(events), "the event's end")
 
 
 def test_pages_are_of_one_revision_until_it_is_compacted(plane: ControlPlane) -> None:
@@ -100,46 +143,7 @@ def test_pages_are_of_one_revision_until_it_is_compacted(plane: ControlPlane) ->
     found = [item["metadata"]["name"] for item in first["items"]] + client.names(rest)
 
     assert [name for name in found if name.startswith("page-")] == sorted(names)
-    plane.await_true(lambda: refused(client, rest) == GONE, "a compaction")
-
-
-@pytest.fixture
-def only_api_server(tmp_path_factory: pytest.TempPathFactory) -> list[str]:
-    """Options of `kube up` that start no other part."""
-    folder = tmp_path_factory.mktemp("programs")
-    (folder / "kube-apiserver").symlink_to(require("kube-apiserver", PLACES))
-    return ["--bin", str(folder)]
-
-
-def test_objects_and_control_plane_return_with_a_real_etcd_over_tls(
-    fresh: Callable[..., LiveCluster], only_api_server: list[str]
-) -> None:
-    cluster = fresh(1, "--engine=etcd", "--tls")
-    with ControlPlane(cluster, *only_api_server) as plane:
-        plane.client.create("/api/v1/namespaces", "kept")
-        cluster.down()
-        cluster.up()
-        plane.await_true(plane.ready, "the API server is ready")
-
-        assert "kept" in plane.client.names("/api/v1/namespaces")
-
-
-def test_lists_are_right_after_a_restore_over_tls(
-    fresh: Callable[..., LiveCluster], only_api_server: list[str], tmp_path: Path
-) -> None:
-    cluster, file, path = fresh(1, "--tls"), str(tmp_path / "saved.db"), f"{DEFAULT}/configmaps"
-    with ControlPlane(cluster, *only_api_server) as plane:
-        plane.await_true(lambda: plane.client.text(DEFAULT)[0] == 200, "the default namespace")
-        plane.client.create(path, "before")
-        cluster.home.done("-c", cluster.name, "snapshot", "save", file)
-        plane.client.create(path, "later")
-        plane.client.delete(f"{path}/before")
-
-        told = cluster.home.done("-c", cluster.name, "snapshot", "restore", file, "--yes")
-
-        assert "apiserver" in told
-        assert plane.client.names(path) == ["before"]
-        assert refused(plane.client, f"{path}/later") == 404
+    until(lambda: refused(client, rest) == GONE, "a compaction")
 
 
 def kill(cluster: LiveCluster) -> None:
@@ -175,7 +179,7 @@ def test_work_goes_on(
         config_maps.more()
 
     config_maps.assert_nothing_lost()
-    plane.await_true(plane.ready, "the API server is ready")
+    until(plane.ready, "the API server is ready")
     plane.client.delete(f"{DEPLOYMENTS}/{name}")
     await_pods(plane, 0)
 
@@ -191,7 +195,7 @@ def deployment(replicas: int) -> Document:
 
 
 def await_pods(plane: ControlPlane, count: int) -> None:
-    plane.await_true(lambda: len(plane.client.names(f"{DEFAULT}/pods")) == count, f"{count} pods")
+    until(lambda: len(plane.client.names(f"{DEFAULT}/pods")) == count, f"{count} pods")
 
 
 def refused(client: KubeClient, path: str) -> int:

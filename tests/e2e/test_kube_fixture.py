@@ -36,6 +36,6 @@ def test_each_test_begins_with_the_same_objects_on_its_own_control_plane(tmp_pat
     finally:
         home.close()
 
-    assert ran.stdout.splitlines()[-1].startswith("1 failed, 56 passed in"), ran.stdout
+    assert ran.stdout.splitlines()[-1].startswith("1 failed, 26 passed in"), ran.stdout
     assert "AssertionError: on purpose" in ran.stdout
     assert "log of service apiserver" in ran.stdout

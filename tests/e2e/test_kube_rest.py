@@ -44,6 +44,7 @@ def plane(clusters):
             bin_folder=str(require("kube-apiserver", PLACES).parent),
             flags=["--storage-media-type=application/json"],
             at_once=True,
+            probe=False,
         )
         yield KubeControlPlane(cluster, parts, 1).save()
 

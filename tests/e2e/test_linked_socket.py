@@ -16,7 +16,7 @@ from conclave.cluster.directories.socket_link import create_link
 from conclave.cluster.host.places import runtime_root
 from conclave.tools.cli.framework.exit import Exit
 from tests.support.conclave_process import DEADLINE_S, ConclaveHome
-from tests.support.containers import until
+from tests.support.polling import until
 
 pytestmark = pytest.mark.e2e
 UP = ("up", "1", "--ports", "auto")

@@ -18,7 +18,8 @@ from conclave.node.client.etcd_client import ClientError, EtcdClient
 from conclave.node.proto import kv_pb2, rpc
 from conclave.tools.cli.framework.exit import Exit
 from conclave.tools.mirror.plan import RESERVED, prefix_end
-from tests.support.dropin import CONCLAVE, ETCD, Fixture, Seat, Started, Trio, put, until
+from tests.support.dropin import CONCLAVE, ETCD, Fixture, Seat, Started, Trio, put
+from tests.support.polling import until
 
 MIRROR = (sys.executable, "-P", "-m", "conclave.tools.cli", "mirror")
 State = dict[bytes, bytes]

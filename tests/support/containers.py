@@ -7,8 +7,7 @@ import json
 import os
 import shutil
 import subprocess
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import cache
 from itertools import count
@@ -17,6 +16,8 @@ from typing import Any
 from zlib import crc32
 
 import pytest
+
+from tests.support.polling import until
 
 ROOT = Path(__file__).parents[2]
 CNI_PLUGINS = ("/usr/lib/cni", "/usr/libexec/cni")
@@ -32,14 +33,6 @@ runtime = "runc"
 DEADLINE_S = 300
 """Only ends a hang."""
 NUMBERS = count(1)
-
-
-def until(true: Callable[[], object]) -> None:
-    """Wait for something that has no event."""
-    deadline = time.monotonic() + DEADLINE_S
-    while not true():
-        assert time.monotonic() < deadline, "it did not come true"
-        time.sleep(0.1)
 
 
 @cache

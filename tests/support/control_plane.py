@@ -11,23 +11,23 @@ import json
 import os
 import subprocess
 from base64 import b64decode
-from collections.abc import Callable
 from pathlib import Path
-from time import monotonic, sleep
 from typing import Any, Self
 from urllib.parse import urlsplit
 
 import pytest
 import yaml
 
+from conclave import Cluster
+from conclave.tools.api.kube import start_parts
 from conclave.tools.kube.control_plane.part import APISERVER, CONTROLLER_MANAGER, PARTS
 from conclave.tools.kube.control_plane.programs import find, folders
+from conclave.tools.pytest.kube import FAKE_NODES, NODE_TIMEOUT_MS, STORES_JSON, PytestKube
 from tests.support.kube_client import KubeClient
 from tests.support.live_cluster import LiveCluster
 
 DEADLINE_S = 300.0
 """Only ends a hang."""
-LOOK_S = 0.1
 NAMED = [Path(os.environ["KUBE_BIN"])] if "KUBE_BIN" in os.environ else []
 NAMED += [
     Path(os.environ[variable]).parent
@@ -48,6 +48,19 @@ def needs(*programs: str) -> pytest.MarkDecorator:
 
 NEEDS_BOTH = needs(APISERVER.program, CONTROLLER_MANAGER.program)
 NEEDS_ALL = needs("kubectl", *(part.program for part in PARTS.values()))
+
+
+def unprobed_plane(cluster: Cluster) -> PytestKube[Cluster]:
+    """The control plane of `conclave_kube` without its probe, which uses a tenth of a CPU."""
+    parts = start_parts(
+        cluster.client,
+        fake_nodes=FAKE_NODES,
+        node_timeout_ms=NODE_TIMEOUT_MS,
+        bin_folder=None,
+        flags=[STORES_JSON],
+        probe=False,
+    )
+    return PytestKube(cluster, parts, FAKE_NODES)
 
 
 class ControlPlane:
@@ -85,12 +98,6 @@ class ControlPlane:
 
     def ready(self) -> bool:
         return self.client.text("/readyz")[0] == 200
-
-    def await_true(self, holds: Callable[[], bool], what: str) -> None:
-        deadline = monotonic() + DEADLINE_S
-        while not holds():
-            assert monotonic() < deadline, f"did not come about: {what}"
-            sleep(LOOK_S)
 
     def run(self, *arguments: str) -> dict[str, Any]:
         """Run `conclave kube`, and return its document."""

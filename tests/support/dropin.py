@@ -7,24 +7,22 @@ import os
 import signal
 import subprocess
 import sys
-import time
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from conclave.node.client.etcd_client import ClientError, EtcdClient
 from conclave.node.proto import rpc
 from conclave.tools.bench.etcd import free_ports
 from tests.support.etcd_process import BINARY
 from tests.support.etcdctl import Etcdctl
+from tests.support.polling import until
 
 CONCLAVE = (sys.executable, "-P", "-m", "conclave.tools.etcd")
 ETCD = (str(BINARY),)
 READY = "ready to serve client requests"
 DEADLINE_S = 60.0
 """Only ends a hang: no test looks at how long anything took."""
-PAUSE_S = 0.01
-Found = TypeVar("Found")
 
 
 class Started:
@@ -188,14 +186,6 @@ class Trio:
 
 def clean() -> dict[str, str]:
     return {name: value for name, value in os.environ.items() if not name.startswith("ETCD")}
-
-
-def until(look: Callable[[], Found]) -> Found:
-    deadline = time.monotonic() + DEADLINE_S
-    while not (found := look()):
-        assert time.monotonic() < deadline, "waited in vain"
-        time.sleep(PAUSE_S)
-    return found
 
 
 def put(client: EtcdClient, key: str, value: str) -> None:

@@ -25,12 +25,12 @@ from conclave.transport.tls import ClientFiles
 from tests.support.api_client import ApiClient
 from tests.support.cluster_daemon import open_files
 from tests.support.conclave_process import ConclaveHome
+from tests.support.polling import pauses
 from tests.support.ports import free_block
 from tests.support.process_end import end_all
 
 DEADLINE_S = 60.0
 """Only ends a hang: no test looks at how long anything took."""
-LOOK_MS = 50
 
 
 @dataclass(frozen=True, order=True)
@@ -81,7 +81,7 @@ class LiveCluster:
 
     def down(self) -> None:
         leaks = self.shared_memory_files()
-        self.home.done("down", "-c", self.name)
+        self.client.down(timeout_ms=int(1e3 * DEADLINE_S))
         assert (left := self.processes()) == [], [each.cmdline() for each in left]
         assert not self.runtime.exists()
         assert leaks == []
@@ -208,11 +208,12 @@ class LiveCluster:
 
     def await_true(self, holds: Callable[[], bool], what: str) -> None:
         """Look after every event of the cluster, and often, until something holds."""
-        deadline = monotonic() + DEADLINE_S
-        while not holds():
-            assert monotonic() < deadline, f"did not come about: {what}\n{self.status()}"
+        for pause_s in pauses(DEADLINE_S):
+            if holds():
+                return
             with suppress(WaitTimeout):
-                self.client.wait("event *", timeout_ms=LOOK_MS)
+                self.client.wait("event *", timeout_ms=int(1e3 * pause_s))
+        assert holds(), f"timed out waiting for {what}\n{self.status()}"
 
     def new_leader(self, old: str) -> str:
         """Wait until another node leads and has committed a write."""

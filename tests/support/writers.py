@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Sequence
-from time import monotonic
+from time import monotonic, sleep
 from typing import Self
 
 from conclave.node.client.etcd_client import ClientError, EtcdClient
@@ -17,6 +17,8 @@ from tests.support.live_cluster import DEADLINE_S, Record
 
 CALL_S = 3.0
 """Patience with one write, so that a writer whose endpoint hangs goes on with another."""
+PAUSE_S = 0.005
+"""Without a pause, the writers take the CPU from the work that a test waits for."""
 
 
 class Writers:
@@ -84,6 +86,7 @@ class Writers:
             while not self._stopping:
                 number += 1
                 self._write(client, f"{self.prefix}/{writer}/{number:06}".encode())
+                sleep(PAUSE_S)
 
     def _write(self, client: EtcdClient, key: bytes) -> None:
         value = b"of " + key

@@ -19,9 +19,10 @@ from conclave.cluster.services.container import find_container
 from conclave.cluster.services.published_port import DIRECTORY, FILES, SERVICE
 from conclave.tools.drill.plan.service import ServicePlan
 from conclave.tools.drill.run.services import end_services
-from tests.support.containers import BASE, Podman, need_podman, until
+from tests.support.containers import BASE, Podman, need_podman
 from tests.support.home import at_home
 from tests.support.other_host import own_network
+from tests.support.polling import until
 from tests.support.ports import free_block
 from tests.support.process_end import end_all, wait_ended
 

@@ -16,8 +16,8 @@ from conclave.node.proto import rpc
 from tests.node.api.mixin import MIXIN
 from tests.support.api_client import ApiClient, Failed, messages
 from tests.support.api_member import ApiMember, ServedMember
-from tests.support.dropin import until
 from tests.support.etcd_process import EtcdProcess, running_etcd
+from tests.support.polling import until
 from tests.support.scrape import Samples, families_of, label_names, samples_of
 
 KV, LEASE = "/etcdserverpb.KV", "/etcdserverpb.Lease"

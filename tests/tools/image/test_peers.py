@@ -14,7 +14,7 @@ from conclave.tools.etcd.flag import read
 from conclave.tools.etcd.flag_table import FLAGS
 from conclave.tools.etcd.journal import Journal
 from conclave.tools.etcd.settings import build_settings
-from tests.support.containers import until
+from tests.support.polling import until
 
 
 def test_host_counts_only_with_a_way_to_find_it():

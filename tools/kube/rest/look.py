@@ -28,6 +28,8 @@ from conclave.tools.kube.rest import delayed, queues
 from conclave.tools.kube.rest.access import OBJECTS, Access
 
 POLL_S: Final = 0.03
+POLL_MAX_S: Final = 0.25
+"""While there is work, the pause between two looks grows, to leave the CPU to that work."""
 START_S: Final = 60.0
 """A controller manager that is older than this has started, also without a garbage collector."""
 NAMED_MAX: Final = 5
@@ -70,7 +72,7 @@ class Rest:
         Raises:
             WaitTimeout: with the objects that changed most often, and the last work.
         """
-        deadline, changes = time.monotonic() + timeout_s, Counter[str]()
+        began_s, changes = time.monotonic(), Counter[str]()
         before, quiet = self.revisions(), 0
         while True:
             work, after = self.work(before), self.revisions()
@@ -79,14 +81,15 @@ class Rest:
             quiet = 0 if work or changed else quiet + 1
             if quiet == 2:
                 return
-            if not quiet and time.monotonic() > deadline:
+            waited_s = time.monotonic() - began_s
+            if not quiet and waited_s > timeout_s:
                 names = ", ".join(key for key, _ in changes.most_common(NAMED_MAX))
                 reasons = filter(None, (names and f"these objects keep changing: {names}", work))
                 raise WaitTimeout(
                     f"Kubernetes did not settle within {timeout_s:g} s: {'; '.join(reasons)}",
                     hint="conclave kube kubectl get events -A",
                 )
-            time.sleep(POLL_S)
+            time.sleep(POLL_S if quiet else min(max(POLL_S, waited_s / 10), POLL_MAX_S))
 
     def revisions(self) -> Revisions:
         """Return the revision of each object but events and leases, by its key below /registry/."""
