@@ -67,7 +67,9 @@ class MemberNetworks:
     async def _attend(self, name: str) -> OutsideChild:
         order = self._order(name)
         if order is None or self.fork is None:
-            raise BadRequest(f"{name} has no 'cut' and 'restore' commands")
+            raise BadRequest(
+                f"cannot partition member {name}: its target has no 'cut' and 'restore' commands"
+            )
         forked = await self.fork(order.name, msgspec.msgpack.encode(order))
         attendant = self._attendants[name] = OutsideChild(forked, lambda: None)
         attendant.begin()

@@ -291,7 +291,8 @@ class SavedStates:
             raise Conflict(f"{path} is corrupt: {error}", hint="save the state again") from error
         if members != {node.name: f"{node.member_id:x}" for node in self._supervisor.nodes}:
             raise Conflict(
-                f"the members have changed since {name!r} was saved", hint="save the state again"
+                f"cannot restore state {name!r}: the members have changed since it was saved",
+                hint="save a new state with the current members",
             )
         return saved
 

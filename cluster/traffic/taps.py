@@ -249,8 +249,8 @@ class Taps:
     def _check_new(self, name: str, *, for_containers: bool) -> None:
         if name in self._taps:
             raise Conflict(
-                f"{name} is already traced, on ports that containers cannot reach",
-                hint="choose another name",
+                f"a trace named {name} already exists, and containers cannot reach its ports",
+                hint="use another name for this trace",
             )
         if for_containers and not self._reach.addresses:
             raise Conflict(

@@ -93,7 +93,7 @@ def end_options(side: str) -> Callable[[Function], Function]:
     type=click.Choice(["error", "restart"]),
     default="error",
     show_default=True,
-    help="Action if SOURCE has compacted changes that are not mirrored yet: exit with an error, "
+    help="Action if SOURCE has compacted revisions that are not mirrored yet: exit with an error, "
     "or restart with a full copy.",
 )
 @click.option(

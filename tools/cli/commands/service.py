@@ -97,8 +97,8 @@ def service_command() -> None:
 @click.option(
     "--fresh",
     metavar="KEY=CHECK",
-    help="Detect stale reads: drills write values to the etcd key KEY, and CHECK's response must "
-    "contain the latest value.",
+    help="Detect stale reads: drills write values to the etcd key KEY, and the response of CHECK "
+    "(a URL or a command) must contain the latest value.",
 )
 @click.option(
     "--fresh-value",

@@ -35,7 +35,7 @@ def without_parts(drill: Drill) -> Drill:
         )
     except ValueError as error:
         raise BadDrill(
-            f"cannot read the commands of {', '.join(parts)}: {error}",
+            f"cannot parse 'run' of the services {', '.join(parts)}: {error}",
             hint="replace these services with 'kubernetes: true'",
         ) from error
     services = {
