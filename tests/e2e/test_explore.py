@@ -286,6 +286,46 @@ def test_failure_that_time_alone_causes_is_not_a_finding(workspace, tmp_path):
     assert "in a clean run that idles as long, the second run fails" in run.note
 
 
+# Long leases.
+
+
+def test_crash_leaves_a_long_lease_that_was_never_renewed(perform):
+    app = server(
+        env={"TTL": "86400"}, leads={"command": "true", "every": "500ms", "timeout": "10s"}
+    )
+    check = {"exec": {"command": ask("get:done"), "timeout": "10s"}}
+
+    run = perform("crash at app put a", app, once(ask("mark:done,put:a")), check)
+
+    assert run.symptom is None
+
+
+def test_marker_that_a_job_leaves_is_not_revoked(workspace):
+    script = f"""
+        cd "$TMPDIR"
+        [ -e began ] && exec {PROGRAM} get:done
+        touch began; TTL=100 exec {PROGRAM} mark:done put:a
+    """
+    scenario = from_job(ServicePlan(run=shlex.join(["sh", "-c", script])), {})
+    choice = Choice(only=[read_name("crash at app put a")])
+
+    report = Search(scenario, workspace, choice, str).run()
+
+    assert (report.reason, [each.outcome for each in report.runs]) == ("", ["passed"])
+
+
+def test_failure_that_a_revocation_alone_causes_is_not_a_finding(search):
+    """After the crash, the service exits if its key is gone."""
+    app = server(env={"TTL": "86400", "ON_ERROR": "exit"}, restart="never")
+    steps = once(ask("renew:mine,put:a")), {"exec": ask("get:mine")}
+
+    report = search(app, *steps, only=["crash at app put a"])
+
+    (run,) = report.runs
+    assert (report.findings, run.outcome) == ((), "flaky")
+    assert "conclave revoked the lease of mine (TTL 86400 s)" in run.note
+
+
 # The command.
 
 

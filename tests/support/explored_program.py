@@ -9,9 +9,13 @@ A request is `GET /put:a,put:b`.
     get:KEY      fail unless it exists
     at:REVISION  read at a revision
     lease:KEY    write it with a lease that a thread keeps alive, until it has expired
+    mark:KEY     write it with a lease that is never renewed
+    renew:KEY    write it with a lease that is renewed once
     watch:KEY    follow a key on a thread, until the watch ends
 
 After an error, the server responds with status 500. With `ON_ERROR=exit`, it exits.
+An error ends the thread of `lease`, unless `ON_ERROR` is `retry`, or `grant` for a new lease.
+`TTL` is that of all leases, in seconds.
 """
 
 import json
@@ -22,7 +26,8 @@ import time
 from binascii import b2a_base64
 from threading import Thread
 
-TTL_S = 5
+TTL_S = int(os.environ.get("TTL", "5"))
+RENEWAL_S = 0.6
 
 
 def encoded(text):
@@ -58,14 +63,27 @@ def put(key, **more):
     call("kv/put", key=encoded(key), **more)
 
 
-def lease(key):
-    def keep_alive():
-        while call("lease/keepalive", ID=number).get("TTL"):
-            time.sleep(TTL_S / 8)
-
+def mark(key):
     number = call("lease/grant", TTL=TTL_S)["ID"]
     put(key, lease=number)
-    Thread(target=keep_alive, daemon=True).start()
+    return number
+
+
+def keep_alive(key, number):
+    while True:
+        try:
+            if not call("lease/keepalive", ID=number).get("TTL"):
+                return
+        except OSError:
+            if os.environ.get("ON_ERROR") == "grant":
+                number = mark(key)
+            elif os.environ.get("ON_ERROR") != "retry":
+                raise
+        time.sleep(RENEWAL_S)
+
+
+def lease(key):
+    Thread(target=keep_alive, args=[key, mark(key)], daemon=True).start()
 
 
 def watch(key):
@@ -79,6 +97,8 @@ COMMANDS = {
     "get": get,
     "at": lambda revision: call("kv/range", key=encoded("any"), revision=revision),
     "lease": lease,
+    "mark": mark,
+    "renew": lambda key: call("lease/keepalive", ID=mark(key)),
     "watch": watch,
 }
 

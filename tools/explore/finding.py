@@ -27,6 +27,7 @@ from conclave.tools.terminal.view.trace_view import Repeated, folded, summary
 LINES_BEFORE: Final = 3
 LINES_AFTER: Final = 5
 NEVER_MAX: Final = 3
+LEASES_MAX: Final = 3
 DIFFERENCES_MAX: Final = 200
 KINDS_MAX: Final = 6
 TRACE_BEFORE: Final = 200
@@ -86,6 +87,7 @@ class Explanation:
             for step, error in self._run.repeated.items()
             if not symptom.text.startswith(f"{self._scenario.title_of(step)} ")
         )
+        leases = dict.fromkeys([*self._run.leases.revoked, *self._run.leases.notes])
         mismatch = self._run.mismatch if symptom.kind == "objects" else None
         differences = mismatch.differences[:DIFFERENCES_MAX] if mismatch else ()
         return Finding(
@@ -93,7 +95,7 @@ class Explanation:
             kind=symptom.kind,
             title=f"{self._hide(symptom.text)} if {condition}",
             run=str(self._trial),
-            detail=tuple(map(self._hide, (*repeated, *symptom.detail))),
+            detail=tuple(map(self._hide, (*list(leases)[:LEASES_MAX], *repeated, *symptom.detail))),
             excerpt=tuple(self._excerpt()),
             log=tuple(map(self._hide, self._run.log)),
             failed_runs=failed_runs,

@@ -108,6 +108,18 @@ class StepBegin(NamedTuple):
     """The replicas that were running."""
 
 
+@dataclass(slots=True)
+class LongLeases:
+    """What a run has done with the long leases of dead processes."""
+
+    revoked: list[str] = field(default_factory=list)
+    """A clause for each lease that it has revoked."""
+    notes: list[str] = field(default_factory=list)
+    """A clause for each lease that it has awaited, or has treated as data."""
+    kept_keys: set[bytes] = field(default_factory=set)
+    """Of a run without revocations: the keys of the leases that another run would revoke."""
+
+
 @dataclass(slots=True, kw_only=True)
 class RunResult:
     """One run. Its texts may contain the values of variables."""
@@ -126,6 +138,7 @@ class RunResult:
     """Of a clean run: the numbers of the last `expect` steps that still hold at its end."""
     recovery_s: float = 0.0
     """The longest time that a step or a service took to recover after the fault."""
+    leases: LongLeases = field(default_factory=LongLeases)
     repeated: dict[int, str] = field(default_factory=dict)
     """Steps that failed after the fault and were repeated, each with its first error."""
     starts: list[tuple[float, str]] = field(default_factory=list)

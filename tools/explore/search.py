@@ -3,6 +3,7 @@
 A failure is a *finding* if its run fails twice more in the same way, and another clean run passes.
 The first repetition is patient, so a program that only recovers slowly passes. The clean run idles
 for as long as the fault has lasted, so time alone cannot be the cause. Other failures are *flaky*.
+A failure after the revocation of a lease counts only if it also occurs without a revocation.
 
 On Kubernetes, that clean run also has a resync, and idles for as long as the failure has waited.
 If the objects change meanwhile, that teaches masks, and the trial begins again.
@@ -10,6 +11,7 @@ If the objects change meanwhile, that teaches masks, and the trial begins again.
 
 from __future__ import annotations
 
+import dataclasses
 import re
 import time
 from collections.abc import Callable, Sequence
@@ -218,12 +220,19 @@ class Search:
 
     def _clean_run(self, number: int, first: RunResult | None) -> RunResult:
         self._listener.running(0, None, f"clean run {number} of {CLEAN_RUNS}")
-        run = self._runs.perform(RunOrder(clean=first))
+        run = self._perform_clean(RunOrder(clean=first))
         if (symptom := run.symptom) is not None:
             detail = dict.fromkeys([*"\n".join(symptom.detail).splitlines(), *run.log])
             hint = self._hint_for(symptom, run)
             raise Inconclusive(f"clean run {number}: {symptom.text}", hint, list(detail))
         self._head = replace(self._head, clean_runs=number)
+        return run
+
+    def _perform_clean(self, order: RunOrder) -> RunResult:
+        """Perform a run without a fault, and again if a revocation may have made it fail."""
+        run = self._runs.perform(order)
+        if run.symptom and run.leases.revoked:
+            return self._runs.perform(dataclasses.replace(order, revokes=False))
         return run
 
     def _hint_for(self, symptom: Symptom, run: RunResult) -> str:
@@ -288,11 +297,14 @@ class Search:
         )
         return self._confirm(trial, run, symptom, strike)
 
-    def _perform(self, trial: Trial, text: str, *, patient: bool = False) -> RunResult:
+    def _perform(
+        self, trial: Trial, text: str, *, patient: bool = False, revokes: bool = True
+    ) -> RunResult:
         """Perform the run of a trial, and again if it says nothing about the fault."""
+        order = RunOrder(clean=self._clean, trial=trial, patient=patient, revokes=revokes)
         for _ in range(ATTEMPTS):
             self._listener.running(self._place, len(self._rows), text)
-            run = self._runs.perform(RunOrder(clean=self._clean, trial=trial, patient=patient))
+            run = self._runs.perform(order)
             if run.symptom.kind != "unknown" if run.symptom else run.strike is not None:
                 break
         return run
@@ -311,13 +323,16 @@ class Search:
         has_moved = symptom is not None and symptom.identity != first.identity
         has_moved = has_moved and bool(run.mismatch and patient.mismatch)
         if not (patient.strike and symptom and (has_moved or symptom.repeats(first))):
-            return self._flaky(first, 1)
+            return self._flaky(first, 1, run)
         first = symptom if has_moved else first
         if first.identity in self._findings:
             return self._join(trial, first)
-        last = self._perform(trial, f"confirming {trial}", patient=has_moved)
+        revoked = bool(patient.leases.revoked)
+        last = self._perform(
+            trial, f"confirming {trial}", patient=has_moved or revoked, revokes=not revoked
+        )
         if not (last.strike and last.symptom and last.symptom.repeats(symptom)):
-            return self._flaky(first, 2)
+            return self._flaky(first, 2, patient)
         lasted_s = max(each.lasted_s for each in (strike, patient.strike, last.strike))
         idled, covered = len(self._idled), self._covered(patient)
         control = self._control(trial, patient, patient.strike, lasted_s)
@@ -328,8 +343,9 @@ class Search:
             return self._try(trial)
         return self._add_finding(trial, first, patient, symptom, patient.strike)
 
-    def _flaky(self, symptom: Symptom, failed: int) -> Verdict:
-        text = f"{symptom.text} in {failed} of {failed + 1} runs: {_last_line(symptom)}"
+    def _flaky(self, symptom: Symptom, failed: int, run: RunResult) -> Verdict:
+        after = f", after {run.leases.revoked[0]}" if run.leases.revoked else ""
+        text = f"{symptom.text} in {failed} of {failed + 1} runs{after}: {_last_line(symptom)}"
         return Verdict("flaky", self._hide(text))
 
     def _control(self, trial: Trial, run: RunResult, strike: Strike, idle_s: float) -> RunResult:
@@ -341,7 +357,7 @@ class Search:
             idle = mismatch.step, idle_s + run.recovery_s + mismatch.waited_s
             order = RunOrder(clean=self._clean, idle=idle, resync=True)
             self._idled.add(mismatch.step)
-        return self._runs.perform(order)
+        return self._perform_clean(order)
 
     def _covered(self, run: RunResult) -> int:
         """Return how many differences of a run's objects have a learned mask."""

@@ -1,7 +1,12 @@
 """Waits for the leases of a replica that is dead or paused.
 
 A lease of a living process is never revoked: a correct client trusts its own clock until the lease
-is due. A long lease of a dead process is revoked to save time, but not in a patient run.
+is due. A lease of a dead process with more than `SHORT_TTL_S` left is revoked to save time. A
+patient run revokes only above `TTL_MAX_S`. The search repeats a failure without any revocation
+before it counts.
+
+A lease is *data* if it was never kept alive and its TTL is above `TTL_MAX_S`, or if the clean run
+needs its keys. Data is neither revoked nor awaited.
 """
 
 from __future__ import annotations
@@ -16,13 +21,14 @@ from conclave.cluster.client.etcd_access import CALL_S, cluster_errors, connect
 from conclave.cluster.model.trace import KEEP_ALIVE, Record
 from conclave.node.client.etcd_client import CallFailed
 from conclave.node.proto import rpc
+from conclave.tools.explore.result import LongLeases
 from conclave.tools.explore.run import elections
 from conclave.tools.explore.run.patience import TTL_MAX_S, Patience
 from conclave.tools.explore.run.trace import RunTrace
 
 SHORT_TTL_S: Final = 10
 """A longer lease may belong to data that is meant to outlive the process. It counts as the
-process's own only if that has kept it alive."""
+process's own only if that has kept it alive, is elected, or runs to completion."""
 ADOPT_S: Final = 2.0
 """A restarted process has this long to take its old lease over."""
 LATE_S: Final = 3.0
@@ -33,9 +39,25 @@ Lease = rpc.LeaseTimeToLiveResponse
 
 
 class Leases:
-    """The leases in the trace of one run. Each method may raise `ClusterError`."""
+    """The leases in the trace of one run. Each method may raise `ClusterError`.
 
-    def __init__(self, client: ClusterClient, trace: RunTrace, patience: Patience) -> None:
+    Args:
+        data_keys: a lease that has only these keys is data.
+        revokes: False = a lease that is too long to wait for stays.
+    """
+
+    def __init__(
+        self,
+        client: ClusterClient,
+        trace: RunTrace,
+        patience: Patience,
+        *,
+        data_keys: Collection[bytes],
+        revokes: bool,
+    ) -> None:
+        self.long = LongLeases()
+        self._data_keys = frozenset(data_keys)
+        self._revokes = revokes
         self._client = client
         self._trace = trace
         self._patience = patience
@@ -48,21 +70,33 @@ class Leases:
     def left_by(self, replica: str, *, all_are_sessions: bool) -> list[Lease]:
         """Return the leases that stand for a process which has just died, and hold keys."""
         renewed = _ids(each for each in self._trace.records() if each.verb == KEEP_ALIVE)
-        return [
-            lease
-            for lease in self.held_by(replica)
-            if lease.keys
-            and (all_are_sessions or lease.grantedTTL <= SHORT_TTL_S or lease.ID in renewed)
-        ]
+        limit_s = TTL_MAX_S if all_are_sessions else SHORT_TTL_S
+        found = list[Lease]()
+        for lease in (each for each in self.held_by(replica) if each.keys):
+            is_session = lease.ID in renewed or lease.grantedTTL <= limit_s
+            if is_session and not self._data_keys.issuperset(lease.keys):
+                found.append(lease)
+            elif all_are_sessions:
+                self.long.notes.append(f"{_title(lease)} counts as data, and has not expired")
+        return found
 
     def outlast(self, leases: Collection[Lease], died_ms: float) -> None:
         """Wait until the leases of a dead process have expired, unless another one uses them."""
         limit_s = TTL_MAX_S if self._patience.patient else SHORT_TTL_S
-        if long := {each.ID for each in leases if limit_s < each.TTL}:
+        long = [each for each in leases if limit_s < each.TTL]
+        if not self._revokes:
+            self.long.kept_keys.update(key for each in long for key in each.keys)
+        elif long:
             self._patience.sleep(ADOPT_S)
             used = _ids(each for each in self._trace.records() if each.time_ms > died_ms)
-            self._revoke(long - used.keys())
-        self.await_expiry([each for each in leases if each.ID not in long])
+            self._revoke([each for each in long if each.ID not in used])
+        awaited = [each for each in leases if each not in long]
+        self.long.notes += (
+            f"the run waited for {_title(each)} to expire"
+            for each in awaited
+            if each.TTL > SHORT_TTL_S
+        )
+        self.await_expiry(awaited)
 
     def end_elections(self, replica: str) -> float:
         """On Kubernetes: as `elections.release`, for a replica that has just died."""
@@ -85,12 +119,18 @@ class Leases:
         # An expired lease has a negative TTL, but keeps its granted TTL until its keys are deleted.
         return [each for each in found if each.grantedTTL]
 
-    def _revoke(self, numbers: Iterable[int]) -> None:
+    def _revoke(self, leases: Iterable[Lease]) -> None:
         client = self._client
         with cluster_errors("revoke"), connect(client.status(), client.token(), CALL_S) as etcd:
-            for number in numbers:
+            for lease in leases:
                 with suppress(CallFailed):  # it has just expired
-                    etcd.lease_revoke(number)
+                    etcd.lease_revoke(lease.ID)
+                    self.long.revoked.append(f"conclave revoked {_title(lease)}")
+
+
+def _title(lease: Lease) -> str:
+    key = min(lease.keys).decode(errors="backslashreplace")
+    return f"the lease of {key} (TTL {lease.grantedTTL} s)"
 
 
 def _ids(records: Iterable[Record]) -> dict[int, None]:

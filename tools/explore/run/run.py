@@ -51,6 +51,8 @@ class RunOrder:
     """The first clean run; None = this is it."""
     trial: Trial | None = None
     patient: bool = False
+    revokes: bool = True
+    """Whether the run may revoke the long lease of a dead process."""
     idle: tuple[int, float] = (0, 0.0)
     """After the step with this number, wait for these seconds; 0 = before the first step."""
     resync: bool = False
@@ -88,7 +90,9 @@ class Run:
         patience = Patience(patient=order.patient, ttl_s=ttl_s, kubernetes=kubernetes)
         self._patience = patience
         self._services = Services(scenario, client, trace, patience)
-        self._leases = Leases(client, trace, patience)
+        self._leases = Leases(
+            client, trace, patience, data_keys=clean.leases.kept_keys, revokes=order.revokes
+        )
         self._leaders = Leaders(scenario, client, patience)
         program = next(iter(scenario.owners)) if scenario.titles else ""  # it has no file
         self._attempts = Attempts(client, self._services, variables, program)
@@ -101,7 +105,7 @@ class Run:
             patience,
             kubernetes=kubernetes,
         )
-        self._result = RunResult()
+        self._result = RunResult(leases=self._leases.long)
         self._steps = Steps(
             scenario, clean, self._attempts, self._services, self._fault, patience, self._result
         )
@@ -194,7 +198,10 @@ class Run:
         if self._fault and not self._has_struck(NOTICE_S):
             return False
         self._steps.await_recovery(of_any_fault=True)
+        began_s = time.monotonic()
         self._leases.outlast(self._leases.left_by(job.service, all_are_sessions=True), ended_ms)
+        if self._fault and (strike := self._fault.strike):  # this wait is a part of the fault
+            strike.lasted_s += time.monotonic() - began_s
         return True
 
     def _has_struck(self, wait_s: float) -> bool:
