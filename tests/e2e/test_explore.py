@@ -8,6 +8,7 @@ import shlex
 import shutil
 import sys
 from contextlib import closing
+from dataclasses import replace
 from pathlib import Path
 
 import psutil
@@ -21,6 +22,7 @@ from conclave.tools.explore.plan.trial import Trial, read_name
 from conclave.tools.explore.plan.trials import Choice
 from conclave.tools.explore.result import RunResult, StepBegin
 from conclave.tools.explore.run.fault import FAULT_S
+from conclave.tools.explore.run.patience import TTL_MAX_S
 from conclave.tools.explore.run.run import RunOrder
 from conclave.tools.explore.run.runs import Runs
 from conclave.tools.explore.run.workspace import open_workspace
@@ -91,9 +93,10 @@ def workspace(clusters):
 def perform(workspace):
     """Performs the run of this name, without the clean runs before it."""
 
-    def perform(name, app, *steps):
+    def perform(name, app, *steps, final_checks=()):
         scenario = from_drill(read_drill(drill_text(app, *steps), "a.json", {}), {})
-        order = RunOrder(clean=SLOW_RUN, trial=Trial(*read_name(name)), patient=True)
+        clean = replace(SLOW_RUN, final_checks=final_checks)
+        order = RunOrder(clean=clean, trial=Trial(*read_name(name)), patient=True)
         return Runs(scenario, workspace).perform(order)
 
     return perform
@@ -286,7 +289,29 @@ def test_failure_that_time_alone_causes_is_not_a_finding(workspace, tmp_path):
     assert "in a clean run that idles as long, the second run fails" in run.note
 
 
-# Long leases.
+# Leases.
+
+
+def test_final_check_follows_the_expiry_of_a_lease_that_is_no_longer_renewed(perform):
+    app = server(env={"ON_ERROR": "exit"}, restart="never")
+    steps = {"exec": ask("lease:mine")}, {"expect": ask("get:mine")}
+
+    run = perform("reject at app keep-alive", app, *steps, final_checks=(2,))
+
+    assert "mine is missing" in run.symptom.detail[0]
+
+
+@pytest.mark.parametrize(
+    ("on_error", "more"), [("retry", []), ("grant", []), ("", [{"stop": "app"}])]
+)
+def test_run_does_not_wait_for_a_lease_that_is_renewed_replaced_or_left(perform, on_error, more):
+    app = server(env={"TTL": str(TTL_MAX_S), "ON_ERROR": on_error})
+    struck = {"expect": "conclave trace app | grep -q injected"}
+
+    run = perform("reject at app keep-alive", app, {"exec": ask("lease:mine")}, struck, *more)
+
+    assert (run.symptom, run.strike.replica) == (None, "app")
+    assert run.ended_ms - run.strike.time_ms < 1e3 * TTL_MAX_S / 2
 
 
 def test_crash_leaves_a_long_lease_that_was_never_renewed(perform):

@@ -138,6 +138,8 @@ class RunResult:
     """Of a clean run: the numbers of the last `expect` steps that still hold at its end."""
     recovery_s: float = 0.0
     """The longest time that a step or a service took to recover after the fault."""
+    renewal_s: float = 0.0
+    """The wait after the last step for a lease whose keep-alive the fault has failed."""
     leases: LongLeases = field(default_factory=LongLeases)
     repeated: dict[int, str] = field(default_factory=dict)
     """Steps that failed after the fault and were repeated, each with its first error."""

@@ -352,7 +352,7 @@ class Search:
         """Perform the clean run of a confirmation."""
         self._listener.running(self._place, len(self._rows), f"confirming {trial}: a clean run")
         step = trial.step - 1 if trial.step else run.step_at(strike.time_ms)
-        order = RunOrder(clean=self._clean, idle=(step, idle_s))
+        order = RunOrder(clean=self._clean, idle=(step, idle_s), idle_at_end_s=run.renewal_s)
         if (mismatch := run.mismatch) and mismatch.step not in self._idled:
             idle = mismatch.step, idle_s + run.recovery_s + mismatch.waited_s
             order = RunOrder(clean=self._clean, idle=idle, resync=True)

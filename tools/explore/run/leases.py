@@ -1,4 +1,4 @@
-"""Waits for the leases of a replica that is dead or paused.
+"""Waits for the leases of a replica that is dead or paused, or whose keep-alive has failed.
 
 A lease of a living process is never revoked: a correct client trusts its own clock until the lease
 is due. A lease of a dead process with more than `SHORT_TTL_S` left is revoked to save time. A
@@ -109,6 +109,24 @@ class Leases:
         due_s = {each.ID: began_s + each.grantedTTL + LATE_S for each in leases}
         while self._living([number for number, at_s in due_s.items() if at_s > time.monotonic()]):
             self._patience.sleep(POLL_S)
+
+    def await_renewal(self, replica: str, since_ms: float) -> None:
+        """Wait for the leases whose last keep-alive has failed since a moment, until each is
+        renewed, has expired, or has no keys. A lease above `TTL_MAX_S` is not awaited."""
+        began_s, failed = time.monotonic(), self._unrenewed(replica, since_ms)
+        while any(
+            each.keys
+            and each.grantedTTL <= TTL_MAX_S
+            and time.monotonic() < began_s + each.grantedTTL + LATE_S
+            for each in self._living(failed)
+        ):
+            self._patience.sleep(POLL_S)
+            failed &= self._unrenewed(replica, since_ms)
+
+    def _unrenewed(self, replica: str, since_ms: float) -> set[int]:
+        last = {each.lease: each for each in self._trace.records() if each.verb == KEEP_ALIVE}
+        own = (it for it in last.values() if it.service == replica and it.ended_ms >= since_ms)
+        return set(_ids(each for each in own if each.outcome != "ok"))
 
     def _living(self, numbers: Collection[int]) -> list[Lease]:
         if not numbers:

@@ -1,7 +1,7 @@
 """Performs one run: `setup`, the services, the steps, and the checks at the end.
 
 The last `expect` steps are checked again at the end, because the fault may strike after they have
-held.
+held. After a fault at a keep-alive, that check waits until the lease is renewed or has expired.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from conclave.tools.explore.plan.scenario import (
     Scenario,
     is_action,
 )
-from conclave.tools.explore.plan.trial import Trial
+from conclave.tools.explore.plan.trial import Trial, is_heartbeat
 from conclave.tools.explore.result import Failed, RunResult, StepBegin, Symptom
 from conclave.tools.explore.run.activity import Activity
 from conclave.tools.explore.run.attempt import Attempts, text_of
@@ -55,6 +55,8 @@ class RunOrder:
     """Whether the run may revoke the long lease of a dead process."""
     idle: tuple[int, float] = (0, 0.0)
     """After the step with this number, wait for these seconds; 0 = before the first step."""
+    idle_at_end_s: float = 0.0
+    """Before the last checks, wait for these seconds."""
     resync: bool = False
     """On Kubernetes: before that wait, controllers get an event for each new object."""
 
@@ -215,6 +217,8 @@ class Run:
     def _check_end(self) -> None:
         result, steps = self._result, self._scenario.drill.steps
         self._steps.await_recovery(of_any_fault=True)
+        self._await_renewal()
+        self._patience.sleep(self._order.idle_at_end_s)
         if self._comparison is None:
             self._trace.settle()
         else:
@@ -232,6 +236,17 @@ class Run:
         self._services.check_exits()
         if any(each["type"] == "proxy.exited" for each in self._client.events()):
             raise Failed("unknown", "the proxy exited")
+
+    def _await_renewal(self) -> None:
+        """A program that has stopped renewing its lease loses its keys only one TTL later."""
+        trial, strike = self._order.trial, self._fault.strike if self._fault else None
+        if not (trial and strike and is_heartbeat(trial.point)):
+            return
+        if trial.fault in ("reject", "delay") and strike.replica in self._services.running():
+            began_s = time.monotonic()
+            self._leases.await_renewal(strike.replica, strike.time_ms)
+            self._result.renewal_s = time.monotonic() - began_s
+            self._steps.await_recovery(of_any_fault=True)  # it may exit when its lease expires
 
     def _lasting_checks(self) -> tuple[int, ...]:
         """Return the last `expect` steps that describe the end, and not a state on the way."""
