@@ -269,6 +269,7 @@ def test_failure_that_does_not_repeat_is_flaky(search, tmp_path):
     (run,) = report.runs
     assert (report.exit_code, report.findings, run.outcome) == (0, (), "flaky")
     assert run.note.startswith("app exits in 1 of 2 runs")
+    assert run.note.endswith(f"\n{run.name}")  # the command of the fixture
 
 
 def test_failure_that_time_alone_causes_is_not_a_finding(workspace, tmp_path):

@@ -39,7 +39,8 @@ class RunRow(msgspec.Struct, frozen=True, kw_only=True):
     """`failed`: it shows a finding. `flaky`: it has failed, and that was not confirmed.
     `not-reached`: the fault did not strike. `left`: it was not run."""
     note: str = ""
-    """Why it has this outcome; may be empty if it has passed."""
+    """Why it has this outcome; may be empty if it has passed. If it is flaky, a second line has
+    the command that repeats it."""
     finding: int = 0
     """The number of its finding; 0 = none."""
     duration_ms: float = 0.0

@@ -382,6 +382,9 @@ class Search:
         return verdict
 
     def _set_row(self, verdict: Verdict, **more: Any) -> None:
+        if verdict.outcome == "flaky":
+            command = self._command_for(self._rows[self._place].name)
+            verdict = verdict._replace(note=f"{verdict.note}\n{command}")
         self._rows[self._place] = replace(self._rows[self._place], **verdict._asdict(), **more)
 
 

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 from conclave.tools.explore.finding import TRACE_AFTER, TRACE_BEFORE, Explanation
 from conclave.tools.explore.plan.trial import Trial, read_name
 from conclave.tools.explore.report import RunRow, SearchReport
-from conclave.tools.explore.result import OwnExit, Strike, Symptom
+from conclave.tools.explore.result import LongLeases, OwnExit, Strike, Symptom
 from conclave.tools.explore.view.text import LISTED_MAX, finding_lines, summary_lines
 from conclave.tools.terminal.view.trace_marks import Mark
 from tests.tools.explore.recorded import SECRET, record, run_of, scenario_of
@@ -146,6 +146,20 @@ def test_text_has_the_requests_the_evidence_and_the_command():
     ]
 
 
+def test_text_names_the_only_replica_where_it_starts():
+    finding = finding_of("crash at app put bank/a", [FIRST], starts=[(13, "app")])
+
+    assert "    (app starts)" in finding_lines(finding)
+
+
+def test_finding_says_that_its_run_has_revoked_a_lease():
+    leases = LongLeases(revoked=["conclave revoked the lease of a"])
+
+    finding = finding_of("crash at app put bank/a", CLEAN, leases=leases)
+
+    assert finding.detail == (*leases.revoked, *FAILS.detail)
+
+
 def test_keys_and_output_cannot_control_the_terminal():
     text = "a\x1b[2J\x07\x9b"
     records = [record(at, "put", text, request=text, response=text) for at in (11, 12, 13)]
@@ -164,7 +178,7 @@ def test_keys_and_output_cannot_control_the_terminal():
         (["passed"], "1 run: 0 failed, 1 passed, 0 flaky, 0 not reached"),
         (
             ["flaky", "not-reached", "left"],
-            "2 runs: 0 failed, 0 passed, 1 flaky, 1 not reached; 1 left",
+            "2 runs: 0 failed, 0 passed, 1 flaky, 1 not reached; 1 not started",
         ),
     ],
 )
@@ -176,6 +190,12 @@ def test_summary_names_only_the_first_runs_of_a_kind():
     lines = summary_lines(report_of(*["flaky"] * (LISTED_MAX + 2), note="step 1 fails"))
 
     assert lines[LISTED_MAX - 1 : -1] == ["FLAKY  run 4: step 1 fails", "FLAKY  and 2 more"]
+
+
+def test_flaky_run_is_followed_by_its_command():
+    lines = summary_lines(report_of("flaky", note="step 1 fails\nconclave explore"))
+
+    assert lines[:-1] == ["FLAKY  run 0: step 1 fails", "  conclave explore"]
 
 
 def test_inconclusive_search_has_its_reason_and_no_counts():

@@ -50,6 +50,6 @@ def _run_case(report: SearchReport, row: RunRow) -> Case:
                 )
             return case._replace(result="failure", message=message, text="\n".join(lines))
         case _:
-            reason = row.note or "the search ended before this run"
+            reason, _, command = (row.note or "the search ended before this run").partition("\n")
             word = row.outcome.replace("-", " ")
-            return case._replace(result="skipped", message=f"{word}: {reason}")
+            return case._replace(result="skipped", message=f"{word}: {reason}", text=command)

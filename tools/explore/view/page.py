@@ -115,7 +115,7 @@ def _runs(rows: Iterable[RunRow]) -> Html:
 
 
 def _run_cells(row: RunRow) -> list[object]:
-    remarks = [join([clipped(printable(row.note))])] if row.note else []
+    remarks = [join([clipped(printable(each))]) for each in row.note.split("\n") if each]
     if row.finding:
         remarks.append(element("a", f"finding {row.finding}", href=f"#{_anchor(row.finding)}"))
     took = format_measured(row.duration_ms) if row.duration_ms else ""

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Final
 
+from conclave.tools.explore.finding import EXITS, STARTS
 from conclave.tools.explore.report import ExcerptLine, Finding, RunOutcome, SearchReport
 from conclave.tools.terminal.view.colour import PLAIN, Paint
 from conclave.tools.terminal.view.table import columns, printable
@@ -59,12 +60,14 @@ def summary_lines(report: SearchReport, paint: Paint = PLAIN) -> list[str]:
             lines += _some(finding.also)
     for outcome, word in (("flaky", "FLAKY"), ("not-reached", "NOT REACHED"), ("passed", "SLOW")):
         rows = [row for row in report.runs if row.outcome == outcome and row.note]
-        texts = [printable(f"{row.name}: {row.note}") for row in rows[:LISTED_MAX]]
+        texts = [f"{row.name}: {row.note}" for row in rows[:LISTED_MAX]]
         texts += [f"and {len(rows) - LISTED_MAX} more"] * (len(rows) > LISTED_MAX)
-        lines += (f"{paint(word, 'yellow')}  {text}" for text in texts)
+        for text in texts:
+            first, *others = map(printable, text.split("\n"))
+            lines += [f"{paint(word, 'yellow')}  {first}", *(f"  {each}" for each in others)]
     lines += (f"{paint('MASK', 'yellow')}  {each}" for each in mask_lines(report))
     if report.outcome != "inconclusive" and (left := _names(report, "left")):
-        lines += [f"{counted(len(left), 'run')} left (not tested):", *_some(left)]
+        lines += [f"{counted(len(left), 'run')} not started:", *_some(left)]
     if any(each.differences for each in report.findings):
         lines.append("note: if a difference is harmless, list it in `ignore`")
     lines += (f"note: {printable(note)}" for note in report.notes)
@@ -90,7 +93,7 @@ def count_line(report: SearchReport) -> str:
     return (
         f"{counted(len(report.runs) - left, 'run')}: {report.count('failed')} failed{findings},"
         f" {report.count('passed')} passed, {report.count('flaky')} flaky,"
-        f" {report.count('not-reached')} not reached" + f"; {left} left" * bool(left)
+        f" {report.count('not-reached')} not reached" + f"; {left} not started" * bool(left)
     )
 
 
@@ -111,6 +114,10 @@ def _excerpt_lines(excerpt: Sequence[ExcerptLine], paint: Paint) -> Iterator[str
             yield paint(f"    (never: {printable(f'{each.verb} {each.key}'.strip())})", "dim")
         elif each.role == "point":
             yield paint(f"  > {next(rows)}", "bold")
+        elif first and each.verb in (STARTS, EXITS):  # no column names the replica
+            next(rows)
+            words = f"{each.replica} {each.verb}" + f": {each.text}" * bool(each.text)
+            yield f"    ({printable(words)})"
         else:
             yield f"    {next(rows)}"
 

@@ -159,6 +159,6 @@ def test_interruption_keeps_the_finding(own):
     title = "the second run fails if app crashes after its put of lock"
     assert search.returncode == 128 + signal.SIGINT, out + err
     assert out.count(title) == 1
-    assert "1 run left (not tested)" in out
+    assert "1 run not started:" in out
     assert results_of(own) == [["error"], ["failure"], ["skipped"]]
     assert title in (own.directory / "it.html").read_text()
