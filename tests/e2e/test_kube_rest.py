@@ -11,6 +11,7 @@ from conclave.cluster.model.errors import WaitTimeout
 from conclave.tools.api.kube import KubeControlPlane, start_parts
 from conclave.tools.drill.plan.file import read_drill
 from conclave.tools.drill.run.runner import run_drill
+from conclave.tools.kube.control_plane.files import PlaneFiles
 from conclave.tools.kube.control_plane.programs import require
 from tests.support.control_plane import DEADLINE_S, NEEDS_ALL, PLACES, SEARCH_PATH
 from tests.support.kube_client import KubeClient, Refused
@@ -57,7 +58,7 @@ def kube(plane):
 @pytest.fixture
 def client(kube):
     folder = kube.kubeconfig.parent
-    token = (folder / "admin.token").read_text()
+    token = PlaneFiles(folder.parent).token("admin")
     return KubeClient(urlsplit(kube.server).port, token, folder / "ca.crt")
 
 
