@@ -62,6 +62,7 @@ class EtcdEngine(Engine):
     """The engine of one cluster."""
 
     leader_leaves_last = True
+    peers_use_tcp = True
     relays_services = True
 
     def __init__(

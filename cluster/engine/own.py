@@ -49,6 +49,8 @@ class Engine(Protocol):
     """What may be done to a cluster that others run; None = the cluster is conclave's."""
     relays_services: bool = False
     """`service_endpoint` is a relay, which also accepts connections for a dead node."""
+    peers_use_tcp: bool = False
+    """Links between nodes are TCP connections, like those of clients."""
     leader_leaves_last: bool
     """Stop the leader last when all nodes stop. Otherwise it would try to transfer leadership to
     nodes that also stop."""

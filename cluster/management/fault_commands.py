@@ -176,7 +176,8 @@ class FaultCommands:
 
     def _link(self, params: Link) -> FaultsChanged:
         links = self._resolve_links(params.ways)
-        wanted = [self._link_fault(link, impairment_of(params, link)) for link in links]
+        tcp = self._commands.engine.peers_use_tcp
+        wanted = [self._link_fault(link, impairment_of(params, link, tcp)) for link in links]
         if params.answer is not None:
             wanted = wrong_answers(wanted, params.answer)
         made = self._faults.set(wanted, params.for_ms)
@@ -319,8 +320,10 @@ def found(selectors: Sequence[str], processes: Sequence[P]) -> Sequence[P]:
     return processes
 
 
-def impairment_of(params: Link, link: LinkDirection) -> Impairment:
+def impairment_of(params: Link, link: LinkDirection, peers_use_tcp: bool = False) -> Impairment:
     """The impairment that a `link` command requests for one link.
+
+    On a TCP connection, a profile leaves out the faults that TCP hides.
 
     Raises:
         BadRequest: there is none, or one has no effect on a connection of clients.
@@ -330,13 +333,13 @@ def impairment_of(params: Link, link: LinkDirection) -> Impairment:
         check_answer(params, link)
         return Impairment(count=params.count)
     found = profile_of(params.profile, link) if params.profile else Impairment()
-    if link.client:
-        if hidden := next((name for name in HIDDEN if given[name]), None):
-            raise BadRequest(
-                f"--{OPTIONS.get(hidden, hidden)} has no effect between {link.client} and a node: "
-                f"TCP {HIDDEN[hidden]}",
-                hint="use --block, --delay, --jitter, --loss or --rate",
-            )
+    if link.client and (hidden := next((name for name in HIDDEN if given[name]), None)):
+        raise BadRequest(
+            f"--{OPTIONS.get(hidden, hidden)} has no effect between {link.client} and a node: "
+            f"TCP {HIDDEN[hidden]}",
+            hint="use --block, --delay, --jitter, --loss or --rate",
+        )
+    if link.client or peers_use_tcp:
         found = tcp_part(found)
     found = msgspec.structs.replace(found, **{n: value for n, value in given.items() if value})
     if found == Impairment(count=params.count):

@@ -123,6 +123,13 @@ def test_faults_inside_of_a_node_are_refused_and_say_why(cluster: LiveCluster) -
 
 
 @real
+def test_profile_has_the_faults_that_tcp_shows(cluster: LiveCluster) -> None:
+    linked = cluster.client.link(["n1:n2"], profile="lossy-wifi")
+
+    assert [fault["text"] for fault in linked["faults"]] == ["delay 2ms jitter 15ms loss 3%"]
+
+
+@real
 def test_killed_supervisor_takes_paused_etcds_along(cluster: LiveCluster) -> None:
     """etcd has no lifeline, so the kernel must end it, also after the zygote was replaced."""
     cluster.client.pause(["n1"])
