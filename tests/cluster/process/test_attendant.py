@@ -225,6 +225,7 @@ def test_remedy_undoes_faults_of_a_dead_attendant(
         async with attended(zygote, program) as shop:
             await shop.order(START)
             assert await shop.order(number) == ""
+            await until(lambda: program.state != "S")
             (attendant,) = psutil.Process(shop.child.pid).children()
             attendant.kill()
             await until(lambda: program.state == "S")
