@@ -18,6 +18,7 @@ import pytest
 from conclave.cluster.process.attendant import ARM, REPLACED, START, Outside, OutsideOrder, enter
 from conclave.cluster.process.child import ChildProcess
 from conclave.cluster.process.zygote import Zygote
+from tests.support.process_end import end_all
 
 PATIENCE_S = 30.0
 Report = dict[str, Any]
@@ -64,10 +65,10 @@ class Program:
 
 @pytest.fixture
 def program(tmp_path: Path) -> Iterator[Program]:
-    made = Program(tmp_path)
-    yield made
-    if made.state:
-        os.kill(made.pid, signal.SIGKILL)
+    yield Program(tmp_path)
+    # A remedy repeats its undo, so it would start the program again.
+    while left := [p for p in psutil.process_iter(["cwd"]) if p.info["cwd"] == str(tmp_path)]:
+        end_all(left)
 
 
 class Attended:
