@@ -16,7 +16,8 @@ from playwright.sync_api import Browser, ConsoleMessage, Page, sync_playwright
 
 from tests.support.live_cluster import LiveCluster
 
-PROGRAMS = ("chromium", "chromium-browser", "google-chrome")
+PROGRAMS = ("chromium-headless-shell", "chromium", "chromium-browser", "google-chrome")
+"""The first needs half the CPU time of the others."""
 PATIENCE_MS = 20_000
 """Only ends a hang."""
 SIZE = {"width": 1280, "height": 900}
