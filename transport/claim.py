@@ -44,6 +44,8 @@ class Claim:
         os.pwrite(self._descriptor, f"{os.getpid()}\n".encode(), 0)
 
     def close(self) -> None:
-        """Release the lock. The file stays: if it were removed, two processes could each lock a
-        different file of that name."""
-        os.close(self._descriptor)
+        """Release the lock. Idempotent. The file stays: if it were removed, two processes could
+        each lock a different file of that name."""
+        if self._descriptor >= 0:
+            os.close(self._descriptor)
+            self._descriptor = -1

@@ -107,10 +107,13 @@ class ForkServer:
                     syscalls.pidfd_send_signal(self._pidfd, number)
 
     def close(self) -> None:
-        """End the fork server. It would notice a closed channel only after it has loaded."""
-        self._signal(signal.SIGKILL, PIDFD_S)
+        """Kill the fork server, which notices a closed channel only after it has loaded.
+        Idempotent."""
+        if self._channel.fileno() >= 0:
+            self._signal(signal.SIGKILL, PIDFD_S)
         if self._pidfd is not None:
             os.close(self._pidfd)
+            self._pidfd = None
         self._channel.close()
         self.settle()
 

@@ -93,8 +93,8 @@ class ClaimedDirectories:
 
     def leave(self, *, wipe: bool) -> None:
         """Delete the sockets, and with `wipe` the data too, then release the locks."""
-        for descriptor in self._held:  # first, because deletions need descriptors
-            os.close(descriptor)
+        while self._held:  # first, because deletions need descriptors
+            os.close(self._held.pop())
         shutil.rmtree(self._paths.sockets, ignore_errors=True)
         if wipe:
             with suppress(ClusterError):  # the caller checks whether anything is left

@@ -97,8 +97,10 @@ class EventLog:
                 self._write(b"".join(map(_line, self._recent)))
 
     def close(self) -> None:
-        """Close the file."""
-        os.close(self._file)
+        """Close the file. Idempotent. Later events stay in memory."""
+        if self._file >= 0:
+            os.close(self._file)
+            self._file = -1
 
     def _in_place(self) -> bool:
         held = os.fstat(self._file)

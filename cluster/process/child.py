@@ -110,9 +110,11 @@ class ChildProcess:
             self._lifeline = -1
 
     def close(self) -> None:
-        """Close all descriptors. A child that still runs then stops."""
+        """Close all descriptors. Idempotent. A child that still runs then stops."""
         self.close_lifeline()
-        os.close(self._report)
+        if self._report >= 0:
+            os.close(self._report)
+            self._report = -1
         if self._pidfd is not None:
             os.close(self._pidfd)
             self._pidfd = None

@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from conclave.transport.claim import Claim, Claimed
+from tests.support.descriptors import descriptors_reused
 
 HOLD = """
 import sys, time
@@ -49,3 +50,10 @@ def test_claim_ends_with_its_process(tmp_path: Path) -> None:
 
     assert caught.value.holder == str(holder.pid)
     Claim(path).close()
+
+
+def test_second_close_has_no_effect(tmp_path: Path) -> None:
+    claim = Claim(str(tmp_path / "claim"))
+
+    with descriptors_reused(claim.close):
+        claim.close()

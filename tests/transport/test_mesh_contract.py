@@ -5,13 +5,14 @@ from __future__ import annotations
 import select
 import time
 from collections.abc import Iterator
-from contextlib import suppress
+from contextlib import closing
 from pathlib import Path
 from typing import Protocol
 
 import pytest
 
 from conclave.tools.bench.etcd import free_ports
+from conclave.transport.claim import Claimed
 from conclave.transport.errors import InvariantViolated
 from conclave.transport.mesh.fault_mesh import FaultMesh
 from conclave.transport.mesh.memory import MemoryNetwork
@@ -70,8 +71,7 @@ class ZeroMqNetwork:
 
     def close(self) -> None:
         for mesh in self._meshes:
-            with suppress(OSError):
-                mesh.close()
+            mesh.close()
 
 
 class TcpNetwork(ZeroMqNetwork):
@@ -348,6 +348,18 @@ def test_new_incarnation_is_reached_and_the_old_one_is_not(network: Network) -> 
 
     assert drain(successor, 1) == [b"to the new life"]
     assert receive_until(one, bool) == [Received(2, 22, Channel.APPEND, b"from the new life")]
+
+
+def test_second_close_leaves_the_next_incarnation_alone(tmp_path: Path) -> None:
+    with closing(ZeroMqNetwork(tmp_path, shared_memory=True)) as network:
+        former = network.join(1, 11)
+        former.close()
+        network.join(1, 12)
+
+        former.close()
+
+        with pytest.raises(Claimed):
+            network.join(1, 13)
 
 
 def test_three_members_talk_in_all_directions(network: Network) -> None:

@@ -306,7 +306,7 @@ class Mesh:
         return batch
 
     def close(self) -> None:
-        """Drop all queued payloads, close the sockets and release the addresses."""
+        """Drop all queued payloads, close the sockets and release the addresses. Idempotent."""
         for connection in self._connections.values():
             connection.close()
         self._connections.clear()

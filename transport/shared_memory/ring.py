@@ -102,9 +102,10 @@ class RingWriter:
         return True
 
     def close(self) -> None:
-        """Release this end. The reader can still take what was written."""
-        self._map.close()
-        self.descriptors.close()
+        """Release this end. Idempotent. The reader can still take what was written."""
+        if not self._map.closed:
+            self._map.close()
+            self.descriptors.close()
 
     def _find_room(self, size: int) -> int | None:
         """Return where a message fits in one piece: after the newest one, or at the front."""
@@ -181,9 +182,10 @@ class RingReader:
         return messages
 
     def close(self) -> None:
-        """Release this end."""
-        self._map.close()
-        self.descriptors.close()
+        """Release this end. Idempotent."""
+        if not self._map.closed:
+            self._map.close()
+            self.descriptors.close()
 
 
 def _take_count(eventfd: int) -> int:

@@ -15,10 +15,11 @@ from tempfile import TemporaryDirectory
 import psutil
 import pytest
 
-from conclave.cluster.client.fork_server import release
+from conclave.cluster.client.fork_server import ForkServer, release
 from conclave.node.client.etcd_client import EtcdClient
 from conclave.node.proto import rpc
 from conclave.tools.api.cluster import Cluster
+from tests.support.descriptors import descriptors_reused
 from tests.support.process_end import wait_ended
 
 pytestmark = pytest.mark.e2e
@@ -148,3 +149,11 @@ def test_paused_fork_server_is_resumed(home: Path, monkeypatch: pytest.MonkeyPat
             server.suspend()
         with Cluster.up(1, ephemeral=True, ready_timeout=START_S) as second:
             assert second.status()["state"] == "READY"
+
+
+def test_second_close_has_no_effect() -> None:
+    """After Ctrl-C has interrupted `release`, it runs again at the exit of the program."""
+    server = ForkServer()
+
+    with descriptors_reused(server.close):
+        server.close()

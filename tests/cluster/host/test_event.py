@@ -12,6 +12,7 @@ import pytest
 from conclave.cluster.host import event as module
 from conclave.cluster.host.event import EventLog, predecessor, read_events
 from conclave.cluster.model.document import Event
+from tests.support.descriptors import descriptors_reused
 
 
 class Clock:
@@ -197,3 +198,11 @@ def test_event_file_in_a_deleted_directory_is_no_failure(tmp_path: Path) -> None
 
     assert [event["type"] for event in events.since(0)] == ["a"]
     assert not directory.exists()
+
+
+def test_closed_log_leaves_other_files_alone(tmp_path: Path) -> None:
+    log = make(tmp_path)
+
+    with descriptors_reused(log.close):
+        log.append("late")
+        log.close()

@@ -30,6 +30,7 @@ from conclave.cluster.process.zygote import (
     Zygote,
     become_subreaper,
 )
+from tests.support.descriptors import descriptors_reused
 
 PATIENCE_S = 20.0
 DESCRIPTORS = 256
@@ -130,6 +131,15 @@ class LateZygote(Zygote):
         birth = super().fork(name, enter, payload)
         self._forked.set()
         return birth
+
+
+def test_second_close_of_a_child_has_no_effect(zygote: Zygote, tmp_path: Path) -> None:
+    child = RunningChild(zygote, "exit 7", tmp_path / "log").child
+    asyncio.run(asyncio.wait_for(child.ended(), PATIENCE_S))
+    assert asyncio.run(child.status()) == 7
+
+    with descriptors_reused(child.close):
+        child.close()
 
 
 def test_child_that_comes_late_is_not_forgotten(

@@ -6,7 +6,6 @@ import os
 import subprocess
 import sys
 from collections.abc import Iterator
-from contextlib import suppress
 from pathlib import Path
 from shlex import join
 
@@ -52,8 +51,7 @@ def shell(tmp_path: Path) -> Iterator[Terminal]:
     try:
         yield terminal
     finally:
-        with suppress(OSError):
-            terminal.hang_up()
+        terminal.hang_up()
 
 
 def test_ctrl_c_reaches_a_command_that_would_leave_its_group() -> None:

@@ -21,6 +21,7 @@ from conclave.transport.shared_memory.ring import (
     RingReader,
     RingWriter,
 )
+from tests.support.descriptors import descriptors_reused
 
 READER = """
 import select, sys
@@ -144,3 +145,10 @@ def test_reader_in_another_process_gets_every_message_and_every_wake_up() -> Non
                     select.select([writer.descriptors.taken], [], [], 0.1)
 
     assert reader.returncode == 0
+
+
+def test_second_close_has_no_effect() -> None:
+    with ring(100) as ends:
+        for end in ends:
+            with descriptors_reused(end.close):
+                end.close()
