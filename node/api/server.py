@@ -46,6 +46,7 @@ from conclave.node.api.member import Member
 from conclave.node.api.service import Services
 from conclave.node.api.work_queue import WorkQueue
 from conclave.node.kernel import open_files_max
+from conclave.transport.exit_order import ExitOrder
 from conclave.transport.grpc import Status
 from conclave.transport.guest_network import is_on_this_machine
 from conclave.transport.sniff import protocol_of
@@ -144,6 +145,7 @@ class ClientPort:
         self._waiting_http: list[WaitingHttpClient] = []
         """Clients of plain HTTP that wait while its modules are loaded."""
         self._servers: list[asyncio.Server] = []
+        self._exit_order = ExitOrder()
         self._opening: list[asyncio.Task[None]] = []
         self._loop: asyncio.AbstractEventLoop | None = None
         self._sweeper: asyncio.TimerHandle | None = None
@@ -196,7 +198,7 @@ class ClientPort:
                 await self._listen(listener)
         if not listening_sockets:
             serve = partial(self._loop.create_server, backlog=BACKLOG, reuse_port=True)
-            self._servers.append(await serve(self._create_protocol, host, port))
+            self._add_server(await serve(self._create_protocol, host, port))
         first = listening_sockets[0].socket if listening_sockets else self._servers[0].sockets[0]
         return 0 if first.family == socket.AF_UNIX else int(first.getsockname()[1])
 
@@ -207,7 +209,12 @@ class ClientPort:
         is_unix = listener.socket.family == socket.AF_UNIX
         serve = loop.create_unix_server if is_unix else loop.create_server
         new_client = partial(self._create_protocol, listener)
-        self._servers.append(await serve(new_client, sock=listener.socket, backlog=BACKLOG))
+        self._add_server(await serve(new_client, sock=listener.socket, backlog=BACKLOG))
+
+    def _add_server(self, server: asyncio.Server) -> None:
+        self._servers.append(server)
+        for listener in server.sockets:
+            self._exit_order.add_listener(listener.fileno())
 
     def flush(self) -> None:
         """Write the answers of this turn, with one write for each connection."""
@@ -221,6 +228,7 @@ class ClientPort:
         self._closing = True
         for task in self._opening:
             task.cancel()
+        self._exit_order.close()
         for server in self._servers:
             server.close()
         for client in list(self._http_connections):
@@ -278,6 +286,8 @@ class ClientPort:
         if self._sweeper is None and self._loop is not None:
             self._sweeper = self._loop.call_later(SWEEP_SECONDS, self._sweep)
         client: socket.socket | None = transport.get_extra_info("socket")
+        if client is not None:
+            self._exit_order.add_connection(client.fileno())
         if client is not None and client.family != socket.AF_UNIX:
             # Keep-alive finds clients whose host has disappeared.
             client.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
