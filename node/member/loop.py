@@ -265,6 +265,8 @@ class Loop:
                 if armed:
                     failpoint("raft.before-acknowledge")
                 parts.core.persisted(write.token)
+            else:
+                parts.core.report_disk_progress()
 
     def _submit_requests(self, now: float) -> None:
         """Pass waiting reads, membership changes and proposals to the core."""

@@ -70,6 +70,8 @@ class Handoff(msgspec.Struct, frozen=True):
     """Messages to this member itself: its own vote."""
     promised: int
     """Highest index that the `AppendReply` messages waiting for this write acknowledge."""
+    voted: bool
+    """Whether this member had voted in the token's term."""
 
 
 class Core:
@@ -207,6 +209,10 @@ class Core:
         the time after which it considers its disk stalled."""
         self._raft.disk_ticks = ticks
 
+    def report_disk_progress(self) -> None:
+        """The disk has completed a write without a token, such as the effects of entries."""
+        leader.handle_disk_progress(self._raft)
+
     def campaign(self) -> None:
         """Campaign now, with a pre-vote as after a timeout."""
         election.campaign(self._raft, Campaign.PRE_VOTE)
@@ -307,8 +313,8 @@ class Core:
 
     def ready(self, *, room: bool = True) -> Ready:
         """Return all pending effects, each of them once. With `room=False` the caller cannot write
-        now. It then gets only messages that need no write, such as heartbeats, and a leader's
-        `read_states`.
+        now. It then gets only messages that need no write, such as heartbeats and appends, and a
+        leader's `read_states`.
 
         Raises: InvariantViolated.
         """
@@ -390,6 +396,8 @@ class Core:
         # `read_states` must not overtake a change of the soft state.
         if raft.role is Role.LEADER and raft.soft_state == self._handed_soft:
             read_index.flush(raft)
+            if raft.replicate_due:  # the followers' disks may have room
+                replication.flush(raft)
             ready.read_states, raft.read_states = raft.read_states, []
         ready.messages, raft.messages = raft.messages, []
         self._invariants.verify(raft, ready)
@@ -436,7 +444,7 @@ class Core:
                 promised = promised if message.reject else max(promised, message.index)
         if own:
             ready.messages_after_append = [message for message in after if message.to != raft.id]
-        self._in_flight.append(Handoff(ready.token, own, promised))
+        self._in_flight.append(Handoff(ready.token, own, promised, raft.vote != NO_MEMBER))
 
     def _take_committed(self, ready: Ready) -> None:
         raft, log = self._raft, self._raft.log
@@ -457,6 +465,8 @@ class Core:
             leader.handle_persisted(raft)
         else:
             early_commit.maybe_commit(raft)
+        if handoff.voted and token.term > raft.stored_vote_term:
+            election.handle_vote_stored(raft, token.term)
         for message in handoff.own_messages:
             step(raft, message)
 

@@ -5,6 +5,9 @@ term and no vote changes, so a member that was partitioned cannot depose a healt
 returns. In the second round, it increases its term and asks for votes. Voters that hear from a
 leader ignore both rounds (see `step`), unless leadership is being transferred.
 
+Each vote waits for a sync, which may take longer than the election timeout. So a member neither
+starts nor supports the next campaign while it stores a vote, and a candidate counts late votes.
+
 Source: Raft paper §5.2, §5.4.1; thesis §4.2.3, §9.6.
 """
 
@@ -45,7 +48,7 @@ def tick(raft: Raft, count: int = 1) -> None:
     raft.election_elapsed += count
     if raft.election_elapsed < raft.election_timeout:
         return
-    if raft.tracker.is_voter(raft.id):
+    if raft.tracker.is_voter(raft.id) and not raft.is_storing_vote():
         raft.election_elapsed = 0
         campaign(raft, Campaign.PRE_VOTE)
     else:
@@ -113,6 +116,9 @@ def handle_request(raft: Raft, message: Vote | PreVote) -> None:
     """
     if armed:
         failpoint("raft.before-vote")
+    if isinstance(message, PreVote) and raft.is_storing_vote():
+        raft.note(NoteKind.VOTE_IGNORED, "a vote is being stored", message.sender)
+        return
     # `free`: this term's vote may go to the sender. `later`: a pre-vote for a future term.
     free = raft.vote == message.sender or (raft.vote == 0 and raft.leader == 0)
     later = isinstance(message, PreVote) and message.term > raft.term
@@ -140,13 +146,21 @@ def handle_request(raft: Raft, message: Vote | PreVote) -> None:
 
 
 def handle_reply(raft: Raft, message: VoteReply | PreVoteReply) -> None:
-    """Count a reply if it belongs to the current round."""
-    asked = raft.term + 1 if raft.role is Role.PRE_CANDIDATE else raft.term
-    waits = {Role.PRE_CANDIDATE: PreVoteReply, Role.CANDIDATE: VoteReply}.get(raft.role)
-    if waits is not type(message) or (message.granted and message.term != asked):
+    """Count a reply if it belongs to a round that is still open."""
+    pre_vote = isinstance(message, PreVoteReply)
+    asked = raft.term + 1 if pre_vote else raft.term
+    waits = raft.role is Role.PRE_CANDIDATE if pre_vote else raft.awaits_votes()
+    if not waits or (message.granted and message.term != asked):
         raft.note(NoteKind.MESSAGE_IGNORED, "vote from another round", message.sender)
         return
-    _count_vote(raft, message.sender, granted=message.granted)
+    _count_vote(raft, message.sender, granted=message.granted, pre_vote=pre_vote)
+
+
+def handle_vote_stored(raft: Raft, term: int) -> None:
+    """This member's vote in `term` is on disk and can be sent. Its election timeout starts now."""
+    raft.stored_vote_term = term
+    if raft.leader == NO_MEMBER:
+        raft.election_elapsed = 0
 
 
 def _ask_pre_votes(raft: Raft) -> None:
@@ -156,7 +170,7 @@ def _ask_pre_votes(raft: Raft) -> None:
         if voter != raft.id:
             raft.send(PreVote(raft.id, voter, raft.term + 1, index, term))
     # This member's own pre-vote promises nothing, so it does not wait for the disk.
-    _count_vote(raft, raft.id, granted=True)
+    _count_vote(raft, raft.id, granted=True, pre_vote=True)
 
 
 def _ask_votes(raft: Raft, *, force: bool) -> None:
@@ -169,9 +183,9 @@ def _ask_votes(raft: Raft, *, force: bool) -> None:
     raft.send(VoteReply(raft.id, raft.id, raft.term, granted=True))
 
 
-def _count_vote(raft: Raft, voter: int, *, granted: bool) -> None:
-    match raft.tracker.record_vote(voter, granted):
-        case Verdict.WON if raft.role is Role.PRE_CANDIDATE:
+def _count_vote(raft: Raft, voter: int, *, granted: bool, pre_vote: bool) -> None:
+    match raft.tracker.record_vote(voter, granted, pre_vote=pre_vote):
+        case Verdict.WON if pre_vote:
             campaign(raft, Campaign.ELECTION)
         case Verdict.WON:
             raft.become_leader()

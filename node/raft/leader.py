@@ -7,7 +7,8 @@ leader, and its clients would wait forever. Source: Raft thesis §6.2.
 from __future__ import annotations
 
 from conclave.node.raft import early_commit, read_index, replication, transfer
-from conclave.node.raft.message import AppendReply, HeartbeatReply
+from conclave.node.raft.disk_stall import Action
+from conclave.node.raft.message import AppendReply, EntryKind, HeartbeatReply
 from conclave.node.raft.raft import Raft
 from conclave.node.raft.ready import NoteKind, Role
 
@@ -71,9 +72,15 @@ def handle_reply(raft: Raft, message: AppendReply | HeartbeatReply) -> None:
         read_index.acknowledge(raft, message.sender, message.context)
 
 
+def handle_disk_progress(raft: Raft) -> None:
+    """A write has completed, so the disk has not stalled."""
+    if raft.disk_wait.ticks:
+        raft.disk_wait = raft.disk_wait.following()
+
+
 def handle_persisted(raft: Raft) -> None:
     """Count the leader's own entries towards the quorum, now that they are on disk."""
-    raft.stalled_ticks = 0
+    handle_disk_progress(raft)
     own = raft.tracker.progress.get(raft.id)
     if own is None or not own.maybe_update(raft.log.stable_index):
         return
@@ -105,23 +112,42 @@ def _check_quorum(raft: Raft) -> None:
 
 
 def _check_disk(raft: Raft, ticks: int) -> None:
-    """Give up leadership if this member's disk stalls.
-
-    Heartbeats do not need the disk, so such a leader would otherwise keep leading without
-    committing anything. After one election timeout it transfers leadership, after two it steps
-    down. The time that the disk needs for the queued bytes (`disk_ticks`) does not count.
-    """
-    tail = raft.log.tail
-    if tail.issued == tail.acknowledged:
-        raft.stalled_ticks = 0
+    """Give up leadership if this member's disk alone has stalled (`node.raft.disk_stall`)."""
+    log, wait = raft.log, raft.disk_wait
+    if log.tail.issued == log.tail.acknowledged:
+        wait.expected_ticks = 0
         return
-    raft.stalled_ticks += ticks
-    late = raft.stalled_ticks - raft.disk_ticks
-    if late - ticks < raft.config.election_ticks <= late:
-        target = transfer.best_target(raft)
-        raft.note(NoteKind.DISK_STALLED, "local disk writes are stalled", target)
-        if target:
-            transfer.begin(raft, target)
-    elif late >= 2 * raft.config.election_ticks:
-        raft.note(NoteKind.DISK_STALLED, "steps down")
-        raft.become_follower(raft.term, leader=0)
+    action = wait.tick(
+        ticks,
+        own=log.stable_index,
+        # Voters that this leader cannot reach may form a quorum with its successor.
+        quorum=_stored_by_others(raft, count_silent=wait.long),
+        last=log.last_index,
+        queue_ticks=raft.disk_ticks,
+    )
+    if wait.ticks - ticks < raft.config.election_ticks + raft.disk_ticks <= wait.ticks:
+        raft.note(
+            NoteKind.DISK_STALLED, "local disk writes are stalled", transfer.best_target(raft)
+        )
+    match action:
+        case Action.APPEND_TEST_ENTRY:
+            raft.append_own(EntryKind.NORMAL, [b""])
+            raft.replicate_all_due = True
+        case Action.TRANSFER:
+            transfer.hand_over(raft)
+        case Action.STEP_DOWN:
+            raft.note(NoteKind.DISK_STALLED, "steps down")
+            raft.become_follower(raft.term, leader=0)
+        case Action.WAIT:
+            pass
+
+
+def _stored_by_others(raft: Raft, *, count_silent: bool) -> int:
+    """Return the last index that a quorum without the leader has stored. With `count_silent`,
+    voters that do not respond count as having the whole log."""
+    stored = {
+        member: raft.log.last_index if count_silent and not progress.active else progress.match
+        for member, progress in raft.tracker.progress.items()
+        if member != raft.id
+    }
+    return raft.tracker.quorum.agreed(stored)

@@ -20,6 +20,7 @@ import msgspec
 from conclave.failpoint import armed, failpoint
 from conclave.node.errors import check
 from conclave.node.raft.config import RaftConfig
+from conclave.node.raft.disk_stall import DiskWait
 from conclave.node.raft.log import RaftLog
 from conclave.node.raft.message import (
     NO_MEMBER,
@@ -67,6 +68,7 @@ class Raft:
         "announced",
         "config",
         "disk_ticks",
+        "disk_wait",
         "dropped",
         "election_elapsed",
         "election_timeout",
@@ -93,7 +95,7 @@ class Raft:
         "replicate_all_due",
         "replicate_due",
         "role",
-        "stalled_ticks",
+        "stored_vote_term",
         "term",
         "tracker",
         "transferee",
@@ -110,6 +112,8 @@ class Raft:
         self.term = state.term
         self.vote = state.vote
         """The member that this member votes for in `term`. It never changes within a term."""
+        self.stored_vote_term = state.term if state.vote else 0
+        """The term of the last vote that is on disk."""
         self.role = Role.FOLLOWER
         self.leader = NO_MEMBER
         self.election_elapsed = 0
@@ -152,8 +156,7 @@ class Raft:
         self.own_removal_index = 0
         """Index of the entry that removes the leader from the voters, or 0."""
         self.uncommitted_bytes = 0
-        self.stalled_ticks = 0
-        """Ticks since the last completed write, while one is in progress."""
+        self.disk_wait = DiskWait(config.election_ticks)
         self.disk_ticks = 0
         """Ticks that the disk is expected to need for the queued bytes."""
         self.replicate_due = False
@@ -184,6 +187,15 @@ class Raft:
         """Whether a leader was heard from within the election timeout. Source: Raft thesis
         §4.2.3."""
         return self.leader != NO_MEMBER and self.election_elapsed < self.config.election_ticks
+
+    def is_storing_vote(self) -> bool:
+        """Whether this member has voted in this term, and the vote is not on disk yet."""
+        return self.vote != NO_MEMBER and self.stored_vote_term < self.term
+
+    def awaits_votes(self) -> bool:
+        """Whether this member can still win this term. A candidate that has timed out can, until
+        its pre-vote for the next term is decided."""
+        return self.role is Role.CANDIDATE or self.id in self.tracker.votes
 
     # Effects
 
@@ -226,7 +238,7 @@ class Raft:
         check(self.role is not Role.LEADER, "a leader does not ask for pre-votes")
         self.role = Role.PRE_CANDIDATE
         self.leader = NO_MEMBER
-        self.tracker.votes = {}
+        self.tracker.pre_votes = {}
         self.election_elapsed = 0
         self._draw_timeout()
         self.note(NoteKind.ROLE_CHANGED, f"pre-candidate at term {self.term}")
@@ -244,7 +256,7 @@ class Raft:
 
         Source: Raft paper §5.4.2 and §8.
         """
-        check(self.role is Role.CANDIDATE, "only a candidate becomes leader")
+        check(self.awaits_votes(), "only a candidate becomes leader")
         supporters = [member for member, granted in self.tracker.votes.items() if granted]
         self._reset(self.term)
         self.tracker.supporters = supporters
@@ -288,7 +300,8 @@ class Raft:
         self.first_of_term = self.pending_conf_index = self.own_removal_index = 0
         self.leader_stored = self.announced = 0
         self.last_index_at_tick = self.log.last_index
-        self.uncommitted_bytes = self.stalled_ticks = 0
+        self.uncommitted_bytes = 0
+        self.disk_wait = DiskWait(self.config.election_ticks)
         self.replicate_due = self.replicate_all_due = self.entries_deferred = False
         self.forwarded = {}
         self._draw_timeout()

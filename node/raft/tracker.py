@@ -13,7 +13,7 @@ class Tracker:
     """The current configuration. `progress` is sorted by member ID, so that all loops over it are
     deterministic."""
 
-    __slots__ = ("_config", "conf", "progress", "quorum", "supporters", "votes")
+    __slots__ = ("_config", "conf", "pre_votes", "progress", "quorum", "supporters", "votes")
 
     def __init__(self, config: RaftConfig, conf: ConfState, next_index: int) -> None:
         self._config = config
@@ -21,6 +21,9 @@ class Tracker:
         self.quorum = Quorum(())
         self.progress: dict[int, Progress] = {}
         self.votes: dict[int, bool] = {}
+        """Votes in this member's campaign for the current term."""
+        self.pre_votes: dict[int, bool] = {}
+        """Pre-votes for the next term."""
         self.supporters: list[int] = []
         """Members that have elected this leader. They count as heard in its first quorum check,
         because over a slow link no other answer can have arrived by then."""
@@ -44,7 +47,7 @@ class Tracker:
 
     def reset(self, next_index: int) -> None:
         """Forget all votes and progress at the start of a term."""
-        self.votes, self.supporters = {}, []
+        self.votes, self.pre_votes, self.supporters = {}, {}, []
         for member, old in self.progress.items():
             self.progress[member] = Progress(
                 self._config, next_index, learner=old.learner, active=False
@@ -53,10 +56,11 @@ class Tracker:
     def is_voter(self, member: int) -> bool:
         return member in self.quorum
 
-    def record_vote(self, member: int, granted: bool) -> Verdict:
+    def record_vote(self, member: int, granted: bool, *, pre_vote: bool = False) -> Verdict:
         """Count a vote. Only the first answer of a member counts."""
-        self.votes.setdefault(member, granted)
-        return self.quorum.verdict(self.votes)
+        votes = self.pre_votes if pre_vote else self.votes
+        votes.setdefault(member, granted)
+        return self.quorum.verdict(votes)
 
     def committed(self) -> int:
         """The highest index that a quorum has on disk."""

@@ -11,6 +11,7 @@ In this order, with T = the shortest election timeout:
     3 s     in some plans, leases keep their time while no member applies entries (`backlog`)
     20 T    after a change of leaders, a read succeeds without a write before it
     50 T    at rest, each member answers a read and a keep-alive, in some runs over slow links
+    170 T   in some runs, slow disks cause no election, but a stalled one does (`slow_disks`)
 
 Source: invariants 12 and 13 of the simulator follow TigerBeetle's VOPR (safety, then liveness on a
 random core) and the partial partitions of Omni-Paxos (§2).
@@ -27,7 +28,7 @@ from conclave.node.machine.errors import Refusal
 from conclave.node.raft.message import ConfState
 from conclave.node.raft.quorum import majority
 from conclave.node.raft.ready import Role
-from tests.simulator import backlog, rest
+from tests.simulator import backlog, rest, slow_disks
 from tests.simulator.observer import fail
 from tests.simulator.plan import Plan
 from tests.support.member_cluster import Call, Node, Put
@@ -115,6 +116,8 @@ class Calm:
         self._within(self._equal_timeouts, "not all are equal", lambda: self._equal(everybody))
         self._end_at_rest()
         self._within(self._equal_timeouts, "not all are equal", lambda: self._equal(everybody))
+        if slow_disks.has_slow_disks(self._world.plan.seed):
+            self._slow_down_disks()
 
     # Who takes part.
 
@@ -307,6 +310,16 @@ class Calm:
         if leader is None:
             return
         backlog.check_leases(world, leader, present(world.nodes, leader))
+        self._within(self._equal_timeouts, "not all are equal", lambda: self._equal(world.nodes))
+
+    def _slow_down_disks(self) -> None:
+        world = self._world
+        leader = self._leader(world.nodes)
+        assert leader is not None
+        slow_disks.check_leadership(world, leader)
+        self._within(
+            self._equal_timeouts, "requests are not resolved", lambda: resolved(world.nodes)
+        )
         self._within(self._equal_timeouts, "not all are equal", lambda: self._equal(world.nodes))
 
     def _read_from_successor(self) -> None:

@@ -340,7 +340,7 @@ def sync_times_ms(directory: Path) -> list[float]:
 
 
 def judge_sync(times: Sequence[float]) -> Finding:
-    """A slow disk limits the write rate, and can cause elections."""
+    """A slow disk limits the write rate."""
     median, worst = times[len(times) // 2], times[-1]
     detail = f"p50 {median:.2f} ms, worst of {len(times)} {worst:.2f} ms"
     if median > SYNC_SLOW_MS:

@@ -18,8 +18,8 @@ from tests.simulator.mutants.mutant import Mutant
 from tests.simulator.mutants.search import Search, planted, try_seeds
 
 SEEDS = range(25)
-FRAGILE = (1, 3, 7, 8, 12, 24, 47, 48)
-"""From elections, replication, the log, progress, reads, installs and leases."""
+FRAGILE = (1, 3, 7, 8, 12, 24, 47, 48, 50, 51)
+"""From elections, replication, the log, progress, reads, installs, leases and slow disks."""
 
 
 @pytest.fixture

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from conclave.node.raft import election, step
+from conclave.node.raft import election, leader, step
 from conclave.node.raft import raft as raft_module
 from conclave.node.raft.core import Core
 from conclave.node.raft.log import RaftLog
@@ -157,3 +157,21 @@ def ignore_earlier_leader(patch: pytest.MonkeyPatch) -> None:
             raft.send(PreVoteReply(raft.id, message.sender, raft.term, granted=False))
 
     patch.setattr(step, "_answer_earlier_term", answer_earlier_term)
+
+
+@mutant(50, "a leader gives up when all disks are slow")
+def slow_disk_counts_as_stalled(patch: pytest.MonkeyPatch) -> None:
+    """The leader looks only at its own disk, and assumes that its followers are fast.
+
+    Caught by: 17, slow disks cause an election.
+    """
+    patch.setattr(leader, "_stored_by_others", lambda raft, count_silent: raft.log.last_index)
+
+
+@mutant(51, "a leader with a stalled disk stays")
+def stalled_disk_is_ignored(patch: pytest.MonkeyPatch) -> None:
+    """The leader goes on sending heartbeats, although it applies nothing.
+
+    Caught by: 18, a leader with a stalled disk is not replaced.
+    """
+    patch.setattr(leader, "_check_disk", lambda raft, ticks: None)
