@@ -19,6 +19,7 @@ from conclave.cluster.model.errors import (
     Degraded,
     OutcomeUnknown,
 )
+from conclave.cluster.model.node_choice import serving_first
 from conclave.cluster.settings.tls import files_of
 from conclave.node.client.etcd_client import (
     AnswerLost,
@@ -54,8 +55,8 @@ def connect(status: StatusDocument, token: str, timeout_s: float) -> EtcdClient:
 
 
 def serving_endpoints(status: StatusDocument) -> list[str]:
-    """The endpoints of the running voters, the leader's first. Paused nodes would accept a
-    connection and not answer.
+    """The endpoints of the running voters, the leader's first unless it is cut off. Paused nodes
+    would accept a connection and not answer.
 
     Raises:
         Degraded: no voter runs.
@@ -66,7 +67,7 @@ def serving_endpoints(status: StatusDocument) -> list[str]:
     if not voters:
         raise Degraded("no node is serving clients", hint="conclave start all")
     voters.sort(key=lambda node: node["name"] != status["leader"])
-    return [node["client"] for node in voters]
+    return serving_first(status, [node["client"] for node in voters])
 
 
 @contextmanager

@@ -309,3 +309,14 @@ def test_learner_of_a_real_etcd_with_tls_is_healthy(fresh: Callable[..., LiveClu
     cluster.client.add(learner=True)
 
     assert [each["state"] for each in await_reasons(cluster)["members"]] == ["healthy"] * 2
+
+
+@on_own_engine
+@pytest.mark.parametrize("fault", ["partition n1", "pause n1", "link client-n1 --block"])
+def test_kv_avoids_a_node_that_cannot_serve(healthy: LiveCluster, fault: str) -> None:
+    healthy.home.done(*fault.split(), "-c", healthy.name)
+
+    healthy.home.done("kv", "put", fault, "1", "-c", healthy.name)
+
+    (pair,) = healthy.home.document("kv", "get", fault, "-c", healthy.name)["kvs"]
+    assert pair["version"] == 1

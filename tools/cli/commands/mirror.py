@@ -210,6 +210,8 @@ def progress_line(progress: Progress) -> str:
 def connected(session: Session, options: Mapping[str, Any], side: str) -> Iterator[EtcdClient]:
     """A client of one end, which is the name of a cluster or a list of endpoints."""
     from conclave.cluster.client.permission import client_for
+    from conclave.cluster.model.document import endpoints_of
+    from conclave.cluster.model.node_choice import serving_first
 
     text = options[side]
     certificates = {
@@ -221,7 +223,7 @@ def connected(session: Session, options: Mapping[str, Any], side: str) -> Iterat
         endpoints, status = text.split(","), None
     else:
         status = status_of(replace(session, cluster=text))
-        endpoints = status["endpoints"]
+        endpoints = serving_first(status, endpoints_of(status))
     files = client_files(certificates, status)
     given = {"user": options[f"{side}_user"], "password": options[f"{side}_password"]}
     login = read_login(given, password_variable(side))

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from conclave.cluster.model.errors import USER_NAME_EMPTY
+from conclave.cluster.model.node_choice import serving_first
 from conclave.tools.cli.framework.chosen_cluster import connect
 from conclave.tools.cli.framework.command import option_group
 from conclave.tools.cli.framework.exit import Exit, Failure
@@ -43,7 +44,7 @@ connection_options = option_group(
 
 @contextmanager
 def connected(session: Session, options: Mapping[str, Any]) -> Iterator[EtcdClient]:
-    """A client of `--endpoints`, or else of the chosen cluster.
+    """A client of `--endpoints`, or else of a serving node of the chosen cluster.
 
     Raises:
         Failure: a call of the client failed.
@@ -52,6 +53,8 @@ def connected(session: Session, options: Mapping[str, Any]) -> Iterator[EtcdClie
     from conclave.node.client.etcd_client import CallFailed, ClientError
 
     endpoints, tls, status = destination(session, options)
+    if status is not None:
+        endpoints = serving_first(status, endpoints)
     login = read_login(options)
     try:
         with client_for(status, endpoints, timeout_s=options["timeout"] / 1_000, tls=tls) as client:
