@@ -8,6 +8,7 @@ from __future__ import annotations
 import shutil
 import subprocess
 from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from random import Random
 
@@ -99,6 +100,53 @@ def test_what_no_key_can_show_is_not_tested(cluster: LiveCluster) -> None:
     assert ran.returncode == Exit.DONE, ran.stderr
     summary = ran.stdout.splitlines()[-1]
     assert summary == "gate: 0 found, 0 not found, 2 not tested (add leads, fresh)"
+
+
+def test_replay_looks_for_the_same_weakness(cluster: LiveCluster) -> None:
+    @contextmanager
+    def service(command: str, *checks: str) -> Iterator[None]:
+        cluster.home.done("service", "add", "web", "--run", command, "--ready", URL, *checks)
+        try:
+            yield
+        finally:
+            cluster.home.done("service", "rm", "web")
+
+    def run(*arguments: str) -> tuple[int, str]:
+        process = cluster.home.start("drill", *arguments)
+        _, errors = process.communicate(timeout=300)
+        return process.returncode, errors
+
+    with service(CASES["endpoint"].command, *PROBE):
+        found, _ = run("service", "web", "--faults", "kill", "--allowed", "1s")
+        again, reason = run("replay", "service-kill")
+    with service(WORKER, *FRESH):
+        _, refusal = run("replay", "service-kill")
+
+    assert (found, again) == (Exit.BUDGET, Exit.BUDGET)
+    assert "web has a weakness" in reason
+    assert "service web no longer has probe" in refusal
+
+
+def test_replay_of_a_failed_python_drill_has_its_assertion(
+    cluster: LiveCluster, tmp_path: Path
+) -> None:
+    script = tmp_path / "asserts.py"
+    script.write_text(
+        "from conclave import drill\n"
+        "@drill(workload={'rate': '50/s'}, steady={'for': '0.5s', 'operations_min': '5/s'})\n"
+        "def asserts(cluster, load):\n"
+        "    cluster.slow('n1', fsync='1ms')\n"
+        "    assert cluster.leader is None, 'it has a leader'\n"
+    )
+
+    first = cluster.home("drill", "run", str(script))
+    again = cluster.home("drill", "replay", "asserts")
+    script.write_text("raise SystemExit('edited')")
+    edited = cluster.home("drill", "replay", "asserts")
+
+    assert (first.returncode, again.returncode) == (Exit.ABORTED, Exit.ABORTED), again.stderr
+    assert "it has a leader" in again.stderr
+    assert "but not its assertions" in edited.stderr
 
 
 def test_probe_that_does_not_use_etcd_clears_no_client(cluster: LiveCluster) -> None:

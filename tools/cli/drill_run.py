@@ -25,6 +25,7 @@ from conclave.tools.terminal.view.table import columns, printable
 if TYPE_CHECKING:
     from click.shell_completion import CompletionItem
 
+    from conclave.tools.drill.judge.symptom import Trial
     from conclave.tools.drill.plan.drill import Drill
     from conclave.tools.drill.report.document import Report
     from conclave.tools.drill.run.footprint import Footprint
@@ -89,8 +90,13 @@ def with_kubernetes(drill: Drill, wanted: bool) -> Drill:
     return msgspec.structs.replace(drill, kubernetes=KubernetesPlan())
 
 
-def run_all(session: Session, drills: list[Drill], options: Mapping[str, Any]) -> None:
+def run_all(
+    session: Session, drills: list[Drill], options: Mapping[str, Any], trial: Trial | None = None
+) -> None:
     """Run drills on one cluster, and print each report.
+
+    Args:
+        trial: the run of `conclave drill service` that is replayed.
 
     Raises:
         Failure: a drill did not pass; the worst one decides the exit code.
@@ -99,6 +105,7 @@ def run_all(session: Session, drills: list[Drill], options: Mapping[str, Any]) -
     from conclave.tools.drill.run.cluster import open_cluster
     from conclave.tools.drill.run.footprint import footprint, growth_lines
     from conclave.tools.drill.run.secret import naming_variables
+    from conclave.tools.drill.run.weakness import with_checks_of
 
     drills = [
         with_services(with_seed(drill, options["seed"]), options["services"], options["more"])
@@ -122,9 +129,8 @@ def run_all(session: Session, drills: list[Drill], options: Mapping[str, Any]) -
             first = last = footprint(client.status())
             reports = options["report_dir"] or root
             with ProgressBar(drills[0].name, shown=session.draws) as gauge:
-                for folder, report in run_drills(
-                    drills, client, reports, announcer(session, gauge), target_state
-                ):
+                runs = run_drills(drills, client, reports, announcer(session, gauge), target_state)
+                for folder, report in with_checks_of(trial, client, runs) if trial else runs:
                     ended.append((folder, report))
                     last = footprint(client.status())
                     gauge.move(len(ended), len(drills))

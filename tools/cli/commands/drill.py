@@ -13,7 +13,6 @@ from typing import TYPE_CHECKING, Any
 import click
 from click.core import ParameterSource
 
-from conclave.tools.cli.deletion import confirm
 from conclave.tools.cli.drill_run import (
     complete_drill,
     complete_report,
@@ -447,29 +446,17 @@ def service_command(session: Session, /, name: str, faults: str | None, **option
 @run_options
 @pass_session
 def replay_command(session: Session, /, run: str, yes: bool, **options: Any) -> None:
-    """Replay the run recorded in a report, with the same random choices.
+    """Replay the run recorded in a report, with the same random choices and checks.
 
     The report lists the nodes and delays that were chosen, and --seed does not change them.
 
     A drill can run commands. If the report is outside your data directory, conclave lists them and
     asks for confirmation.
     """
-    import os
+    from conclave.tools.cli.drill_replay import replay
+    from conclave.tools.drill.report.archive import find
 
-    from conclave.tools.drill.plan.file import read_drill
-    from conclave.tools.drill.plan.program import programs_of
-    from conclave.tools.drill.report.archive import find, load_own, load_report
-
-    folder = find(run)
-    own = load_own(folder)
-    report = own or load_report(folder)
-    drill = read_drill(report.plan, f"{report.name}.yaml", os.environ)
-    if own is None and not options["dry_run"]:
-        for command in programs_of(drill):
-            session.note(f"the drill runs: {printable(command)}")
-        question = f"replay the drill in {folder}, which is outside your data directory"
-        confirm(session, question, yes, "nothing was run")
-    run_all(session, [drill], options)
+    replay(session, find(run), yes, options)
 
 
 @drill_command.command("report", short_help="Print or export a report.")

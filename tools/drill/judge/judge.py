@@ -61,6 +61,7 @@ from conclave.tools.drill.report.document import (
     Injection,
     Outcome,
     Report,
+    ScriptFile,
     TargetState,
 )
 
@@ -112,6 +113,7 @@ class Run(msgspec.Struct, frozen=True, kw_only=True):
     slow: bool = False
     """The run is void because of low speed; all nodes ran without a fault."""
     target: TargetState | None = None
+    script: ScriptFile | None = None
     trial: Trial | None = None
     """The weakness that the drill has looked for, if it is one of `conclave drill service`."""
 
@@ -217,6 +219,7 @@ def measure_run(run: Run, history: History) -> Report:
             "probe_late_p99_ms": probe_lateness_ms(samples),
         },
         plan=run.plan,
+        script=run.script,
         probe_interval_ms=recording.interval_ms,
         stall_ms=stall_ms,
         injections=run.injections,

@@ -47,6 +47,8 @@ HOLD_MS: Final = 3_600_000.0
 LEASE_MARGIN_MS: Final = 3_000
 """etcd ends a lease up to half a second late, and another replica needs time to take over."""
 LOST_ANSWERS: Final = 3
+NAME_PREFIX: Final = "service-"
+TITLE_PREFIX: Final = "Finds a client that "
 ANY_KEY: Final = (("probe", "fresh", "writes", "leads"),)
 """`Weakness.needs` if any of these keys shows the weakness, provided its check depends on etcd."""
 ELECTION: Final = (("leads",), ("replicas",))
@@ -387,6 +389,12 @@ USUAL: Final = tuple(fault for fault in WEAKNESSES if fault != "restore")
 """A restore takes the user's writes back, so it runs only on request."""
 
 
+def fault_of(name: str, title: str) -> str:
+    """Return the fault of the ready-made drill with this name and title; "" = another drill."""
+    fault = name.removeprefix(NAME_PREFIX)
+    return fault if fault in WEAKNESSES and title.startswith(TITLE_PREFIX) else ""
+
+
 def service_drill(fault: str, subject: Subject) -> Drill:
     """Return the drill that finds a weakness."""
     weakness = WEAKNESSES[fault]
@@ -394,8 +402,8 @@ def service_drill(fault: str, subject: Subject) -> Drill:
     hold_ms = 0.0 if fault == "restore" else HOLD_MS
     lease_ms = subject.lease_ms if "leads" in subject.keys else 0.0
     return Drill(
-        name=f"service-{fault}",
-        title=f"Finds a client that {weakness.title}: {weakness.fault}",
+        name=f"{NAME_PREFIX}{fault}",
+        title=f"{TITLE_PREFIX}{weakness.title}: {weakness.fault}",
         workload=WORKLOAD,
         steady=STEADY,
         services={subject.service: ServicePlan()},

@@ -488,6 +488,15 @@ class TargetState(msgspec.Struct, frozen=True, kw_only=True):
     """Commands that repair the target."""
 
 
+class ScriptFile(msgspec.Struct, frozen=True, kw_only=True):
+    """The file of a drill in Python."""
+
+    path: str
+    """Its absolute path."""
+    sha256: str
+    """The checksum of its content."""
+
+
 class Report(msgspec.Struct, frozen=True, kw_only=True):
     """The content of report.json, schema conclave/drill-report.v1."""
 
@@ -524,6 +533,8 @@ class Report(msgspec.Struct, frozen=True, kw_only=True):
     """Versions, kernel, CPUs, system load, and cluster settings."""
     plan: str = ""
     """The executed drill as YAML, with every random choice written out."""
+    script: ScriptFile | None = None
+    """The file, if the drill is written in Python."""
     probe_interval_ms: float
     """The interval between two writes of one client, and so the resolution of outages."""
     stall_ms: float = 100.0

@@ -17,12 +17,16 @@ from typing import Final
 
 import msgspec
 
+from conclave.cluster.host.ownership import read_found
+from conclave.cluster.host.reports import REPORT_BYTES_MAX
 from conclave.cluster.host.trace_file import TRACE, read_trace
 from conclave.tools.check import load_history
+from conclave.tools.drill.errors import BadDrill
 from conclave.tools.drill.explain.excerpt import explained
 from conclave.tools.drill.judge.judge import Run, judge_run
 from conclave.tools.drill.judge.symptom import Trial
 from conclave.tools.drill.judge.weakness import with_finding
+from conclave.tools.drill.library.weakness import fault_of
 from conclave.tools.drill.probe.handle import HISTORY
 from conclave.tools.drill.report.document import SEVERITY, Report
 from conclave.tools.drill.view.directory import write_report
@@ -30,6 +34,12 @@ from conclave.tools.drill.view.directory import write_report
 RUN: Final = "run.json"
 COMPRESSED: Final = f"{HISTORY}.gz"
 CHUNK_BYTES: Final = 1 << 20
+
+
+class _SavedTrial(msgspec.Struct, frozen=True):
+    """The part of a saved `Run` that a replay needs."""
+
+    trial: Trial | None = None
 
 
 def judge_recorded(run: Run, folder: Path) -> Report:
@@ -50,12 +60,35 @@ def judge_again(folder: Path) -> Report:
     return explained(report, run, read_trace(folder / TRACE))
 
 
-def save_trial(trial: Trial, report: Report, folder: Path) -> None:
-    """Add what a drill has looked for to its saved run, and the finding to its report."""
+def save_trial(trial: Trial, report: Report, folder: Path) -> Report:
+    """Add what a drill has looked for to its saved run. Save and return the report with the
+    finding."""
     run = msgspec.json.decode((folder / RUN).read_bytes(), type=Run)
     run = msgspec.structs.replace(run, trial=trial)
     (folder / RUN).write_bytes(msgspec.json.encode(run))
-    write_report(explained(with_finding(report, trial), run, read_trace(folder / TRACE)), folder)
+    report = explained(with_finding(report, trial), run, read_trace(folder / TRACE))
+    write_report(report, folder)
+    return report
+
+
+def load_trial(report: Report, folder: Path) -> Trial | None:
+    """Return what a run of `conclave drill service` has looked for; None = another kind of run.
+
+    Raises:
+        BadDrill: the saved run is missing or invalid.
+    """
+    fault = fault_of(report.name, report.title)
+    if not fault:
+        return None
+    try:
+        content = read_found(folder / RUN, REPORT_BYTES_MAX, any_owner=True)
+        trial = msgspec.json.decode(content, type=_SavedTrial).trial
+    except (OSError, msgspec.MsgspecError) as error:
+        raise BadDrill(
+            f"cannot read the checks of this run from {folder / RUN}: {error}",
+            hint=f"copy the whole directory, or: conclave drill service NAME --faults {fault}",
+        ) from error
+    return trial if trial and trial.fault == fault else None
 
 
 def save_run(report: Report, folder: Path) -> None:

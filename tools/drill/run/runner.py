@@ -117,6 +117,8 @@ def run_drill(
         run = recorded.finish(result)
     if target_state is not None:
         run = replace(run, target=target_state())
+    if isinstance(drill, Script):
+        run = replace(run, script=drill.file)
     return judge_recorded(run, directory), result.interruption
 
 

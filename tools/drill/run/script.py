@@ -16,9 +16,12 @@ reported and replayed like one in YAML.
 
 from __future__ import annotations
 
+import os
 import runpy
 from collections.abc import Callable
+from contextlib import suppress
 from functools import partial
+from hashlib import file_digest
 from pathlib import Path
 from random import Random
 from typing import Any
@@ -39,6 +42,7 @@ from conclave.tools.drill.plan.source import (
 )
 from conclave.tools.drill.plan.step import STEP_TYPES, Command
 from conclave.tools.drill.probe import Probe
+from conclave.tools.drill.report.document import ScriptFile
 from conclave.tools.drill.run.perform import Performer
 from conclave.tools.drill.run.selectors import (
     SELECTORS,
@@ -56,6 +60,7 @@ class Script(Drill, frozen=True, kw_only=True):
     act: Act
     faults: tuple[str, ...] | None = None
     """The faults that it may use on a target, such as `kill`; None = all that the target allows."""
+    file: ScriptFile | None = None
 
 
 def drill(**keys: Any) -> Callable[[Act], Script]:
@@ -95,7 +100,17 @@ def load_script(path: Path) -> Script:
     if len(scripts) != 1:
         text = f"{path} must define exactly one drill, found {len(scripts)}"
         raise BadDrill(text, hint=HINT)
-    return scripts[0]
+    return msgspec.structs.replace(scripts[0], file=script_file(path))
+
+
+def script_file(path: Path) -> ScriptFile | None:
+    """Identify a file for a report; None = it cannot be read again, or its name is not UTF-8."""
+    with suppress(OSError, ValueError):
+        name = os.fsencode(path.absolute()).decode()
+        if path.is_file():
+            with path.open("rb") as file:
+                return ScriptFile(path=name, sha256=file_digest(file, "sha256").hexdigest())
+    return None
 
 
 class RecordingClient(ClusterClient):

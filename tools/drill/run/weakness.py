@@ -83,8 +83,7 @@ def find_weaknesses(
     begin: Callable[[Drill], OnProgress],
 ) -> Iterator[tuple[str, Finding]]:
     """Run the drills, by the names of their faults, and yield the result of each."""
-    matters = "fresh" not in subject.keys and any(WEAKNESSES[f].needs == ANY_KEY for f in drills)
-    blind = matters and _probes_are_blind(client, subject)
+    blind = _depend_on_probes(drills, subject) and _probes_are_blind(client, subject)
     broken = False
     for fault, drill in drills.items():
         if refusal := _refusal(client, drill.steps):
@@ -94,14 +93,47 @@ def find_weaknesses(
             with suppress(ClusterError):
                 client.restart([subject.service])
         last_words = _last_words(client, subject)
-        with watching_leases(client) as expiries_ms:
-            for folder, report in run_drills([drill], client, root, begin):
-                free = fault == "lease" and lock_is_free(client)
-                trial = Trial(fault, subject, free, blind, _dated(expiries_ms, report))
-                found = verdict(trial, report)
-                save_trial(trial, report, folder)
-                broken = bool(found.found) or any(map(_is_disturbed, report.services))
-                yield fault, replace(found, report=handle(folder), log=found.log or last_words)
+        runs = run_drills([drill], client, root, begin)
+        for folder, report, found in _evaluated(client, Trial(fault, subject, blind=blind), runs):
+            broken = bool(found.found) or any(map(_is_disturbed, report.services))
+            yield fault, replace(found, report=handle(folder), log=found.log or last_words)
+
+
+def with_checks_of(
+    recorded: Trial, client: ClusterClient, runs: Iterator[tuple[Path, Report]]
+) -> Iterator[tuple[Path, Report]]:
+    """Perform the replay of a ready-made drill, and look for the same weakness in it.
+
+    Raises:
+        NoSuchNode: the cluster does not have the service.
+        BadRequest: the service lacks a check that it had in the recorded run.
+    """
+    fault, name = recorded.fault, recorded.subject.service
+    subject = subject_of(client, name, recorded.subject.allowed_ms)
+    if missing := sorted({*recorded.subject.keys} - {*subject.keys}):
+        raise BadRequest(
+            f"service {name} no longer has {', '.join(missing)}, which the recorded run checked",
+            hint=f"add the service as it was, or: conclave drill service {name} --faults {fault}",
+        )
+    blind = _depend_on_probes([fault], subject) and _probes_are_blind(client, subject)
+    for folder, report, _ in _evaluated(client, Trial(fault, subject, blind=blind), runs):
+        yield folder, report
+
+
+def _evaluated(
+    client: ClusterClient, planned: Trial, runs: Iterator[tuple[Path, Report]]
+) -> Iterator[tuple[Path, Report, Finding]]:
+    """Perform runs while watching the leases, and add the finding to each report."""
+    with watching_leases(client) as expiries_ms:
+        for folder, report in runs:
+            free = planned.fault == "lease" and lock_is_free(client)
+            trial = replace(planned, lock_is_free=free, expiries_ms=_dated(expiries_ms, report))
+            yield folder, save_trial(trial, report, folder), verdict(trial, report)
+
+
+def _depend_on_probes(faults: Iterable[str], subject: Subject) -> bool:
+    """Return whether one of these drills needs probes or writes that use etcd."""
+    return "fresh" not in subject.keys and any(WEAKNESSES[f].needs == ANY_KEY for f in faults)
 
 
 def _dated(moments_ms: Iterable[float], report: Report) -> tuple[float, ...]:

@@ -182,6 +182,16 @@ def test_replay_uses_the_seed_of_its_report(run: RunConclave, home: Path) -> Non
     assert "[default: the report's seed]" in described
 
 
+def test_replay_of_a_service_drill_needs_its_saved_run(run: RunConclave, home: Path) -> None:
+    folder = new_folder(Path("theirs"), "service-kill", datetime.now(UTC))
+    write_report(replace(leader_kill(), name="service-kill", title="Finds a client that …"), folder)
+
+    refused = run("drill", "replay", str(folder), "--yes")
+
+    assert refused.exit_code == Exit.USAGE
+    assert "cannot read the checks of this run" in refused.stderr
+
+
 def test_report_from_elsewhere_is_repeated_after_a_question(run: RunConclave, home: Path) -> None:
     plan = "steps: [{exec: 'make deploy'}]"
     folder = new_folder(Path("theirs"), "leader-kill", datetime.now(UTC))

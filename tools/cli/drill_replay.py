@@ -1,0 +1,72 @@
+"""Runs the drill of a report again, with its checks, for `conclave drill replay`.
+
+A report contains the executed steps, and most checks follow from them. Two kinds do not: the
+weakness that `conclave drill service` looks for, and the assertions of a drill in Python.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Mapping
+from pathlib import Path
+from shlex import quote
+from typing import Any
+
+from msgspec.structs import asdict, replace
+
+from conclave.tools.cli.deletion import confirm
+from conclave.tools.cli.drill_run import run_all
+from conclave.tools.cli.framework.session import Session
+from conclave.tools.drill.library.weakness import fault_of
+from conclave.tools.drill.plan.file import read_drill
+from conclave.tools.drill.plan.program import programs_of
+from conclave.tools.drill.report.archive import load_own, load_report
+from conclave.tools.drill.report.document import Outcome, Report
+from conclave.tools.drill.run.rejudge import load_trial
+from conclave.tools.drill.run.script import load_script, script_file
+from conclave.tools.terminal.view.table import printable
+
+
+def replay(session: Session, folder: Path, yes: bool, options: Mapping[str, Any]) -> None:
+    """Replay the run in a directory, and print the new report.
+
+    Raises:
+        BadDrill: the directory has no valid run.
+        Failure: the user did not confirm, or the drill did not pass.
+    """
+    own = load_own(folder)
+    report = own or load_report(folder)
+    drill = read_drill(report.plan, f"{report.name}.yaml", os.environ)
+    if options["dry_run"]:
+        run_all(session, [drill], options)
+        return
+    trial, script = load_trial(report, folder), _aborted_script(report)
+    if own is None:
+        for command in (*programs_of(drill), *([str(script)] if script else [])):
+            session.note(f"the drill runs: {printable(command)}")
+        question = f"replay the drill in {folder}, which is outside your data directory"
+        confirm(session, question, yes, "nothing was run")
+    if script:
+        drill = replace(load_script(script), **asdict(drill))
+    elif not trial and (warning := _omitted_checks(report)):
+        session.note(f"{session.err('warning:', 'yellow', 'bold')} {printable(warning)}")
+    run_all(session, [drill], options, trial)
+
+
+def _aborted_script(report: Report) -> Path | None:
+    """Return the unchanged file of a Python drill that was aborted, as by an assertion."""
+    if report.script is None or report.exit_code != Outcome.ABORTED:
+        return None
+    path = Path(report.script.path)
+    return path if script_file(path) == report.script else None
+
+
+def _omitted_checks(report: Report) -> str:
+    """Return which checks a replay of the steps alone leaves out; "" = none."""
+    if report.script:
+        command = f"conclave drill run {quote(report.script.path)} --seed {report.seed}"
+        return f"this replay has the faults of a Python drill, but not its assertions: {command}"
+    if fault := fault_of(report.name, report.title):
+        command = f"conclave drill service NAME --faults {fault}"
+        return f"this run has no recorded weakness check, so its replay has none: {command}"
+    return ""
