@@ -23,6 +23,11 @@ request needs a fraction of it."""
 class Requester(Protocol):
     """A connection with an incomplete request."""
 
+    @property
+    def waits_for_server(self) -> bool:
+        """Whether the server is still working on what has arrived. That is not the client's fault,
+        so the reservation does not expire."""
+
     def memory_reserved(self) -> None:
         """The memory is reserved: continue reading."""
 
@@ -84,9 +89,13 @@ class RequestMemory:
         self._timer = None
         now = asyncio.get_running_loop().time()
         while self._waiting and self._reserved:
-            requester, (_, since) = next(iter(self._reserved.items()))
+            requester, (size, since) = next(iter(self._reserved.items()))
             if now < since + self._timeout_s:
                 break
-            self.release(requester)
-            requester.memory_expired()
+            if requester.waits_for_server:
+                del self._reserved[requester]
+                self._reserved[requester] = (size, now)
+            else:
+                self.release(requester)
+                requester.memory_expired()
         self._schedule_expiry()

@@ -354,6 +354,11 @@ class StreamCall:
         connection.request_flush()
         connection.apply_backpressure(self)
 
+    @property
+    def congested(self) -> bool:
+        """See `Stream.congested`."""
+        return self.stream is not None and self.stream.congested
+
     def set_paused(self, *, paused: bool) -> None:
         """Pause or resume the handler, unless it is in that state already."""
         if paused is not self.paused and self.stream is not None:

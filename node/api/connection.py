@@ -210,7 +210,7 @@ class GrpcConnection(asyncio.Protocol):
         if call is None:
             return  # the server has ended the call, or refused it
         receive(call, message)
-        if call not in self._congested and _is_congested(call):
+        if call not in self._congested and call.congested:
             self._congested.add(call)
             self.transport.pause_reading()
 
@@ -231,7 +231,7 @@ class GrpcConnection(asyncio.Protocol):
         if self._socket_full:
             return  # resume_writing flushes again
         if self._congested:
-            self._congested = set(filter(_is_congested, self._congested))
+            self._congested = {call for call in self._congested if call.congested}
             if not self._congested:
                 self.transport.resume_reading()
         if self._long_answers:
@@ -389,7 +389,3 @@ class GrpcConnection(asyncio.Protocol):
         for call in streams.values():
             call.abandon(Status.CANCELLED)
         self._port.forget_client(self.transport, self)
-
-
-def _is_congested(call: StreamCall) -> bool:
-    return call.stream is not None and call.stream.congested

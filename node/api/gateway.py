@@ -3,11 +3,11 @@
     POST /v3/kv/put ──JSON──► message ──► handler of the gRPC method ──► message ──JSON──► answer
 
 Handlers cannot tell a gateway call from a gRPC call. A stream answers in chunks, one `{"result":
-…}` per line, until the call ends or the client disconnects. The body contains all requests of the
-stream, one JSON object after the other.
+…}` per line, until the call ends or the client disconnects. Its requests are JSON objects in the
+body, one after the other. Each is handled as it arrives, so the body may stay open.
 
-`node.api.dispatch` has the rules that both protocols share, and `node.api.json_response` writes the
-responses.
+`node.api.dispatch` has the rules that both protocols share. `node.api.json_body` reads the
+requests, and `node.api.json_response` writes the responses.
 
 Source: etcd server/embed/serve.go.
 """
@@ -17,7 +17,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
-from typing import Any, Final
+from typing import Final
 
 from google.protobuf.message import Message
 
@@ -33,7 +33,8 @@ from conclave.node.api.call import (
 from conclave.node.api.dispatch import receive, run_handler
 from conclave.node.api.errors import GrpcError
 from conclave.node.api.identity import admit
-from conclave.node.api.json_message import BadRequest, TooLarge, documents, fill
+from conclave.node.api.json_body import JsonBody
+from conclave.node.api.json_message import BadRequest, TooLarge
 from conclave.node.api.json_response import JsonResponse, refuse
 from conclave.node.api.port import Port
 from conclave.node.api.route import ROUTES
@@ -63,14 +64,23 @@ class Gateway:
         self._port = port
         self._member = port.member
         self._services = port.services
+        self._open_routes = {
+            (method.service, method.name)
+            for method in port.services.methods()
+            if method.kind is Kind.BIDI_STREAM
+        }
 
     def serves(self, path: str) -> bool:
         """Whether the path belongs to the gateway, even if no method has it."""
         return path.startswith((PREFIX, OLD_PREFIX))
 
+    def has_open_body(self, request: Request) -> bool:
+        """Whether the body of a request is a stream of messages."""
+        return request.method == "POST" and _route_of(request) in self._open_routes
+
     def handle(self, request: Request, responder: Responder) -> None:
         """Answer a request, now or when its call ends."""
-        route = ROUTES.get(request.path.removeprefix(PREFIX).removeprefix(OLD_PREFIX))
+        route = _route_of(request)
         if route is None:
             refuse(responder, NOT_FOUND)
         elif request.method != "POST":
@@ -86,50 +96,38 @@ class Gateway:
         request_type, response_type = messages_of(service, name)
         path = f"/{service}/{name}"
         metadata, timeout = metadata_of(request.headers), timeout_of(request.headers)
-        call: Call | StreamCall
-        if path in self._services.unary:
-            method, handler = self._services.unary[path]
-            message = first_message(request_type, request.body)
-            self._check_size(message)
-            connection = GatewayConnection(self._port, responder, response_type)
-            call = connection.start_unary(method, handler, metadata, message)
-        elif path in self._services.streams:
-            method, open_stream = self._services.streams[path]
-            single_request = method.kind is Kind.SERVER_STREAM
-            messages = (
-                [first_message(request_type, request.body)]
-                if single_request
-                else all_messages(request_type, request.body)
-            )
-            for message in messages:
-                self._check_size(message)
-            connection = GatewayConnection(self._port, responder, response_type)
-            call = connection.start_stream(method, open_stream, metadata, messages)
-        else:
+        if path not in self._services.unary and path not in self._services.streams:
             refuse(responder, self._services.unserved(path))
             return
-        if timeout is not None and not call.over:
-            call.deadline = self._member.now() + timeout
-            self._port.timed.add(call)
-
-    def _check_size(self, message: bytes) -> None:
-        """Apply the size limit of the gRPC server, because etcd's gateway is a client of that
-        server.
-
-        Raises:
-            TooLarge: the message exceeds it.
-        """
-        size, limit = len(message), self._member.limits.message_bytes_max
-        if size > limit:
-            raise TooLarge(f"grpc: received message larger than max ({size} vs. {limit})")
+        deadline = 0.0 if timeout is None else self._member.now() + timeout
+        responder.may_wait = service in (LOCK, ELECTION) or path in self._services.streams
+        connection = GatewayConnection(self._port, responder, response_type, metadata, deadline)
+        if route in self._open_routes:
+            connection.start_bidi_stream(*self._services.streams[path], request_type)
+            return
+        if path in self._services.unary:
+            start = partial(connection.start_unary, *self._services.unary[path])
+        else:
+            start = partial(connection.start_server_stream, *self._services.streams[path])
+        body = JsonBody(self._port, responder, request_type, connection.refuse_request)
+        body.read_first(request.body, start)
 
 
 class GatewayConnection:
     """Presents one HTTP request to a handler as a gRPC connection, and sends the answers as
     JSON."""
 
-    def __init__(self, port: Port, responder: Responder, response_type: type[Message]) -> None:
+    def __init__(
+        self,
+        port: Port,
+        responder: Responder,
+        response_type: type[Message],
+        metadata: Metadata,
+        deadline: float,
+    ) -> None:
+        """`deadline` is that of the call; 0.0 = none."""
         self.member = port.member
+        self.intake = port.intake
         self.common_name = ""
         """Always empty. etcd's gateway connects to gRPC with its own certificate, so only a token
         can identify its users."""
@@ -137,7 +135,10 @@ class GatewayConnection:
         self._port = port
         self._responder = responder
         self._response = JsonResponse(responder, response_type, port, port.member.now)
+        self._metadata = metadata
+        self._deadline = deadline
         self._is_stream = False
+        self._open_body: JsonBody | None = None
 
     @property
     def grpc(self) -> GatewayConnection:
@@ -149,39 +150,69 @@ class GatewayConnection:
         """The connection to the client; None = it has disconnected."""
         return self._responder.transport
 
-    def start_unary(
-        self, method: Method, handler: UnaryHandler, metadata: Metadata, message: bytes
-    ) -> Call:
+    def start_unary(self, method: Method, handler: UnaryHandler, message: bytes) -> None:
         """Run a unary call."""
         method.started += 1
         method.bytes_received += len(message)
         call = self._port.services.new_call(self, _CALL_ID, method)
-        self._responder.on_disconnect = partial(self._on_disconnect, call)
-        self._responder.may_wait = method.service in (LOCK, ELECTION)
-        grpc_error = availability_error(self.member, method, metadata)
+        self._track(call)
+        grpc_error = availability_error(self.member, method, self._metadata)
         if grpc_error is not None:
             call.fail(grpc_error)
         elif self.member.machine.auth.enabled:
-            admit(call, metadata, partial(run_handler, handler, call, message))
+            admit(call, self._metadata, partial(run_handler, handler, call, message))
         else:
             run_handler(handler, call, message)
-        return call
 
-    def start_stream(
-        self, method: Method, handler: StreamHandler, metadata: Metadata, messages: list[bytes]
-    ) -> StreamCall:
-        """Open a stream and pass it all of its requests."""
-        call = self._port.services.new_stream(self, _CALL_ID, method, metadata)
+    def start_server_stream(self, method: Method, handler: StreamHandler, message: bytes) -> None:
+        """Open a stream and pass it its only request."""
+        call = self._open_stream(method, handler)
+        receive(call, message)
+        _half_close(call)
+
+    def start_bidi_stream(
+        self, method: Method, handler: StreamHandler, request_type: type[Message]
+    ) -> None:
+        """Open a stream and pass it each request as it arrives."""
+        call = self._open_stream(method, handler)
+        if call.over:
+            return
+        refuse_message = partial(self._refuse_message, call)
+        self._open_body = JsonBody(self._port, self._responder, request_type, refuse_message)
+        self._open_body.read_each(
+            partial(receive, call),
+            partial(_half_close, call),
+            lambda: call.congested or self._response.congested,
+        )
+
+    def refuse_request(self, error: BadRequest) -> None:
+        """Respond to a request whose first message is malformed or too large."""
+        refuse(self._responder, error.grpc_error)
+
+    def _refuse_message(self, call: StreamCall, error: BadRequest) -> None:
+        if not call.asked:
+            call.abandon(error.status)
+            self._response.discard()
+            self.refuse_request(error)
+        elif isinstance(error, TooLarge):
+            call.fail(error.grpc_error)
+        else:
+            _half_close(call)  # as in etcd
+
+    def _open_stream(self, method: Method, handler: StreamHandler) -> StreamCall:
+        call = self._port.services.new_stream(self, _CALL_ID, method, self._metadata)
         self._is_stream = True
-        self._responder.on_disconnect = partial(self._on_disconnect, call)
-        self._responder.may_wait = True
+        self._track(call)
         self._response.on_room = partial(call.set_paused, paused=False)
         self._port.streams.open(call, handler)
-        for message in messages:
-            receive(call, message)
-        if call.stream is not None:
-            call.stream.half_closed()
         return call
+
+    def _track(self, call: Call | StreamCall) -> None:
+        """End the call at its deadline, or when its client disconnects."""
+        self._responder.on_disconnect = partial(self._on_disconnect, call)
+        if self._deadline:
+            call.deadline = self._deadline
+            self._port.timed.add(call)
 
     def _on_disconnect(self, call: Call | StreamCall) -> None:
         self._response.discard()
@@ -216,6 +247,9 @@ class GatewayConnection:
     def forget_stream(self, call: StreamCall) -> None:
         """Forget a stream that is over."""
         self._port.streams.forget(call)
+        if self._open_body is not None:
+            self._open_body.discard()
+            self._open_body = None
 
     def reply(self, call_id: int, message: bytes) -> None:
         """Send the response of a unary call."""
@@ -237,28 +271,13 @@ class GatewayConnection:
             refuse(self._responder, GrpcError(Status(status), text))
 
 
-def first_message(request_type: type[Message], body: bytes) -> bytes:
-    """The first message in a body, encoded; an empty message if there is none.
-
-    Raises:
-        BadRequest: the body is malformed.
-    """
-    return _to_protobuf(request_type, next(documents(body), {}))
+def _route_of(request: Request) -> tuple[str, str] | None:
+    return ROUTES.get(request.path.removeprefix(PREFIX).removeprefix(OLD_PREFIX))
 
 
-def all_messages(request_type: type[Message], body: bytes) -> list[bytes]:
-    """All messages in a body, encoded.
-
-    Raises:
-        BadRequest: the body is malformed.
-    """
-    return [_to_protobuf(request_type, document) for document in documents(body)]
-
-
-def _to_protobuf(request_type: type[Message], document: Any) -> bytes:
-    message = request_type()
-    fill(message, document)
-    return message.SerializeToString()
+def _half_close(call: StreamCall) -> None:
+    if call.stream is not None:
+        call.stream.half_closed()
 
 
 def metadata_of(headers: Mapping[str, str]) -> Metadata:

@@ -29,6 +29,9 @@ from conclave.node.api import debug
 from conclave.node.api.browser import PageRules, host_of
 from conclave.node.api.gateway import PREFIX, Gateway
 from conclave.node.api.identity import token_of
+from conclave.node.api.json_body import BASE64_GROWTH
+from conclave.node.api.json_message import TooLarge
+from conclave.node.api.json_response import refuse
 from conclave.node.api.metrics import CONTENT_TYPE, KeyTotal, Metrics
 from conclave.node.api.port import Port
 from conclave.node.api.probe import JSON, TEXT, Endpoint, Probes
@@ -63,8 +66,11 @@ HEAD_BYTES_MAX: Final = 256 * 1024
 """Headers of one request. Go's servers accept 1 MiB, but parsing blocks the event loop."""
 INCOMPLETE_BYTES_MAX: Final = 32 << 20
 """Incomplete requests of all clients together; at least twice the largest request."""
-BASE64_GROWTH: Final = 2
-"""JSON is at most this much larger than the message: a third for values, more for names."""
+SLICE_BYTES: Final = 2 << 10
+LINGER_SECONDS: Final = 10.0
+"""See `Limits` for both."""
+FREE_EVENTS: Final = 8
+"""Events of the parser that do not wait for the intake: enough for one small request."""
 
 
 class HttpConnection(Http1Protocol):
@@ -76,16 +82,19 @@ class HttpConnection(Http1Protocol):
         handle: Callable[[Request, Responder], None],
         limits: Limits,
         memory: RequestMemory,
-        now: Callable[[], float],
+        port: Port,
+        gateway: Gateway,
         on_disconnect: Callable[[asyncio.Transport, HttpConnection], None],
     ) -> None:
         """Take over an open transport."""
-        super().__init__(handle, limits, memory)
+        super().__init__(handle, limits, memory, gateway.has_open_body)
+        self._port = port
+        self._gateway = gateway
         self.transport = transport
-        self._active_at = now()
+        self._active_at = port.member.now()
         self._unread = 0
         """Unsent bytes of answers at the last call of `stuck_since`."""
-        self._now = now
+        self._now = port.member.now
         self._on_disconnect = on_disconnect
 
     @property
@@ -105,6 +114,20 @@ class HttpConnection(Http1Protocol):
     def data_received(self, data: bytes) -> None:
         self._active_at = self._now()
         super().data_received(data)
+
+    def has_time(self, events: int) -> bool:
+        return events < FREE_EVENTS or self._port.intake.has_time()
+
+    def defer(self, resume: Callable[[], None]) -> None:
+        self._port.intake.defer(resume)
+
+    def refuse_large_body(self, request: Request, responder: Responder, size: int) -> None:
+        """A client of the gateway gets etcd's error for a large message."""
+        if self._gateway.serves(request.path):
+            limit = self._port.member.limits.message_bytes_max
+            refuse(responder, TooLarge.of(size, limit).grpc_error)
+        else:
+            super().refuse_large_body(request, responder, size)
 
     def resume_writing(self) -> None:
         """The client has read most of what was sent, and gets the next part of its answer."""
@@ -126,6 +149,7 @@ class HttpEndpoints:
 
     def __init__(self, port: Port) -> None:
         member = self._member = port.member
+        self._port = port
         probes = Probes(member)
         self._metrics = Metrics(member, port.services.methods, port, probes, KeyTotal(member, port))
         self._gateway = Gateway(port)
@@ -133,6 +157,8 @@ class HttpEndpoints:
         self._limits = Limits(
             body_bytes_max=BASE64_GROWTH * member.limits.message_bytes_max,
             head_bytes_max=HEAD_BYTES_MAX,
+            slice_bytes=SLICE_BYTES,
+            linger_s=LINGER_SECONDS,
         )
         room = max(INCOMPLETE_BYTES_MAX, 2 * self._limits.request_bytes_max)
         self._memory = RequestMemory(room)
@@ -171,7 +197,8 @@ class HttpEndpoints:
             else partial(self.handle, common_name=common_name, secure=secure, outside=outside),
             self._limits,
             self._memory,
-            self._member.now,
+            self._port,
+            self._gateway,
             on_disconnect,
         )
 

@@ -19,7 +19,6 @@ import binascii
 import json
 import re
 from base64 import b64encode
-from collections import Counter
 from collections.abc import Callable, Iterator
 from decimal import Decimal
 from functools import cache
@@ -32,11 +31,10 @@ from google.protobuf.message import Message
 from conclave.node.api.errors import GrpcError
 from conclave.transport.grpc.status import Status
 
-ELEMENTS_MAX = 1 << 17
-"""Elements of one list: more than --max-txn-ops allows. An empty element costs the client three
-bytes, and the server a whole message."""
+NUMBER_CHARS_MAX = 1 << 16
+"""Length of a number, which is converted in one step."""
 DOCUMENTS_MAX = 1_000
-"""Messages in one body. They are parsed without a pause."""
+"""Messages that `documents` parses, which it does without a pause."""
 DEPTH_MAX = 50
 """Nested transactions; protobuf's encoding has its own limit."""
 
@@ -73,14 +71,18 @@ class TooLarge(BadRequest):
 
     status = Status.RESOURCE_EXHAUSTED
 
+    @classmethod
+    def of(cls, size: int, limit: int) -> TooLarge:
+        """The error with etcd's text."""
+        return cls(f"grpc: received message larger than max ({size} vs. {limit})")
+
 
 class ObjectWithDuplicates(dict[str, Any]):
-    """A JSON object with duplicate names. The last value of each is kept."""
+    """A JSON object with duplicate names. `pairs` has all of its members."""
 
     def __init__(self, pairs: list[tuple[str, Any]]) -> None:
         super().__init__(pairs)
-        times = Counter(name for name, _ in pairs)
-        self.repeated = {name for name, count in times.items() if count > 1}
+        self.pairs = pairs
 
 
 def documents(body: bytes) -> Iterator[Any]:
@@ -95,7 +97,7 @@ def documents(body: bytes) -> Iterator[Any]:
         for _ in range(DOCUMENTS_MAX):
             if at == len(text):
                 return
-            value, at = _decoder.raw_decode(text, at)
+            value, at = parse_value(text, at)
             yield value
             while at < len(text) and text[at] in _SPACE:
                 at += 1
@@ -113,27 +115,44 @@ def fill(message: Message, document: Any, depth: int = 0) -> None:
     """
     if not isinstance(document, dict):
         raise BadRequest(f"{message.DESCRIPTOR.name} must be an object")
+    check_depth(depth)
+    descriptor = message.DESCRIPTOR
+    taken: set[str] = set()
+    pairs = document.pairs if isinstance(document, ObjectWithDuplicates) else document.items()
+    for name, value in pairs:
+        if (field := claim_field(descriptor, name, value, taken)) is not None:
+            set_field(message, field, value, depth)
+
+
+def check_depth(depth: int) -> None:
+    """Raise BadRequest for a message that lies inside too many others."""
     if depth > DEPTH_MAX:
         raise BadRequest("the message is nested too deeply")
-    known = _fields_of(message.DESCRIPTOR)
-    repeated = document.repeated if isinstance(document, ObjectWithDuplicates) else ()
-    taken: set[str] = set()
-    for name, value in document.items():
-        field = known.get(name)
-        if field is None:
-            continue
-        if name in repeated or field.name in taken:
-            raise BadRequest(f"duplicate field {field.name}")
-        taken.add(field.name)
-        if value is None:
-            continue
-        oneof = field.containing_oneof
-        if oneof is not None:
-            if oneof.full_name in taken:
-                members = ", ".join(member.name for member in oneof.fields)
-                raise BadRequest(f"only one of these fields may be set: {members}")
-            taken.add(oneof.full_name)
-        _set_field(message, field, value, depth)
+
+
+def claim_field(descriptor: Any, name: str, value: Any, taken: set[str]) -> Field | None:
+    """The field that a member of a JSON object sets; None = the member is ignored.
+
+    `taken` collects the fields and oneofs that the object has set.
+
+    Raises:
+        BadRequest: the field or its oneof is taken.
+    """
+    field = _fields_of(descriptor).get(name)
+    if field is None:
+        return None
+    if field.name in taken:
+        raise BadRequest(f"duplicate field {field.name}")
+    taken.add(field.name)
+    if value is None:
+        return None
+    oneof = field.containing_oneof
+    if oneof is not None:
+        if oneof.full_name in taken:
+            members = ", ".join(member.name for member in oneof.fields)
+            raise BadRequest(f"only one of these fields may be set: {members}")
+        taken.add(oneof.full_name)
+    return field
 
 
 def encode(message: Message) -> bytes:
@@ -152,7 +171,8 @@ def document_of(message: Message) -> dict[str, Any]:
     return found
 
 
-def _set_field(message: Message, field: Field, value: Any, depth: int) -> None:
+def set_field(message: Message, field: Field, value: Any, depth: int) -> None:
+    """Set a field from a JSON value. Raises BadRequest if the value does not fit."""
     if field.is_repeated:
         _extend(message, field, value, depth)
     elif field.message_type is not None:
@@ -166,8 +186,6 @@ def _set_field(message: Message, field: Field, value: Any, depth: int) -> None:
 def _extend(message: Message, field: Field, values: Any, depth: int) -> None:
     if not isinstance(values, list):
         raise BadRequest(f"{field.name} must be a list")
-    if len(values) > ELEMENTS_MAX:
-        raise BadRequest(f"{field.name} has more than {ELEMENTS_MAX} elements")
     target = getattr(message, field.name)
     for value in values:
         if field.message_type is not None:
@@ -189,16 +207,18 @@ def _scalar(field: Field, value: Any) -> Any:
     if not isinstance(value, str):
         raise BadRequest(f"{field.name} must be a string")
     if field.type == FieldDescriptor.TYPE_BYTES:
-        return _bytes(field, value)
-    if not value.isprintable() and any(0xD800 <= ord(char) < 0xE000 for char in value):
-        raise BadRequest(f"{field.name} is not valid Unicode")
+        return decode_base64(field, value)
+    try:
+        value.encode()
+    except UnicodeEncodeError:
+        raise BadRequest(f"{field.name} is not valid Unicode") from None
     return value
 
 
 def _integer(field: Field, value: Any) -> int:
     lo, end = _INTEGERS.get(field.type, _INT32)
     number = value
-    if isinstance(value, str) and _NUMBER.fullmatch(value):
+    if isinstance(value, str) and len(value) <= NUMBER_CHARS_MAX and _NUMBER.fullmatch(value):
         number = _parse_decimal(value)
     # Check the range first: a number with a large exponent may not fit into memory.
     if (
@@ -226,7 +246,7 @@ def _enum(field: Field, value: Any) -> int | None:
     return _integer(field, value)
 
 
-def _bytes(field: Field, value: str) -> bytes:
+def decode_base64(field: Field, value: str) -> bytes:
     """Decode base64 with either alphabet, with or without padding. Line ends are skipped, as in
     Go."""
     plain = value.translate(_TO_STANDARD_BASE64)
@@ -257,9 +277,10 @@ def _reject_constant(text: str) -> None:
     raise ValueError(f"{text} is not valid JSON")
 
 
-_decoder = json.JSONDecoder(
+parse_value = json.JSONDecoder(
     object_pairs_hook=_make_object, parse_float=_parse_decimal, parse_constant=_reject_constant
-)
+).raw_decode
+"""Parses the value at an offset of a text. Returns it and the offset after it."""
 
 
 @cache

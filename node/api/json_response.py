@@ -55,6 +55,8 @@ WRITE_BYTES: Final = 256 << 10
 """Pieces of JSON are joined to about this size for one write."""
 WAITING_BYTES_MAX: Final = 256 << 10
 """With more bytes of unwritten messages, a stream is `full`."""
+WAITING_MESSAGES_MAX: Final = 10_000
+"""With more unwritten messages, a stream is `congested`."""
 
 _JSON: Final[Headers] = (("Content-Type", "application/json"),)
 _RESULT: Final[Headers] = (*_JSON, ("Grpc-Metadata-Content-Type", "application/grpc"))
@@ -88,6 +90,11 @@ class JsonResponse:
     def full(self) -> bool:
         """Whether the stream has to pause until `on_room`."""
         return not self._writable or self._waiting_bytes > WAITING_BYTES_MAX
+
+    @property
+    def congested(self) -> bool:
+        """Whether the client has to read before it may send more requests."""
+        return len(self._jobs) > WAITING_MESSAGES_MAX
 
     def reply(self, parts: Sequence[Part], size: int) -> None:
         """Send the response of a unary call, `size` bytes in parts."""

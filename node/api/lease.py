@@ -101,7 +101,7 @@ class KeepAlive(Stream):
 
     Responses keep the order of the requests, as in etcd. But one renewal can wait long for the
     apply queue, and Go's client renews all its leases on one stream. So later responses overtake it
-    after `ORDER_SECONDS`, unless the client has half-closed the stream, as each JSON client has.
+    after `ORDER_SECONDS`, unless the client has half-closed the stream.
     """
 
     def __init__(self, member: Member, call: StreamCall) -> None:

@@ -9,6 +9,7 @@ from typing import Protocol
 from conclave.node.api.call import Call, StreamCall
 from conclave.node.api.dispatch import OpenStreams
 from conclave.node.api.handshake import HandshakeQueue, RefusedClients
+from conclave.node.api.intake import Intake
 from conclave.node.api.member import Member
 from conclave.node.api.service import Services
 from conclave.node.api.steps import Scheduler
@@ -18,6 +19,7 @@ class Port(Scheduler, Protocol):
     """Implemented by `ClientPort`, which explains each name."""
 
     member: Member
+    intake: Intake
     services: Services
     streams: OpenStreams
     page_origins: Collection[str] | None

@@ -42,6 +42,7 @@ from conclave.node.api.handshake import (
     ServerCertificates,
     no_log,
 )
+from conclave.node.api.intake import Intake
 from conclave.node.api.member import Member
 from conclave.node.api.service import Services
 from conclave.node.api.work_queue import WorkQueue
@@ -133,6 +134,7 @@ class ClientPort:
         self.page_origins = page_origins
         self._certificates = certificates
         self._work = WorkQueue(WORK_SECONDS, member.now, self._call_soon)
+        self.intake = Intake(member.now, self._call_soon)
         self.services = Services(member, rng or random.SystemRandom())
         self.streams = OpenStreams(member)
         self.timed: set[Call | StreamCall] = set()
