@@ -132,10 +132,10 @@ def test_replay_of_a_failed_python_drill_has_its_assertion(
 ) -> None:
     script = tmp_path / "asserts.py"
     script.write_text(
-        "from conclave import drill\n"
+        "import time; from conclave import drill\n"
         "@drill(workload={'rate': '50/s'}, steady={'for': '0.5s', 'operations_min': '5/s'})\n"
         "def asserts(cluster, load):\n"
-        "    cluster.slow('n1', fsync='1ms')\n"
+        "    cluster.slow('n1', fsync='1ms'); time.sleep(1)\n"
         "    assert cluster.leader is None, 'it has a leader'\n"
     )
 

@@ -21,7 +21,7 @@ from conclave.tools.drill.library.weakness import fault_of
 from conclave.tools.drill.plan.file import read_drill
 from conclave.tools.drill.plan.program import programs_of
 from conclave.tools.drill.report.archive import load_own, load_report
-from conclave.tools.drill.report.document import Outcome, Report
+from conclave.tools.drill.report.document import Report
 from conclave.tools.drill.run.rejudge import load_trial
 from conclave.tools.drill.run.script import load_script, script_file
 from conclave.tools.terminal.view.table import printable
@@ -40,7 +40,7 @@ def replay(session: Session, folder: Path, yes: bool, options: Mapping[str, Any]
     if options["dry_run"]:
         run_all(session, [drill], options)
         return
-    trial, script = load_trial(report, folder), _aborted_script(report)
+    trial, script = load_trial(report, folder), _failed_script(report)
     if own is None:
         for command in (*programs_of(drill), *([str(script)] if script else [])):
             session.note(f"the drill runs: {printable(command)}")
@@ -53,9 +53,9 @@ def replay(session: Session, folder: Path, yes: bool, options: Mapping[str, Any]
     run_all(session, [drill], options, trial)
 
 
-def _aborted_script(report: Report) -> Path | None:
-    """Return the unchanged file of a Python drill that was aborted, as by an assertion."""
-    if report.script is None or report.exit_code != Outcome.ABORTED:
+def _failed_script(report: Report) -> Path | None:
+    """Return the unchanged file of a Python drill that did not pass."""
+    if report.script is None or not report.exit_code:
         return None
     path = Path(report.script.path)
     return path if script_file(path) == report.script else None
