@@ -1,5 +1,6 @@
 """Compares the objects of Kubernetes with those of clean runs. Pure.
 
+kinds       a kind with its API group, and its name in titles
 stored      one object as etcd has it, and whether it is compared
 fields      an object as paths and values, without the fields that always differ
 snapshot    all objects at one moment, with names for what is generated

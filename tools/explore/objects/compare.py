@@ -44,8 +44,9 @@ class Difference(msgspec.Struct, frozen=True, order=True):
         found, clean = shown([self.found, self.clean])
         if self.field:
             return f"{self.object}: {self.field} is {found}, but {clean} in the clean runs"
-        counts = f": there are {found}, but {clean} in the clean runs"
-        return f"{self.object} is {self.kind}" + counts * ({found, clean} != {"0", "1"})
+        if {found, clean} == {"0", "1"}:
+            return f"{self.object} is {self.kind}"
+        return f"{self.object} is {self.kind}: there are {found}, but {clean} in the clean runs"
 
 
 def shown(values: Sequence[str | None]) -> list[str]:
@@ -53,11 +54,14 @@ def shown(values: Sequence[str | None]) -> list[str]:
     texts = [each for each in values if each is not None]
     is_long = len(set(texts)) > 1 and max(map(len, texts)) > SHOWN_MAX
     begin = max(0, len(common_start(texts)) - CONTEXT) if is_long else 0
+    return [ABSENT if each is None else _excerpt(each, begin) for each in values]
+
+
+def _excerpt(text: str, begin: int) -> str:
     end = begin + SHOWN_MAX
-    return [
-        ABSENT if it is None else CUT * bool(begin) + it[begin:end] + CUT * (len(it) > end)
-        for it in values
-    ]
+    before = CUT if begin else ""
+    after = CUT if len(text) > end else ""
+    return before + text[begin:end] + after
 
 
 def common_start(texts: Sequence[str]) -> str:

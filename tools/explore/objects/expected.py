@@ -13,7 +13,7 @@ from __future__ import annotations
 
 import re
 from collections import Counter, defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from typing import Final
 
 import msgspec
@@ -22,6 +22,7 @@ from conclave.cluster.model.point import ANY
 from conclave.tools.explore.objects.compare import Difference, common_start, differences, shown
 from conclave.tools.explore.objects.fields import OLD_GENERATION
 from conclave.tools.explore.objects.ignore import rules_of
+from conclave.tools.explore.objects.kinds import SECRET, GroupKind, KindNames
 from conclave.tools.explore.objects.snapshot import Objects, RandomName, Snapshot
 
 NAME: Final = "metadata.name"
@@ -65,6 +66,9 @@ class Expected:
         """By step: the fields of Secrets that have the same random value."""
         self._creations: list[Snapshot] = []
         self._used = set[str]()
+        self._bare_matches = defaultdict[tuple[str, str], set[GroupKind]](set)
+        """By entry of `ignore` and name of a kind: the kinds that it matched without a group."""
+        self._names = KindNames()
 
     def knows(self, step: int) -> bool:
         """Whether a clean run has reached this step."""
@@ -82,13 +86,16 @@ class Expected:
 
     def learn(self, step: int, snapshot: Snapshot) -> None:
         """Take the objects of a clean run."""
-        if self.knows(step) and not self.differences(step, snapshot):
+        if not self.knows(step):
+            # No title is reported before the first clean run ends, so titles may still change.
+            self._names = KindNames(self._names.kinds | snapshot.kinds)
+        elif not self.differences(step, snapshot):
             return
         self._snapshots[step].append(snapshot)
         self._learn_names(step, snapshot)
         self._varying = {}
         for number, snapshots in self._snapshots.items():
-            runs = [each.objects(self._random) for each in snapshots]
+            runs = [self._objects(each) for each in snapshots]
             self._clean[number], self._shared[number] = runs[0], self._shared_in(runs)
             for other in snapshots[1:]:
                 for each in differences(*self._sides(number, other), self._counts):
@@ -97,13 +104,17 @@ class Expected:
 
     def learn_creations(self, snapshot: Snapshot) -> None:
         """Take the end of a clean run."""
+        self._names.add(snapshot.kinds)
         self._creations.append(snapshot._replace(present=snapshot.created, deleted=()))
 
     def other_creations(self, snapshot: Snapshot) -> Iterator[tuple[str, int, int]]:
         """Yield each object that a run has created more or less often than any clean run, with
         that number, and the first clean run's."""
-        found = snapshot.creations(self._random)
-        clean = [each.creations(self._random) for each in self._creations] or [Counter()]
+        self._names.add(snapshot.kinds)
+        found = snapshot.creations(self._random, self._names)
+        clean = [each.creations(self._random, self._names) for each in self._creations] or [
+            Counter()
+        ]
         for title in sorted(found.keys() | clean[0].keys()):
             if all(found[title] != it[title] for it in clean) and not self._is_ignored(title, ""):
                 yield title, found[title], clean[0][title]
@@ -117,7 +128,7 @@ class Expected:
             steps[title, field].append(step)
             values.setdefault((title, field), seen)
         for (kind, prefix, _), seen in self._random.items():
-            values[f"{kind} {prefix}{ANY}", NAME] |= seen
+            values[self._names.title(kind, "", prefix + ANY), NAME] |= seen
         return [
             Mask(
                 object=title,
@@ -130,20 +141,38 @@ class Expected:
 
     def unused_entries(self) -> list[str]:
         """Return the entries of `ignore` that have fitted nothing in any run."""
+        self._match_clean_objects()
+        return [entry for entry in self._rules if entry not in self._used]
+
+    def ambiguous_entries(self) -> list[str]:
+        """Return a note for each entry of `ignore` whose kind has matched in several API groups."""
+        self._match_clean_objects()
+        return [
+            f"ignore: {entry!r} matches kinds of several API groups; to select one, write"
+            f" {' or '.join(map(str, sorted(kinds)))}"
+            for (entry, _), kinds in sorted(self._bare_matches.items())
+            if len(kinds) > 1
+        ]
+
+    def _match_clean_objects(self) -> None:
+        """Record the matches of `ignore` among objects and fields that have never differed."""
         for objects in self._clean.values():
             for title, group in objects.items():
                 for field in {"", *(path for fields in group for path in fields)}:
                     self._is_ignored(title, field)
-        return [entry for entry in self._rules if entry not in self._used]
+
+    def _objects(self, snapshot: Snapshot, also: Collection[str] = ()) -> Objects:
+        self._names.add(snapshot.kinds)
+        return snapshot.objects(self._random, also, self._names)
 
     def _sides(self, step: int, snapshot: Snapshot) -> tuple[Objects, Objects]:
         """Return the objects of a run and of the first clean one. An object that is compared in
         one of them is so in both."""
-        found, clean = snapshot.objects(self._random), self._clean[step]
+        found, clean = self._objects(snapshot), self._clean[step]
         if missing := clean.keys() - found.keys():
-            found = snapshot.objects(self._random, missing)
+            found = self._objects(snapshot, missing)
         if extra := found.keys() - clean.keys():
-            clean = self._snapshots[step][0].objects(self._random, extra)
+            clean = self._objects(self._snapshots[step][0], extra)
         return found, clean
 
     def _counts(self, difference: Difference) -> bool:
@@ -152,10 +181,15 @@ class Expected:
         return not is_ignored and difference.clean != OLD_GENERATION
 
     def _is_ignored(self, title: str, field: str) -> bool:
-        rules = self._rules.items()
-        entries = {entry for entry, own in rules if any(it.covers(title, field) for it in own)}
-        self._used |= entries
-        return bool(entries)
+        """Also records the entries that match."""
+        kind, is_ignored = self._names.kind_in(title), False
+        for entry, rules in self._rules.items():
+            for rule in (each for each in rules if each.covers(kind, title, field)):
+                is_ignored = True
+                self._used.add(entry)
+                if rule.has_bare_kind:
+                    self._bare_matches[entry, kind.kind].add(kind)
+        return is_ignored
 
     def is_learned(self, step: int, difference: Difference) -> bool:
         """Whether a learned mask covers a difference."""
@@ -174,7 +208,7 @@ class Expected:
     def _shared_in(self, runs: Sequence[Objects]) -> list[list[Place]]:
         """Other random values may be equal by chance, as two times are."""
         by_values = defaultdict[tuple[str | None, ...], list[Place]](list)
-        for title in (each for each in sorted(runs[0]) if each.startswith("Secret ")):
+        for title in (each for each in sorted(runs[0]) if self._names.kind_in(each) == SECRET):
             for field in (each for each in runs[0][title][0] if each.startswith("data")):
                 if not self._is_ignored(title, field):
                     by_values[tuple(_value(it, (title, field)) for it in runs)].append(
@@ -185,9 +219,9 @@ class Expected:
     def _learn_names(self, step: int, snapshot: Snapshot) -> None:
         """An extra object and a missing one of the same kind have a random name."""
         for _ in range(2 if self.knows(step) else 0):  # a namespace, then the objects in it
-            found, clean = (it.objects(self._random) for it in (snapshot, self._snapshots[step][0]))
+            found, clean = (self._objects(it) for it in (snapshot, self._snapshots[step][0]))
             whole = [each for each in differences(found, clean, self._counts) if not each.field]
-            names = [(it.kind, *_kind_and_name(it.object)) for it in whole]
+            names = [(it.kind, self._names.kind_in(it.object), _name_in(it.object)) for it in whole]
             for how, kind, name in (each for each in names if ANY not in each[2]):
                 others = (it[2] for it in names if it[0] != how and it[1] == kind and it[2] != name)
                 prefixes = (_fixed_part(name, other) for other in others)
@@ -208,9 +242,8 @@ def _unequal(objects: Objects, places: Sequence[Place]) -> Iterator[Difference]:
             yield Difference("wrong", *place, value, f"equal to {' '.join(first)}")
 
 
-def _kind_and_name(title: str) -> tuple[str, str]:
-    kind, _, place = title.partition(" ")
-    return kind, place.rpartition("/")[2]
+def _name_in(title: str) -> str:
+    return title.partition(" ")[2].rpartition("/")[2]
 
 
 def _fixed_part(name: str, other: str) -> str:

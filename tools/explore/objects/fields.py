@@ -17,6 +17,18 @@ from functools import lru_cache
 from hashlib import sha256
 from typing import Any, Final, TypeAlias
 
+from conclave.tools.explore.objects.kinds import (
+    CLAIM,
+    CORE,
+    DEFINITION,
+    JOB,
+    POD,
+    SECRET,
+    SERVICE,
+    STATEFUL_SET,
+    GroupKind,
+)
+
 Fields: TypeAlias = Mapping[str, str]
 """Values as JSON, by their path."""
 
@@ -32,40 +44,39 @@ OF_WORKLOADS: Final = (
     "status.collisionCount",
     "status.conditions",
 )
-MASKED: Final[Mapping[str, Sequence[str]]] = {
-    "": ("kind", "metadata.managedFields", "metadata.uid"),
-    "Deployment": OF_WORKLOADS,
-    "DaemonSet": OF_WORKLOADS,
-    "StatefulSet": OF_WORKLOADS,
-    "Job": ("status.uncountedTerminatedPods",),
-    "CronJob": ("status",),
-    "Node": ("status",),
-    "Pod": (
+ALWAYS_MASKED: Final = ("kind", "metadata.managedFields", "metadata.uid")
+MASKED: Final[Mapping[GroupKind, Sequence[str]]] = {
+    GroupKind("apps", "Deployment"): OF_WORKLOADS,
+    GroupKind("apps", "DaemonSet"): OF_WORKLOADS,
+    STATEFUL_SET: OF_WORKLOADS,
+    JOB: ("status.uncountedTerminatedPods",),
+    GroupKind("batch", "CronJob"): ("status",),
+    GroupKind(CORE, "Node"): ("status",),
+    POD: (
         "spec.nodeName",
         *(f"status.{key}" for key in ("hostIP", "hostIPs", "conditions")),
         *(f"status.{key}Statuses" for key in ("container", "initContainer")),
     ),
-    "PersistentVolumeClaim": ("metadata.annotations[volume.kubernetes.io/selected-node]",),
+    CLAIM: ("metadata.annotations[volume.kubernetes.io/selected-node]",),
 }
-"""By kind; "" = all. These fields say where a pod runs, or by which way a state was reached."""
+"""These fields say where a pod runs, or by which way a state was reached."""
 RANDOM_PORTS: Final = frozenset({"nodePort", "healthCheckNodePort"})
-AS_DIGEST: Final = {"Secret": "data", "CustomResourceDefinition": "spec"}
-"""By kind. The values in this field are secret, or too large to show."""
 
 
 @lru_cache(maxsize=2_048)
-def fields_of(text: str) -> Fields:
+def fields_of(kind: GroupKind, text: str) -> Fields:
     """Return the fields of an object in JSON."""
     document = json.loads(text)
-    kind = document["kind"]
-    if key := AS_DIGEST.get(kind):
-        document[key] = {name: _digest(it) for name, it in (document.get(key) or {}).items()}
-    masked = frozenset((*MASKED[""], *MASKED.get(kind, ())))
+    if kind.kind == SECRET.kind:  # in any group, because a custom Secret may hold passwords too
+        document["data"] = _digests(document.get("data"))
+    elif kind == DEFINITION:  # too large to show
+        document["spec"] = _digests(document.get("spec"))
+    masked = frozenset((*ALWAYS_MASKED, *MASKED.get(kind, ())))
     found = dict(_flat("", document, masked))
     if isinstance(status := document.get("status"), dict) and "observedGeneration" in status:
         is_current = status["observedGeneration"] == document["metadata"].get("generation")
         found["status.observedGeneration"] = '"the current one"' if is_current else OLD_GENERATION
-    random = (it for it in found if kind == "Service" and it.rpartition(".")[2] in RANDOM_PORTS)
+    random = (it for it in found if kind == SERVICE and it.rpartition(".")[2] in RANDOM_PORTS)
     return found | dict.fromkeys(random, '"a port"')
 
 
@@ -74,8 +85,7 @@ def _flat(path: str, value: Any, masked: frozenset[str]) -> Iterator[tuple[str, 
         return
     if isinstance(value, dict):
         for key in (each for each in value if not COUNTER.search(each)):
-            step = "." * bool(path) + key if WORD.fullmatch(key) else f"[{key}]"
-            yield from _flat(path + step, value[key], masked)
+            yield from _flat(_path_to(path, key), value[key], masked)
     elif not isinstance(value, list):
         yield path, _json(value)
     elif any(isinstance(each, dict | list) for each in value):
@@ -86,6 +96,12 @@ def _flat(path: str, value: Any, masked: frozenset[str]) -> Iterator[tuple[str, 
             yield from _flat(f"{path}[{label}]", item, masked)
     else:
         yield path, _json(value if path.endswith(ORDERED) else sorted(value, key=_json))
+
+
+def _path_to(parent: str, key: str) -> str:
+    if not WORD.fullmatch(key):
+        return f"{parent}[{key}]"
+    return f"{parent}.{key}" if parent else key
 
 
 def _labels(items: Sequence[Any]) -> list[str]:
@@ -99,6 +115,13 @@ def _labels(items: Sequence[Any]) -> list[str]:
 
 def _json(value: object) -> str:
     return json.dumps(value, ensure_ascii=False, sort_keys=True)
+
+
+def _digests(value: object) -> object:
+    """Hide a field's content. The keys of a mapping stay readable."""
+    if isinstance(value, dict):
+        return {key: _digest(each) for key, each in value.items()}
+    return None if value in (None, []) else _digest(value)
 
 
 def _digest(value: object) -> str:

@@ -19,7 +19,8 @@ from typing import Final, NamedTuple, TypeAlias
 
 from conclave.cluster.model.point import ANY
 from conclave.tools.explore.objects.fields import Fields, fields_of
-from conclave.tools.explore.objects.stored import Stored, title_of
+from conclave.tools.explore.objects.kinds import GroupKind, KindNames
+from conclave.tools.explore.objects.stored import Stored
 
 UID_OR_ADDRESS: Final = re.compile(
     r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}|(?<![0-9.])(?:[0-9]{1,3}\.){3}[0-9]{1,3}(?![0-9])"
@@ -37,7 +38,7 @@ Objects: TypeAlias = Mapping[str, Sequence[Fields]]
 class RandomName(NamedTuple):
     """Names that a program makes itself, and that differ between clean runs."""
 
-    kind: str
+    kind: GroupKind
     prefix: str
     length: int
 
@@ -53,12 +54,27 @@ class Snapshot(NamedTuple):
     days: Collection[str] = ()
     """Dates around now, such as `2026-01-31`. A time on another day may come from the user."""
 
-    def objects(self, random: Collection[RandomName] = (), also: Collection[str] = ()) -> Objects:
-        """Return the objects that are compared, and any others with the titles in `also`."""
-        kinds = {each.partition(" ")[0] for each in also}
+    @property
+    def kinds(self) -> set[GroupKind]:
+        """The kinds of all its objects."""
+        return {each.kind for each in (*self.present, *self.deleted, *self.created)}
+
+    def objects(
+        self,
+        random: Collection[RandomName] = (),
+        also: Collection[str] = (),
+        names: KindNames | None = None,
+    ) -> Objects:
+        """Return the objects that are compared, and any others with the titles in `also`.
+
+        Args:
+            names: must include `kinds`. Snapshots are comparable only with the same names.
+        """
+        names = names or KindNames(self.kinds)
+        kinds = {each.partition(" ")[0].partition(".")[0] for each in also}
         rename, found = self._renamer(random), defaultdict[str, list[Fields]](list)
         titles = {
-            sign: f"{word} of {state}{rename(_title(each))}"
+            sign: f"{word} of {state}{_title(each, names, rename)}"
             for state, group in (("deleted ", self.deleted), ("", self.present))
             for each in group
             for word, sign in (("uid", each.uid), ("address", each.address))
@@ -71,14 +87,19 @@ class Snapshot(NamedTuple):
             return TOKEN_VOLUME.sub(ANY, text)
 
         for each in self.present:
-            if each.is_compared or (each.kind in kinds and plain(_title(each)) in also):
-                found[plain(_title(each))].append(fields_of(plain(each.text, _in_json)))
+            if each.is_compared or each.kind.kind in kinds:
+                title = _title(each, names, plain)
+                if each.is_compared or title in also:
+                    found[title].append(fields_of(each.kind, plain(each.text, _in_json)))
         return dict(found)
 
-    def creations(self, random: Collection[RandomName] = ()) -> Counter[str]:
-        """Return how often each compared object was created."""
+    def creations(
+        self, random: Collection[RandomName] = (), names: KindNames | None = None
+    ) -> Counter[str]:
+        """Return how often each compared object was created. `names` is as in `objects`."""
+        names = names or KindNames(self.kinds)
         rename = self._renamer(random)
-        titles = (rename(_title(each)) for each in self.created if each.is_compared)
+        titles = (_title(each, names, rename) for each in self.created if each.is_compared)
         return Counter(UID_OR_ADDRESS.sub(ANY, each) for each in titles)
 
     def _renamer(self, random: Collection[RandomName]) -> Callable[[str], str]:
@@ -102,8 +123,9 @@ def _prefixes(
                 yield each.name, prefix
 
 
-def _title(stored: Stored) -> str:
-    return title_of(stored.kind, stored.namespace, stored.name)
+def _title(stored: Stored, names: KindNames, rename: Callable[[str], str]) -> str:
+    """The kind is not renamed, although a word of its group may equal a random name."""
+    return names.title(stored.kind, rename(stored.namespace), rename(stored.name))
 
 
 def _in_json(text: str) -> str:

@@ -8,14 +8,34 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
+from conclave.tools.explore.objects.kinds import (
+    CLAIM,
+    CORE,
+    DEFINITION,
+    JOB,
+    POD,
+    SERVICE,
+    STATEFUL_SET,
+    GroupKind,
+    group_kind_of,
+)
+
 STORES_JSON: Final = "--storage-media-type=application/json"
 """With this flag of the API server, one watch of etcd shows all objects."""
-NEVER_COMPARED: Final = frozenset({"Event", "Lease", "IPAddress", "RangeAllocation"})
+NEVER_COMPARED: Final = frozenset(
+    {
+        GroupKind(CORE, "Event"),
+        GroupKind("events.k8s.io", "Event"),
+        GroupKind("coordination.k8s.io", "Lease"),
+        GroupKind("networking.k8s.io", "IPAddress"),
+        GroupKind(CORE, "RangeAllocation"),
+    }
+)
 OF_KUBERNETES: Final = frozenset(
     {"kube-apiserver", "kube-controller-manager", "kube-scheduler", "conclave"}
 )
 """Field managers. The last one is that of the fake nodes."""
-OWNED: Final = frozenset({"Pod", "ReplicaSet", "Job"})
+OWNED: Final = frozenset({POD, GroupKind("apps", "ReplicaSet"), JOB})
 PREFIX_MAX: Final = 58
 SUFFIX_LENGTH: Final = 5
 """The API server cuts `generateName`, and adds this many random characters."""
@@ -24,7 +44,7 @@ SUFFIX_LENGTH: Final = 5
 class Stored(NamedTuple):
     """One object."""
 
-    kind: str
+    kind: GroupKind
     namespace: str
     name: str
     uid: str
@@ -37,13 +57,23 @@ class Stored(NamedTuple):
     is_compared: bool
     """False = only if it is in the other run too: a controller may annotate a namespace there."""
 
+    @property
+    def is_never_compared(self) -> bool:
+        """Whether objects of its kind differ in every run, as Events do."""
+        return self.kind in NEVER_COMPARED
+
+    @property
+    def is_definition(self) -> bool:
+        """Whether it is a CustomResourceDefinition."""
+        return self.kind == DEFINITION
+
 
 @lru_cache(maxsize=8_192)
 def read_stored(value: bytes) -> Stored | None:
     """Return the object in a value of etcd; None = it has none."""
     with suppress(ValueError, LookupError, TypeError, AttributeError, RecursionError):
         document = msgspec.json.decode(value)
-        kind, metadata = document["kind"], document["metadata"]
+        kind, metadata = group_kind_of(document), document["metadata"]
         name, prefix = metadata["name"], metadata.get("generateName", "")[:PREFIX_MAX]
         is_generated = name.startswith(prefix) and len(name) == len(prefix) + SUFFIX_LENGTH
         return Stored(
@@ -51,7 +81,7 @@ def read_stored(value: bytes) -> Stored | None:
             namespace=metadata.get("namespace", ""),
             name=name,
             uid=metadata.get("uid", ""),
-            prefix=prefix * is_generated,
+            prefix=prefix if is_generated else "",
             address=_address_of(kind, document),
             text=value.decode(),
             is_compared=_is_compared(kind, metadata),
@@ -59,22 +89,17 @@ def read_stored(value: bytes) -> Stored | None:
     return None
 
 
-def title_of(kind: str, namespace: str, name: str) -> str:
-    """Return `Secret default/db`, or `Node fake-1`."""
-    return f"{kind} {namespace}/{name}" if namespace else f"{kind} {name}"
-
-
-def _is_compared(kind: str, metadata: dict[str, Any]) -> bool:
+def _is_compared(kind: GroupKind, metadata: dict[str, Any]) -> bool:
     """An object that only Kubernetes has written follows from its owner. The pods and claims of a
     stateful set count nevertheless, because operators delete them. So do orphans."""
     managers = {each.get("manager") for each in metadata.get("managedFields") or ()}
-    owners = {each["kind"] for each in metadata.get("ownerReferences") or ()}
-    is_stateful = kind == "PersistentVolumeClaim" or (kind == "Pod" and "StatefulSet" in owners)
+    owners = {group_kind_of(each) for each in metadata.get("ownerReferences") or ()}
+    is_stateful = kind == CLAIM or (kind == POD and STATEFUL_SET in owners)
     is_orphan = kind in OWNED and not owners
     by_others = not managers or not managers <= OF_KUBERNETES
     return kind not in NEVER_COMPARED and (by_others or is_stateful or is_orphan)
 
 
-def _address_of(kind: str, document: dict[str, Any]) -> str:
-    part, key = {"Service": ("spec", "clusterIP"), "Pod": ("status", "podIP")}.get(kind, ("", ""))
+def _address_of(kind: GroupKind, document: dict[str, Any]) -> str:
+    part, key = {SERVICE: ("spec", "clusterIP"), POD: ("status", "podIP")}.get(kind, ("", ""))
     return str(document.get(part, {}).get(key, ""))

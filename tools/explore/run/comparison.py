@@ -212,4 +212,4 @@ def _no_watch(service: str, resource: str, waited_s: float) -> Failed:
 
 
 def _definitions_in(snapshot: Snapshot) -> set[str]:
-    return {each.uid for each in snapshot.present if each.kind == "CustomResourceDefinition"}
+    return {each.uid for each in snapshot.present if each.is_definition}

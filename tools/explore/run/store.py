@@ -12,7 +12,7 @@ from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.model.errors import ClusterError, WaitTimeout
 from conclave.tools.api.kv import KeyValues
 from conclave.tools.explore.objects.snapshot import Snapshot
-from conclave.tools.explore.objects.stored import NEVER_COMPARED, Stored, read_stored
+from conclave.tools.explore.objects.stored import Stored, read_stored
 from conclave.tools.kube.rest.access import OBJECTS
 
 NEAR_DAYS: Final = 2
@@ -101,4 +101,4 @@ def _near_days() -> set[str]:
 
 def _object_in(value: bytes) -> Stored | None:
     stored = read_stored(value)
-    return None if stored is None or stored.kind in NEVER_COMPARED else stored
+    return None if stored is None or stored.is_never_compared else stored

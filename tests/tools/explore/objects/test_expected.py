@@ -13,9 +13,21 @@ from conclave.tools.explore.objects.stored import read_stored
 
 NUMBERS = count(10)
 DAYS = {"2026-01-01"}
+CUSTOM = "example.com/v1"
+OTHER = "other.io/v1"
+API_VERSIONS = {
+    "CronJob": "batch/v1",
+    "CustomResourceDefinition": "apiextensions.k8s.io/v1",
+    "Database": CUSTOM,
+    "Deployment": "apps/v1",
+    "IPAddress": "networking.k8s.io/v1",
+    "Job": "batch/v1",
+    "Lease": "coordination.k8s.io/v1",
+    "ReplicaSet": "apps/v1",
+}
 
 
-def thing(kind, name, *, by="operator", metadata=(), **content):
+def thing(kind, name, *, api=None, by="operator", metadata=(), **content):
     """Return an object with a new UID, version and time."""
     number = next(NUMBERS)
     usual = {
@@ -26,7 +38,8 @@ def thing(kind, name, *, by="operator", metadata=(), **content):
         "creationTimestamp": f"2026-01-01T10:00:{number % 50 + 10}Z",
         "managedFields": [{"manager": by, "fieldsV1": {f"f:{number}": {}}}],
     }
-    document = {"kind": kind, "metadata": usual | dict(metadata), **content}
+    api = api or API_VERSIONS.get(kind, "v1")
+    document = {"apiVersion": api, "kind": kind, "metadata": usual | dict(metadata), **content}
     return read_stored(json.dumps(document).encode())
 
 
@@ -298,3 +311,176 @@ def test_other_number_of_creations_is_told():
 @pytest.mark.parametrize("value", [b"", b"k8s\0\x0a", b"[]", b'{"kind": "X"}', b"[" * 10_000])
 def test_value_that_is_not_an_object_is_left_out(value):
     assert read_stored(value) is None
+
+
+@pytest.mark.parametrize(
+    ("kind", "part", "key"),
+    [
+        ("CronJob", "status", "active"),
+        ("Deployment", "status", "conditions"),
+        ("Event", "spec", "source"),
+        ("IPAddress", "spec", "address"),
+        ("Job", "status", "uncountedTerminatedPods"),
+        ("Lease", "spec", "holderIdentity"),
+        ("Node", "status", "phase"),
+        ("Pod", "status", "podIP"),
+        ("Service", "spec", "clusterIP"),
+        ("Service", "spec", "nodePort"),
+    ],
+)
+def test_fixed_mask_covers_only_the_built_in_kind(kind, part, key):
+    def compared(api):
+        old, new = (thing(kind, "a", api=api, **{part: {key: f"10.0.0.{n}"}}) for n in (1, 2))
+        return differences(taught([old]), new)
+
+    assert compared(None) == []
+    assert compared(CUSTOM) == [
+        f'{kind} default/a: {part}.{key} is "10.0.0.2", but "10.0.0.1" in the clean runs'
+    ]
+
+
+def test_only_built_in_kinds_are_definitions_or_never_compared():
+    assert thing("CustomResourceDefinition", "a").is_definition
+    assert not thing("CustomResourceDefinition", "a", api=CUSTOM).is_definition
+    assert thing("Event", "a", api="events.k8s.io/v1").is_never_compared
+    assert not thing("Event", "a", api=CUSTOM).is_never_compared
+
+
+@pytest.mark.parametrize(("api", "is_compared"), [("apps/v1", True), (CUSTOM, False)])
+def test_owner_is_a_stateful_set_only_in_the_apps_group(api, is_compared):
+    metadata = {"ownerReferences": [{"apiVersion": api, "kind": "StatefulSet"}]}
+
+    pod = thing("Pod", "a", by="kube-controller-manager", metadata=metadata)
+
+    assert pod.is_compared is is_compared
+
+
+@pytest.mark.parametrize("data", [{"password": "hunter"}, ["hunter"], "hunter"])
+def test_data_of_a_custom_secret_is_compared_but_not_shown(data):
+    expected = taught([thing("Secret", "a", api=CUSTOM)])
+
+    (found,) = differences(expected, thing("Secret", "a", api=CUSTOM, data=data))
+
+    assert "sha256:" in found
+    assert "hunter" not in found
+
+
+def test_only_values_of_core_secrets_have_to_stay_equal():
+    def secrets(*values):
+        return [
+            thing("Secret", name, api=api, data={"key": value})
+            for api in ("v1", CUSTOM)
+            for name, value in zip("ab", values, strict=True)
+        ]
+
+    (found,) = differences(taught(secrets(1, 1), secrets(2, 2)), *secrets(3, 4))
+
+    assert found.startswith("Secret.core default/b: data.key is ")
+
+
+def services(core, custom):
+    return [
+        thing("Service", "a", spec={"size": core}),
+        thing("Service", "a", api=CUSTOM, spec={"size": custom}),
+    ]
+
+
+def test_objects_of_different_groups_are_not_paired():
+    found = differences(taught([thing("Database", "a")]), thing("Database", "a", api=OTHER))
+
+    assert found == ["Database.other.io default/a is extra", "Database default/a is missing"]
+
+
+def test_learned_mask_covers_one_group():
+    expected = taught(services(1, 1), services(2, 1))
+
+    assert [each.object for each in expected.masks] == ["Service.core default/a"]
+    assert differences(expected, *services(3, 3)) == [
+        "Service.example.com default/a: spec.size is 3, but 1 in the clean runs"
+    ]
+
+
+def test_random_name_covers_one_group():
+    def jobs(built_in, custom):
+        return [thing("Job", f"run-{built_in}"), thing("Job", f"run-{custom}", api=CUSTOM)]
+
+    expected = taught(jobs("a1", "up"), jobs("b2", "up"))
+
+    assert [each.object for each in expected.masks] == ["Job.batch run-*"]
+    assert differences(expected, *jobs("c3", "up")) == []
+    assert len(differences(expected, *jobs("c3", "no"))) == 2
+
+
+def test_reference_to_the_object_of_another_group_differs():
+    both = services(1, 1)
+    old, new = (with_token(owner=each.uid) for each in both)
+
+    (found,) = differences(taught([*both, old]), *both, new)
+
+    assert '"uid of Service.example.com default/a", but "uid of Service.core default/a"' in found
+
+
+def test_title_has_its_group_at_each_step_if_a_later_step_is_ambiguous():
+    expected = taught(services(1, 1)[:1])
+    expected.learn(2, Snapshot(services(1, 1), days=DAYS))
+
+    assert differences(expected) == ["Service.core default/a is missing"]
+
+
+def test_title_does_not_change_after_the_first_clean_run():
+    expected = taught(services(1, 1)[:1], services(1, 1))
+
+    assert differences(expected) == ["Service default/a is missing"]
+    assert [each.object for each in expected.masks] == ["Service.example.com default/a"]
+
+
+def test_creations_are_counted_by_group():
+    core, custom = services(1, 1)
+    expected = Expected()
+    expected.learn_creations(Snapshot(created=[core, custom]))
+
+    assert list(expected.other_creations(Snapshot(created=[core, core]))) == [
+        ("Service.core default/a", 2, 1),
+        ("Service.example.com default/a", 0, 1),
+    ]
+
+
+@pytest.mark.parametrize(
+    ("entry", "left"),
+    [
+        ("Service.core", ["Service.example.com"]),
+        ("service.example.com/a spec", ["Service.core"]),
+        ("Service.example.com default/a: spec.size", ["Service.core"]),
+        ("*.example.com *", ["Service.core"]),
+        ("Service.* spec.size", []),
+        ("spec.size", []),
+        ("Service.example", ["Service.core", "Service.example.com"]),
+        ("*.core", ["Service.core", "Service.example.com"]),
+        ("*com", ["Service.core", "Service.example.com"]),
+    ],
+)
+def test_entry_of_ignore_masks_the_group_that_it_names(entry, left):
+    expected = taught(services(1, 1), ignore=[entry])
+
+    assert [each.split()[0] for each in differences(expected, *services(2, 2))] == left
+    assert expected.ambiguous_entries() == []
+
+
+def test_entry_may_name_a_group_that_the_title_omits():
+    assert differences(taught([thing("Job", "a")], ignore=["Job.batch a"])) == []
+
+
+def test_bare_kind_masks_all_groups_with_a_note():
+    expected = taught(services(1, 1), ignore=["Service spec.size"])
+
+    assert expected.ambiguous_entries() == [
+        "ignore: 'Service spec.size' matches kinds of several API groups; to select one, write"
+        " Service.core or Service.example.com"
+    ]
+    assert differences(expected, *services(2, 2)) == []
+
+
+def test_bare_kind_that_matches_in_one_group_has_no_note():
+    expected = taught(services(1, None), ignore=["Service spec.size"])
+
+    assert expected.ambiguous_entries() == []
