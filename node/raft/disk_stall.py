@@ -8,7 +8,7 @@ after these four steps:
 2. The leader's disk then completes no write for an election timeout.
 3. The leader appends an empty entry, the *test entry*. The other disks may have become slow since
    their last write, and this entry shows their current speed.
-4. That quorum stores the test entry in a tenth of the time that the leader has been behind.
+4. That quorum stores the test entry, with no write longer than a tenth of the leader's wait.
 
 See docs/adr/0037.
 """
@@ -46,7 +46,10 @@ class DiskWait:
     test_index: int = 0
     """Index of the test entry; 0 = none yet."""
     test_ticks: int = 0
-    """Ticks in which the quorum did not have the test entry."""
+    """The quorum's longest time without progress on its way to the test entry. It may have to store
+    many entries before that one."""
+    progress: tuple[int, int] = (0, 0)
+    """The quorum's index during the test, and `ticks` when it was first seen."""
     transfer_at: int = 0
     """`ticks` at the start of the transfer; 0 = none yet."""
 
@@ -76,10 +79,12 @@ class DiskWait:
         if self.behind_ticks < self.election_ticks + max(self.expected_ticks, queue_ticks):
             return Action.WAIT
         if quorum < self.test_index:
-            self.test_ticks += count
+            if quorum != self.progress[0]:
+                self.progress = quorum, self.ticks - count
+            self.test_ticks = max(self.test_ticks, self.ticks - self.progress[1])
             return Action.WAIT
         if self.test_index and self.behind_ticks >= SLOWDOWN_MIN * self.test_ticks:
             self.transfer_at = self.ticks
             return Action.TRANSFER
-        self.test_index, self.test_ticks = last + 1, 0
+        self.test_index, self.test_ticks, self.progress = last + 1, 0, (quorum, self.ticks)
         return Action.APPEND_TEST_ENTRY

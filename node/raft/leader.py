@@ -114,7 +114,8 @@ def _check_quorum(raft: Raft) -> None:
 def _check_disk(raft: Raft, ticks: int) -> None:
     """Give up leadership if this member's disk alone has stalled (`node.raft.disk_stall`)."""
     log, wait = raft.log, raft.disk_wait
-    if log.tail.issued == log.tail.acknowledged:
+    # Entries may also wait for room in the queue, behind writes without a token.
+    if log.tail.issued == log.tail.acknowledged and log.stable_index == log.last_index:
         wait.expected_ticks = 0
         return
     action = wait.tick(

@@ -283,7 +283,7 @@ class Clients(Observer):
         over, free = world.now + timeout_s, world.now + timeout
         while world.now < free or (world.now < over and any(map(has_leases, nodes))):
             world.let_pass()
-        self._attend()
+            self._attend()  # a stream repeats a renewal for which the member had no room
         newest = max(nodes, key=lambda node: node.applied, default=None)
         if newest is not None and (left := newest.machine.leases()):
             fail("a lease outlives its time", member=newest.id, leases=left)

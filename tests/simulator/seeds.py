@@ -45,4 +45,5 @@ SAVED: tuple[Saved, ...] = (
     Saved(637, 5_000, "an early commit was checked against a leader's disk after its damage"),
     Saved(285, 5_000, "a follower that received a snapshot had to end its leases on time"),
     Saved(611, 5_000, "that follower had too little time for a snapshot in tiny chunks"),
+    Saved(136, 5_000, "a leader overlooked a stalled disk whose queue was full of effects"),
 )
