@@ -72,6 +72,7 @@ from conclave.cluster.settings.config import (
     ClusterConfig,
     ClusterPaths,
     Identity,
+    open_to,
     reach_of,
 )
 from conclave.cluster.settings.reach import Reach
@@ -153,6 +154,7 @@ class Daemon:
             credentials,
             reach,
             self._forker.fork,
+            open_to(config),
         )
         self._services = Services(
             paths.data,

@@ -40,6 +40,7 @@ from conclave.cluster.settings.engine_defaults import chosen_limits
 from conclave.cluster.settings.reach import host_and_port, present_addresses
 from conclave.cluster.supervisor.table import Node
 from conclave.cluster.traffic.relay import Route, encode_routes
+from conclave.node.client.connection import Address
 from conclave.node.faults.schema import CLIENTS, ClockFault, DiskFault, LinkFault, PointFault
 from conclave.node.options.founding_id import cluster_id, member_id
 from conclave.transport.impaired_stream import tcp_part
@@ -63,7 +64,6 @@ class EtcdEngine(Engine):
 
     leader_leaves_last = True
     peers_use_tcp = True
-    relays_services = True
 
     def __init__(
         self,
@@ -98,7 +98,9 @@ class EtcdEngine(Engine):
         self._pages = SharedMemory()
         self._routes_path = self._pages.create(RELAY, "routes", create_document)
         self._routes = DocumentWriter(self._routes_path)
-        self._started: set[int] = set()
+        self._planned_routes: list[Route] = []
+        self._pids: dict[int, int] = {}
+        """The last process of each member that was started, by ID."""
         self._observers: dict[int, Observer] = {}
         """Observers of running members, by ID."""
         self._observing: set[asyncio.Task[None]] = set()
@@ -123,7 +125,7 @@ class EtcdEngine(Engine):
         tls: ServerFiles | None,
     ) -> MemberOrder:
         """The command line. etcd elects the first leader itself."""
-        self._post_routes(identity, shared)
+        self._plan_routes(identity, shared)
         scheme = "http" if tls is None else "https"
         port = shared[name].port
         # etcd does not start with an address that is gone, such as that of a bridge.
@@ -205,15 +207,17 @@ class EtcdEngine(Engine):
         os.close(child.report)
         if self._client_links:
             node.hidden_endpoint = self._second_endpoint(node)
-        self._started.add(node.member_id)
+        pid = self._pids[node.member_id] = child.forked.pid or 0
+        self._post_routes()
         observed = Observed(
-            pid=child.forked.pid or 0,
+            pid=pid,
             incarnation=node.starts,
             endpoint=node.direct_endpoint,
             page_path=page_path,
             leaving=lambda: node.state is State.STOPPING,
             clients_served=self._clients_served,
-            nodes=self._started,
+            relay=Address.parse(self.service_endpoint(node)),
+            nodes=self._pids,
         )
         observer = Observer(observed, partial(_write_report, writer), self._tls)
         self._observers[node.member_id] = observer
@@ -288,17 +292,24 @@ class EtcdEngine(Engine):
         start, colon, _ = node.endpoint.rpartition(":")
         return f"{start}{colon}{self._second_port(node.name)}"
 
-    def _post_routes(self, identity: Identity, shared: dict[str, NodeResources]) -> None:
+    def _plan_routes(self, identity: Identity, shared: dict[str, NodeResources]) -> None:
         host, ports = self._peers.host, self._peers.ports
         routes = []
         for name, member in identity.members:
             ends = self._second_port(name), shared[name].port
             port, client_port = reversed(ends) if self._client_links else ends
             routes.append(Route(host, port, "", member, client_port))
-        # The peers' ports last: a member that others can reach is open to clients too.
         routes += [
             Route(host, ports[node_number(name) - 1], _socket(name), member)
             for name, member in identity.members
+        ]
+        self._planned_routes = routes
+        self._post_routes()
+
+    def _post_routes(self) -> None:
+        routes = [
+            msgspec.structs.replace(route, pid=self._pids.get(route.member, 0))
+            for route in self._planned_routes
         ]
         self._routes.post(encode_routes(routes))
 

@@ -33,6 +33,7 @@ from conclave.cluster.model.errors import USER_NAME_EMPTY
 from conclave.node.client.async_connection import AsyncConnection, Endpoint
 from conclave.node.client.connection import Address, tls_context
 from conclave.node.client.http import http_context
+from conclave.node.faults.service_sockets import is_listening
 from conclave.node.metrics.status_page import NodeStatus as Page
 from conclave.node.metrics.status_page import StatusPage
 from conclave.node.proto import rpc
@@ -108,6 +109,8 @@ class Observed:
     """Whether it was told to stop. etcd 3.5 panics if it is asked for its status after that."""
     clients_served: asyncio.Event
     """Set once clients can connect. The member does not count as serving before."""
+    relay: Address | None = None
+    """The relay's port for clients, which opens a moment after the member's. It is awaited too."""
     silence_s: float | None = None
     """Reconnect to a member on another machine after this time without an answer: the end of a
     machine or of its network does not end the connection. None = never."""
@@ -152,6 +155,9 @@ class Observer:
         """Send requests until cancelled, or until another process answers."""
         try:
             await self._observed.clients_served.wait()
+            relay = self._observed.relay
+            while relay is not None and is_listening(relay.host, relay.port) is False:
+                await asyncio.sleep(LOOK_S)
             async with asyncio.TaskGroup() as group:
                 group.create_task(self._repeat(self._ask_for_status, LOOK_S))
                 group.create_task(self._repeat(self._check_contact, 0))

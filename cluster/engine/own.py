@@ -47,8 +47,6 @@ class Engine(Protocol):
     """Commands that the engine does not support → the reason."""
     permission: Permission | None = None
     """What may be done to a cluster that others run; None = the cluster is conclave's."""
-    relays_services: bool = False
-    """`service_endpoint` is a relay, which also accepts connections for a dead node."""
     peers_use_tcp: bool = False
     """Links between nodes are TCP connections, like those of clients."""
     leader_leaves_last: bool

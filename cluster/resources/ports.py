@@ -312,6 +312,7 @@ def _claim(addresses: Addresses, port: int) -> list[socket.socket]:
     try:
         for address in addresses:
             sockets.append(_bind(address, port))
+            port = sockets[0].getsockname()[1]  # the kernel's choice for port 0
     except BaseException:
         _close(sockets)
         raise

@@ -9,6 +9,7 @@ of a target. The *relay* sees only bytes, and applies link faults for real etcds
     control_plane            the supervisor's side: where the API server is
     plan                     what the supervisor tells the proxy
     proxy, connection        the process with its ports; one connection through it
+    contexts                 its certificates
     etcd_grpc, etcd_json     turn bytes into calls, and back
     kube_api, kubernetes/    the same for Kubernetes' API
     http_connection          the part of HTTP/1.1 that etcd_json and kube_api share

@@ -14,7 +14,7 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from itertools import pairwise
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple, Protocol
 
 from google.protobuf.message import DecodeError
 from google.protobuf.message_factory import GetMessageClass
@@ -22,6 +22,7 @@ from google.protobuf.message_factory import GetMessageClass
 from conclave.cluster.traffic.plan import Member, Tap
 from conclave.node.api.json_message import BadRequest
 from conclave.node.proto import election, health, lock, rpc
+from conclave.transport.grpc.message import MessageRefused
 
 BROKEN: Final = -1
 """The status of a call whose connection to the member has ended. It is not a status of gRPC."""
@@ -81,7 +82,7 @@ class Message:
         """The decoded message; None = it is malformed, too large to decode, or of unknown type."""
         if self._decode is not None and self.wire is not None:
             decode, self._decode = self._decode, None
-            with suppress(DecodeError, BadRequest):
+            with suppress(DecodeError, BadRequest, MessageRefused):
                 self._content = decode(self.wire)
         return self._content
 
@@ -101,6 +102,21 @@ class Origin:
     """`grpc`, `http` or `kubernetes`."""
     user: str = ""
     """The common name in the service's certificate."""
+    proxy_user: str = ""
+    """The etcd user that the proxy's certificate names; "" = certificates name no users."""
+
+
+class Line(Protocol):
+    """Controls the socket to the member (`cluster.traffic.connection.Connection`)."""
+
+    def check_member(self) -> None:
+        """Close the member's ports if it has exited. Call it before the service can notice that."""
+
+    def redial(self) -> None:
+        """Close the socket, and connect again."""
+
+    def pause_member(self, paused: bool, /) -> None:
+        """Stop or resume reading from it."""
 
 
 @dataclass(slots=True)

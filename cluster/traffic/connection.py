@@ -12,6 +12,7 @@ from __future__ import annotations
 import asyncio
 import socket
 import ssl
+import struct
 from collections.abc import Callable
 from contextlib import suppress
 from typing import Any, Final, cast
@@ -20,86 +21,55 @@ from conclave.cluster.model.trace import CONNECT, DISCONNECT, KUBERNETES, Outcom
 from conclave.cluster.traffic.call import Origin
 from conclave.cluster.traffic.chain.stages import Chain
 from conclave.cluster.traffic.chain.traces import Exchange, now_ms
+from conclave.cluster.traffic.contexts import ALPN, Contexts
 from conclave.cluster.traffic.etcd_grpc import FROM_MEMBER, GrpcConnection
 from conclave.cluster.traffic.etcd_json import JsonConnection
 from conclave.cluster.traffic.kube_api import KubeConnection
-from conclave.cluster.traffic.plan import Member, PlaneTls
 from conclave.node.client.connection import Address, describe_error
 from conclave.transport.grpc import GrpcClient
 from conclave.transport.guest_network import is_on_this_machine, is_program_here
 from conclave.transport.sniff import protocol_of
-from conclave.transport.tls import ClientFiles
 from conclave.transport.tls.connection import TlsConnection
 from conclave.transport.tls.context import (
     BadCertificate,
-    client_context,
     common_name_of,
-    server_context,
 )
 
 IP_BIND_ADDRESS_NO_PORT: Final = 24
 """ip(7). The kernel then chooses the port at the connect, and can use those of closed sockets."""
 HELLO_BYTES_MAX: Final = 64 << 10
 DAY_S: Final = 86_400.0
-EXIT_S: Final = 0.05
-"""The plan does not say when the API server exits. So the proxy tries its port this long after it
-has closed a connection. A process that exits may close its port last."""
-ALPN: Final = {"grpc": "h2", "http": "http/1.1", KUBERNETES: "http/1.1"}
-
-
-class Contexts:
-    """The TLS contexts of the proxy."""
-
-    def __init__(self, server: ssl.SSLContext | None) -> None:
-        self._server = server
-        self._planes: dict[PlaneTls, ssl.SSLContext] = {}
-        self._clients: dict[object, ssl.SSLContext] = {}
-
-    def server(self, member: Member) -> ssl.SSLContext | None:
-        """Return the context with which the proxy accepts a connection; None = it has no TLS.
-
-        Raises:
-            BadCertificate: a file of the control plane cannot be used.
-        """
-        if (plane := member.plane) is None:
-            return self._server
-        if plane not in self._planes:
-            self._planes = {plane: server_context(plane.server)}
-            self._planes[plane].set_alpn_protocols([ALPN[KUBERNETES]])
-        return self._planes[plane]
-
-    def client(self, origin: Origin) -> ssl.SSLContext:
-        """Return the context for a connection to the member. etcd expects the protocol that the
-        handshake has named.
-
-        Raises:
-            BadCertificate: a file cannot be used.
-        """
-        plane = origin.member.plane
-        key = plane or origin.tap.tls, origin.protocol
-        if key not in self._clients:
-            files = plane.client if plane else origin.tap.tls
-            self._clients[key] = client_context(files or ClientFiles())
-            self._clients[key].set_alpn_protocols([ALPN[origin.protocol]])
-        return self._clients[key]
+NO_LINGER: Final = struct.pack("ii", 1, 0)
+"""With this value of SO_LINGER, closing a socket resets its connection."""
 
 
 class Connection(asyncio.Protocol):
     """The service's socket. It also schedules its own TLS handshake (`HandshakeScheduler`).
 
     Args:
-        doubt: called if the member may have stopped listening.
+        check: called if the member may have stopped listening.
+        open_to_network: serve other machines too.
     """
 
     def __init__(
-        self, origin: Origin, chain: Chain, contexts: Contexts, doubt: Callable[[], None]
+        self,
+        origin: Origin,
+        chain: Chain,
+        contexts: Contexts,
+        check: Callable[[], None],
+        *,
+        open_to_network: bool,
     ) -> None:
         self._origin = origin
         self._chain = chain
         self._contexts = contexts
-        self._tls = None if origin.member.plane else contexts.server(origin.member)
-        """For the service's handshake. That of a control plane is loaded with the dialling."""
-        self._doubt = doubt
+        self._tls: ssl.SSLContext | None = None
+        """For the service's handshake."""
+        self._check = check
+        self._open_to_network = open_to_network
+        self.member_name = origin.member.name
+        self._is_silent = False
+        """The service has connected, and its protocol is not known yet."""
         self._first = b""
         self._dialling: asyncio.Task[None] | None = None
         self._opening: Exchange | None = None
@@ -107,7 +77,7 @@ class Connection(asyncio.Protocol):
         self._is_open = False
         self._service_reads = self._member_reads = True
         self._is_guest = False
-        """The service runs in a container."""
+        """The service runs in a container, or on another machine."""
         self._member: asyncio.Transport | None = None
         self._member_paused = False
         self._calls: GrpcConnection | JsonConnection | KubeConnection | None = None
@@ -117,13 +87,22 @@ class Connection(asyncio.Protocol):
     # The service's socket.
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Refuse other machines: a member would take them for a local client."""
+        """Refuse other machines if the member might: it would take them for a local client."""
         self._service = cast(asyncio.Transport, transport)
         client, here = (transport.get_extra_info(name) for name in ("peername", "sockname"))
-        if not client or not here or not is_on_this_machine(client[0], here[0]):
+        if not (
+            client and here and (self._open_to_network or is_on_this_machine(client[0], here[0]))
+        ):
             self._service.abort()
-        else:
-            self._is_guest = not is_program_here(client[0], here[0])
+            return
+        self._is_guest, self._is_silent = not is_program_here(client[0], here[0]), True
+        with suppress(BadCertificate):  # `_dial` records it
+            self._tls = self._contexts.server(self._origin.member)
+
+    def close_if_silent(self) -> None:
+        """The member has exited. Other connections notice that on their own socket to it."""
+        if self._is_silent:
+            self._service.close()
 
     def data_received(self, data: bytes) -> None:
         """Pass bytes on, or keep them until the member is connected."""
@@ -135,7 +114,7 @@ class Connection(asyncio.Protocol):
             if len(self._first) > HELLO_BYTES_MAX:
                 self._service.pause_reading()
         elif protocol := self._protocol():
-            self._origin.protocol = protocol
+            self._origin.protocol, self._is_silent = protocol, False
             self._opening = self._chain.traces.begin(self._origin, lambda: _fields(CONNECT))
             self._dialling = asyncio.create_task(self._dial())
 
@@ -186,23 +165,25 @@ class Connection(asyncio.Protocol):
     async def _dial(self) -> None:
         origin, address = self._origin, Address.parse(self._origin.member.endpoint)
         try:
-            self._tls = self._contexts.server(origin.member)
+            self._tls = self._tls or self._contexts.server(origin.member)
             if protocol_of(self._first) == "tls" and self._tls is None:
                 self._fail("the service uses TLS, but the cluster does not")
                 return
-            context = self._contexts.client(origin) if address.secure else None
+            context = None
+            if address.secure:
+                context, origin.proxy_user = self._contexts.client(origin)
             source = "" if origin.member.plane else origin.tap.source
             self._socket = MemberSocket(self)
             await _connect(self._socket, address, source, context)
         except ConnectionRefusedError:
             self._fail(f"{self._origin.member.name} refused the connection")
-            self._doubt()
         except OSError as error:
             self._fail(describe_error(error) or f"{self._origin.member.name} closed the connection")
         except BadCertificate as error:
             self._fail(str(error))
 
     def _fail(self, reason: str) -> None:
+        self.check_member()
         self._record_opening("error", reason)
         self._service.abort()
 
@@ -221,10 +202,12 @@ class Connection(asyncio.Protocol):
             self._calls = KubeConnection(origin, chain, member, str(address), self)
         elif origin.protocol == "grpc":
             client = GrpcClient(str(address), secure=address.secure, limits=FROM_MEMBER)
-            self._calls = GrpcConnection(origin, chain, member, client)
+            self._calls = GrpcConnection(origin, chain, member, client, self)
         else:
             api_only = chain.guard is not None or self._is_guest
-            self._calls = JsonConnection(origin, chain, member, str(address), api_only=api_only)
+            self._calls = JsonConnection(
+                origin, chain, member, str(address), self, api_only=api_only
+            )
         self._above = self._calls if context is None else TlsConnection(context, self._calls, self)
         self._above.connection_made(self._service)
         if context is None:
@@ -238,11 +221,18 @@ class Connection(asyncio.Protocol):
         if self._calls is not None:
             self._calls.member_sent(data)
 
-    def member_lost(self) -> None:
-        """End the calls, and the service's socket."""
-        name = self._origin.member.name
-        if self._origin.member.plane and not self._service.is_closing():
-            asyncio.get_running_loop().call_later(EXIT_S, self._doubt)
+    def check_member(self) -> None:
+        """Close the member's ports if it has exited."""
+        self._check()
+
+    def member_lost(self, error: Exception | None) -> None:
+        """End the calls, and the service's socket. A reset is passed on."""
+        name = self.member_name
+        if not self._service.is_closing():
+            self.check_member()
+            if isinstance(error, ConnectionError):
+                own = self._service.get_extra_info("socket")
+                own.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, NO_LINGER)
         self._record_opening("error", f"{name} closed the connection")
         self._record_end("broken", f"by {name}")
         if self._calls is not None:
@@ -323,7 +313,7 @@ class MemberSocket(asyncio.Protocol):
     def connection_lost(self, exc: Exception | None) -> None:
         connection, self._connection = self._connection, None
         if connection is not None:
-            connection.member_lost()
+            connection.member_lost(exc)
 
     def pause_writing(self) -> None:
         if self._connection is not None:

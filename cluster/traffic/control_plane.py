@@ -36,16 +36,12 @@ class ControlPlane:
         """Return the API server at its last port; None = there is none."""
         folder = self._folder
         try:
-            port, made_ns = (
-                int((folder / "port").read_bytes()),
-                (folder / "ca.crt").stat().st_mtime_ns,
-            )
+            port = int((folder / "port").read_bytes())
         except (OSError, ValueError):
             return None
         tls = PlaneTls(
             server=ServerFiles(cert_file=f"{folder}/server.crt", key_file=f"{folder}/server.key"),
             client=ClientFiles(cacert=f"{folder}/ca.crt"),
-            made_ns=made_ns,
         )
         endpoint = f"https://{HOST}:{port}"
         member = Member(name=APISERVER, id=0, endpoint=endpoint, state="unsure", plane=tls)

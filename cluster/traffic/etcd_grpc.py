@@ -11,12 +11,14 @@ from __future__ import annotations
 
 import asyncio
 import time
-from typing import Final, cast
+from functools import partial
+from typing import Any, Final, cast
 
 from conclave.cluster.traffic.call import (
     BROKEN,
     METHODS,
     Call,
+    Line,
     Message,
     Method,
     Origin,
@@ -44,10 +46,13 @@ from conclave.transport.grpc import (
     UnaryCall,
     UnaryReply,
 )
+from conclave.transport.grpc.message import Compressed, inflate
 from conclave.transport.http2.limits import ANY_STREAMS, Limits
 
 REQUEST_BYTES_MAX: Final = 64 << 20
 """Far above etcd's usual limit, so that the member is the one to refuse a large request."""
+INFLATED_BYTES_MAX: Final = 8 << 20
+"""A compressed request that is larger passes undecoded."""
 UNARY: Final = frozenset(path for path, method in METHODS.items() if method.unary)
 TOKENS: Final = (b"token", b"authorization")
 FROM_SERVICE: Final = Limits(
@@ -55,26 +60,35 @@ FROM_SERVICE: Final = Limits(
     header_list_bytes_max=HEADERS_BYTES_MAX,
     header_block_bytes_max=4 * HEADERS_BYTES_MAX,
     header_frames_max=HEADER_FRAMES_MAX,
+    send_buffer_bytes_max=1 << 30,
 )
-FROM_MEMBER: Final = Limits(stream_window_bytes=256 << 10)
-"""The window is what a stream that the service does not read can cost, besides one message."""
+FROM_MEMBER: Final = Limits(stream_window_bytes=8 << 20, connection_window_bytes=64 << 20)
+"""Link faults lie between the proxy and the member, so a window limits the bytes per round trip. It
+is also what a stream that the service does not read can cost, besides one message."""
 
 
 class GrpcConnection(asyncio.Protocol):
     """The connection of a service, with its own connection to the member."""
 
     def __init__(
-        self, origin: Origin, chain: Chain, member: asyncio.Transport, client: GrpcClient
+        self,
+        origin: Origin,
+        chain: Chain,
+        member: asyncio.Transport,
+        client: GrpcClient,
+        line: Line,
     ) -> None:
         self._origin = origin
         self._chain = chain
         self._member = member
+        self._line = line
         self.client = client
         self.server = GrpcServer(
             unary=UNARY,
             message_bytes_max=REQUEST_BYTES_MAX,
             limits=FROM_SERVICE,
             acknowledges_pings=False,
+            inflates_unary=chain.guard is not None,  # a target gets only what the stages have seen
         )
         self.of_service: dict[int, ServiceEnd] = {}
         """The open calls, by their ID on the service's connection."""
@@ -183,6 +197,7 @@ class GrpcConnection(asyncio.Protocol):
             case PingAcknowledged():
                 self.server.acknowledge(event.payload)
             case Draining():
+                self._line.check_member()
                 self.server.goaway(event.reason, event.error_code)
 
     def flush(self) -> None:
@@ -212,7 +227,10 @@ class ServiceEnd(Stage):
     def take(self, wire: bytes) -> None:
         """Pass on a message of the service."""
         kind = self._method.request_type
-        self.inner.request(Message(wire, kind and kind.FromString))
+        if type(wire) is Compressed:
+            self.inner.request(Message(wire, partial(_decode_compressed, kind)))
+        else:
+            self.inner.request(Message(wire, kind and kind.FromString))
 
     def half_close(self) -> None:
         """A stage may have ended the call at its request."""
@@ -304,3 +322,7 @@ class MemberEnd(Stage):
         """A stage may have ended the call at its response."""
         if self._connection.of_member.pop(self.id, None) is not None:
             self.outer.end(status, text)
+
+
+def _decode_compressed(kind: Any, wire: bytes) -> Any:
+    return kind.FromString(inflate(Compressed(wire), INFLATED_BYTES_MAX))

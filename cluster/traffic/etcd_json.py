@@ -16,7 +16,16 @@ from typing import Any, Final
 
 import msgspec
 
-from conclave.cluster.traffic.call import BROKEN, METHODS, Call, Message, Method, Origin, Stage
+from conclave.cluster.traffic.call import (
+    BROKEN,
+    METHODS,
+    Call,
+    Line,
+    Message,
+    Method,
+    Origin,
+    Stage,
+)
 from conclave.cluster.traffic.chain.stages import Chain
 from conclave.cluster.traffic.http_connection import OF_CONNECTION, HttpConnection, Receiver
 from conclave.node.api.errors import GrpcError
@@ -49,9 +58,16 @@ class JsonConnection(HttpConnection):
     """
 
     def __init__(
-        self, origin: Origin, chain: Chain, member: asyncio.Transport, host: str, *, api_only: bool
+        self,
+        origin: Origin,
+        chain: Chain,
+        member: asyncio.Transport,
+        host: str,
+        line: Line,
+        *,
+        api_only: bool,
     ) -> None:
-        super().__init__(self._on_request, LIMITS, member, host)
+        super().__init__(self._on_request, LIMITS, member, host, line)
         self._origin = origin
         self._chain = chain
         self._api_only = api_only
@@ -219,6 +235,8 @@ class MemberEnd(Receiver):
             self._pass_on(len(self.rest))
         failed = self.status >= 400 or self.rest.startswith(b'{"error"')
         self.ending = _error_in(bytes(self.rest), self.status) if failed else (Status.OK, "")
+        if self.ending[0] == Status.UNAVAILABLE:
+            self._connection.line.check_member()
         self.outer.end(*self.ending)
 
     def _pass_on(self, size: int) -> None:

@@ -10,7 +10,7 @@ from typing import Final
 
 import h11
 
-from conclave.cluster.traffic.call import BROKEN, Stage
+from conclave.cluster.traffic.call import BROKEN, Line, Stage
 from conclave.transport.http1 import Handle, Headers, Http1Protocol, Limits, Request
 
 OF_CONNECTION: Final = frozenset(
@@ -45,7 +45,7 @@ class HttpConnection(Http1Protocol):
     """
 
     def __init__(
-        self, handle: Handle, limits: Limits, member: asyncio.Transport, host: str
+        self, handle: Handle, limits: Limits, member: asyncio.Transport, host: str, line: Line
     ) -> None:
         super().__init__(handle, limits)
         self._member: asyncio.Transport | None = member
@@ -53,6 +53,7 @@ class HttpConnection(Http1Protocol):
         self._unsent = b""
         """The request that waits for that socket."""
         self._host = host
+        self.line = line
         self._client = self._new_client()
         self._call: Receiver | None = None
         self._tunnel = False
@@ -151,6 +152,7 @@ class HttpConnection(Http1Protocol):
                 if self._client.states == {h11.CLIENT: h11.DONE, h11.SERVER: h11.DONE}:
                     self._client.start_next_cycle()
                 else:
+                    self.line.check_member()
                     self.finish()
                 call.take_end()
 

@@ -8,10 +8,10 @@ from __future__ import annotations
 
 import asyncio
 from functools import partial
-from typing import Final, Protocol
+from typing import Final
 
 from conclave.cluster.model.trace import HTTP, KUBERNETES, WATCH
-from conclave.cluster.traffic.call import BROKEN, Message, Method, Origin, Stage
+from conclave.cluster.traffic.call import BROKEN, Line, Message, Method, Origin, Stage
 from conclave.cluster.traffic.chain.kube_describe import describe_error
 from conclave.cluster.traffic.chain.stages import Chain
 from conclave.cluster.traffic.http_connection import OF_CONNECTION, HttpConnection, Receiver
@@ -36,35 +36,24 @@ METHOD: Final = Method(KUBERNETES)
 SWITCHING_PROTOCOLS: Final = 101
 
 
-class Line(Protocol):
-    """Controls the socket to the API server (`cluster.traffic.connection.Connection`)."""
-
-    def redial(self) -> None:
-        """Close the socket, and connect again."""
-
-    def pause_member(self, paused: bool, /) -> None:
-        """Stop or resume reading from it."""
-
-
 class KubeConnection(HttpConnection):
     """The connection of a service, with its own connection to the API server."""
 
     def __init__(
         self, origin: Origin, chain: Chain, member: asyncio.Transport, host: str, line: Line
     ) -> None:
-        super().__init__(self._on_request, LIMITS, member, host)
+        super().__init__(self._on_request, LIMITS, member, host, line)
         self._origin = origin
         self._chain = chain
-        self._line = line
 
     def _drop_member(self) -> None:
         """The API server keeps a connection open after it has ended a watch, and so does the proxy.
         A client may already be sending its next request."""
         self._member = None
-        self._line.redial()
+        self.line.redial()
 
     def _on_request(self, request: Request, responder: Responder) -> None:
-        pause = self._line.pause_member
+        pause = self.line.pause_member
         call = KubeCall(self._origin, METHOD, request=understand(request), pause=pause)
         service = ServiceEnd(call, responder)
         self._chain.begin(call, service, ServerEnd(call, self))

@@ -27,8 +27,6 @@ class PlaneTls(msgspec.Struct, frozen=True, kw_only=True):
     server: ServerFiles
     client: ClientFiles
     """Only the CA. The proxy has no identity at the API server."""
-    made_ns: int = 0
-    """Differs after the files were made again."""
 
 
 class Member(msgspec.Struct, frozen=True, kw_only=True):
@@ -52,9 +50,9 @@ class Tap(msgspec.Struct, frozen=True, kw_only=True):
     ports: dict[str, int]
     """By the member's name."""
     addresses: tuple[str, ...]
-    """Where the ports listen."""
+    """Where the ports for members listen. That for the API server listens where the server does."""
     host: str
-    """The address at which the service reaches them."""
+    """Their address in the list of members."""
     trace_path: str = ""
     """"" = nothing is recorded."""
     source: str = ""
@@ -62,8 +60,6 @@ class Tap(msgspec.Struct, frozen=True, kw_only=True):
     apply its link faults. "" = any."""
     tls: ClientFiles | None = None
     """The files with which the proxy connects to members."""
-    user: str = ""
-    """The etcd user that the certificate in `tls` names; "" = certificates name no users."""
 
 
 class Plan(msgspec.Struct, frozen=True, kw_only=True):
@@ -90,6 +86,8 @@ class Order(msgspec.Struct, frozen=True, kw_only=True):
     """The files with which the proxy accepts connections."""
     permission: Permission | None = None
     """None = the cluster is conclave's own, and all requests pass."""
+    open_to_network: bool = False
+    """The members always serve clients of other machines, so the proxy does too."""
 
 
 decode_plan: Final = msgspec.msgpack.Decoder(Plan).decode

@@ -2,6 +2,9 @@
 
 A port listens only while its member does, so a service gets "connection refused" from a dead member
 as it would without the proxy. The supervisor keeps the ports reserved in the meantime.
+
+A service reconnects faster than the supervisor reports an exit. So before a connection passes on a
+sign of an exit, the proxy asks the kernel for the member's port, and closes its own (`_check`).
 """
 
 from __future__ import annotations
@@ -16,6 +19,7 @@ from functools import partial
 from itertools import count
 from socket import SOMAXCONN
 from typing import Final, NoReturn
+from weakref import WeakSet
 
 import uvloop
 
@@ -26,13 +30,14 @@ from conclave.cluster.traffic.chain.permit import Guard
 from conclave.cluster.traffic.chain.stages import Chain
 from conclave.cluster.traffic.chain.traces import Traces
 from conclave.cluster.traffic.chain.trap import Trapper
-from conclave.cluster.traffic.connection import Connection, Contexts
+from conclave.cluster.traffic.connection import Connection
+from conclave.cluster.traffic.contexts import Contexts
 from conclave.cluster.traffic.plan import Member, Order, decode_plan
 from conclave.node.client.connection import Address
 from conclave.node.faults.active import ActiveFaults
+from conclave.node.faults.service_sockets import is_listening
 from conclave.transport.shared_memory.document import DocumentReader
 from conclave.transport.tcp_socket import bind_shared
-from conclave.transport.tls.context import server_context
 
 FLUSH_S: Final = 0.1
 """Time between two writes of the traces."""
@@ -40,6 +45,8 @@ RETRY_S: Final = 0.02
 """Time between two attempts to reach a member that has refused."""
 KNOCK_S: Final = 0.2
 """A member that neither accepts nor refuses in this time counts as listening."""
+EXIT_S: Final = 0.05
+"""Time in which a process that exits closes its port, if it closes its connections first."""
 Place = tuple[str, str, str, int]
 """A listening socket: tap, member, address, port."""
 
@@ -51,7 +58,8 @@ class Proxy:
         self._plans = DocumentReader(order.plan_path)
         self._report = report
         self._faults = ActiveFaults(DocumentReader(order.faults_path), {}, _ignore, _ignore)
-        self._contexts = Contexts(server_context(order.tls) if order.tls else None)
+        self._contexts = Contexts(order.tls, of_members=order.permission is None)
+        self._open_to_network = order.open_to_network
         guard = None
         if order.permission is not None:
             guard = Guard(order.permission, lambda why: report("refused", why=why))
@@ -63,6 +71,11 @@ class Proxy:
         """The members that accept connections, as far as is known."""
         self._refused = set[str]()
         """Members that have refused a connection since then."""
+        self._doubted = set[str]()
+        """Members that may have stopped listening."""
+        self._rechecked = set[str]()
+        """Members that are checked again after `EXIT_S`."""
+        self._connections = WeakSet[Connection]()
         self._numbers = count(1)
         self._flushing = Tasks()
         self.news = asyncio.Event()
@@ -109,6 +122,8 @@ class Proxy:
     async def _find_listening_members(self) -> bool:
         """Returns whether a member has to be tried again."""
         live = [member for member in self._chain.plan.members if member.state != "down"]
+        self._refused |= self._doubted
+        self._doubted.clear()
         self._refused &= {member.name for member in live}
         doubted = [
             member
@@ -116,24 +131,42 @@ class Proxy:
             if member.name in self._refused
             or (member.state == "unsure" and self._listening.get(member.name) != member)
         ]
-        for member, listens in zip(
-            doubted, await asyncio.gather(*map(_knock, doubted)), strict=True
-        ):
+        unknown = [member for member in doubted if self._listens(member) is None]
+        accepted = await asyncio.gather(*map(_knock, unknown))
+        knocked = dict(zip(unknown, accepted, strict=True))
+        for member in doubted:
+            listens = knocked.get(member) or self._listens(member)
             (self._refused.discard if listens else self._refused.add)(member.name)
         self._listening = {each.name: each for each in live if each.name not in self._refused}
         return bool(self._refused)
 
-    async def _open_ports(self) -> None:
-        wanted = {
-            (tap.name, member, address, port)
+    def _listens(self, member: Member) -> bool | None:
+        """None = only a connection can tell. A target's port may be elsewhere, or forwarded."""
+        address = Address.parse(member.endpoint)
+        return is_listening(address.host, address.port) if self._chain.guard is None else None
+
+    def _wanted_ports(self) -> set[Place]:
+        return {
+            (tap.name, name, address, port)
             for tap in self._chain.plan.taps
-            for member, port in tap.ports.items()
-            for address in tap.addresses
-            if member in self._listening
+            for name, port in tap.ports.items()
+            if (member := self._listening.get(name))
+            for address in (
+                [Address.parse(member.endpoint).host] if member.plane else tap.addresses
+            )
         }
-        for place in self._servers.keys() - wanted:
+
+    def _close_ports(self) -> None:
+        unwanted = self._servers.keys() - self._wanted_ports()
+        for place in unwanted:
             self._servers.pop(place).close()
-        for place in wanted - self._servers.keys():
+        for connection in list(self._connections) if unwanted else ():
+            if connection.member_name not in self._listening:
+                connection.close_if_silent()
+
+    async def _open_ports(self) -> None:
+        self._close_ports()
+        for place in self._wanted_ports() - self._servers.keys():
             name, member, address, port = place
             self._servers[place] = await asyncio.get_running_loop().create_server(
                 partial(self._accept, name, member),
@@ -148,10 +181,28 @@ class Proxy:
         if tap is None or member is None:
             return _Refusal()
         origin = Origin(tap=tap, member=member, number=next(self._numbers))
-        return Connection(origin, self._chain, self._contexts, partial(self._doubt, member_name))
+        check = partial(self._check, member)
+        connection = Connection(
+            origin, self._chain, self._contexts, check, open_to_network=self._open_to_network
+        )
+        self._connections.add(connection)
+        return connection
+
+    def _check(self, member: Member) -> None:
+        """Close the ports of a member at once if it no longer listens."""
+        listens = self._listens(self._listening.get(member.name, member))
+        if listens is False:
+            self._listening.pop(member.name, None)
+            self._refused.add(member.name)
+            self._close_ports()
+            self.news.set()
+        elif (listens is None or member.plane) and member.name not in self._rechecked:
+            self._rechecked.add(member.name)
+            asyncio.get_running_loop().call_later(EXIT_S, self._doubt, member.name)
 
     def _doubt(self, member: str) -> None:
-        self._refused.add(member)
+        self._rechecked.discard(member)
+        self._doubted.add(member)
         self.news.set()
 
 

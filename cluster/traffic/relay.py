@@ -11,6 +11,9 @@ one. For the member n2:
     lockd    a port for services    n2's client port    lockd:n2 and n2:lockd
     client   n2's client URL        n2's hidden port    client:n2 and n2:client
 
+A port for clients listens only while its member does. It closes before a client learns that its
+connection has ended, so the next one is refused.
+
 Two documents in shared memory control the relay: the members' addresses, written by `EtcdEngine`,
 and the faults. The relay reports *hits*: how often each fault has acted.
 """
@@ -29,13 +32,17 @@ from typing import Final, NoReturn
 import msgspec
 import uvloop
 
+from conclave.cluster.probes.tasks import Tasks
+from conclave.cluster.process.child import wait_exit
 from conclave.cluster.traffic.relay_connection import End, RelayedConnection
 from conclave.node.faults.active import ActiveFaults
 from conclave.node.faults.client_links import ClientLinks, combined
 from conclave.node.faults.schema import CLIENTS, FaultSet, LinkFault
+from conclave.node.faults.service_sockets import is_exiting, is_listening
 from conclave.transport.impaired_stream import StreamFaults
 from conclave.transport.impaired_transport import BothWays
 from conclave.transport.shared_memory.document import DocumentReader
+from conclave.transport.tcp_socket import bind_shared
 
 POLL_S: Final = 0.02
 """Time between two reads of the shared documents."""
@@ -53,6 +60,14 @@ class Route(msgspec.Struct, frozen=True):
     member: int
     client_port: int = 0
     """Where the member listens for clients at `host`, if there is no socket."""
+    pid: int = 0
+    """The last process of the member; 0 = unknown."""
+
+    def is_open(self) -> bool:
+        """Whether the port should listen. A killed etcd closes its own after its connections."""
+        return bool(self.socket) or (
+            not is_exiting(self.pid) and is_listening(self.host, self.client_port) is not False
+        )
 
 
 encode_routes: Final = msgspec.msgpack.Encoder().encode
@@ -77,16 +92,17 @@ class Relay:
         """The faults of clients, by member."""
         self._open: dict[RelayedConnection, int] = {}
         """Open connections, with the member to which they lead."""
-        self._dialling: set[asyncio.Task[None]] = set()
+        self._servers: dict[tuple[str, int], asyncio.Server] = {}
+        self._tasks = Tasks()
 
     async def work(self) -> None:
         """Follow the shared documents until cancelled."""
         while True:
-            if self._routes.changed():
-                routes = decode_routes(self._routes.read() or NOTHING)
-                await self._listen(routes)
-                if routes:
-                    self._publish({})  # the engine waits for it
+            routes = decode_routes(self._routes.read() or NOTHING) if self._routes.changed() else ()
+            self._take_routes(routes)
+            await self._follow_members()
+            if routes:
+                self._publish({})  # the engine waits for it
             self._faults.tick()
             await asyncio.sleep(POLL_S)
 
@@ -118,17 +134,32 @@ class Relay:
         with suppress(BlockingIOError, BrokenPipeError):
             os.write(self._report, json.dumps(rows).encode() + b"\n")
 
-    async def _listen(self, routes: Iterable[Route]) -> None:
-        """Listen for new members. The port of a removed member stays open for its successor."""
+    def _take_routes(self, routes: Iterable[Route]) -> None:
+        """The ports of a removed member are kept for its successor."""
         for route in routes:
             place = route.host, route.port
-            known = place in self._members
+            if route.pid and route != self._members.get(place):
+                self._tasks.spawn(self._close_at_exit(place, route.pid))
             self._members[place] = route
-            if not known:
-                accept = partial(self._accept, place)
-                loop = asyncio.get_running_loop()
+
+    async def _follow_members(self) -> None:
+        for place, route in self._members.items():
+            if place in self._servers:
+                self._check_member(place)
+            elif route.is_open():
                 # As many clients may connect at once as to etcd itself.
-                await loop.create_server(accept, *place, reuse_port=True, backlog=SOMAXCONN)
+                self._servers[place] = await asyncio.get_running_loop().create_server(
+                    partial(self._accept, place), sock=bind_shared(*place), backlog=SOMAXCONN
+                )
+
+    async def _close_at_exit(self, place: tuple[str, int], pid: int) -> None:
+        await wait_exit(pid)
+        self._check_member(place)
+
+    def _check_member(self, place: tuple[str, int]) -> None:
+        """Close a port if its member no longer listens."""
+        if place in self._servers and not self._members[place].is_open():
+            self._servers.pop(place).close()
 
     def _accept(self, place: tuple[str, int]) -> End:
         route = self._members[place]
@@ -137,6 +168,7 @@ class Relay:
         connection = RelayedConnection(faults_of, named=peers)
         connection.dialler.on_connected = partial(self._on_connected, connection, route)
         connection.dialler.on_closed = partial(self._open.pop, connection, None)
+        connection.listener.on_ending = partial(self._check_member, place)
         return connection.dialler
 
     def _peer_faults(self, member: int, connection: RelayedConnection) -> BothWays:
@@ -154,9 +186,7 @@ class Relay:
     def _on_connected(self, connection: RelayedConnection, route: Route) -> None:
         self._open[connection] = route.member
         connection.impair(new=True)
-        task = asyncio.get_running_loop().create_task(self._dial(connection, route))
-        self._dialling.add(task)
-        task.add_done_callback(self._dialling.discard)
+        self._tasks.spawn(self._dial(connection, route))
 
     async def _dial(self, connection: RelayedConnection, route: Route) -> None:
         """Connect to the member. If it does not listen, close both ends."""

@@ -85,6 +85,8 @@ class End(asyncio.BaseProtocol):
         self.stream.accept(False)
         self.on_connected: Callable[[], object] = lambda: None
         self.on_closed: Callable[[], object] = lambda: None
+        self.on_ending: Callable[[], object] = lambda: None
+        """Called before the other end learns that this one sends no more."""
         self.look = look
         self.data_received: Callable[[bytes], None] = self._take
         """Called by the transport. uvloop reads it in `set_protocol` only."""
@@ -120,12 +122,14 @@ class End(asyncio.BaseProtocol):
 
     def eof_received(self) -> bool:
         """This side sends no more, but may still receive."""
+        self.on_ending()
         self.stream.finish(self._pass_eof_on)
         return True
 
     def connection_lost(self, error: Exception | None) -> None:
         """Close the other end, after the data for it."""
         self.transport = None
+        self.on_ending()
         self.stream.finish(self._close_other)
         self.on_closed()
 

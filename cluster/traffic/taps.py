@@ -7,6 +7,8 @@ records nothing. A cluster without taps has no proxy.
 If the cluster has a Kubernetes control plane, a tap has one more port for the API server, and a
 kubeconfig that names it. The port stays the same when the API server moves.
 
+The ports listen at the addresses of the members (`--listen`). Those of a target listen at loopback.
+
 A container keeps its endpoints when the cluster stops. So the ports of its tap are stored.
 """
 
@@ -26,7 +28,7 @@ from conclave.cluster.client.permission import Permission, with_endpoints
 from conclave.cluster.host.ownership import inner_folder, read_own
 from conclave.cluster.host.places import write_json
 from conclave.cluster.host.trace_file import trace_path
-from conclave.cluster.model.document import StatusDocument
+from conclave.cluster.model.document import OpenTo, StatusDocument
 from conclave.cluster.model.errors import BadRequest, ClusterError, Conflict, PortHeld
 from conclave.cluster.model.names import NAME
 from conclave.cluster.model.point import Trap
@@ -52,6 +54,7 @@ SHARED: Final = ""
 STORED: Final = "taps.json"
 FIRST_SOURCE: Final = IPv4Address("127.1.0.0")
 SOURCES: Final = 1 << 16
+PORT_ATTEMPTS: Final = 20
 PLAN_BYTES_MAX: Final = DOCUMENT_BYTES_MAX // 2
 """No tap is added beyond this size of the plan, which leaves room for more members."""
 STATES: Final[Mapping[State, Literal["up", "unsure"]]] = {
@@ -66,7 +69,6 @@ class Members(Protocol):
     """What the proxy needs from the engine (`cluster.engine.own.Engine`)."""
 
     permission: Permission | None
-    relays_services: bool
 
     def service_endpoint(self, node: Node) -> str:
         """Where services connect to a node."""
@@ -84,7 +86,6 @@ class OpenTap:
 
     for_containers: bool = False
     tls: ClientFiles | None = None
-    user: str = ""
     ports: dict[str, Reservation] = field(default_factory=dict)
     """By the member's name."""
     kubeconfig: Path | None = None
@@ -103,6 +104,7 @@ class Taps:
         credentials: Credentials | None,
         reach: Reach,
         fork: Fork,
+        open_to: OpenTo,
     ) -> None:
         """The proxy has the cluster's certificate. For a target it has its own, and demands one
         from each client, so that other users of this machine cannot borrow the operator's."""
@@ -127,6 +129,8 @@ class Taps:
             log_path=str(paths.for_members().supervisor_log),
             tls=credentials.server if credentials else None,
             permission=engine.permission,
+            open_to_network=open_to in ("certificates", "anyone")
+            and not (engine.permission or reach.guests_only),
         )
         self.proxy = ProxyProcess(order, self._plan, fork, supervisor.events, self._on_report)
         if engine.permission:
@@ -165,7 +169,7 @@ class Taps:
         if tap is None or (for_containers and not tap.for_containers):
             self._check_new(name, for_containers=for_containers)
             tap = OpenTap(for_containers=for_containers)
-        tap.tls, tap.user = self._identity(tls or {})
+        tap.tls = self._identity(tls or {})
         try:
             for directory in reversed(self.path(name).parents[:2]):
                 inner_folder(directory)
@@ -260,11 +264,11 @@ class Taps:
         if len(msgspec.msgpack.encode(self._plan())) > PLAN_BYTES_MAX:
             raise Conflict(f"too many traced services: {len(self._taps)}")
 
-    def _identity(self, variables: Mapping[str, str]) -> tuple[ClientFiles | None, str]:
-        """Return the files with which the proxy connects for a service, and their etcd user."""
+    def _identity(self, variables: Mapping[str, str]) -> ClientFiles | None:
+        """Return the files with which the proxy connects for a service."""
         files, credentials = self._member_files, self._credentials
         if not (files and credentials and files.cert) or self._engine.permission:
-            return files, ""
+            return files
         from conclave.transport.tls.check import check_handshake  # most clusters have no TLS
         from conclave.transport.tls.context import BadCertificate
 
@@ -273,10 +277,10 @@ class Taps:
                 cacert=files.cacert, cert=cert, key=variables.get("ETCDCTL_KEY", "")
             )
         try:
-            user = check_handshake(credentials.server, files, HOST).common_name
+            check_handshake(credentials.server, files, HOST)
         except BadCertificate as error:
             raise BadRequest(f"TLS: {error}", hint="check ETCDCTL_CERT and ETCDCTL_KEY") from error
-        return files, user if credentials.server.client_cert_auth else ""
+        return files
 
     def _reserve(self, tap: OpenTap, earlier: Mapping[str, int] | None = None) -> None:
         """Give a tap a port for each member that has none. The kernel chooses it."""
@@ -285,10 +289,7 @@ class Taps:
             with suppress(PortHeld, LookupError):
                 tap.ports[name] = reserve(HOST, [(earlier or {})[name]], addresses)
                 continue
-            tap.ports[name] = free = reserve(HOST, [0])
-            if tap.for_containers:  # the same number at all addresses
-                free.close()
-                tap.ports[name] = reserve(HOST, free.ports, addresses)
+            tap.ports[name] = _reserve_any(addresses)
 
     def _lead_to_api_server(self, name: str, tap: OpenTap) -> None:
         """Give a tap its port for the API server, and write its kubeconfig."""
@@ -302,7 +303,13 @@ class Taps:
         tap.kubeconfig = path
 
     def _addresses(self, tap: OpenTap) -> tuple[str, ...]:
-        return self._reach.addresses if tap.for_containers else (HOST,)
+        is_private = self._engine.permission and not tap.for_containers
+        return (HOST,) if is_private else self._reach.addresses or (HOST,)
+
+    def _listed_host(self, tap: OpenTap) -> str:
+        """The host that the members announce, unless only their own ports are forwarded there."""
+        is_reached = self._addresses(tap) != (HOST,) and not self._reach.first_port
+        return self._reach.host if tap.for_containers or is_reached else HOST
 
     def _plan(self) -> Plan:
         for tap in self._taps.values():
@@ -313,7 +320,7 @@ class Taps:
                 name=node.name,
                 id=node.member_id,
                 endpoint=self._engine.service_endpoint(node),
-                state="up" if self._engine.relays_services else STATES.get(node.state, "down"),
+                state=STATES.get(node.state, "down"),
             )
             for node in self._supervisor.nodes
         ]
@@ -328,11 +335,10 @@ class Taps:
             name=name,
             ports={member: held.ports[0] for member, held in tap.ports.items()},
             addresses=self._addresses(tap),
-            host=self._reach.host if tap.for_containers else HOST,
+            host=self._listed_host(tap),
             trace_path=str(self.path(name)) if name else "",
             source="" if self._engine.permission else self.source_of(name),
             tls=tap.tls,
-            user=tap.user,
         )
 
     def _on_report(self, report: Mapping[str, Any]) -> None:
@@ -361,6 +367,14 @@ class Taps:
             for name, ports in stored.items():
                 if NAME.fullmatch(name) and self._reach.addresses:
                     tap = OpenTap(for_containers=True)
-                    tap.tls, tap.user = self._identity({})
+                    tap.tls = self._identity({})
                     self._reserve(tap, ports)
                     self._taps[name] = tap
+
+
+def _reserve_any(addresses: tuple[str, ...]) -> Reservation:
+    """Reserve a port that the kernel chooses for the first address. It may be taken at another."""
+    for _ in range(PORT_ATTEMPTS - 1):
+        with suppress(PortHeld):
+            return reserve(HOST, [0], addresses)
+    return reserve(HOST, [0], addresses)

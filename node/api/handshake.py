@@ -91,7 +91,7 @@ class ServerCertificates:
     def _file_stamps(self) -> list[tuple[int, int, int]]:
         files = self._files
         paths = (files.cert_file, files.key_file, files.trusted_ca_file, files.crl_file)
-        return [_stamp(path) for path in paths]
+        return [file_stamp(path) for path in paths]
 
 
 class RefusedClients:
@@ -180,7 +180,7 @@ class HandshakeQueue:
         (self._begun or self._new).popleft()()
 
 
-def _stamp(path: str) -> tuple[int, int, int]:
+def file_stamp(path: str) -> tuple[int, int, int]:
     """A value that changes when a file changes; zeros if the file is missing."""
     try:
         found = os.stat(path)

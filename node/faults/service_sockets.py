@@ -32,6 +32,8 @@ NO_COOKIE: Final = 0xFFFFFFFF
 INODE_AT: Final = HEADER.size + 68
 """Position of the inode number in an answer (struct inet_diag_msg)."""
 ANSWER_BYTES_MAX: Final = 8_192
+PF_EXITING: Final = 0x4
+"""A flag of a process (linux/sched.h), which is set before its files are closed."""
 SOCKET: Final = "socket:["
 LOCAL_ROUTE: Final = re.compile(r"\|-- (\S+)\n\s+/32 host LOCAL")
 """An address of the host in the routing table."""
@@ -60,10 +62,21 @@ def processes_below(pid: int) -> list[int]:
 
 def state_of(pid: int) -> str:
     """The state of a process, as a letter of proc_pid_stat(5); "" = there is no such process."""
+    return fields[0].decode() if (fields := _stat_of(pid)) else ""
+
+
+def is_exiting(pid: int) -> bool:
+    """Whether a process has begun to exit. Some of its sockets may still be open."""
+    fields = _stat_of(pid)
+    return bool(fields and int(fields[6]) & PF_EXITING)
+
+
+def _stat_of(pid: int) -> list[bytes]:
+    """The fields of proc_pid_stat(5) from the state on; [] = there is no such process."""
     with suppress(OSError):
-        # Bytes, because the name of the program is before it, and may be anything.
-        return Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2][1:2].decode()
-    return ""
+        # Bytes, because the name of the program is before them, and may be anything.
+        return Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()
+    return []
 
 
 def sockets_of(pid: int) -> frozenset[int]:
@@ -110,6 +123,18 @@ def other_end(connection: asyncio.Transport) -> int:
     if not isinstance(client, tuple) or not isinstance(own, tuple):
         return 0  # a unix socket
     return _inode_of(client, own)
+
+
+def is_listening(host: str, port: int) -> bool | None:
+    """Whether a socket listens at an IPv4 address of this host; None = the kernel does not say.
+
+    The server notices nothing. As for a new connection, the kernel looks for a listener if no
+    connected socket matches.
+    """
+    with suppress(OSError):
+        if kernel_answers():
+            return _inode_of((host, port), (host, 0)) != 0
+    return None
 
 
 @cache

@@ -49,7 +49,7 @@ def answer_fault(answer, *, count=0, source=SOURCE):
 
 
 class ServedProxy:
-    def __init__(self, member, directory, *, permission=None, tls=None, files=None, user=""):
+    def __init__(self, member, directory, *, permission=None, tls=None, files=None):
         """`tls` is what the proxy shows to services, and `files` what it shows to the member."""
         self._exits = ExitStack()
         memory = self._exits.enter_context(closing(SharedMemory()))
@@ -67,7 +67,6 @@ class ServedProxy:
             trace_path=str(self.path),
             source=SOURCE,
             tls=files,
-            user=user,
         )
         self._plan = Plan(members=(Member(name="a", id=MEMBER_ID, endpoint=member),), taps=(tap,))
         self._order = Order(

@@ -29,6 +29,7 @@ from conclave.transport.grpc.head import (
 from conclave.transport.grpc.message import (
     PREFIX,
     PREFIX_BYTES,
+    Compressed,
     MessageReader,
     MessageRefused,
     encode_message,
@@ -102,14 +103,17 @@ class GrpcClient:
     def unary(
         self, path: str, message: bytes, metadata: Headers = (), timeout: float | None = None
     ) -> int:
-        """Send a complete request with one message. Returns the call ID.
+        """Send a complete request with one message, which may be `Compressed`. Returns the call ID.
 
         Raises:
             ConnectionLost: the connection is closed or closing.
             StreamsExhausted: the server allows no further call for now.
         """
         head = self._head(path, metadata, timeout)
-        call_id = self._connection.open_exchange(head, encode_message(message))
+        if compressed := type(message) is Compressed:
+            head += ((b"grpc-encoding", b"gzip"),)
+        data = PREFIX.pack(compressed, len(message)) + message
+        call_id = self._connection.open_exchange(head, data)
         self._answers[call_id] = AnswerState(self._message_bytes_max)
         return call_id
 

@@ -89,6 +89,7 @@ class GrpcServer:
         ping_seconds_min: minimum time between pings of a client with open calls.
         acknowledges_pings: False = each ping is an event, for a caller that passes it on. The
             caller then calls `acknowledge`, and `ping_seconds_min` does not apply.
+        inflates_unary: False = the message of a UnaryCall may be `Compressed`, for the same caller.
     """
 
     def __init__(
@@ -99,6 +100,7 @@ class GrpcServer:
         limits: Limits | None = None,
         ping_seconds_min: float = SECONDS_MIN,
         acknowledges_pings: bool = True,
+        inflates_unary: bool = True,
     ) -> None:
         self._limits = limits or Limits()
         self._unary = unary
@@ -107,6 +109,7 @@ class GrpcServer:
             client=False, limits=self._limits, acknowledges_pings=acknowledges_pings
         )
         self._acknowledges_pings = acknowledges_pings
+        self._inflates_unary = inflates_unary
         self._calls: dict[int, Call] = {}
         self._heads: dict[Headers, Head] = {}
         self._last_headers: Headers = ()
@@ -337,7 +340,7 @@ class GrpcServer:
             raise MessageRefused(Status.RESOURCE_EXHAUSTED, text)
 
     def _take_message(self, call_id: int, call: Call, message: bytes) -> None:
-        if type(message) is Compressed:
+        if type(message) is Compressed and (self._inflates_unary or not call.head.unary):
             message = self._inflate(message)
         if not call.head.unary:
             self._events.append(MessageReceived(call_id, message))

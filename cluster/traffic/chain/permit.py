@@ -81,7 +81,7 @@ def borrows_user(call: Call) -> bool:
     Source: etcd server/etcdserver/v3_server.go (AuthInfoFromCtx).
     """
     origin = call.origin
-    differs = bool(origin.tap.user) and origin.user != origin.tap.user
+    differs = bool(origin.proxy_user) and origin.user != origin.proxy_user
     logs_in = call.has_token or call.method.name == "Auth/Authenticate"
     return differs and origin.protocol == "grpc" and not logs_in
 
@@ -97,6 +97,6 @@ class KeepUser(Stage):
         self.refuse(
             Status.PERMISSION_DENIED,
             f"conclave: tracing would change the user from {self._origin.user!r} to "
-            f"{self._origin.tap.user!r} (set the service's certificate in its variables "
+            f"{self._origin.proxy_user!r} (set the service's certificate in its variables "
             "ETCDCTL_CERT and ETCDCTL_KEY, or disable tracing)",
         )

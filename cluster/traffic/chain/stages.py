@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from conclave.cluster.settings.reach import host_and_port
 from conclave.cluster.traffic.call import Call, Stage, join
 from conclave.cluster.traffic.chain.etcd_trap import EtcdHold
 from conclave.cluster.traffic.chain.inject import Injector
@@ -60,7 +61,7 @@ class Chain:
     def _urls(self, call: Call) -> dict[int, str]:
         """The URLs of the service's tap, by member ID."""
         return {
-            member.id: f"{self._scheme}://{tap.host}:{tap.ports[member.name]}"
+            member.id: f"{self._scheme}://{host_and_port(tap.host, tap.ports[member.name])}"
             for tap in self.plan.taps
             for member in self.plan.members
             if tap.name == call.origin.tap.name and member.name in tap.ports and not member.plane

@@ -103,7 +103,7 @@ def test_member_sees_the_address_of_the_service(tmp_path):
 def test_paused_member_does_not_greet(tmp_path):
     with grpc_peers(tmp_path) as (service, member, _):
         assert member.socket.recv(4) == b"PRI "
-        member.socket.close()
+        member.socket.shutdown(socket.SHUT_WR)
 
         assert service.socket.recv(1) == b""
 

@@ -17,10 +17,10 @@ from conclave.node.client.etcd_client import CallFailed, ClientError, EtcdClient
 from conclave.node.proto import rpc
 from conclave.transport.grpc import Status
 from conclave.transport.tls import ClientFiles
-from conclave.transport.tls.check import check_handshake
 from tests.node.api.test_watch import Watching
 from tests.support.api_client import ApiClient, Failed
 from tests.support.api_member import ApiMember, ServedMember
+from tests.support.certificates import ServerCertificates
 from tests.support.gateway_client import GatewayClient
 from tests.support.proxy import DEADLINE_S, HOST, ServedProxy, answer_fault
 
@@ -187,22 +187,26 @@ def test_refused_request_is_in_the_trace(proxy: ServedProxy, client: EtcdClient)
     assert "does not belong to the drill" in proxy.until("put", "error").response
 
 
-@pytest.mark.parametrize("lent", ["root", "alice"])
-def test_trace_never_turns_one_user_into_another(lent: str, tmp_path: Path) -> None:
-    files = prepare(ClusterTls(own=True, client_cert_auth=True), tmp_path, "own", HOST)
-    own = check_handshake(files.server, files.client, HOST).common_name
-    with (
-        ServedMember(ApiMember(), tls=files.server) as served,
-        ServedProxy(
-            f"https://{served.address}", tmp_path, tls=files.server, files=files.client, user=lent
-        ) as proxy,
-        ApiClient(proxy.endpoint.removeprefix("https://"), files.client) as client,
-    ):
-        response = client.raw("/etcdserverpb.KV/Range", EVERYTHING.SerializeToString())
+def test_trace_never_turns_one_user_into_another(tmp_path: Path) -> None:
+    made = ServerCertificates(tmp_path / "tls", name="alice")
+    server, own = made.server_files(client_cert_auth=True), made.client_files()
+    cert, key = map(str, made.client("lent", "alice"))
+    lent = ClientFiles(cacert=own.cacert, cert=cert, key=key)
 
-    assert own == "root"
-    assert isinstance(response, Failed) == (lent != own)
-    assert lent == own or "ETCDCTL_CERT" in response.text
+    def read() -> bytes | Failed:
+        with ApiClient(proxy.endpoint.removeprefix("https://"), own) as client:
+            return client.raw("/etcdserverpb.KV/Range", EVERYTHING.SerializeToString())
+
+    with (
+        ServedMember(ApiMember(), tls=server) as served,
+        ServedProxy(f"https://{served.address}", tmp_path, tls=server, files=lent) as proxy,
+    ):
+        assert isinstance(read(), bytes)
+
+        for new, path in zip(made.client("renewed", "root"), (cert, key), strict=True):
+            new.replace(path)
+
+        assert "would change the user from 'alice' to 'root'" in read().text
 
 
 def test_proxy_lends_its_certificate_only_to_clients_with_its_own(tmp_path: Path) -> None:

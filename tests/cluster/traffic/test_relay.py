@@ -14,6 +14,7 @@ import pytest
 
 from conclave.cluster.traffic.relay import Relay, Route, encode_routes
 from conclave.node.faults.schema import CLIENTS, LinkFault, encode_faults
+from conclave.node.faults.service_sockets import is_listening
 from conclave.tools.bench.etcd import free_ports
 from conclave.transport.mesh.fault import Impairment
 from conclave.transport.shared_memory.document import (
@@ -175,9 +176,11 @@ def test_new_connection_of_a_client_takes_one_more_round_trip(tmp_path: Path) ->
             await on.dial()  # the relay listens
             on.impair(CLIENTS, MEMBER, delay_ms=100.0)
             await on.obeyed()
-            began = time.monotonic()
             member = await asyncio.start_server(on.serve, "127.0.0.1", on.hidden_port)
-            async with member:
+            async with member, asyncio.timeout(PATIENCE_S):
+                while is_listening("127.0.0.1", on.client_port) is False:
+                    await asyncio.sleep(0.005)
+                began = time.monotonic()
                 reader, writer = await asyncio.open_connection("127.0.0.1", on.client_port)
                 writer.write(b"x")
                 await exactly(reader, 1)
