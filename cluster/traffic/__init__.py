@@ -11,6 +11,7 @@ of a target. The *relay* sees only bytes, and applies link faults for real etcds
     proxy, connection        the process with its ports; one connection through it
     contexts                 its certificates
     etcd_grpc, etcd_json     turn bytes into calls, and back
+    json_body                splits an open request of etcd_json into messages
     kube_api, kubernetes/    the same for Kubernetes' API
     http_connection          the part of HTTP/1.1 that etcd_json and kube_api share
     call, chain/             a call is the same in all protocols; the stages that it passes

@@ -1,6 +1,6 @@
 """A call on its way through the proxy, the same for gRPC, the JSON gateway and Kubernetes' API.
 
-              request, half_close, cancel ──►
+      request, unread, half_close, cancel ──►
     service's end ◄──► stage ◄──► stage ◄──► member's end
                           ◄── response, end
 
@@ -26,6 +26,8 @@ from conclave.transport.grpc.message import MessageRefused
 
 BROKEN: Final = -1
 """The status of a call whose connection to the member has ended. It is not a status of gRPC."""
+DECODED_REQUEST_BYTES_MAX: Final = 8 << 20
+"""A larger request in JSON, or one that is larger after decompression, passes undecoded."""
 
 
 class Method(NamedTuple):
@@ -143,6 +145,10 @@ class Stage:
     def request(self, message: Message) -> None:
         """The service has sent a message."""
         self.inner.request(message)
+
+    def unread(self, data: bytes) -> None:
+        """The service has sent bytes of a JSON body that the proxy does not split into messages."""
+        self.inner.unread(data)
 
     def half_close(self) -> None:
         """The service sends no more messages."""

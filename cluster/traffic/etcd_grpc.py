@@ -16,6 +16,7 @@ from typing import Any, Final, cast
 
 from conclave.cluster.traffic.call import (
     BROKEN,
+    DECODED_REQUEST_BYTES_MAX,
     METHODS,
     Call,
     Line,
@@ -51,8 +52,6 @@ from conclave.transport.http2.limits import ANY_STREAMS, Limits
 
 REQUEST_BYTES_MAX: Final = 64 << 20
 """Far above etcd's usual limit, so that the member is the one to refuse a large request."""
-INFLATED_BYTES_MAX: Final = 8 << 20
-"""A compressed request that is larger passes undecoded."""
 UNARY: Final = frozenset(path for path, method in METHODS.items() if method.unary)
 TOKENS: Final = (b"token", b"authorization")
 FROM_SERVICE: Final = Limits(
@@ -62,9 +61,10 @@ FROM_SERVICE: Final = Limits(
     header_frames_max=HEADER_FRAMES_MAX,
     send_buffer_bytes_max=1 << 30,
 )
-FROM_MEMBER: Final = Limits(stream_window_bytes=8 << 20, connection_window_bytes=64 << 20)
+FROM_MEMBER: Final = Limits(stream_window_bytes=16 << 20, connection_window_bytes=64 << 20)
 """Link faults lie between the proxy and the member, so a window limits the bytes per round trip. It
-is also what a stream that the service does not read can cost, besides one message."""
+is also what a stream that the service does not read can cost, besides one message. The windows of
+grpc-go grow to the same size."""
 
 
 class GrpcConnection(asyncio.Protocol):
@@ -325,4 +325,4 @@ class MemberEnd(Stage):
 
 
 def _decode_compressed(kind: Any, wire: bytes) -> Any:
-    return kind.FromString(inflate(Compressed(wire), INFLATED_BYTES_MAX))
+    return kind.FromString(inflate(Compressed(wire), DECODED_REQUEST_BYTES_MAX))

@@ -3,13 +3,14 @@
 The member gets the bytes that the service has sent, and the service those of the member, unless a
 stage has replaced a message. A target gets only what the stages have seen: its requests are encoded
 again, and other paths than the API and `PAGES` are refused.
+
+The body of a watch or a keep-alive is *open*: it passes as it arrives. So does a very large body.
 """
 
 from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Sequence
 from contextlib import suppress
 from functools import partial
 from typing import Any, Final
@@ -18,6 +19,7 @@ import msgspec
 
 from conclave.cluster.traffic.call import (
     BROKEN,
+    DECODED_REQUEST_BYTES_MAX,
     METHODS,
     Call,
     Line,
@@ -28,9 +30,10 @@ from conclave.cluster.traffic.call import (
 )
 from conclave.cluster.traffic.chain.stages import Chain
 from conclave.cluster.traffic.http_connection import OF_CONNECTION, HttpConnection, Receiver
+from conclave.cluster.traffic.json_body import OpenBody
 from conclave.node.api.errors import GrpcError
 from conclave.node.api.gateway import NOT_FOUND, OLD_PREFIX, PREFIX
-from conclave.node.api.http import HEAD_BYTES_MAX
+from conclave.node.api.http import HEAD_BYTES_MAX, LINGER_SECONDS
 from conclave.node.api.json_message import BadRequest, documents, encode, fill
 from conclave.node.api.json_response import error_line, refuse, refuse_stream
 from conclave.node.api.route import ROUTES
@@ -41,7 +44,13 @@ PAGES: Final = frozenset({"health", "livez", "readyz", "metrics", "version"})
 """The first segments of the read-only paths."""
 FOR_TARGET: Final = ("accept", "authorization", "content-type", "grpc-")
 """Prefixes of the names of the headers that a target gets."""
-LIMITS: Final = Limits(body_bytes_max=64 << 20, head_bytes_max=HEAD_BYTES_MAX)
+LIMITS: Final = Limits(
+    body_bytes_max=64 << 20, head_bytes_max=HEAD_BYTES_MAX, linger_s=LINGER_SECONDS
+)
+STREAMED: Final = frozenset({"Watch/Watch", "Lease/LeaseKeepAlive"})
+"""The methods that take a stream of requests."""
+VALUES_MAX: Final = 10_000
+"""A request with more commas and braces passes undecoded, because decoding would stall others."""
 DECODED_BYTES_MAX: Final = 256 << 10
 """A larger response is passed on without a look, which would take more than 20 ms."""
 HALF_CLOSE_S: Final = 0.2
@@ -89,36 +98,41 @@ class JsonConnection(HttpConnection):
             headers.pop("upgrade", None)
         return list(headers.items())
 
+    def has_open_body(self, request: Request) -> bool:
+        """A target gets no body that the stages have not seen."""
+        method, size = _method_of(request), int(request.headers.get("content-length", 0))
+        passes_unread = size > DECODED_REQUEST_BYTES_MAX and self._chain.guard is None
+        return passes_unread or (method is not None and method.name in STREAMED)
+
     def _on_request(self, request: Request, responder: Responder) -> None:
-        route = ROUTES.get(request.path.removeprefix(PREFIX).removeprefix(OLD_PREFIX))
         is_page = request.method == "GET" and request.path[1:].partition("/")[0] in PAGES
-        if route is not None and request.method == "POST":
-            method = METHODS["/{}/{}".format(*route)]
-        elif is_page or not self._api_only:
-            method = Method("/" + request.path.removeprefix("/"))
-        else:
+        method = _method_of(request)
+        if method is None and self._api_only and not is_page:
             refuse(responder, NOT_FOUND)
             return
+        method = method or Method("/" + request.path.removeprefix("/"))
         guarded = self._chain.guard is not None
+        if self.has_open_body(request):
+            service = self._begin(method, responder, OpenMemberEnd(self, method, request))
+            kind = method.request_type if method.name in STREAMED else None
+            on_error = service.refuse_message if guarded else None
+            OpenBody(responder, service, kind, self.is_congested, on_error).begin()
+            return
         try:
-            messages = _requests_in(request.body, method)
+            message = _message_in(request.body, method, guarded=guarded)
         except BadRequest as error:
-            if guarded:
-                refuse(responder, error.grpc_error)
-                return
-            messages = [Message(request.body)]
-        member = MemberEnd(self, method, request, () if guarded else messages)
+            refuse(responder, error.grpc_error)
+            return
+        self._begin(method, responder, MemberEnd(self, method, request)).request(message)
+
+    def _begin(self, method: Method, responder: Responder, member: MemberEnd) -> ServiceEnd:
         service = ServiceEnd(responder, method, member)
         self._chain.begin(Call(self._origin, method), service, member)
         responder.on_disconnect = service.cancel
         is_stream = method.request_type is not None and not method.unary
         responder.may_wait = is_stream or method.name.startswith(("Lock/", "Election/"))
         self._asked_at = time.monotonic()
-        for message in messages:
-            if responder.connected:
-                service.request(message)
-        if responder.connected:
-            service.half_close()
+        return service
 
 
 class ServiceEnd(Stage):
@@ -159,6 +173,14 @@ class ServiceEnd(Stage):
             self._write(bytes(member.rest))
             responder.end()
 
+    def refuse_message(self, error: BadRequest) -> None:
+        """End a stream at a message that the proxy cannot decode."""
+        self.cancel()
+        if self._started:
+            self.end(error.status, str(error))
+        else:
+            refuse(self._responder, error.grpc_error)
+
     def flush(self) -> None:
         """All is written at once."""
 
@@ -171,20 +193,12 @@ class ServiceEnd(Stage):
 
 
 class MemberEnd(Receiver):
-    """The last stage of a call: sends the request, and splits the response into messages.
+    """The last stage of a call: sends the request, and splits the response into messages."""
 
-    Args:
-        sent: the messages in the body of the request. If they arrive here, that body is sent.
-    """
-
-    def __init__(
-        self, connection: JsonConnection, method: Method, request: Request, sent: Sequence[Message]
-    ) -> None:
+    def __init__(self, connection: JsonConnection, method: Method, request: Request) -> None:
         self._connection = connection
         self._method = method
         self._request = request
-        self._sent = list(sent)
-        self._messages: list[Message] = []
         self.status = 0
         self.headers: Headers = ()
         self.rest = bytearray()
@@ -195,16 +209,9 @@ class MemberEnd(Receiver):
         """The status and the error with which the member has ended the call."""
 
     def request(self, message: Message) -> None:
-        """All messages leave in one body."""
-        self._messages.append(message)
-
-    def half_close(self) -> None:
         """Send the request."""
-        body = self._request.body
-        if self._messages != self._sent:
-            body = b"\n".join(message.encoded(encode) for message in self._messages)
         headers = self._connection.headers_for_member(self._request)
-        self._connection.send(self, self._request, headers, body)
+        self._connection.send(self, self._request, headers, message.encoded(encode))
 
     def cancel(self) -> None:
         """Cancel the call at the member."""
@@ -248,17 +255,56 @@ class MemberEnd(Receiver):
         )
 
 
-def _requests_in(body: bytes, method: Method) -> list[Message]:
-    """Return the messages of a request. As in etcd, a unary call ignores all but the first.
+class OpenMemberEnd(MemberEnd):
+    """The last stage of a call with an open body. The head leaves with the first bytes."""
+
+    _has_begun = False
+
+    def request(self, message: Message) -> None:
+        """Send a message."""
+        self._send(message.encoded(encode))
+
+    def unread(self, data: bytes) -> None:
+        """Send the bytes."""
+        self._send(data)
+
+    def half_close(self) -> None:
+        """End the body."""
+        self._send(None)
+
+    def _send(self, part: bytes | None) -> None:
+        if not self._has_begun:
+            self._has_begun = True
+            headers = self._connection.headers_for_member(self._request)
+            self._connection.send_open(self, self._request, headers)
+        self._connection.send_part(self, part)
+
+
+def _method_of(request: Request) -> Method | None:
+    """Return the method of etcd's API that a request calls."""
+    route = ROUTES.get(request.path.removeprefix(PREFIX).removeprefix(OLD_PREFIX))
+    return METHODS["/{}/{}".format(*route)] if route and request.method == "POST" else None
+
+
+def _message_in(body: bytes, method: Method, *, guarded: bool) -> Message:
+    """Return the message of a complete body.
 
     Raises:
-        BadRequest: the body is malformed.
+        BadRequest: it is for a target, and malformed.
     """
     if method.request_type is None:
-        return [Message(b"")]
-    found = documents(body)
-    listed = [next(found, {})] if method.unary else list(found) or [{}]
-    return [Message.of(_filled(method.request_type, document)) for document in listed]
+        return Message(b"" if guarded else body)
+    if guarded:
+        return Message.of(_request_in(method, body))
+    is_cheap = (
+        len(body) <= DECODED_REQUEST_BYTES_MAX and body.count(b",") + body.count(b"{") <= VALUES_MAX
+    )
+    return Message(body, partial(_request_in, method) if is_cheap else None)
+
+
+def _request_in(method: Method, wire: bytes) -> Any:
+    """As in etcd, all but the first message are ignored."""
+    return _filled(method.request_type, next(documents(wire), {}))
 
 
 def _response_in(method: Method, wire: bytes) -> Any:

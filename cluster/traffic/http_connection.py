@@ -19,6 +19,8 @@ OF_CONNECTION: Final = frozenset(
 """Headers that the proxy does not pass on."""
 OF_RESPONSE: Final = OF_CONNECTION | {"date"}
 """The proxy writes its own date."""
+UNSENT_BYTES_MAX: Final = 1 << 20
+"""An open body pauses while more than this waits for the member."""
 
 
 class Receiver(Stage):
@@ -47,7 +49,7 @@ class HttpConnection(Http1Protocol):
     def __init__(
         self, handle: Handle, limits: Limits, member: asyncio.Transport, host: str, line: Line
     ) -> None:
-        super().__init__(handle, limits)
+        super().__init__(handle, limits, has_open_body=self.has_open_body)
         self._member: asyncio.Transport | None = member
         """None = the next socket is not connected yet."""
         self._unsent = b""
@@ -58,6 +60,19 @@ class HttpConnection(Http1Protocol):
         self._call: Receiver | None = None
         self._tunnel = False
         """The connection is upgraded."""
+
+    def has_open_body(self, request: Request) -> bool:
+        """Whether the body of a request is passed on as it arrives."""
+        return False
+
+    def is_congested(self) -> bool:
+        """Whether the member is far behind with reading."""
+        member = self._member
+        return (
+            member is None
+            or member.is_closing()
+            or member.get_write_buffer_size() > UNSENT_BYTES_MAX
+        )
 
     def data_received(self, data: bytes) -> None:
         """Read requests."""
@@ -96,25 +111,53 @@ class HttpConnection(Http1Protocol):
         self.member_sent(b"")
         if self._call is not None:
             self._call.outer.end(BROKEN, reason)
-        self._transport.close()
+        self._finishing = True
+        if self._linger_timer is None:
+            self._transport.close()
 
     def send(self, call: Receiver, request: Request, headers: Headers, body: bytes) -> None:
         """Send a request to the member. The names in `headers` are in lower case."""
         lines = [row for row in headers if row[0] != "content-length"]
+        if body or "content-length" in request.headers:
+            lines.append(("content-length", str(len(body))))
+        self._call = call
+        self._send(self._head_of(request, lines), h11.Data(data=body), h11.EndOfMessage())
+
+    def send_open(self, call: Receiver, request: Request, headers: Headers) -> None:
+        """Send the head of a request whose body follows by `send_part`.
+
+        Two headers of the connection pass too. Only with one of them does Go's server respond
+        before the body has ended (net/http, chunkWriter.writeHeader).
+        """
+        lines = [
+            *headers,
+            *(row for row in request.headers.items() if row[0] in ("expect", "connection")),
+        ]
+        if "content-length" not in dict(lines) or "transfer-encoding" in request.headers:
+            lines.append(("transfer-encoding", "chunked"))
+        self._call = call
+        self._send(self._head_of(request, lines))
+
+    def send_part(self, call: Receiver, data: bytes | None) -> None:
+        """Send a part of an open body, unless its call has ended. None = the end of the body."""
+        if self._call is call and data != b"":
+            self._send(h11.EndOfMessage() if data is None else h11.Data(data=data))
+
+    def _head_of(self, request: Request, lines: list[tuple[str, str]]) -> h11.Request:
         names = {name for name, _ in lines}
         if "host" not in names:
             lines.append(("host", self._host))
-        if body or "content-length" in request.headers:
-            lines.append(("content-length", str(len(body))))
         if "upgrade" in names:
             lines.append(("connection", "Upgrade"))
         pairs = [(name.encode(), text.encode("latin-1")) for name, text in lines]
-        head = h11.Request(method=request.method, target=request.target, headers=pairs)
-        events = (head, h11.Data(data=body), h11.EndOfMessage())
+        return h11.Request(method=request.method, target=request.target, headers=pairs)
+
+    def _send(self, *events: h11.Event) -> None:
+        if self._member is not None and self._member.is_closing():
+            return  # `member_lost` ends the call
         wire = b"".join(self._client.send(event) or b"" for event in events)
-        self._call = call
         if self._member is None:
-            self._unsent = wire
+            self._unsent += wire
         else:
             _write(self._member, wire)
 
@@ -152,9 +195,18 @@ class HttpConnection(Http1Protocol):
                 if self._client.states == {h11.CLIENT: h11.DONE, h11.SERVER: h11.DONE}:
                     self._client.start_next_cycle()
                 else:
-                    self.line.check_member()
-                    self.finish()
+                    self._close_after_response()
                 call.take_end()
+
+    def _close_after_response(self) -> None:
+        """The member takes no further request. If it has responded early, the service first sends
+        the rest of its body: many clients read nothing before that."""
+        self.line.check_member()
+        if self._responder is None or self._parser.their_state is not h11.SEND_BODY:
+            self.finish()
+        else:
+            self._responder.always = (("Connection", "close"),)
+            self._close_member()
 
     def _begin_tunnel(self, head: h11.InformationalResponse) -> None:
         """Pass on the head, and what both sides have sent after the request and the head."""

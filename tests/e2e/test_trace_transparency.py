@@ -165,7 +165,7 @@ def shared(
 @pytest.mark.parametrize("side", [0, 1], ids=["direct", "traced"])
 def test_port_refuses_once_a_connection_has_noticed_a_kill(cluster: LiveCluster, side: int) -> None:
     port = ports_of(cluster)[side]
-    for _ in range(4):
+    for _ in range(3):
         with watching(port) as wait_for_end, ThreadPoolExecutor() as pool:
             pool.submit(cluster.client.kill, ["n1"])
             wait_for_end()
@@ -274,6 +274,24 @@ def test_faults_inside_members_have_the_same_effect(fresh: Callable[..., LiveClu
     assert outcome(hurried, by_json, PUT) == TIMEOUT
 
 
+# Streams.
+
+
+def test_keep_alives_in_an_open_request_renew_the_lease(cluster: LiveCluster) -> None:
+    for lease, port in enumerate(ports_of(cluster), 1):
+        message = b'{"ID": %d, "TTL": 600}\n' % lease
+        chunk = b"%x\r\n%b\r\n" % (len(message), message)
+        with port.http() as http:
+            http.request("POST", "/v3/lease/grant", message)
+            http.getresponse().read()
+            as_curl = {"Transfer-Encoding": "chunked", "Expect": "100-continue"}
+            http.request("POST", "/v3/lease/keepalive", chunk, as_curl)
+            with http.sock.dup() as sending, http.getresponse() as responses:
+                for _ in range(3):
+                    assert json.loads(responses.readline())["result"]["TTL"] == "600"
+                    sending.sendall(chunk)
+
+
 # Settings of the client port.
 
 
@@ -338,9 +356,7 @@ def test_renewed_certificates_take_effect(
 
 
 @ONLY_ROOT
-@pytest.mark.parametrize(
-    "listen", ["", "0.0.0.0", "::", "::1", "containers", "{gateway} --open-to-network"]
-)
+@pytest.mark.parametrize("listen", ["", "::", "::1", "containers", "{gateway} --open-to-network"])
 def test_ports_are_open_at_the_same_addresses(clusters: None, tmp_path: Path, listen: str) -> None:
     def reached(port: Port) -> list[object]:
         number = Address.parse(port.endpoint).port

@@ -68,7 +68,7 @@ class ServedProxy:
             source=SOURCE,
             tls=files,
         )
-        self._plan = Plan(members=(Member(name="a", id=MEMBER_ID, endpoint=member),), taps=(tap,))
+        self.plan = Plan(members=(Member(name="a", id=MEMBER_ID, endpoint=member),), taps=(tap,))
         self._order = Order(
             plan_path=plan_path,
             faults_path=faults_path,
@@ -107,19 +107,19 @@ class ServedProxy:
 
     def change(self, **fields):
         """Post a plan, and wait until it is in force."""
-        self._plan = msgspec.structs.replace(self._plan, flushes=self._plan.flushes + 1, **fields)
-        self._plans.post(msgspec.msgpack.encode(self._plan))
+        self.plan = msgspec.structs.replace(self.plan, flushes=self.plan.flushes + 1, **fields)
+        self._plans.post(msgspec.msgpack.encode(self.plan))
         self._loop.call_soon_threadsafe(self._proxy.news.set)
-        assert self._applied.get(timeout=DEADLINE_S) == self._plan.flushes
+        assert self._applied.get(timeout=DEADLINE_S) == self.plan.flushes
 
     def set_state(self, state):
-        self.change(members=(msgspec.structs.replace(self._plan.members[0], state=state),))
+        self.change(members=(msgspec.structs.replace(self.plan.members[0], state=state),))
 
     def set_faults(self, *faults):
         self._faults.post(encode_faults(faults))
 
     def set_trap(self, fault, verb, key="", occurrence=1, *, replicas=("app",), reject_ms=0.0):
-        number = self._plan.trap.number + 1 if self._plan.trap else 1
+        number = self.plan.trap.number + 1 if self.plan.trap else 1
         point = Point("app", verb, key, occurrence)
         self.change(
             trap=Trap(
@@ -128,7 +128,7 @@ class ServedProxy:
         )
 
     def release_trap(self):
-        self.change(trap=msgspec.structs.replace(self._plan.trap, released=True))
+        self.change(trap=msgspec.structs.replace(self.plan.trap, released=True))
 
     def post(self, path, document):
         """Send a request to the JSON gateway; returns its HTTP status and its document."""

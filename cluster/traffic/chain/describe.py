@@ -90,6 +90,11 @@ def value_text(value: bytes) -> str:
     return f'"{text}"'
 
 
+def undecoded(size: int, *, compressed: bool = False) -> str:
+    """Return the words of a message that was not decoded. `size` is in bytes; 0 = unknown."""
+    return f"({size} bytes{' compressed' * compressed}, not decoded)" if size else "(not decoded)"
+
+
 def describe_request(method: str, request: Any) -> Words:
     """Return the words of a request."""
     describe = REQUESTS.get(method)
@@ -270,6 +275,8 @@ def _transacted(response: Any, key: bytes) -> Words:
         for each in response.responses[:ITEMS_MAX]
         if each.HasField("response_range") or each.HasField("response_delete_range")
     ]
+    if results and len(response.responses) > ITEMS_MAX:
+        results.append(CUT)
     verdict = "succeeded" if response.succeeded else "comparison failed"
     return Words(_listed(verdict, *results, _revision(response).text))
 

@@ -9,6 +9,7 @@ has kept the lease alive, and has then deleted the key.
 from __future__ import annotations
 
 from collections.abc import Iterator
+from itertools import chain, islice
 from math import inf
 from typing import Any, Final, NamedTuple, TypeVar
 
@@ -82,7 +83,8 @@ def _deleted_keys(method: str, request: Any) -> Iterator[bytes]:
         case "Election/Resign":
             yield request.leader.key
         case "KV/Txn":
-            deletions = (each.request_delete_range for each in (*request.success, *request.failure))
+            operations = islice(chain(request.success, request.failure), ENTRIES_MAX)
+            deletions = (each.request_delete_range for each in operations)
             yield from (each.key for each in deletions if each.key)
 
 

@@ -26,10 +26,12 @@ from conclave.cluster.traffic.chain.describe import (
     describe_watch,
     key_text,
     short_text,
+    undecoded,
     verb_of,
 )
 from conclave.cluster.traffic.chain.traces import Exchange, Traces, now_ms
 from conclave.transport.grpc import Status
+from conclave.transport.grpc.message import Compressed
 
 EVENTS_MAX: Final = 200
 """Events of one response that are recorded."""
@@ -108,12 +110,17 @@ class Recording(Recorder):
         super().__init__(traces)
         self._open: deque[Sent] = deque(maxlen=OPEN_MAX)
         """Requests without a response, oldest first."""
+        self._forgotten = 0
+        """Older requests than those in `_open`. The next responses are theirs."""
         self._last: Message | None = None
+        self._response_bytes = 0
+        """A large response in JSON passes in pieces."""
 
     def request(self, message: Message) -> None:
         """Note the request."""
         sent = Sent(verb_of(self._method), message, self._words_of)
         sent.exchange = self._traces.begin(self._call.origin, sent.fields)
+        self._forgotten += len(self._open) == OPEN_MAX
         self._open.append(sent)
         self.inner.request(message)
         self._later(self._on_request, message)
@@ -143,6 +150,7 @@ class Recording(Recorder):
 
     def _on_response(self, at_ms: float, message: Message) -> None:
         self._last = message
+        self._response_bytes += len(message.wire or b"")
 
     def _on_end(self, at_ms: float, outcome: Outcome, error: str) -> None:
         while self._open:
@@ -171,7 +179,7 @@ class Recording(Recorder):
         """Return the words of a response, and note what it says about leases."""
         request, content = sent.message, response.content
         if content is None:
-            return Words(_size_of(response) if self._call.method.unary else "")
+            return Words(undecoded(self._response_bytes) if self._call.method.unary else "")
         if request.content is not None:
             self._traces.leases.succeeded(
                 self._method, request.content, content, sent.exchange.sent_ms
@@ -188,6 +196,9 @@ class KeepAliveRecording(Recording):
     """Responses name their lease, and may overtake each other."""
 
     def _on_response(self, at_ms: float, message: Message) -> None:
+        if self._forgotten:
+            self._forgotten -= 1
+            return
         lease = getattr(message.content, "ID", None)
         for sent in self._open:
             if getattr(sent.message.content, "ID", None) == lease:
@@ -273,6 +284,11 @@ class WatchRecording(Recording):
             )
 
     def _on_created(self, at_ms: float, response: Any) -> None:
+        if self._forgotten:
+            self._forgotten -= 1
+            if not response.canceled:
+                self._keys[response.watch_id] = b""
+            return
         sent = self._open.popleft()
         revision = response.header.revision
         if response.canceled:
@@ -311,7 +327,7 @@ def _subject(words: Words) -> dict[str, str]:
 
 
 def _size_of(message: Message) -> str:
-    return "(not decoded)" if message.wire is None else f"({len(message.wire)} bytes, not decoded)"
+    return undecoded(len(message.wire or b""), compressed=type(message.wire) is Compressed)
 
 
 def _revision_of(message: Message) -> int:

@@ -38,12 +38,13 @@ class Exchange:
         describe: returns the fields `verb`, `key`, `request` and `lease` of its record.
     """
 
-    __slots__ = ("describe", "id", "origin", "sent_ms")
+    __slots__ = ("describe", "id", "origin", "sent_ms", "sent_s")
 
     def __init__(self, origin: Origin, describe: Callable[[], dict[str, Any]]) -> None:
         self.origin = origin
         self.describe = describe
         self.sent_ms = now_ms()
+        self.sent_s = time.monotonic()
         self.id = 0
         """Set when it is written as `pending`."""
 
@@ -74,7 +75,9 @@ class Traces:
     def end(self, exchange: Exchange, ended_ms: float, outcome: Outcome, **fields: Any) -> None:
         """Record a request with its outcome. `fields` replace those of its description."""
         self._open.pop(exchange, None)
-        took_ms = round(ended_ms - exchange.sent_ms, 3)
+        # The wall clock may have been set since the request, so it measures only the last moment.
+        ended_ago_ms = now_ms() - ended_ms
+        took_ms = round(max(1e3 * (time.monotonic() - exchange.sent_s) - ended_ago_ms, 0.0), 3)
         fields = {**exchange.describe(), **fields, "took_ms": took_ms, "id": exchange.id}
         self.add(exchange.origin, exchange.sent_ms, outcome, **fields)
 

@@ -132,6 +132,10 @@ class Hold(Stage, ABC):
                 self._reach_request(*reached)
         self._pass(self._inward, partial(self._send, message))
 
+    def unread(self, data: bytes) -> None:
+        """These bytes must not overtake a held request."""
+        self._pass(self._inward, partial(self.inner.unread, data))
+
     def half_close(self) -> None:
         """It must not overtake a held request."""
         self._pass(self._inward, self.inner.half_close)

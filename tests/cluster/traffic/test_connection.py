@@ -8,9 +8,11 @@ from contextlib import closing, contextmanager, suppress
 from http.client import HTTPConnection
 
 import pytest
+from msgspec.structs import replace
 
 from conclave.cluster.resources.ports import reserve
 from conclave.cluster.settings.tls import ClusterTls, prepare
+from conclave.cluster.traffic.plan import PlaneTls
 from conclave.node.client.connection import Address
 from conclave.node.proto import rpc
 from conclave.transport.grpc import (
@@ -217,6 +219,19 @@ def test_port_follows_a_member_that_refuses_although_it_runs(tmp_path):
             wait_until(lambda: accepts(proxy.endpoint))
 
 
+def test_port_for_the_api_server_stays_at_its_address(proxy, tmp_path):
+    files, other = prepare(ClusterTls(own=True), tmp_path, "own", HOST), "127.0.0.2"
+    (member,), (tap,) = proxy.plan.members, proxy.plan.taps
+    elsewhere = proxy.endpoint.replace(HOST, other)
+    proxy.change(taps=(replace(tap, addresses=(HOST, other)),))
+    assert accepts(elsewhere)
+
+    plane = PlaneTls(server=files.server, client=files.client)
+    proxy.change(members=(replace(member, plane=plane),))
+
+    assert (accepts(proxy.endpoint), accepts(elsewhere)) == (True, False)
+
+
 def test_http_requests_share_one_connection_which_ends_with_that_of_the_member(tmp_path):
     with by_hand(tmp_path) as (listener, _, service):
         service.sendall(HEALTH)
@@ -258,6 +273,10 @@ def test_websocket_passes_unread(tmp_path):
     [
         ("POST", "/v3/kv/put", "{"),
         ("POST", "/v3/watch", "[1]"),
+        ("POST", "/v3/watch", '{"create_request": {'),
+        ("POST", "/v3/lease/keepalive", b"\xff{}"),
+        ("POST", "/v3/lease/keepalive", ""),
+        ("POST", "/v3/lease/keepalive", ' {"ID": 1, "x": "}"}{"ID": 2}\n'),
         ("GET", "/v3/kv/put", None),
         ("POST", "/v3/kv/range", '{"key": "aw=="} and more'),
         ("HEAD", "/version", None),
@@ -277,7 +296,7 @@ def test_unusual_request_gets_the_response_of_the_member(member, proxy, method, 
 
 
 def test_unread_watch_blocks_no_other_call_and_loses_nothing(proxy):
-    put, count = rpc.PutRequest(key=b"k", value=bytes(500_000)).SerializeToString(), 40
+    put, count = rpc.PutRequest(key=b"k", value=bytes(1_000_000)).SerializeToString(), 50
     create = rpc.WatchRequest(create_request=rpc.WatchCreateRequest(key=b"k", start_revision=2))
     with Address.parse(proxy.endpoint).connect(DEADLINE_S) as connected:
         service = Peer(GrpcClient("a", limits=Limits(stream_window_bytes=1 << 16)), connected)

@@ -17,6 +17,7 @@ from conclave.node.client.etcd_client import CallFailed, ClientError, EtcdClient
 from conclave.node.proto import rpc
 from conclave.transport.grpc import Status
 from conclave.transport.tls import ClientFiles
+from tests.cluster.traffic.test_json_body import CHUNKED, KEEP_ALIVE, chunk, response_of
 from tests.node.api.test_watch import Watching
 from tests.support.api_client import ApiClient, Failed
 from tests.support.api_member import ApiMember, ServedMember
@@ -178,6 +179,13 @@ def test_nothing_is_injected_into_a_target(proxy: ServedProxy, client: EtcdClien
     proxy.set_faults(answer_fault("no-leader"))
 
     assert client.put(rpc.PutRequest(key=OWN)).header.revision == 3
+
+
+@pytest.mark.parametrize(("body", "status"), [(b'{"ID": 7}', 403), (b'{"ID": 7,}', 400)])
+def test_open_body_is_checked_message_by_message(
+    proxy: ServedProxy, body: bytes, status: int
+) -> None:
+    assert response_of(proxy.endpoint, KEEP_ALIVE, chunk(body), CHUNKED)[0] == status
 
 
 def test_refused_request_is_in_the_trace(proxy: ServedProxy, client: EtcdClient) -> None:

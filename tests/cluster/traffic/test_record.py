@@ -1,16 +1,23 @@
 """The proxy records each request with its outcome, in both protocols."""
 
+import json
 import socket
 import time
 from base64 import b64encode
 from contextlib import closing
+from http.client import HTTPConnection
 
+import grpc
 import pytest
 
-from conclave.cluster.traffic.chain.record import EVENTS_MAX
+from conclave.cluster.traffic.call import DECODED_REQUEST_BYTES_MAX
+from conclave.cluster.traffic.chain.record import EVENTS_MAX, OPEN_MAX
+from conclave.cluster.traffic.connection import NO_LINGER
 from conclave.cluster.traffic.etcd_json import HALF_CLOSE_S
 from conclave.node.client.etcd_client import CallFailed, EtcdClient
 from conclave.node.proto import rpc
+from conclave.transport.grpc import HalfClosed
+from tests.cluster.traffic.test_connection import HEALTH, by_hand, grpc_peers
 from tests.node.api.test_watch import Watching
 from tests.support.api_client import ApiClient
 from tests.support.gateway_client import GatewayClient
@@ -142,10 +149,60 @@ def test_large_json_response_arrives_whole_and_is_not_decoded(member, proxy):
     with closing(EtcdClient([member.address], timeout_s=DEADLINE_S)) as direct:
         direct.put(rpc.PutRequest(key=b"k", value=b"x" * 1_000_000))
 
-    _, document = proxy.post("/v3/kv/range", {"key": encoded("k")})
+    with closing(HTTPConnection(proxy.endpoint, timeout=DEADLINE_S)) as http:
+        http.request("POST", "/v3/kv/range", json.dumps({"key": encoded("k")}))
+        body = http.getresponse().read()
 
-    assert document["kvs"][0]["value"] == encoded("x" * 1_000_000)
-    assert proxy.until("range", "ok").response.endswith("bytes, not decoded)")
+    assert json.loads(body)["kvs"][0]["value"] == encoded("x" * 1_000_000)
+    assert proxy.until("range", "ok").response == f"({len(body)} bytes, not decoded)"
+
+
+def test_compressed_request_has_the_size_of_its_value_or_says_that_it_is_compressed(proxy):
+    with ApiClient(proxy.endpoint) as other:
+        put = other.channel.unary_unary("/etcdserverpb.KV/Put")
+        for size in (100_000, DECODED_REQUEST_BYTES_MAX):
+            request = rpc.PutRequest(key=b"k", value=bytes(size)).SerializeToString()
+            put.future(request, DEADLINE_S, compression=grpc.Compression.Gzip).exception()
+
+    assert proxy.until("put", "ok").request == "(100000 bytes)"
+    assert proxy.until("put", "error").request.endswith(" bytes compressed, not decoded)")
+
+
+def test_transaction_shows_that_it_has_more_results(proxy, client):
+    delete = rpc.RequestOp(request_delete_range=rpc.DeleteRangeRequest(key=b"k"))
+
+    client.txn(rpc.TxnRequest(success=[delete] * 5))
+
+    assert proxy.until("txn", "ok").response == f"succeeded, {'deleted 0, ' * 4}…, rev 1"
+
+
+def test_duration_is_right_after_the_clock_was_set(tmp_path, monkeypatch):
+    with by_hand(tmp_path) as (_, proxy, service):
+        began, wall_ns = time.monotonic(), time.time_ns
+        service.sendall(HEALTH)
+        proxy.until("http", "pending")
+        monkeypatch.setattr(time, "time_ns", lambda: wall_ns() + 3_600 * 10**9)
+
+        service.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, NO_LINGER)
+        service.close()
+
+        assert 0 < proxy.until("http", "cancelled").took_ms <= 1e3 * (time.monotonic() - began)
+
+
+def test_response_to_a_forgotten_request_is_not_given_to_a_later_one(tmp_path):
+    with grpc_peers(tmp_path) as (service, member, proxy):
+        stream = service.codec.start("/etcdserverpb.Lease/LeaseKeepAlive")
+        for _ in range(OPEN_MAX + 1):
+            service.codec.send(stream, b"")  # all fit into the first window
+        service.codec.half_close(stream)
+        service.flush()
+        call = member.until(HalfClosed).call_id
+
+        for ttl in (1, 2):
+            member.codec.send(call, rpc.LeaseKeepAliveResponse(TTL=ttl).SerializeToString())
+        member.flush()
+
+        assert proxy.until("keep-alive", "ok").ttl_s == 2
 
 
 def test_trace_says_how_many_records_it_could_not_write(proxy, client):
