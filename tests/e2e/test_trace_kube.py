@@ -223,10 +223,12 @@ def test_large_and_compressed_lists_pass(app):
     _, whole = app.ask("GET", app.maps)
     page = app.send("GET", f"{app.maps}?limit=2", Accept=PROTOBUF, Accept_Encoding="gzip")
     page.read()
+    packed = app.send("GET", app.maps, Accept=PROTOBUF, Accept_Encoding="gzip").read()
 
     assert [each["metadata"]["name"] for each in whole["items"]] == names
     assert page.getheader("Content-Encoding") == "gzip"
-    large, compressed = app.records("list")
+    large, compressed, both = app.records("list")
+    assert both.response == f"({len(packed)} bytes compressed, not decoded)"
     assert "not decoded" in large.response
     assert compressed.response == f"2 items, more follow, version {compressed.revision}"
 

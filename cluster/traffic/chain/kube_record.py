@@ -13,6 +13,7 @@ from typing import Any
 
 from conclave.cluster.model.trace import END, EVENT, HTTP, WATCH, Outcome
 from conclave.cluster.traffic.call import BROKEN, Message
+from conclave.cluster.traffic.chain.describe import undecoded
 from conclave.cluster.traffic.chain.kube_describe import (
     describe_event,
     describe_key,
@@ -103,7 +104,8 @@ class KubeRecording(Recorder):
         if self._request.verb == HTTP and not self._call.injected:
             status = self._call.response.status
             return f"{status} {REASONS.get(status, '')}".strip()
-        return f"({self._bytes} bytes, not decoded)" if self._bytes else "(not decoded)"
+        compressed = self._call.response.header("content-encoding") == "gzip"
+        return undecoded(self._bytes, compressed=compressed)
 
     def _finish(self, at_ms: float, outcome: Outcome, **fields: Any) -> None:
         exchange, self._exchange = self._exchange, None

@@ -12,7 +12,7 @@ from datetime import UTC, datetime
 from math import inf
 from typing import Final, TypeAlias
 
-from msgspec.structs import asdict
+from msgspec.structs import asdict, replace
 
 from conclave.cluster.host.event import rfc3339
 from conclave.cluster.model.trace import DROPPED, KEEP_ALIVE, Record
@@ -42,7 +42,8 @@ SERVICE_COLOURS: Final = ("cyan", "green", "yellow")
 
 
 class RunEnd(Repeated):
-    """A run that has ended, and whose first record is printed already."""
+    """A run that has ended, and whose first record is printed already. `first` has the time of
+    that record, and the words of the last one."""
 
 
 Item: TypeAlias = Repeated | Mark
@@ -84,7 +85,8 @@ class LiveFolding:
         subject = subject_of(record)
         run = self._runs.pop(subject, None)
         if run is not None and continues(run, record):
-            self._runs[subject] = run.extended(record)
+            latest = replace(record, time_ms=run.first.time_ms)
+            self._runs[subject] = run.extended(record)._replace(first=latest)
             return
         if run is not None and run.count > 1:
             yield RunEnd(*run)

@@ -31,6 +31,16 @@ def test_followed_run_has_a_line_at_its_start_and_one_at_its_end() -> None:
     assert folding.end() == []
 
 
+def test_end_of_a_followed_run_has_the_last_revision() -> None:
+    folding = LiveFolding()
+    records = [record(at, "progress", response=f"rev {at}") for at in (1, 2, 3)]
+
+    first, last = texts([*folding.add(records, []), *folding.end()])
+
+    assert "rev 1" in first
+    assert last.endswith("rev 3 (3 times")
+
+
 def test_mark_ends_a_followed_run() -> None:
     items = LiveFolding().add([*map(renewal, range(3))], [Mark(1500, "fault: pause n2")])
 
