@@ -184,12 +184,14 @@ def run(content: int, progress: int, launched_at: float) -> int:
     """Take over the launcher's environment, start the zygote, and run the supervisor."""
     import json
 
+    from conclave.cluster.host.digest_key import adopt_digest_key
     from conclave.cluster.process.zygote import Zygote
 
     with open(content, "rb") as file:
         file.seek(0)
         request = json.load(file)
     adopt_launcher_environment(request["environment"], request["limits"])
+    adopt_digest_key(bytes.fromhex(request["digest_key"]))
     # A pidfd, so that a later process with the same pid is not mistaken for the owner.
     owner = None if request["owner"] is None else syscalls.pidfd_open(request["owner"])
     real = request["config"]["engine"] == "etcd"

@@ -458,11 +458,21 @@ class ClusterClient:
         key: str = "",
         occurrence: int = 1,
         reject_ms: float = 0.0,
+        content: str = "",
+        unlike: Sequence[str] | None = None,
+        changes: bool = False,
     ) -> dict[str, Any]:
         """Hold one request or watch event of a traced service. The event `trap.held` tells when."""
         point = {"service": service, "verb": verb, "key": key, "occurrence": occurrence}
         return self.call(
-            "trap.set", deadline_ms=PROXY_MS, fault=fault, reject_ms=reject_ms, **point
+            "trap.set",
+            deadline_ms=PROXY_MS,
+            fault=fault,
+            reject_ms=reject_ms,
+            content=content,
+            unlike=None if unlike is None else list(unlike),
+            changes=changes,
+            **point,
         )
 
     def release_trap(self) -> dict[str, Any]:

@@ -29,6 +29,7 @@ from threading import Lock
 from typing import Any
 
 from conclave import syscalls
+from conclave.cluster.host.digest_key import digest_key
 from conclave.cluster.model.errors import StartFailed
 from conclave.node.kernel import readable
 from conclave.start import python_command
@@ -147,6 +148,7 @@ def fork_supervisor(
         "owner": owner,
         "conclave": list(conclave),
         "environment": dict(os.environ),
+        "digest_key": digest_key().hex(),
         "limits": limits(),
     }
     reader, writer = os.pipe()

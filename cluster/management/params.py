@@ -25,6 +25,7 @@ from conclave.cluster.model.errors import BadRequest
 from conclave.cluster.model.point import TrapFault
 from conclave.cluster.model.selector import SELECTORS_MAX
 from conclave.cluster.model.service_settings import ServiceSettings
+from conclave.cluster.model.trace import DIGEST_LENGTH
 from conclave.cluster.settings.config import NODES_MAX
 
 MILLISECONDS_MAX = 2**31 - 1
@@ -34,6 +35,7 @@ Period = Annotated[float, msgspec.Meta(ge=0, le=MILLISECONDS_MAX)]
 """Milliseconds, possibly fractional."""
 Share = Annotated[float, msgspec.Meta(ge=0, le=1)]
 Count = Annotated[int, msgspec.Meta(ge=0, le=2**53)]
+Digest = Annotated[str, msgspec.Meta(max_length=DIGEST_LENGTH, pattern="^[0-9a-f]*$")]
 Group = Annotated[tuple[str, ...], msgspec.Meta(max_length=SELECTORS_MAX)]
 
 
@@ -348,6 +350,13 @@ class SetTrap(Params, frozen=True):
     """Hold the Nth request with this verb and key, counted from now."""
     reject_ms: Period = 0.0
     """With `reject`: identical requests from that replica fail for this long after the release."""
+    content: Digest = ""
+    """Count only writes with this digest, which is the `content` of their records in a trace."""
+    unlike: Annotated[tuple[Digest, ...], msgspec.Meta(max_length=1_000)] | None = None
+    """Count only writes whose digest is not in this list, and was not counted before."""
+    changes: bool = False
+    """Do not count requests that fail, are cancelled or change nothing. Their responses are not
+    held. A request is held before its outcome is known."""
 
 
 class ServiceAnswers(Params, frozen=True):

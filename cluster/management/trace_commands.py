@@ -75,6 +75,9 @@ class TraceCommands:
             replicas=tuple(replicas),
             fault=params.fault,
             reject_ms=params.reject_ms,
+            content=params.content,
+            unlike=params.unlike,
+            changes=params.changes,
         )
         await self._taps.set_trap(trap)
         return {"replicas": replicas}

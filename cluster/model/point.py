@@ -10,14 +10,46 @@ a point that was seen in one run is found again in the next.
 from __future__ import annotations
 
 import re
+from collections.abc import Mapping
+from enum import Enum, auto
 from functools import lru_cache
-from typing import Final, Literal, TypeAlias
+from typing import Final, Literal, NamedTuple, TypeAlias
 
 import msgspec
 
 ANY: Final = "*"
 """In the key of a point: any text without a slash."""
 TrapFault: TypeAlias = Literal["crash", "lost", "reject", "delay", "gap", "pause"]
+
+
+class Release(Enum):
+    """The fate of a held call when its trap is released."""
+
+    PASS = auto()
+    TIME_OUT = auto()
+    """A timeout replaces the response."""
+    FAIL = auto()
+    """The request fails, and so do its retries for a time."""
+    END_WATCH = auto()
+    """The stream ends before the held event. On Kubernetes, the watch's version also expires."""
+
+
+class Effect(NamedTuple):
+    """The proxy's part in a fault."""
+
+    holds_response: bool
+    """False = it holds the request. A trap at an event always holds the event."""
+    release: Release
+
+
+EFFECTS: Final[Mapping[TrapFault, Effect]] = {
+    "crash": Effect(holds_response=True, release=Release.PASS),
+    "pause": Effect(holds_response=True, release=Release.PASS),
+    "lost": Effect(holds_response=True, release=Release.TIME_OUT),
+    "reject": Effect(holds_response=False, release=Release.FAIL),
+    "delay": Effect(holds_response=False, release=Release.PASS),
+    "gap": Effect(holds_response=False, release=Release.END_WATCH),
+}
 
 
 class Point(msgspec.Struct, frozen=True, order=True):
@@ -54,9 +86,21 @@ class Trap(msgspec.Struct, frozen=True, kw_only=True):
     point: Point
     replicas: tuple[str, ...]
     fault: TrapFault
+    """The proxy only copies this name into the trace. It acts on `effect`."""
     reject_ms: float = 0.0
     """After the release of `reject`, equal requests are rejected for this long."""
     released: bool = False
+    content: str = ""
+    """Only requests with this digest count; "" = any."""
+    unlike: tuple[str, ...] | None = None
+    """Only requests with other digests count, and each digest counts once."""
+    changes: bool = False
+    """Requests that fail or change nothing do not count."""
+
+    @property
+    def effect(self) -> Effect:
+        """What is held, and what happens at the release."""
+        return EFFECTS[self.fault]
 
 
 @lru_cache(maxsize=4_096)

@@ -47,6 +47,8 @@ FROM_NOW: Final = "from now"
 """In the request of a watch that has no start revision, or no resourceVersion to resume from."""
 CUT: Final = "…"
 """Follows a value or a key that is cut short."""
+DIGEST_LENGTH: Final = 12
+"""The hex digits of `Record.content`."""
 
 
 class Record(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False):
@@ -87,6 +89,15 @@ class Record(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, gc=F
     """Records of the same connection have the same number."""
     id: int = 0
     """Identifies a request that was `pending`, and the later record with its outcome."""
+    group: str = ""
+    """The API group on Kubernetes; "" = the core group."""
+    content: str = ""
+    """A keyed digest of the whole content of a write. It leaves out the key and the values that
+    differ between runs: lease IDs, revisions, UUIDs and timestamps."""
+    unchanged: bool = False
+    """The write has succeeded, and has certainly changed nothing."""
+    undecoded: bool = False
+    """The proxy could not decode the request, its response, or the event."""
 
     @property
     def ended_ms(self) -> float:

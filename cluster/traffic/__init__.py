@@ -15,5 +15,7 @@ of a target. The *relay* sees only bytes, and applies link faults for real etcds
     kube_api, kubernetes/    the same for Kubernetes' API
     http_connection          the part of HTTP/1.1 that etcd_json and kube_api share
     call, chain/             a call is the same in all protocols; the stages that it passes
+    kube_call                what the stages know about a call to Kubernetes
+    writes/                  the digest of a write, and whether it has changed the store
     relay, relay_connection  the relay
 """

@@ -113,7 +113,7 @@ class JsonConnection(HttpConnection):
         method = method or Method("/" + request.path.removeprefix("/"))
         guarded = self._chain.guard is not None
         if self.has_open_body(request):
-            service = self._begin(method, responder, OpenMemberEnd(self, method, request))
+            service = self._begin(method, request, responder, OpenMemberEnd(self, method, request))
             kind = method.request_type if method.name in STREAMED else None
             on_error = service.refuse_message if guarded else None
             OpenBody(responder, service, kind, self.is_congested, on_error).begin()
@@ -123,11 +123,15 @@ class JsonConnection(HttpConnection):
         except BadRequest as error:
             refuse(responder, error.grpc_error)
             return
-        self._begin(method, responder, MemberEnd(self, method, request)).request(message)
+        self._begin(method, request, responder, MemberEnd(self, method, request)).request(message)
 
-    def _begin(self, method: Method, responder: Responder, member: MemberEnd) -> ServiceEnd:
+    def _begin(
+        self, method: Method, request: Request, responder: Responder, member: MemberEnd
+    ) -> ServiceEnd:
         service = ServiceEnd(responder, method, member)
-        self._chain.begin(Call(self._origin, method), service, member)
+        call = Call(self._origin, method)
+        call.upgrades = request.headers.get("upgrade", "").lower() == "websocket"
+        self._chain.begin(call, service, member)
         responder.on_disconnect = service.cancel
         is_stream = method.request_type is not None and not method.unary
         responder.may_wait = is_stream or method.name.startswith(("Lock/", "Election/"))

@@ -7,7 +7,6 @@ bytes. The proxy adds no credential.
 from __future__ import annotations
 
 import asyncio
-from functools import partial
 from typing import Final
 
 from conclave.cluster.model.trace import HTTP, KUBERNETES, WATCH
@@ -15,25 +14,26 @@ from conclave.cluster.traffic.call import BROKEN, Line, Message, Method, Origin,
 from conclave.cluster.traffic.chain.kube_describe import describe_error
 from conclave.cluster.traffic.chain.stages import Chain
 from conclave.cluster.traffic.http_connection import OF_CONNECTION, HttpConnection, Receiver
-from conclave.cluster.traffic.kubernetes.call import SUCCESS, KubeCall
+from conclave.cluster.traffic.kube_call import SUCCESS, SWITCHING_PROTOCOLS, UNREAD, KubeCall
 from conclave.cluster.traffic.kubernetes.frames import Frames
 from conclave.cluster.traffic.kubernetes.objects import (
     CHANGES,
     ERROR,
     READ_BYTES_MAX,
     Event,
+    Summary,
     encoding_of,
     read_body,
     read_event,
 )
 from conclave.cluster.traffic.kubernetes.request import understand
 from conclave.cluster.traffic.kubernetes.status import Response
+from conclave.cluster.traffic.writes.versions import Versions
 from conclave.transport.http1 import Headers, Limits, Request, Responder
 
 LIMITS: Final = Limits(body_bytes_max=64 << 20, head_bytes_max=1 << 20, query_fields_max=10_000)
 """Each argument of `kubectl exec` is a field of the query."""
 METHOD: Final = Method(KUBERNETES)
-SWITCHING_PROTOCOLS: Final = 101
 
 
 class KubeConnection(HttpConnection):
@@ -56,7 +56,7 @@ class KubeConnection(HttpConnection):
         pause = self.line.pause_member
         call = KubeCall(self._origin, METHOD, request=understand(request), pause=pause)
         service = ServiceEnd(call, responder)
-        self._chain.begin(call, service, ServerEnd(call, self))
+        self._chain.begin(call, service, ServerEnd(call, self, self._chain.versions))
         responder.on_disconnect, responder.may_wait = service.cancel, True
         service.request(Message(request.body))
 
@@ -101,10 +101,13 @@ class ServiceEnd(Stage):
 class ServerEnd(Receiver):
     """The last stage of a call: sends the request, and splits the response into messages."""
 
-    def __init__(self, call: KubeCall, connection: KubeConnection) -> None:
+    def __init__(self, call: KubeCall, connection: KubeConnection, versions: Versions) -> None:
         self._call = call
         self._request = request = call.request
         self._connection = connection
+        self._versions = versions
+        self._scope = call.origin.tap.source
+        """A tap that is opened again has another source, so a run inherits no versions."""
         self._encoding = ""
         self._body = bytearray()
         self._frames: Frames | None = None
@@ -113,6 +116,7 @@ class ServerEnd(Receiver):
 
     def request(self, message: Message) -> None:
         """Send the request. A watch is not compressed, so that the proxy can end it at an event."""
+        self._call.known = self._versions.before(self._scope, self._request)
         http = self._request.http
         left_out = OF_CONNECTION | ({"accept-encoding"} if self._request.verb == WATCH else set())
         lines = ((name.decode(), text.decode("latin-1")) for name, text in http.header_lines)
@@ -146,8 +150,10 @@ class ServerEnd(Receiver):
         """Pass on the events that are complete, or a piece."""
         if self._frames is not None:
             for wire, is_whole in self._frames.feed(data):
-                event = self._event_in(wire) if is_whole else None
+                event = self._event_in(wire) if is_whole else UNREAD
                 self.outer.response(Message.of(event, wire))
+        elif self._call.in_pieces and self._request.verb == WATCH:
+            self.outer.response(Message.of(UNREAD, data))
         elif self._call.in_pieces:
             self._pass_piece(data)
         else:
@@ -164,13 +170,17 @@ class ServerEnd(Receiver):
             self.outer.end(call.response.status, describe_error(self._request, call.response))
             return
         if not call.in_pieces:
-            gzipped = call.response.header("content-encoding") == "gzip"
-            is_list = self._request.is_for_list
-            read = partial(read_body, self._encoding, is_list=is_list, gzipped=gzipped)
-            self.outer.response(Message(body, read))
+            self.outer.response(Message(body, self._read))
         elif self._frames is not None and self._frames.rest:
-            self._pass_piece(bytes(self._frames.rest))
+            self.outer.response(Message.of(UNREAD, bytes(self._frames.rest)))
         self.outer.end(SUCCESS, "")
+
+    def _read(self, body: bytes) -> Summary | None:
+        gzipped = self._call.response.header("content-encoding") == "gzip"
+        found = read_body(self._encoding, body, is_list=self._request.is_for_list, gzipped=gzipped)
+        if found is not None:
+            self._versions.note(self._scope, self._request, found)
+        return found
 
     def _pass_piece(self, piece: bytes) -> None:
         self._call.in_pieces = True
@@ -180,7 +190,8 @@ class ServerEnd(Receiver):
         """Return the change or the error in a frame. Other events only pass."""
         event = read_event(self._encoding, frame)
         if event is None:
-            return None
+            return UNREAD
+        self._versions.note(self._scope, self._request, event.object)
         self._initial &= event.type == "ADDED"
         is_change = event.type in CHANGES and not self._initial
         return event if is_change or event.type == ERROR else None

@@ -104,6 +104,8 @@ class Proxy:
             if self._plans.changed() and (document := self._plans.read()) is not None:
                 chain.plan = decode_plan(document)
                 chain.trapper.update(chain.plan.trap)
+                if chain.plan.members != known.members:
+                    chain.versions.forget()
                 if chain.guard is not None:
                     chain.guard.objection = chain.plan.objection
             waits = await self._find_listening_members()

@@ -118,14 +118,10 @@ class ServedProxy:
     def set_faults(self, *faults):
         self._faults.post(encode_faults(faults))
 
-    def set_trap(self, fault, verb, key="", occurrence=1, *, replicas=("app",), reject_ms=0.0):
+    def set_trap(self, fault, verb, key="", occurrence=1, *, replicas=("app",), **more):
         number = self.plan.trap.number + 1 if self.plan.trap else 1
         point = Point("app", verb, key, occurrence)
-        self.change(
-            trap=Trap(
-                number=number, point=point, replicas=replicas, fault=fault, reject_ms=reject_ms
-            )
-        )
+        self.change(trap=Trap(number=number, point=point, replicas=replicas, fault=fault, **more))
 
     def release_trap(self):
         self.change(trap=msgspec.structs.replace(self.plan.trap, released=True))

@@ -14,6 +14,7 @@ from conclave.cluster.traffic.chain.describe import (
 )
 from conclave.cluster.traffic.chain.record import EVENTS_MAX, OBSERVE, WATCH
 from conclave.cluster.traffic.chain.trap import Hold, Trapper
+from conclave.cluster.traffic.writes.etcd import content_of, is_unchanged
 from conclave.node.api.errors import STOPPED
 from conclave.node.api.wrong_answers import ERRORS
 
@@ -25,7 +26,13 @@ class EtcdHold(Hold):
 
     def __init__(self, call: Call, trapper: Trapper) -> None:
         self._method = call.method.name
-        super().__init__(call, trapper, verb_of(self._method), blocks=self._method in BLOCKING)
+        super().__init__(
+            call,
+            trapper,
+            verb_of(self._method),
+            blocks=self._method in BLOCKING,
+            one_request=call.method.unary,
+        )
 
     def _key_of(self, message: Message) -> str | None:
         if (request := message.content) is None:
@@ -34,6 +41,14 @@ class EtcdHold(Hold):
             return key_text(describe_request(self._method, request).key)
         creates = request.HasField("create_request")
         return key_text(describe_watch(request.create_request).key) if creates else None
+
+    def _content_of(self, message: Message) -> str:
+        request = message.content
+        key = b"" if request is None else describe_request(self._method, request).key
+        return content_of(self._method, message, key)
+
+    def _is_unchanged(self, response: Message) -> bool:
+        return is_unchanged(self._method, response)
 
     def _events_in(self, message: Message) -> Iterable[str]:
         if self._method == OBSERVE and self._responses > 1:
@@ -46,13 +61,13 @@ class EtcdHold(Hold):
     def _reject(self, *, again: bool) -> None:
         """etcd ends a stream with `no leader` only if its client has asked for that."""
         error = ERRORS["no-leader"] if self._call.method.unary else STOPPED
-        self._fail("reject", error.status, error.text)
+        self._fail(error.status, error.text)
 
     def _lose(self) -> None:
         if self._call.method.unary:
             self._call.lost = self._response
-            self._fail("lost", ERRORS["lost"].status, ERRORS["lost"].text)
+            self._fail(ERRORS["lost"].status, ERRORS["lost"].text)
 
     def _cut(self) -> None:
         if self._outward is not None:
-            self._fail("gap", STOPPED.status, STOPPED.text)
+            self._fail(STOPPED.status, STOPPED.text)

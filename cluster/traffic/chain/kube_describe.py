@@ -26,7 +26,8 @@ PATCH_TYPES: Final = {
     "application/apply-patch+cbor": "apply",
 }
 CONFIDENTIAL: Final = frozenset({"secrets", "tokenreviews", "token"})
-"""Resources and subresources whose bodies have credentials."""
+"""Resources and subresources whose bodies have credentials. This holds in every API group, because
+a custom resource with such a name probably has credentials too."""
 NEVER_QUOTE: Final = frozenset({"NotFound", "AlreadyExists", "Conflict", "Expired", "Timeout"})
 """Reasons whose messages have names and versions, but no values."""
 HIDDEN: Final = "(the message may quote a secret)"
@@ -101,8 +102,7 @@ def _request_words(request: ApiRequest) -> Iterator[str]:
 
 
 def _patch_words(request: ApiRequest) -> str:
-    media_type, body = request.http.headers.get("content-type", ""), request.http.body
-    kind = PATCH_TYPES.get(media_type.partition(";")[0].strip(), "")
+    kind, body = PATCH_TYPES.get(request.media_type, ""), request.http.body
     text = " ".join(body[:PATCH_BYTES_MAX].decode(errors="ignore").split())
     if _is_confidential(request) or not text.isprintable():
         return f"{kind} ({len(body)} bytes)".strip()

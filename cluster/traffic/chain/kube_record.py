@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from conclave.cluster.model.trace import END, EVENT, HTTP, WATCH, Outcome
+from conclave.cluster.model.trace import DROPPED, END, EVENT, HTTP, WATCH, Outcome
 from conclave.cluster.traffic.call import BROKEN, Message
 from conclave.cluster.traffic.chain.describe import undecoded
 from conclave.cluster.traffic.chain.kube_describe import (
@@ -23,7 +23,7 @@ from conclave.cluster.traffic.chain.kube_describe import (
 )
 from conclave.cluster.traffic.chain.record import NOT_SENT, WAS_LOST, Recorder
 from conclave.cluster.traffic.chain.traces import Exchange, Traces, now_ms
-from conclave.cluster.traffic.kubernetes.call import SUCCESS, KubeCall
+from conclave.cluster.traffic.kube_call import SUCCESS, UNREAD, KubeCall
 from conclave.cluster.traffic.kubernetes.objects import ERROR, Event, Summary
 from conclave.transport.http1 import REASONS
 
@@ -39,6 +39,7 @@ class KubeRecording(Recorder):
         """The request, until it is recorded."""
         self._found: Summary | None = None
         self._bytes = 0
+        self._has_unread = False
         self._watch_error = ""
         """The words of an ERROR event."""
 
@@ -56,7 +57,14 @@ class KubeRecording(Recorder):
     def _fields(self) -> dict[str, Any]:
         request = self._request
         key = describe_key(request.key)
-        return {"verb": request.verb, "key": key, "request": describe_request(request)}
+        return {
+            "verb": request.verb,
+            "key": key,
+            "request": describe_request(request),
+            "group": request.group,
+            "content": self._call.content.digest,
+            "undecoded": self._call.content.undecoded,
+        }
 
     def _on_response(self, at_ms: float, message: Message) -> None:
         content = message.content
@@ -65,6 +73,8 @@ class KubeRecording(Recorder):
             self._bytes += len(message.wire or b"")
         elif self._exchange is not None:
             self._finish(at_ms, "ok", response="started")
+        elif content is UNREAD:
+            self._on_unread(at_ms)
         elif isinstance(content, Event) and content.type == ERROR:
             self._watch_error = describe_status(self._request, content.object)
         elif isinstance(content, Event):
@@ -74,6 +84,20 @@ class KubeRecording(Recorder):
             )
             self._add(at_ms, "ok", EVENT, key, response=describe_event(content), revision=version)
 
+    def _on_unread(self, at_ms: float) -> None:
+        """One record stands for all unreadable frames of a watch. It is not an event, because a
+        trap cannot count it."""
+        if not self._has_unread:
+            self._has_unread, key = True, describe_key(self._request.key)
+            text = "events of this watch that were not decoded"
+            self._add(at_ms, "ok", DROPPED, key, response=text, undecoded=True)
+
+    def _is_undecoded(self) -> bool:
+        """Whether a part of a call that has succeeded was not read. A page has nothing to read."""
+        if self._request.verb == HTTP:
+            return "upgrade" in self._request.http.headers
+        return self._call.content.undecoded or (self._found is None and self._bytes > 0)
+
     def _on_end(self, at_ms: float, outcome: Outcome, error: str) -> None:
         injected = self._call.injected
         if self._exchange is None:
@@ -81,7 +105,14 @@ class KubeRecording(Recorder):
                 self._end_watch(at_ms, outcome, error)
         elif outcome == "ok":
             version = self._found.version if self._found else 0
-            self._finish(at_ms, outcome, response=self._words(self._found), revision=version)
+            self._finish(
+                at_ms,
+                outcome,
+                response=self._words(self._found),
+                revision=version,
+                unchanged=self._call.is_unchanged(self._found),
+                undecoded=self._is_undecoded(),
+            )
         elif injected:
             lost = self._call.lost
             effect = NOT_SENT if lost is None else WAS_LOST + self._words(lost.content)
@@ -113,4 +144,12 @@ class KubeRecording(Recorder):
             self._traces.end(exchange, at_ms, outcome, **fields)
 
     def _add(self, at_ms: float, outcome: Outcome, verb: str, key: str, **fields: Any) -> None:
-        self._traces.add(self._call.origin, at_ms, outcome, verb=verb, key=key, **fields)
+        self._traces.add(
+            self._call.origin,
+            at_ms,
+            outcome,
+            verb=verb,
+            key=key,
+            group=self._request.group,
+            **fields,
+        )

@@ -16,7 +16,7 @@ from conclave.cluster.traffic.call import Message
 from conclave.cluster.traffic.chain.expiry import Expiry
 from conclave.cluster.traffic.chain.kube_describe import describe_error, describe_key
 from conclave.cluster.traffic.chain.trap import Hold, Trapper
-from conclave.cluster.traffic.kubernetes.call import SUCCESS, KubeCall
+from conclave.cluster.traffic.kube_call import SUCCESS, KubeCall
 from conclave.cluster.traffic.kubernetes.objects import CHANGES, Event, encoding_of, read_event
 from conclave.cluster.traffic.kubernetes.request import LIST
 from conclave.cluster.traffic.kubernetes.status import (
@@ -77,18 +77,24 @@ class KubeHold(Hold):
     def _key_of(self, message: Message) -> str:
         return describe_key(self._request.key)
 
+    def _content_of(self, message: Message) -> str:
+        return self._call.content.digest
+
+    def _is_unchanged(self, response: Message) -> bool:
+        return self._call.is_unchanged(response.content)
+
     def _events_in(self, message: Message) -> Iterable[str]:
         if self._request.verb == WATCH and (event := message.content) and event.type in CHANGES:
             yield describe_key(self._request.key_of(event.object))
 
     def _reject(self, *, again: bool) -> None:
         response = failure(self._request.accepted, INTERNAL_ERROR) if again else TOO_MANY_REQUESTS
-        self._respond("reject", response)
+        self._respond(response)
 
     def _lose(self) -> None:
         if self._request.verb != WATCH:
             self._call.lost = self._response
-            self._respond("lost", failure(self._request.accepted, TIMEOUT))
+            self._respond(failure(self._request.accepted, TIMEOUT))
 
     def _cut(self) -> None:
         """The initial events of a watch have old versions, in any order. So the service may know a
@@ -103,13 +109,13 @@ class KubeHold(Hold):
         self._trapper.expired[self._subject] = expiry
         self._expire(expiry)
 
-    def _respond(self, fault: str, response: Response) -> None:
+    def _respond(self, response: Response) -> None:
         self._call.response = response
-        self._fail(fault, response.status, describe_error(self._request, response, injected=True))
+        self._fail(response.status, describe_error(self._request, response, injected=True))
 
     def _expire(self, expiry: Expiry) -> None:
         call = self._call
-        self._ended, call.injected = True, "gap"
+        self._ended, call.injected = True, self._trapper.fault
         self.inner.cancel()
         if not self._responses:
             call.response, call.in_pieces = watch_head(self._request.accepted), True

@@ -30,6 +30,7 @@ from conclave.cluster.traffic.chain.describe import (
     verb_of,
 )
 from conclave.cluster.traffic.chain.traces import Exchange, Traces, now_ms
+from conclave.cluster.traffic.writes.etcd import content_of, is_unchanged
 from conclave.transport.grpc import Status
 from conclave.transport.grpc.message import Compressed
 
@@ -48,17 +49,19 @@ WAS_LOST: Final = "the lost response was: "
 
 def recording(call: Call, traces: Traces) -> Stage:
     """Return the stage that records a call."""
+    if call.method.request_type is None and call.origin.protocol == "grpc":
+        return UnknownRecording(call, traces)
     return RECORDINGS.get(call.method.name, Recording)(call, traces)
 
 
 class Sent:
     """A request on its way. It is put into words once, when a record needs them."""
 
-    __slots__ = ("_describe", "_words", "exchange", "message", "verb")
+    __slots__ = ("_call", "_describe", "_words", "exchange", "message")
     exchange: Exchange
 
-    def __init__(self, verb: str, message: Message, describe: Callable[[Message], Words]) -> None:
-        self.verb = verb
+    def __init__(self, call: Call, message: Message, describe: Callable[[Message], Words]) -> None:
+        self._call = call
         self.message = message
         self._describe = describe
         self._words: Words | None = None
@@ -72,7 +75,15 @@ class Sent:
 
     def fields(self) -> dict[str, Any]:
         """Return the request's part of its record."""
-        return {"verb": self.verb, "request": self.words.text, **_subject(self.words)}
+        method, words = self._call.method.name, self.words
+        is_page = method.startswith("/")
+        return {
+            "verb": verb_of(method),
+            "request": words.text,
+            "content": content_of(method, self.message, words.key),
+            "undecoded": self._call.upgrades if is_page else self.message.content is None,
+            **_subject(words),
+        }
 
 
 class Recorder(Stage, ABC):
@@ -118,7 +129,7 @@ class Recording(Recorder):
 
     def request(self, message: Message) -> None:
         """Note the request."""
-        sent = Sent(verb_of(self._method), message, self._words_of)
+        sent = Sent(self._call, message, self._words_of)
         sent.exchange = self._traces.begin(self._call.origin, sent.fields)
         self._forgotten += len(self._open) == OPEN_MAX
         self._open.append(sent)
@@ -173,6 +184,10 @@ class Recording(Recorder):
         lease = {"lease": f"{words.lease:x}"} if words.lease else {}
         outcome: Outcome = "error" if words.failed else "ok"
         facts = {"revision": _revision_of(response), "ttl_s": words.ttl_s, **lease}
+        if is_unchanged(self._method, response):
+            facts["unchanged"] = True
+        elif response.content is None and self._call.method.response_type is not None:
+            facts["undecoded"] = True
         self._traces.end(sent.exchange, at_ms, outcome, response=words.text, **facts)
 
     def _read(self, sent: Sent, response: Message) -> Words:
@@ -190,6 +205,15 @@ class Recording(Recorder):
         fields = {"verb": verb, "response": words.text, **_subject(words), **more}
         injected = self._call.injected if verb == END else ""
         self._traces.add(self._call.origin, at_ms, outcome, injected=injected, **fields)
+
+
+class UnknownRecording(Recording):
+    """A member may refuse an unknown method before its first request."""
+
+    def _on_end(self, at_ms: float, outcome: Outcome, error: str) -> None:
+        if not self._open:
+            self._add(at_ms, outcome, verb_of(self._method), Words(error), undecoded=True)
+        super()._on_end(at_ms, outcome, error)
 
 
 class KeepAliveRecording(Recording):
@@ -226,6 +250,8 @@ class ObserveRecording(Recording):
         elif message.content is not None:
             words = describe_response(self._method, message.content, b"")._replace(key=self._key)
             self._add(at_ms, "ok", EVENT, words, revision=_revision_of(message))
+        else:
+            self._add(at_ms, "ok", EVENT, Words(_size_of(message), self._key), undecoded=True)
 
     def _on_end(self, at_ms: float, outcome: Outcome, error: str) -> None:
         if not self._open:
@@ -265,7 +291,7 @@ class WatchRecording(Recording):
 
     def _on_response(self, at_ms: float, message: Message) -> None:
         if (response := message.content) is None:
-            self._add(at_ms, "ok", EVENT, Words(_size_of(message)))
+            self._add(at_ms, "ok", EVENT, Words(_size_of(message)), undecoded=True)
             return
         revision, key = response.header.revision, self._keys.get(response.watch_id, b"")
         if response.created and self._open:

@@ -15,8 +15,9 @@ from conclave.cluster.traffic.chain.record import recording
 from conclave.cluster.traffic.chain.redirect import MEMBER_LIST, Redirect
 from conclave.cluster.traffic.chain.traces import Traces
 from conclave.cluster.traffic.chain.trap import Trapper
-from conclave.cluster.traffic.kubernetes.call import KubeCall
+from conclave.cluster.traffic.kube_call import KubeCall
 from conclave.cluster.traffic.plan import Plan
+from conclave.cluster.traffic.writes.versions import Versions
 
 
 class Chain:
@@ -33,6 +34,7 @@ class Chain:
         self.guard = guard
         self.trapper = trapper
         self.plan = Plan()
+        self.versions = Versions()
         self._injector = injector
         self._scheme = scheme
 

@@ -3,14 +3,7 @@
 The proxy reports the held call. The explorer then acts, for example kills the service, and releases
 the trap. So the explorer knows of a fault before the service can notice it.
 
-    fault          is held                        after the release
-    crash, pause   the response, or the event     it is passed on
-    lost           the response                   the service gets a timeout
-    reject         the request                    it fails, and so do its retries for a time
-    delay          the request, or the event      it is passed on
-    gap            the creation of a watch        etcd gets it. On Kubernetes, its version expires
-                   the event                      the stream ends: no event is dropped from it
-
+`cluster.model.point.EFFECTS` says what is held, and what happens at the release.
 `etcd_trap` and `kube_trap` have the keys and the errors of each API.
 """
 
@@ -21,21 +14,29 @@ import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable
 from functools import partial
-from typing import Final
+from typing import Final, NamedTuple
 
-from conclave.cluster.model.point import Trap
+from conclave.cluster.model.point import Release, Trap
 from conclave.cluster.model.trace import EVENT
 from conclave.cluster.traffic.call import BROKEN, Call, Message, Stage
 from conclave.cluster.traffic.chain.expiry import Expiry
 from conclave.cluster.traffic.chain.traces import now_ms
+from conclave.cluster.traffic.chain.trap_count import Count
 
-AFTER_EFFECT: Final = frozenset({"crash", "pause", "lost"})
-"""Faults that strike when the member has applied the request."""
 WAITS_S: Final = 0.25
 """After this time without a response, a blocking request is taken to wait in the member."""
 HOLD_S: Final = 60.0
 HELD_MAX: Final = 10_000
 """A call is released after that time. It goes on without its fault if this many messages wait."""
+
+
+class Awaited(NamedTuple):
+    """A request with the point's verb and key, whose outcome matters to the trap."""
+
+    trap: Trap
+    count_so_far: Count
+    key: str
+    content: str
 
 
 class Trapper:
@@ -44,13 +45,18 @@ class Trapper:
     def __init__(self, report: Callable[..., None]) -> None:
         self._report = report
         self.trap: Trap | None = None
-        self._seen = 0
+        self._count: Count | None = None
         self._holder: Hold | None = None
-        self._struck = ""
+        self._held_replica = ""
         """The replica whose call was held."""
         self._rejects_until_s = 0.0
         self.expired: dict[object, Expiry] = {}
         """What a `gap` on Kubernetes has left behind, by replica and resource."""
+
+    @property
+    def fault(self) -> str:
+        """The value of `Record.injected` for the errors of this trap."""
+        return self.trap.fault if self.trap else ""
 
     def update(self, trap: Trap | None) -> None:
         """Follow a new plan. A trap that is released before its point is reached never holds."""
@@ -58,13 +64,14 @@ class Trapper:
         is_other = trap is None or known is None or trap.number != known.number
         holder = self._holder
         if is_other:
-            self._seen, self._struck, self._rejects_until_s, self._holder = 0, "", 0.0, None
+            self._count = Count(trap) if trap else None
+            self._held_replica, self._rejects_until_s, self._holder = "", 0.0, None
             self.expired.clear()
             if holder is not None:
                 holder.go_on()
         elif holder is not None and trap is not None and trap.released:
             self._holder = None
-            if trap.fault == "reject":
+            if trap.effect.release is Release.FAIL:
                 self._rejects_until_s = time.monotonic() + trap.reject_ms / 1e3
             holder.release()
 
@@ -72,25 +79,22 @@ class Trapper:
         """Whether the calls of a replica may reach the point."""
         return self.trap is not None and replica in self.trap.replicas
 
-    def reached(self, replica: str, verb: str, keys: Iterable[str]) -> tuple[Trap, str] | None:
-        """Count a request, or the events of a response. At the point, return its trap and key."""
-        trap = self.trap if self.concerns(replica) else None
-        if trap is not None and not trap.released and self._seen < trap.point.occurrence:
-            for key in keys:
-                self._seen += trap.point.fits(verb, key)
-                if self._seen == trap.point.occurrence:
-                    return trap, key
-        return None
+    def counting(self, replica: str, verb: str) -> tuple[Trap, Count] | None:
+        """Return the trap and its count, if it still waits for this verb from this replica."""
+        trap, count = self.trap, self._count
+        if trap is None or count is None or trap.released or count.is_complete:
+            return None
+        return (trap, count) if verb == trap.point.verb and self.concerns(replica) else None
 
     def rejects(self, replica: str, verb: str, key: str) -> bool:
         """Whether a request repeats the one that was rejected a moment ago."""
-        if self.trap is None or replica != self._struck:
+        if self.trap is None or replica != self._held_replica:
             return False
         return time.monotonic() < self._rejects_until_s and self.trap.point.fits(verb, key)
 
     def holds(self, holder: Hold, replica: str, key: str) -> None:
         """Tell the supervisor that a call is held."""
-        self._holder, self._struck = holder, replica
+        self._holder, self._held_replica = holder, replica
         self._report("held", service=replica, key=key, time_ms=now_ms())
 
 
@@ -99,17 +103,28 @@ class Hold(Stage, ABC):
 
     Args:
         blocks: the response may wait for another client.
+        one_request: the call has one request, so its outcome is that of the request.
     """
 
-    def __init__(self, call: Call, trapper: Trapper, verb: str, *, blocks: bool = False) -> None:
+    def __init__(
+        self,
+        call: Call,
+        trapper: Trapper,
+        verb: str,
+        *,
+        blocks: bool = False,
+        one_request: bool = True,
+    ) -> None:
         self._call = call
         self._replica = call.origin.tap.name
         self._verb = verb
         self._blocks = blocks
+        self._one_request = one_request
         self._trapper = trapper
         self._due: tuple[Trap, str] | None = None
         """The point was reached, and the next response is held."""
-        self._fault = ""
+        self._awaited: Awaited | None = None
+        self._release = Release.PASS
         self._inward: list[Callable[[], None]] | None = None
         self._outward: list[Callable[[], None]] | None = None
         """What waits in this direction; None = it is open."""
@@ -128,8 +143,7 @@ class Hold(Stage, ABC):
             if self._trapper.rejects(self._replica, self._verb, key):
                 self._reject(again=True)
                 return
-            if reached := self._trapper.reached(self._replica, self._verb, [key]):
-                self._reach_request(*reached)
+            self._count_request(message, key)
         self._pass(self._inward, partial(self._send, message))
 
     def unread(self, data: bytes) -> None:
@@ -143,22 +157,25 @@ class Hold(Stage, ABC):
     def cancel(self) -> None:
         """A held request is dropped with its call."""
         self._ended = True
+        self._settle(changed=False)
         self.inner.cancel()
 
     def response(self, message: Message) -> None:
         """Hold the response to the point's request, or an event that is the point."""
         self._responses += 1
-        events = self._events_in(message)
-        if reached := self._take_due() or self._trapper.reached(self._replica, EVENT, events):
+        if self._awaited is not None:
+            self._settle(changed=not self._is_unchanged(message))
+        if reached := self._take_due() or self._count_events(message):
             self._response = message
             self._hold_responses(*reached)
         self._pass(self._outward, partial(self.outer.response, message))
 
     def end(self, status: int, text: str) -> None:
         """It must not overtake a held response. An error is a response too, but is never lost."""
+        self._settle(changed=False)
         if status == BROKEN:  # the service's connection ends at once
             self._outward = None
-        elif (due := self._take_due()) and due[0].fault != "lost":
+        elif (due := self._take_due()) and due[0].effect.release is Release.PASS:
             self._hold_responses(*due)
         self._pass(self._outward, partial(self._end, status, text))
 
@@ -166,11 +183,11 @@ class Hold(Stage, ABC):
         """Give the held call the effect of its fault."""
         if self._ended or (self._inward is None and self._outward is None):
             return
-        if self._fault == "reject" and self._inward is not None:
+        if self._release is Release.FAIL and self._inward is not None:
             self._reject(again=False)
-        elif self._fault == "lost":
+        elif self._release is Release.TIME_OUT:
             self._lose()
-        elif self._fault == "gap":
+        elif self._release is Release.END_WATCH:
             self._cut()
         self.go_on()
 
@@ -185,16 +202,48 @@ class Hold(Stage, ABC):
         if waiting:
             self.flush()
 
-    def _reach_request(self, trap: Trap, key: str) -> None:
-        if trap.fault not in AFTER_EFFECT:
-            self._inward = []
-            self._spring(trap, key)
+    def _count_request(self, message: Message, key: str) -> None:
+        counting = self._trapper.counting(self._replica, self._verb)
+        if counting is None or not counting[0].point.fits(self._verb, key):
             return
-        self._due = trap, key
-        if self._blocks and trap.fault != "lost":
-            self._later(WAITS_S, self._spring_while_waiting)
+        trap, count = counting
+        content = self._content_of(message) if trap.content or trap.unlike is not None else ""
+        awaited = Awaited(trap, count, key, content) if trap.changes and self._one_request else None
+        if trap.effect.holds_response:
+            self._awaited = awaited
+            if awaited is None and count.add(content) and count.is_complete:
+                self._due = trap, key
+            if self._blocks and trap.effect.release is Release.PASS:
+                self._later(WAITS_S, self._spring_while_waiting)
+        elif count.add(content):
+            self._awaited = awaited
+            if count.is_complete:
+                self._inward = []
+                self._spring(trap, key)
+
+    def _settle(self, *, changed: bool) -> None:
+        """Apply `Trap.changes`. A trap that holds a response counts the request only now. So a
+        change cannot pass the trap while an earlier write without effect is on its way."""
+        if self._awaited is None:
+            return
+        (trap, count, key, content), self._awaited = self._awaited, None
+        if trap.effect.holds_response:
+            if changed and count.add(content) and count.is_complete:
+                self._due = trap, key
+        elif not changed:
+            count.take_back(content)
+
+    def _count_events(self, message: Message) -> tuple[Trap, str] | None:
+        """At the point, return its trap and key."""
+        if counting := self._trapper.counting(self._replica, EVENT):
+            trap, count = counting
+            for key in self._events_in(message):
+                if trap.point.fits(EVENT, key) and count.add("") and count.is_complete:
+                    return trap, key
+        return None
 
     def _spring_while_waiting(self) -> None:
+        self._settle(changed=True)
         if due := self._take_due():
             self._hold_responses(*due)
 
@@ -208,7 +257,7 @@ class Hold(Stage, ABC):
         self._spring(trap, key)
 
     def _spring(self, trap: Trap, key: str) -> None:
-        self._fault = trap.fault
+        self._release = trap.effect.release
         self._limit = self._later(HOLD_S, self.release)
         self._trapper.holds(self, self._replica, key)
 
@@ -229,14 +278,22 @@ class Hold(Stage, ABC):
     def _send(self, message: Message) -> None:
         self.inner.request(message)
 
-    def _fail(self, fault: str, status: int, text: str) -> None:
+    def _fail(self, status: int, text: str) -> None:
         if not self._ended:
-            self._ended, self._call.injected = True, fault
+            self._ended, self._call.injected = True, self._trapper.fault
             self.refuse(status, text)
 
     @abstractmethod
     def _key_of(self, message: Message) -> str | None:
         """The key of a request as in its record; None = it is not a point."""
+
+    @abstractmethod
+    def _content_of(self, message: Message) -> str:
+        """The digest of a request as in its record."""
+
+    @abstractmethod
+    def _is_unchanged(self, response: Message) -> bool:
+        """Whether the record of the call is `unchanged`."""
 
     @abstractmethod
     def _events_in(self, message: Message) -> Iterable[str]:
@@ -252,4 +309,4 @@ class Hold(Stage, ABC):
 
     @abstractmethod
     def _cut(self) -> None:
-        """Give the held watch, or the watch of the held event, the effect of `gap`."""
+        """Apply `Release.END_WATCH` to the held watch, or to the watch of the held event."""

@@ -46,6 +46,7 @@ class Summary(NamedTuple):
     """Of a Status, like `reason` and `message`."""
     reason: str = ""
     message: str = ""
+    has_finalizers: bool = False
 
 
 class Event(NamedTuple):
@@ -61,6 +62,7 @@ class _Metadata(msgspec.Struct, rename="camel"):
     namespace: str | None = None
     resource_version: str | None = None
     deletion_timestamp: str | None = None
+    finalizers: Any = None
     next_page: str | None = msgspec.field(default=None, name="continue")
 
 
@@ -160,6 +162,7 @@ def _from_json(found: _Object, *, is_list: bool) -> Summary:
         namespace=metadata.namespace or "",
         version=version or version_of(metadata.resource_version),
         deleting=bool(metadata.deletion_timestamp),
+        has_finalizers=bool(metadata.finalizers),
     )
 
 
@@ -177,4 +180,5 @@ def _from_protobuf(wire: bytes | memoryview, *, is_list: bool) -> Summary:
         namespace=metadata.text(3),
         version=version_of(metadata.text(6)),
         deleting=bool(metadata.raw(9)),
+        has_finalizers=bool(metadata.count(14)),
     )

@@ -6,7 +6,8 @@ Source: k8s.io/apimachinery, pkg/runtime/serializer/protobuf and pkg/runtime/gen
 from __future__ import annotations
 
 from collections import defaultdict
-from typing import Final
+from collections.abc import Iterator
+from typing import Final, TypeAlias
 
 MAGIC: Final = b"k8s\0"
 """Precedes the envelope (`runtime.Unknown`), which has the kind of an object and its message."""
@@ -14,6 +15,8 @@ VARINT: Final = 0
 BYTES: Final = 2
 FIXED_SIZES: Final = {1: 8, 5: 4}
 """By wire type."""
+Field: TypeAlias = tuple[int, int | memoryview]
+"""The number of a field, and its value."""
 
 
 class Fields:
@@ -26,22 +29,11 @@ class Fields:
     def __init__(self, wire: bytes | memoryview) -> None:
         self._numbers: dict[int, int] = {}
         self._parts: defaultdict[int, list[memoryview]] = defaultdict(list)
-        view, place = memoryview(wire), 0
-        while place < len(view):
-            tag, place = _read_varint(view, place)
-            number, wire_type = divmod(tag, 8)
-            if wire_type == VARINT:
-                self._numbers[number], place = _read_varint(view, place)
-            elif wire_type == BYTES:
-                size, place = _read_varint(view, place)
-                self._parts[number].append(view[place : place + size])
-                place += size
-            elif wire_type in FIXED_SIZES:
-                place += FIXED_SIZES[wire_type]
+        for number, value in read_fields(memoryview(wire)):
+            if isinstance(value, int):
+                self._numbers[number] = value
             else:
-                raise ValueError(f"unknown wire type {wire_type}")
-        if place > len(view):
-            raise ValueError("the last field is incomplete")
+                self._parts[number].append(value)
 
     def number(self, field: int) -> int:
         """Return an integer."""
@@ -62,6 +54,34 @@ class Fields:
     def message(self, field: int) -> Fields:
         """Return a nested message."""
         return Fields(self.raw(field))
+
+
+def read_fields(view: memoryview) -> Iterator[Field]:
+    """Yield the fields of a message in their order.
+
+    Raises:
+        ValueError: the message is malformed.
+    """
+    place = 0
+    while place < len(view):
+        tag, place = _read_varint(view, place)
+        number, wire_type = divmod(tag, 8)
+        if number >> 29:
+            raise ValueError("a field number is too large")
+        if wire_type == VARINT:
+            value, place = _read_varint(view, place)
+            yield number, value
+        elif wire_type == BYTES:
+            size, place = _read_varint(view, place)
+            yield number, view[place : place + size]
+            place += size
+        elif size := FIXED_SIZES.get(wire_type, 0):
+            yield number, int.from_bytes(view[place : place + size], "little")
+            place += size
+        else:
+            raise ValueError(f"unknown wire type {wire_type}")
+    if place > len(view):
+        raise ValueError("the last field is incomplete")
 
 
 def unwrap(wire: bytes | memoryview) -> tuple[str, Fields]:

@@ -71,13 +71,19 @@ class ApiRequest:
 
     @property
     def is_dry_run(self) -> bool:
-        """Whether nothing is stored. The options of a deletion may be in its body."""
-        in_body = self.http.method == "DELETE" and asks_for_dry_run(self._encoding, self.http.body)
-        return in_body or "dryRun" in self.http.query
+        """Whether nothing is stored. The body of a deletion replaces the options of its query."""
+        if self.http.method == "DELETE" and self.http.body:
+            return asks_for_dry_run(self._encoding, self.http.body)
+        return "dryRun" in self.http.query
+
+    @property
+    def media_type(self) -> str:
+        """The Content-Type without its parameters."""
+        return self.http.headers.get("content-type", "").partition(";")[0].strip().lower()
 
     @property
     def _encoding(self) -> str:
-        return encoding_of(self.http.headers.get("content-type", ""))
+        return encoding_of(self.media_type)
 
     @property
     def accepted(self) -> str:

@@ -257,7 +257,7 @@ def test_client_that_closes_its_sending_side_gets_its_response(proxy):
 
 
 def test_websocket_passes_unread(tmp_path):
-    with by_hand(tmp_path) as (listener, _, service):
+    with by_hand(tmp_path) as (listener, proxy, service):
         service.sendall(b"GET /v3/watch HTTP/1.1\r\nHost: a\r\nUpgrade: websocket\r\n\r\n")
         with listener.accept()[0] as member:
             assert b"connection: Upgrade" in member.recv(1 << 16)
@@ -266,6 +266,7 @@ def test_websocket_passes_unread(tmp_path):
             service.sendall(b"\x81\x00")
 
             assert member.recv(2) == b"\x81\x00"
+            assert proxy.until("http").undecoded
 
 
 @pytest.mark.parametrize(

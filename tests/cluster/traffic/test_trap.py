@@ -224,6 +224,65 @@ def test_requests_count_as_in_the_trace(proxy, service, later):
     assert [each.key for each in proxy.records() if point.fits(each.verb, each.key)][2] == "a/3"
 
 
+def delete(service, key):
+    return call(service, "/etcdserverpb.KV/DeleteRange", rpc.DeleteRangeRequest(key=key))
+
+
+def test_trap_with_a_content_counts_only_that_write(proxy, service, later):
+    put(service, b"k0", value=b"1")
+    proxy.set_trap("delay", "put", "*", 2, content=proxy.until("put").content)
+    for value in (b"2", b"1", b"3"):
+        put(service, value=value)
+
+    later(put, service, b"k9", value=b"1")
+
+    assert held(proxy) == "k9"
+    first, *_, last = of_verb(proxy, "put")
+    assert (last.outcome, last.content) == ("pending", first.content)
+
+
+@pytest.mark.parametrize("fault", ["delay", "crash"])
+def test_trap_counts_each_new_content_once(proxy, service, later, fault):
+    put(service, value=b"known")
+    proxy.set_trap(fault, "put", "*", 2, unlike=(proxy.until("put").content,), changes=True)
+    assert put(service, value=b"second", lease=0xAB) is not None
+    for value in (b"known", b"first", b"first"):
+        put(service, value=value)
+
+    later(put, service, b"k9", value=b"second")
+
+    assert held(proxy) == "k9"
+
+
+@pytest.mark.parametrize(("fault", "key"), [("lost", "b"), ("crash", "b"), ("reject", "none2")])
+def test_write_without_effect_does_not_count(proxy, service, direct, later, fault, key):
+    write(direct, b"a", b"b")
+    proxy.set_trap(fault, "delete", "*", 2, changes=True)
+
+    later(lambda: [delete(service, each) for each in (b"none1", b"a", b"none2", b"b")])
+
+    assert held(proxy) == key
+    assert [each.unchanged for each in of_verb(proxy, "delete")[:2]] == [True, False]
+
+
+def test_transaction_is_unchanged_if_its_branch_writes_nothing(proxy, service):
+    nested = {"request_txn": {"success": [{"request_put": {"key": b"k"}}]}}
+    create = rpc.TxnRequest(compare=[{"key": b"k", "version": 0}], success=[nested])
+
+    for _ in range(2):
+        call(service, "/etcdserverpb.KV/Txn", create)
+
+    assert [each.unchanged for each in of_verb(proxy, "txn")] == [False, True]
+
+
+@GRPC
+def test_unknown_method_is_undecoded_and_a_page_is_not(proxy, service):
+    service.raw("/etcdserverpb.KV/Guess", b"x", timeout=DEADLINE_S)
+    proxy.post("/version", None)
+
+    assert {it.verb: it.undecoded for it in proxy.records()} == {"guess": True, "http": False}
+
+
 def test_events_count_as_in_the_trace(proxy, service, direct):
     """The trace has only the first events of a large response."""
     write(direct, *(b"k%d" % number for number in range(EVENTS_MAX + 5)))
@@ -251,6 +310,7 @@ def test_event_that_is_too_large_to_decode_has_no_key_as_in_the_trace(proxy, dir
         assert held(proxy) == ""
         proxy.release_trap()
         assert (keys_of(watching, 1), proxy.until("event").key) == ([b"k"], "")
+        assert proxy.until("event").undecoded
 
 
 def test_trap_of_another_service_has_no_effect(proxy, service):

@@ -6,8 +6,8 @@
     a stream   an empty one for the head, then the pieces          0
     an error   none                                                its HTTP status
 
-A frame has an `Event`, unless it is a bookmark, an initial event, or unreadable. A body that is too
-large to read is a stream.
+A frame has an `Event`, unless it is a bookmark or an initial event. An unreadable frame has
+`UNREAD`. A body that is too large to read is a stream.
 """
 
 from __future__ import annotations
@@ -17,10 +17,15 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from conclave.cluster.traffic.call import Call
+from conclave.cluster.traffic.kubernetes.objects import Event, Summary
 from conclave.cluster.traffic.kubernetes.request import ApiRequest
 from conclave.cluster.traffic.kubernetes.status import Response
+from conclave.cluster.traffic.writes.kube import Content, content_of
+from conclave.cluster.traffic.writes.versions import Known, is_unchanged
 
 SUCCESS: Final = 0
+SWITCHING_PROTOCOLS: Final = 101
+UNREAD: Final = Event("", Summary())
 
 
 @dataclass(slots=True, kw_only=True)
@@ -34,3 +39,17 @@ class KubeCall(Call):
     """Set before the first message of the response, and before an error."""
     in_pieces: bool = False
     """The messages are parts of the body, and leave as they arrive."""
+    known: Known = field(default_factory=Known)
+    _content: Content | None = None
+
+    @property
+    def content(self) -> Content:
+        """The content of the request. It is computed once."""
+        if self._content is None:
+            self._content = content_of(self.request)
+        return self._content
+
+    def is_unchanged(self, found: Summary | None) -> bool:
+        """Whether this response shows that a write has changed nothing."""
+        has_created = self.response.status == 201 and not self.request.is_dry_run
+        return not has_created and is_unchanged(self.request, found, self.known)
