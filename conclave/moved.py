@@ -121,6 +121,11 @@ _PACKAGES = {
     ("tools.drill.probe", "tools.drill.probe"): (
         "crew=clients ending=final_read link=connection mix=operations pace=rate"
     ),
+    ("tools.explore.plan", "tools.explore.plan"): "trial=planned_run trials=choice",
+    ("tools.explore.run", "tools.explore.run"): "fault=injector patience=limits runs=backend",
+    ("tools.explore.run", "tools.explore.backend.kube"): (
+        "activity client comparison control_plane elections store wait"
+    ),
     (
         "tools.etcd",
         "tools.etcd",

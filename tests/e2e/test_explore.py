@@ -17,16 +17,16 @@ import pytest
 from conclave.cluster.model.trace import CONNECT, DISCONNECT
 from conclave.tools.drill.plan.file import read_drill
 from conclave.tools.drill.plan.service import ServicePlan
+from conclave.tools.explore.backend.choose import backend_for
+from conclave.tools.explore.plan.choice import Choice
+from conclave.tools.explore.plan.planned_run import PlannedRun, read_name
 from conclave.tools.explore.plan.scenario import from_drill, from_job
-from conclave.tools.explore.plan.trial import Trial, read_name
-from conclave.tools.explore.plan.trials import Choice
 from conclave.tools.explore.result import RunResult, StepBegin
-from conclave.tools.explore.run.fault import FAULT_S
-from conclave.tools.explore.run.patience import TTL_MAX_S
-from conclave.tools.explore.run.run import RunOrder
-from conclave.tools.explore.run.runs import Runs
+from conclave.tools.explore.run.run import perform_run
 from conclave.tools.explore.run.workspace import open_workspace
 from conclave.tools.explore.search import CLEAN_RUNS, Search
+from conclave.tools.explore.spec import RunSpec
+from conclave.tools.explore.waits import FAULT_S, TTL_MAX_S
 from tests.cluster.traffic.test_connection import wait_until
 from tests.support import explored_program
 from tests.support.conclave_process import DEADLINE_S, ConclaveHome
@@ -96,8 +96,8 @@ def perform(workspace):
     def perform(name, app, *steps, final_checks=()):
         scenario = from_drill(read_drill(drill_text(app, *steps), "a.json", {}), {})
         clean = replace(SLOW_RUN, final_checks=final_checks)
-        order = RunOrder(clean=clean, trial=Trial(*read_name(name)), patient=True)
-        return Runs(scenario, workspace).perform(order)
+        spec = RunSpec(clean=clean, planned=PlannedRun(*read_name(name)), long_wait=True)
+        return perform_run(backend_for(scenario, workspace), spec)
 
     return perform
 
@@ -109,7 +109,7 @@ def search(workspace):
     def search(app, *steps, only=()):
         scenario = from_drill(read_drill(drill_text(app, *steps), "a.json", {}), {})
         choice = Choice(only=[read_name(each) for each in only])
-        return Search(scenario, workspace, choice, str).run()
+        return Search(backend_for(scenario, workspace), choice, str).run()
 
     return search
 
@@ -134,7 +134,7 @@ def explore(home, *arguments):
 def test_crash_strikes_between_two_writes(perform):
     run = perform("crash at app put a", server(), once(ask("put:a,put:b")), {"exec": ask("get:a")})
 
-    assert (run.symptom, run.strike.key) == (None, "a")
+    assert (run.symptom, run.injection.key) == (None, "a")
     assert [each[:2] for each in outcomes(run)] == [("put", "a"), ("range", "a")]
 
 
@@ -173,7 +173,7 @@ def test_gap_ends_a_watch_and_compacts_its_event(perform):
     old = f"{PROGRAM} at:2 2>&1 | grep -q compacted"
     run = perform("gap at app event a", server("watch:a"), {"exec": ask("put:a")}, {"expect": old})
 
-    assert (run.symptom, run.strike.key, requests(run, "event")) == (None, "a", [])
+    assert (run.symptom, run.injection.key, requests(run, "event")) == (None, "a", [])
     assert [each.injected for each in requests(run, "end")] == ["gap"]
 
 
@@ -182,7 +182,7 @@ def test_pause_lasts_until_the_lease_has_expired(perform):
 
     run = perform("pause at app put a", server(), *steps)
 
-    assert (run.symptom, run.repeated, run.strike.key) == (None, {}, "a")
+    assert (run.symptom, run.repeated, run.injection.key) == (None, {}, "a")
 
 
 def test_service_is_down_during_one_step(perform):
@@ -190,7 +190,7 @@ def test_service_is_down_during_one_step(perform):
 
     run = perform("down at app step 1", server(), *steps)
 
-    assert (run.symptom, run.strike.replica) == (None, "app")
+    assert (run.symptom, run.injection.replica) == (None, "app")
     assert outcomes(run) == [("put", "b", "ok")]
 
 
@@ -216,7 +216,7 @@ def test_step_that_hangs_fails_its_run(perform):
 
     run = perform("lost at app put a", server(), {"exec": ask("put:a")}, hanging)
 
-    assert (run.symptom.kind, run.symptom.text, run.strike.key) == ("hangs", "step 2 hangs", "a")
+    assert (run.symptom.kind, run.symptom.text, run.injection.key) == ("hangs", "step 2 hangs", "a")
 
 
 def test_service_that_exits_after_the_fault_is_restarted(perform):
@@ -283,7 +283,7 @@ def test_failure_that_time_alone_causes_is_not_a_finding(workspace, tmp_path):
     scenario = from_job(ServicePlan(run=shlex.join(["sh", "-c", script])), {})
     choice = Choice(only=[read_name("delay at app put a")])
 
-    report = Search(scenario, workspace, choice, str).run()
+    report = Search(backend_for(scenario, workspace), choice, str).run()
 
     (run,) = report.runs
     assert (report.exit_code, report.findings, run.outcome) == (0, (), "flaky")
@@ -311,8 +311,8 @@ def test_run_does_not_wait_for_a_lease_that_is_renewed_replaced_or_left(perform,
 
     run = perform("reject at app keep-alive", app, {"exec": ask("lease:mine")}, struck, *more)
 
-    assert (run.symptom, run.strike.replica) == (None, "app")
-    assert run.ended_ms - run.strike.time_ms < 1e3 * TTL_MAX_S / 2
+    assert (run.symptom, run.injection.replica) == (None, "app")
+    assert run.ended_ms - run.injection.time_ms < 1e3 * TTL_MAX_S / 2
 
 
 def test_crash_leaves_a_long_lease_that_was_never_renewed(perform):
@@ -335,7 +335,7 @@ def test_marker_that_a_job_leaves_is_not_revoked(workspace):
     scenario = from_job(ServicePlan(run=shlex.join(["sh", "-c", script])), {})
     choice = Choice(only=[read_name("crash at app put a")])
 
-    report = Search(scenario, workspace, choice, str).run()
+    report = Search(backend_for(scenario, workspace), choice, str).run()
 
     assert (report.reason, [each.outcome for each in report.runs]) == ("", ["passed"])
 

@@ -30,20 +30,20 @@ from conclave.tools.bench.errors import BenchFailed
 from conclave.tools.bench.explore_kube import measure_kubernetes
 from conclave.tools.bench.explore_timing import Result, Timed, result_of, timed
 from conclave.tools.drill.plan.service import ServicePlan
+from conclave.tools.explore.backend.choose import backend_for
+from conclave.tools.explore.plan.planned_run import PlannedRun
 from conclave.tools.explore.plan.scenario import PROGRAM, Function, from_program
-from conclave.tools.explore.plan.trial import Trial
-from conclave.tools.explore.run.run import RunOrder
-from conclave.tools.explore.run.runs import Runs
 from conclave.tools.explore.run.workspace import open_workspace
+from conclave.tools.explore.spec import RunSpec
 from conclave.tools.kube.control_plane.programs import NoProgram
 
 SCHEMA: Final = "conclave/bench-explore.v1"
 RUN_MS_MAX: Final = 500.0
 IN_STEP: Final = Point(PROGRAM, "put", "key", 2)
-TRIALS: Final[Mapping[str, Trial | None]] = {
+RUNS: Final[Mapping[str, PlannedRun | None]] = {
     "clean run": None,
-    "run with the fault lost": Trial("lost", IN_STEP),
-    "run with the fault crash": Trial("crash", IN_STEP),
+    "run with the fault lost": PlannedRun("lost", IN_STEP),
+    "run with the fault crash": PlannedRun("crash", IN_STEP),
 }
 """The program has no lease, so a crash does not wait for an expiry."""
 
@@ -65,13 +65,13 @@ def measure_runs(rounds: int) -> list[Result]:
     program = Path(__file__).with_name("explored_program.py")
     plan = ServicePlan(run=shlex.join([sys.executable, "-I", "-S", str(program), PORT]))
     scenario = from_program(plan, {"the step": Function(act=use_program)}, {})
-    times: dict[str, list[Timed]] = {title: [] for title in TRIALS}
+    times: dict[str, list[Timed]] = {title: [] for title in RUNS}
     with open_workspace() as workspace:
-        runs = Runs(scenario, workspace)
-        clean, first_time = timed(runs, RunOrder())
+        backend = backend_for(scenario, workspace)
+        clean, first_time = timed(backend, RunSpec())
         for _ in range(rounds):
-            for title, trial in TRIALS.items():
-                times[title].append(timed(runs, RunOrder(clean=clean, trial=trial))[1])
+            for title, planned in RUNS.items():
+                times[title].append(timed(backend, RunSpec(clean=clean, planned=planned))[1])
     first = result_of("first run of a search", [first_time], None)
     return [first, *(result_of(*each, RUN_MS_MAX) for each in times.items())]
 

@@ -17,10 +17,10 @@ from conclave.tools.bench.explore_timing import Result, result_of, timed
 from conclave.tools.drill.plan.drill import KubernetesPlan
 from conclave.tools.drill.plan.service import ServicePlan
 from conclave.tools.drill.plan.step import Exec, Step
+from conclave.tools.explore.backend.choose import backend_for
 from conclave.tools.explore.plan.scenario import from_program
-from conclave.tools.explore.run.run import RunOrder
-from conclave.tools.explore.run.runs import Runs
 from conclave.tools.explore.run.workspace import open_workspace
+from conclave.tools.explore.spec import RunSpec
 from conclave.tools.kube.control_plane.programs import folders, require
 
 RUN_MS_MAX: Final = 1_500.0
@@ -43,9 +43,9 @@ def measure_kubernetes(rounds: int) -> list[Result]:
     steps: dict[str, Step] = {each: Exec(command=f"{kubectl} {each}") for each in STEPS}
     plan = ServicePlan(run=shlex.join(python_command(CONTROLLER)))
     scenario = from_program(plan, steps, {}, kubernetes=KubernetesPlan())
-    with open_workspace() as workspace, closing(Runs(scenario, workspace)) as runs:
-        clean, first = timed(runs, RunOrder(), without_steps=True)
-        later = [timed(runs, RunOrder(clean=clean), without_steps=True)[1] for _ in range(rounds)]
+    with open_workspace() as workspace, closing(backend_for(scenario, workspace)) as backend:
+        clean, first = timed(backend, RunSpec(), without_steps=True)
+        later = [timed(backend, RunSpec(clean=clean), without_steps=True)[1] for _ in range(rounds)]
     return [
         result_of("Kubernetes: first run", [first], None),
         result_of("Kubernetes: clean run", later, RUN_MS_MAX),

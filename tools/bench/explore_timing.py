@@ -11,8 +11,9 @@ import msgspec
 from conclave.tools.bench.errors import BenchFailed
 from conclave.tools.bench.report import percentile_ms
 from conclave.tools.explore.result import RunResult
-from conclave.tools.explore.run.run import RunOrder
-from conclave.tools.explore.run.runs import Runs
+from conclave.tools.explore.run.backend import Backend
+from conclave.tools.explore.run.run import perform_run
+from conclave.tools.explore.spec import RunSpec
 
 
 class Result(msgspec.Struct, frozen=True, kw_only=True):
@@ -63,20 +64,22 @@ def others_s(run: RunResult) -> float:
         next((each.time_ms - at_ms for each in run.records if each.time_ms > at_ms), 0.0)
         for at_ms, _ in run.starts
     )
-    return sum(starts_ms) / 1e3 + (run.strike.lasted_s if run.strike else 0.0)
+    return sum(starts_ms) / 1e3 + (run.injection.lasted_s if run.injection else 0.0)
 
 
-def timed(runs: Runs, order: RunOrder, *, without_steps: bool = False) -> tuple[RunResult, Timed]:
+def timed(
+    backend: Backend, spec: RunSpec, *, without_steps: bool = False
+) -> tuple[RunResult, Timed]:
     """Perform a run, and return it with its times.
 
     Raises:
-        BenchFailed: it has failed, or its fault has not struck.
+        BenchFailed: it has failed, or its fault was not injected.
     """
     began_s = time.perf_counter()
-    run = runs.perform(order)
+    run = perform_run(backend, spec)
     took_s = time.perf_counter() - began_s
     if run.symptom is not None:
         raise BenchFailed("\n".join([run.symptom.text, *run.symptom.detail]))
-    if order.trial is not None and run.strike is None:
-        raise BenchFailed(f"the fault was not injected: {order.trial}")
-    return run, Timed(took_s, took_s - others_s(run) - run.steps_s * without_steps)
+    if spec.planned is not None and run.injection is None:
+        raise BenchFailed(f"the fault was not injected: {spec.planned}")
+    return run, Timed(took_s, took_s - others_s(run) - (run.steps_s if without_steps else 0.0))

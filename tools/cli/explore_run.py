@@ -19,8 +19,10 @@ from conclave.tools.cli.explore_scenario import command_line, scenario_of
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session
 from conclave.tools.drill.run.secret import naming_variables
-from conclave.tools.explore.plan.trial import read_fault, read_name
-from conclave.tools.explore.plan.trials import Choice
+from conclave.tools.explore.backend.choose import backend_for
+from conclave.tools.explore.faults.table import read_fault
+from conclave.tools.explore.plan.choice import Choice
+from conclave.tools.explore.plan.planned_run import read_name
 from conclave.tools.explore.report import Finding, SearchReport
 from conclave.tools.explore.run.workspace import open_workspace
 from conclave.tools.explore.search import Listener, Search
@@ -85,7 +87,9 @@ def explore(
         scenario = scenario_of(file, program, options, workspace)
         require_report_files(file, options)
         with naming_variables(scenario.drill):
-            search = Search(scenario, workspace, choice, command_for, Terminal(session, bar))
+            search = Search(
+                backend_for(scenario, workspace), choice, command_for, Terminal(session, bar)
+            )
         try:
             with naming_variables(scenario.drill), bar:
                 report = search.run(for_s=for_s, only_list=options["only_list"])
@@ -186,7 +190,7 @@ def failure_of(report: SearchReport, session: Session, options: Mapping[str, Any
     cause, code = "\n".join(causes) if session.json else "", Exit(report.exit_code)
     if report.outcome == "inconclusive":
         return Failure("the search is inconclusive", code=code, cause=cause, hint=report.hint)
-    traces = "rerun with --html FILE to see the full traces" * (not options["html"])
+    traces = "" if options["html"] else "rerun with --html FILE to see the full traces"
     return Failure(
         f"{report.name} has {counted(len(report.findings), 'finding')}",
         code=code,

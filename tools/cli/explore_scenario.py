@@ -23,6 +23,7 @@ from conclave.tools.drill.plan.step import Exec, Expect, Step
 from conclave.tools.drill.run.secret import naming_variables
 from conclave.tools.explore.plan.scenario import Scenario, from_drill, from_job, from_program
 from conclave.tools.explore.run.workspace import OF_CLUSTER, Workspace
+from conclave.tools.explore.waits import READY_MS
 from conclave.tools.settings.quantity import format_duration
 from conclave.tools.settings.service_declaration import check_keys
 
@@ -113,7 +114,7 @@ def _of_program(
             plan, settings, setup=setup, check=check, timeout_ms=timeout_ms, kubernetes=kubernetes
         )
     if options["ready"]:
-        ready = ReadyPlan(**check_keys(options["ready"]), timeout_ms=30_000.0)
+        ready = ReadyPlan(**check_keys(options["ready"]), timeout_ms=READY_MS)
         plan = msgspec.structs.replace(plan, ready=ready)
     steps: dict[str, Step] = {"the scenario": Exec(command=options["scenario"], **limit)}
     steps |= {} if check is None else {"the expectation": check}

@@ -3,16 +3,18 @@ the API server of Kubernetes.
 
     3 clean runs ──► points ──► one run for each fault at each point ──► confirm ──► findings
 
+    search     the loop, which performs the runs that `plan/` and `confirm` ask for
     plan/      the scenario, its points, and the runs that follow from them. Pure
+    faults/    one module for each fault: where it applies, what it does, and its words
+    confirm    turns the results of runs into verdicts. Pure
+    run/       one run: the services, the steps, and at most one fault. Its input is a `spec`, and
+               its output a `result`
+    backend/   provides the server of a run: etcd, or Kubernetes. `server` has their properties
     objects/   compares the objects of Kubernetes with those of clean runs. Pure
-    run/       one run: a new cluster or a restored control plane, the services, the steps, and
-               at most one fault
-    result     what one run has shown
-    search     all runs of a search, and the confirmation of failures
-    notes      what a search has not tested, and what else its user should know
+    waits      all time limits, with their reasons
     finding    explains a confirmed failure by the requests around its fault
-    report     the result of a search
-    view/      the report as text, HTML and JUnit XML
+    notes      what a search has not tested, and what else its user should know
+    report     the result of a search, which `view/` shows as text, HTML and JUnit XML
 
 The proxy holds the request at a point (`cluster.traffic.chain.trap`). Services and steps are those
 of `tools.drill`.

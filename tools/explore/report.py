@@ -11,9 +11,9 @@ import msgspec
 
 from conclave.cluster.model.point import Point
 from conclave.cluster.model.trace import Record
+from conclave.tools.explore.faults.fault import FaultName
 from conclave.tools.explore.objects.compare import Difference
 from conclave.tools.explore.objects.expected import Mask
-from conclave.tools.explore.plan.trial import Fault
 from conclave.tools.explore.result import SymptomKind
 
 SCHEMA: Final = "conclave/explore.v1"
@@ -33,11 +33,11 @@ class RunRow(msgspec.Struct, frozen=True, kw_only=True):
 
     name: str
     """As `--only` takes it."""
-    fault: Fault
+    fault: FaultName
     point: Point
     outcome: RunOutcome = "left"
     """`failed`: it shows a finding. `flaky`: it has failed, and that was not confirmed.
-    `not-reached`: the fault did not strike. `left`: it was not run."""
+    `not-reached`: the fault was not injected. `left`: it was not run."""
     note: str = ""
     """Why it has this outcome; may be empty if it has passed. If it is flaky, a second line has
     the command that repeats it."""
@@ -92,11 +92,15 @@ class Finding(msgspec.Struct, frozen=True, kw_only=True):
     """What was seen, such as a command and the end of its output."""
     excerpt: tuple[ExcerptLine, ...]
     log: tuple[str, ...]
-    """The last lines that the struck replica has printed."""
+    """The last lines that the affected replica has printed."""
     failed_runs: int
-    """How often the run was performed. It has failed each time."""
+    """Those of `fault_runs` that have failed."""
+    fault_runs: int = 0
+    """How often the fault was injected; 0 = as often as it has failed."""
     clean_runs: int
-    """Runs without a fault, which have all passed."""
+    """Runs without a fault that the search had performed."""
+    failed_clean_runs: int = 0
+    """Those of `clean_runs` that have failed in the same way."""
     also: tuple[str, ...] = ()
     """Other runs that have failed with the same symptom. They were not repeated."""
     command: str

@@ -1,32 +1,19 @@
-"""What one run has shown: whether its fault struck, what failed, and the requests."""
+"""What one run has shown: whether its fault was injected, what failed, and the requests."""
 
 from __future__ import annotations
 
-import re
 from bisect import bisect_right
-from collections.abc import Iterable
 from dataclasses import dataclass, field
 from itertools import takewhile
-from typing import Final, Literal, NamedTuple, TypeAlias
+from typing import Literal, NamedTuple, TypeAlias
 
 from conclave.cluster.model.trace import (
-    CONNECT,
-    DISCONNECT,
-    END,
-    HTTP,
-    KEEP_ALIVE,
-    KUBERNETES,
-    PROGRESS,
     Record,
 )
 from conclave.tools.explore.objects.compare import Difference
+from conclave.tools.explore.records import count_requests, without_numbers
 from conclave.tools.terminal.view.trace_marks import Mark
 
-ROUTINE: Final = frozenset({CONNECT, DISCONNECT, KEEP_ALIVE, PROGRESS})
-"""Verbs of records that come with time, and say little about what a program does."""
-LEASES: Final = "leases"
-EVENTS: Final = "events"
-"""The same among the resources of Kubernetes."""
 SymptomKind: TypeAlias = Literal[
     "fails",
     "hangs",
@@ -59,7 +46,7 @@ class Symptom(NamedTuple):
         return self.kind if self.kind == "objects" else self.text, without_numbers(self.output)
 
     def repeats(self, other: Symptom) -> bool:
-        """Whether another run of the same trial has failed in this way."""
+        """Whether another run of the same name has failed in this way."""
         if self.kind == other.kind == "objects":
             return self.output.splitlines()[0] == other.output.splitlines()[0]
         return self.text == other.text
@@ -74,14 +61,16 @@ class Failed(Exception):
 
 
 @dataclass(slots=True)
-class Strike:
-    """The fault of a run has struck."""
+class Injection:
+    """The fault of a run was injected."""
 
     replica: str
     time_ms: float
     """In milliseconds since 1970, as in a trace."""
     key: str = ""
     lasted_s: float = 0.0
+    missed: str = ""
+    """How the request differs from the planned one; "" = it is the planned one."""
 
 
 class OwnExit(NamedTuple):
@@ -125,8 +114,8 @@ class RunResult:
     """One run. Its texts may contain the values of variables."""
 
     symptom: Symptom | None = None
-    """None = it has passed, or its fault has not struck."""
-    strike: Strike | None = None
+    """None = it has passed, or its fault was not injected."""
+    injection: Injection | None = None
     steps: list[StepBegin] = field(default_factory=list)
     steps_s: float = 0.0
     """The duration of the steps, without the waits between them."""
@@ -151,8 +140,8 @@ class RunResult:
     mismatch: Mismatch | None = None
     creations: list[tuple[str, int, int]] = field(default_factory=list)
     """Objects that were created more or less often than in the clean runs, with both numbers."""
-    uses_etcd: bool = False
-    """On Kubernetes: a service has sent requests to etcd too. They are not among the records."""
+    other_records: list[Record] = field(default_factory=list)
+    """Requests to a server that the search does not explore. They are not among `records`."""
 
     def step_at(self, time_ms: float) -> int:
         """Return the number of the step that was running; 0 = the services were starting."""
@@ -169,26 +158,3 @@ class RunResult:
         return count_requests(
             takewhile(lambda it: not self.step_at(it.time_ms), self.records), replica
         )
-
-
-def count_requests(records: Iterable[Record], replica: str) -> int:
-    """Return the number of a replica's records, without connections and keep-alives."""
-    return sum(each.service == replica and not is_routine(each) for each in records)
-
-
-def resource_of(record: Record) -> str:
-    """Return the resource of a request to Kubernetes, such as `pods`; "" = it went to etcd."""
-    return record.key.partition("/")[0] if record.protocol == KUBERNETES else ""
-
-
-def is_routine(record: Record) -> bool:
-    """Whether a record comes with time, and says little about what a program does."""
-    if record.protocol != KUBERNETES:
-        return record.verb in ROUTINE
-    is_plain = record.verb == HTTP or (record.verb == END and record.outcome != "error")
-    return is_plain or record.verb in ROUTINE or resource_of(record) in (LEASES, EVENTS)
-
-
-def without_numbers(text: str) -> str:
-    """Return a text without what differs between runs: IDs, revisions, ports and times."""
-    return re.sub(r"[\w.:-]+", lambda word: "0" if re.search(r"\d", word[0]) else word[0], text)

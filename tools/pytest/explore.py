@@ -9,7 +9,7 @@ import shlex
 import warnings
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
-from typing import Any, Final, TypeAlias
+from typing import Any, TypeAlias
 
 import pytest
 from msgspec import structs
@@ -25,6 +25,10 @@ from conclave.tools.drill.errors import ExecFailed
 from conclave.tools.drill.plan.drill import KubernetesPlan
 from conclave.tools.drill.plan.service import ServicePlan
 from conclave.tools.drill.plan.step import Exec, Expect, Step
+from conclave.tools.explore.backend.choose import backend_for
+from conclave.tools.explore.faults.table import read_fault
+from conclave.tools.explore.plan.choice import Choice
+from conclave.tools.explore.plan.planned_run import read_name
 from conclave.tools.explore.plan.scenario import (
     PROGRAM,
     ExpectFunction,
@@ -33,19 +37,17 @@ from conclave.tools.explore.plan.scenario import (
     from_job,
     from_program,
 )
-from conclave.tools.explore.plan.trial import read_fault, read_name
-from conclave.tools.explore.plan.trials import Choice
 from conclave.tools.explore.report import SearchReport
 from conclave.tools.explore.run.workspace import open_workspace
 from conclave.tools.explore.search import Search
 from conclave.tools.explore.view.text import finding_lines, summary_lines
+from conclave.tools.explore.waits import READY_MS
 from conclave.tools.settings.service_declaration import plan_of
 
 Words: TypeAlias = str | Sequence[str | os.PathLike[str]]
 Use: TypeAlias = Callable[[Cluster, ServiceHandle], object]
 KubeStep: TypeAlias = str | Callable[..., object]
 KubeSteps: TypeAlias = KubeStep | Iterable[KubeStep]
-READY_S: Final = 30.0
 
 
 class SearchFailed(AssertionError):
@@ -64,7 +66,10 @@ def service_plan(command: Words, keys: Mapping[str, Any]) -> ServicePlan:
         BadRequest: a key is unknown, or its value cannot be read.
     """
     run = command if isinstance(command, str) else shlex.join(os.fspath(it) for it in command)
-    usual = {"ready": f"tcp://127.0.0.1:{PORT}" if PORT in run else None, "ready_timeout": READY_S}
+    usual = {
+        "ready": f"tcp://127.0.0.1:{PORT}" if PORT in run else None,
+        "ready_timeout": READY_MS / 1e3,
+    }
     directory = os.fspath(keys.get("directory", "."))
     given = {**usual, **keys, "run": run, "directory": directory}
     return plan_of(PROGRAM, given, lambda duration: 1e3 * seconds(duration))
@@ -163,7 +168,7 @@ def search(
 ) -> SearchReport:
     """Perform a search, on the control plane of a test if there is one."""
     with open_workspace() as workspace:
-        return Search(scenario, workspace, choice, _repeats, kube=kube).run()
+        return Search(backend_for(scenario, workspace, kube), choice, _repeats).run()
 
 
 def require_pass(report: SearchReport) -> None:

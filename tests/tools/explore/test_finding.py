@@ -4,10 +4,11 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
+from conclave.tools.explore.confirm import RunCounts
 from conclave.tools.explore.finding import TRACE_AFTER, TRACE_BEFORE, Explanation
-from conclave.tools.explore.plan.trial import Trial, read_name
+from conclave.tools.explore.plan.planned_run import PlannedRun, read_name
 from conclave.tools.explore.report import RunRow, SearchReport
-from conclave.tools.explore.result import LongLeases, OwnExit, Strike, Symptom
+from conclave.tools.explore.result import Injection, LongLeases, OwnExit, Symptom
 from conclave.tools.explore.view.text import LISTED_MAX, finding_lines, summary_lines
 from conclave.tools.terminal.view.trace_marks import Mark
 from tests.tools.explore.recorded import SECRET, record, run_of, scenario_of
@@ -21,9 +22,11 @@ FAILS = Symptom("fails", "step 2 fails", ("expect: total", "exit code 1"))
 
 
 def finding_of(name, records, *, clean=CLEAN, key="bank/a", at_ms=12.2, symptom=FAILS, **more):
-    run, strike = run_of(records, (10, 20), **more), Strike("app", at_ms, key)
-    explained = Explanation(SCENARIO, Trial(*read_name(name)), run, strike, run_of(clean, (10, 20)))
-    return explained.finding(1, symptom, failed_runs=3, clean_runs=4, command="conclave explore")
+    run, injection = run_of(records, (10, 20), **more), Injection("app", at_ms, key)
+    explained = Explanation(
+        SCENARIO, PlannedRun(*read_name(name)), run, injection, run_of(clean, (10, 20))
+    )
+    return explained.finding(1, symptom, RunCounts(3, 3, 0, 4), "conclave explore")
 
 
 def roles(finding):

@@ -87,7 +87,7 @@ def complete_faults(
     ctx: click.Context, param: click.Parameter, incomplete: str
 ) -> list[CompletionItem]:
     """Complete the names of faults, also after a comma."""
-    from conclave.tools.explore.plan.trial import FAULTS
+    from conclave.tools.explore.faults.table import FAULTS
 
     *before, last = incomplete.split(",")
     fitting = (each for each in FAULTS if each.startswith(last) and each not in before)

@@ -18,13 +18,8 @@ from typing import Final, NamedTuple
 from conclave.cluster.model import trace
 from conclave.cluster.model.point import ANY, Point, escaped
 from conclave.cluster.model.trace import Record
-from conclave.tools.explore.result import (
-    EVENTS,
-    LEASES,
-    RunResult,
-    resource_of,
-    without_numbers,
-)
+from conclave.tools.explore.records import EVENTS, LEASES, resource_of, without_numbers
+from conclave.tools.explore.result import RunResult
 
 NOT_POINTS: Final = frozenset(
     {trace.CONNECT, trace.DISCONNECT, trace.END, trace.PROGRESS, trace.DROPPED, "unwatch"}

@@ -35,7 +35,8 @@ from conclave.tools.drill.plan.step import (
 )
 from conclave.tools.drill.plan.validate import validate_drill
 from conclave.tools.explore.plan.parts import without_parts
-from conclave.tools.explore.plan.trial import API_SERVER, ETCD
+from conclave.tools.explore.server import API_SERVER, ETCD, Server
+from conclave.tools.explore.waits import EXPECT_MS, READY_MS, STEP_MS
 
 STEPS_MAX: Final = 1_000
 PROGRAM: Final = "app"
@@ -51,21 +52,21 @@ class Function(Step, frozen=True, kw_only=True):
     """A step in Python. It fails if it raises an exception."""
 
     act: Callable[[ClusterClient], object]
-    timeout_ms: float = 60_000.0
+    timeout_ms: float = STEP_MS
     allow_failure: bool = False
 
 
 class ExpectFunction(Function, frozen=True, kw_only=True):
     """A step in Python that is repeated until it succeeds."""
 
-    timeout_ms: float = 10_000.0
+    timeout_ms: float = EXPECT_MS
 
 
 class Job(Step, frozen=True, kw_only=True):
     """Start a service that exits by itself, and wait for its exit. The step is not repeated."""
 
     service: str
-    timeout_ms: float = 60_000.0
+    timeout_ms: float = STEP_MS
     is_second: bool = False
 
 
@@ -86,8 +87,8 @@ class Scenario:
         return isinstance(self.drill.steps[0], Job)
 
     @property
-    def server(self) -> str:
-        """The server whose requests are explored, as the subject of a sentence."""
+    def server(self) -> Server:
+        """The server whose requests are explored."""
         return API_SERVER if self.drill.kubernetes else ETCD
 
     @property
@@ -98,10 +99,10 @@ class Scenario:
 
     def compares_after(self, number: int) -> bool:
         """Whether objects are compared after a step; 0 = the start. A step that only waits belongs
-        to the one before. Of a program that exits by itself, the second run decides."""
+        to the one before."""
         following = self.drill.steps[number : number + 1]
         waits = any(isinstance(it, Expect | ExpectFunction | Sleep | Wait) for it in following)
-        return self.drill.kubernetes is not None and not self.is_job and not waits
+        return not waits
 
     @property
     def owners(self) -> dict[str, str]:
@@ -196,7 +197,7 @@ def from_program(
         BadDrill: the service or a command cannot work.
     """
     if plan.ready is None and PORT in plan.run:
-        plan = replace(plan, ready=ReadyPlan(tcp=f"127.0.0.1:{PORT}", timeout_ms=30_000.0))
+        plan = replace(plan, ready=ReadyPlan(tcp=f"127.0.0.1:{PORT}", timeout_ms=READY_MS))
     drill = Drill(
         name=name, services={name: plan}, steps=tuple(steps.values()), kubernetes=kubernetes
     )

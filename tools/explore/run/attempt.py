@@ -26,8 +26,8 @@ from conclave.tools.drill.run.perform import Performer
 from conclave.tools.drill.run.services import exec_variables
 from conclave.tools.explore.plan.scenario import Function, Job
 from conclave.tools.explore.run.services import Services
+from conclave.tools.explore.waits import FUNCTION_POLL_S
 
-POLL_S: Final = 0.1
 MESSAGE_LINES: Final = 7
 LIBRARY_DIRECTORIES: Final = frozenset({"site-packages", "dist-packages"})
 IsLate = Callable[[], bool]
@@ -121,7 +121,7 @@ def call_in_thread(act: Callable[[], object], is_late: IsLate) -> None:
             end.set_result(None)
 
     Thread(target=call, daemon=True).start()
-    while not wait([end], POLL_S).done:
+    while not wait([end], FUNCTION_POLL_S).done:
         if is_late():
             raise ExecKilled("it did not return")
     if (error := end.result()) is not None:

@@ -9,7 +9,6 @@ from __future__ import annotations
 import time
 from collections.abc import Iterator, Sequence
 from math import inf
-from typing import Final
 
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.model.document import Event, LeadsAnswer, service_rows
@@ -26,24 +25,18 @@ from conclave.tools.drill.plan.service import ServicePlan
 from conclave.tools.drill.run.service_health import replica_rows
 from conclave.tools.explore.plan.scenario import Scenario
 from conclave.tools.explore.result import Failed
-from conclave.tools.explore.run.patience import Patience
+from conclave.tools.explore.run.limits import TimeLimits
+from conclave.tools.explore.waits import LED_MS, POLL_S, STEADY_LEADER_CHECKS, STEADY_LEADER_S
 from conclave.tools.settings.quantity import format_measured
-
-POLL_S: Final = 0.05
-STEADY_S: Final = 0.5
-STEADY_CHECKS: Final = 3
-"""After a fault, one replica has to lead for that time, and for this many checks."""
-LED_MS: Final = 1_000.0
-"""A replica was the leader at its pause if it had said so within this time."""
 
 
 class Leaders:
     """The check of one run. Methods raise `Failed`."""
 
-    def __init__(self, scenario: Scenario, client: ClusterClient, patience: Patience) -> None:
+    def __init__(self, scenario: Scenario, client: ClusterClient, limits: TimeLimits) -> None:
         self._plans = {name: plan for name, plan in scenario.drill.services.items() if plan.leads}
         self._client = client
-        self._patience = patience
+        self._limits = limits
 
     def await_one(self) -> None:
         """Wait until each service has exactly one leader, or no running replica."""
@@ -71,11 +64,13 @@ class Leaders:
                 )
 
     def _await_one(self, name: str, plan: ServicePlan, *, may_be_none: bool) -> None:
-        patience, began_s = self._patience, time.monotonic()
+        limits, began_s = self._limits, time.monotonic()
         given_ms = plan.budget.no_leader_max_ms
-        limit_s = patience.usual_s + patience.ttl_s if given_ms is None else given_ms / 1e3
+        limit_s = limits.usual_s + limits.ttl_s if given_ms is None else given_ms / 1e3
         every_s = plan.leads.every_ms / 1e3 if plan.leads else 0.0
-        steady_s = max(STEADY_S, STEADY_CHECKS * every_s) * patience.over.is_set()
+        steady_s = (
+            max(STEADY_LEADER_S, STEADY_LEADER_CHECKS * every_s) if limits.over.is_set() else 0.0
+        )
         since_s = None
         while True:
             self._check_two(name, plan)
@@ -88,19 +83,16 @@ class Leaders:
             since_s = (since_s or now_s) if is_right else None
             if since_s is not None and now_s - since_s >= steady_s:
                 return
-            waited_s = patience.waited_s(began_s)
+            waited_s = limits.waited_s(began_s)
             if not (leaders or may_be_none) and waited_s > limit_s:
                 text = f"{name} has no leader"
                 raise Failed("no-leader", text, f"there was no leader for {limit_s:g} s")
-            if (
-                waited_s
-                > limit_s + patience.usual_s + patience.ttl_s + self._allowed_ms(plan) / 1e3
-            ):
+            if waited_s > limit_s + limits.usual_s + limits.ttl_s + self._allowed_ms(plan) / 1e3:
                 text = f"the leader of {name} keeps changing"
                 raise Failed(
                     "no-leader", text, f"no replica remained the leader for {steady_s:g} s in a row"
                 )
-            patience.sleep(POLL_S)
+            limits.sleep(POLL_S)
 
     def _check_two(self, name: str, plan: ServicePlan) -> None:
         answers, allowed_ms = self._answers(name), self._allowed_ms(plan)
@@ -133,7 +125,8 @@ class Leaders:
                 yes and replica == pause.replica and 0 <= pause.began_ms - known_ms < LED_MS
                 for replica, _, known_ms, yes in leads
             )
-            yield pause._replace(ended_ms=pause.ended_ms + 1e3 * self._patience.ttl_s * led)
+            grace_ms = 1e3 * self._limits.ttl_s if led else 0.0
+            yield pause._replace(ended_ms=pause.ended_ms + grace_ms)
 
 
 def _downtimes(events: Sequence[Event]) -> Iterator[PauseSpan]:

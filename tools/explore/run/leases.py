@@ -1,9 +1,9 @@
 """Waits for the leases of a replica that is dead or paused, or whose keep-alive has failed.
 
 A lease of a living process is never revoked: a correct client trusts its own clock until the lease
-is due. A lease of a dead process with more than `SHORT_TTL_S` left is revoked to save time. A
-patient run revokes only above `TTL_MAX_S`. The search repeats a failure without any revocation
-before it counts.
+is due. A lease of a dead process with more than `SHORT_TTL_S` left is revoked to save time. A run
+with the long wait revokes only above `TTL_MAX_S`. The search repeats a failure without any
+revocation before it counts.
 
 A lease is *data* if it was never kept alive and its TTL is above `TTL_MAX_S`, or if the clean run
 needs its keys. Data is neither revoked nor awaited.
@@ -22,18 +22,10 @@ from conclave.cluster.model.trace import KEEP_ALIVE, Record
 from conclave.node.client.etcd_client import CallFailed
 from conclave.node.proto import rpc
 from conclave.tools.explore.result import LongLeases
-from conclave.tools.explore.run import elections
-from conclave.tools.explore.run.patience import TTL_MAX_S, Patience
+from conclave.tools.explore.run.limits import TimeLimits
 from conclave.tools.explore.run.trace import RunTrace
+from conclave.tools.explore.waits import ADOPT_S, LATE_EXPIRY_S, POLL_S, SHORT_TTL_S, TTL_MAX_S
 
-SHORT_TTL_S: Final = 10
-"""A longer lease may belong to data that is meant to outlive the process. It counts as the
-process's own only if that has kept it alive, is elected, or runs to completion."""
-ADOPT_S: Final = 2.0
-"""A restarted process has this long to take its old lease over."""
-LATE_S: Final = 3.0
-"""etcd rounds the remaining time down, and looks for expired leases twice a second."""
-POLL_S: Final = 0.05
 LEASES_MAX: Final = 200
 Lease = rpc.LeaseTimeToLiveResponse
 
@@ -50,7 +42,7 @@ class Leases:
         self,
         client: ClusterClient,
         trace: RunTrace,
-        patience: Patience,
+        limits: TimeLimits,
         *,
         data_keys: Collection[bytes],
         revokes: bool,
@@ -60,7 +52,7 @@ class Leases:
         self._revokes = revokes
         self._client = client
         self._trace = trace
-        self._patience = patience
+        self._limits = limits
 
     def held_by(self, replica: str) -> list[Lease]:
         """Return the living leases that a replica was granted or has renewed, with their keys."""
@@ -82,12 +74,12 @@ class Leases:
 
     def outlast(self, leases: Collection[Lease], died_ms: float) -> None:
         """Wait until the leases of a dead process have expired, unless another one uses them."""
-        limit_s = TTL_MAX_S if self._patience.patient else SHORT_TTL_S
+        limit_s = TTL_MAX_S if self._limits.long_wait else SHORT_TTL_S
         long = [each for each in leases if limit_s < each.TTL]
         if not self._revokes:
             self.long.kept_keys.update(key for each in long for key in each.keys)
         elif long:
-            self._patience.sleep(ADOPT_S)
+            self._limits.sleep(ADOPT_S)
             used = _ids(each for each in self._trace.records() if each.time_ms > died_ms)
             self._revoke([each for each in long if each.ID not in used])
         awaited = [each for each in leases if each not in long]
@@ -98,17 +90,12 @@ class Leases:
         )
         self.await_expiry(awaited)
 
-    def end_elections(self, replica: str) -> float:
-        """On Kubernetes: as `elections.release`, for a replica that has just died."""
-        keys = elections.leases_of(replica, self._trace.records())
-        return elections.release(self._client, keys, self._patience)
-
     def await_expiry(self, leases: Collection[Lease]) -> None:
         """Wait until these leases have expired, or have outlived their TTL by a renewal."""
         began_s = time.monotonic()
-        due_s = {each.ID: began_s + each.grantedTTL + LATE_S for each in leases}
+        due_s = {each.ID: began_s + each.grantedTTL + LATE_EXPIRY_S for each in leases}
         while self._living([number for number, at_s in due_s.items() if at_s > time.monotonic()]):
-            self._patience.sleep(POLL_S)
+            self._limits.sleep(POLL_S)
 
     def await_renewal(self, replica: str, since_ms: float) -> None:
         """Wait for the leases whose last keep-alive has failed since a moment, until each is
@@ -117,10 +104,10 @@ class Leases:
         while any(
             each.keys
             and each.grantedTTL <= TTL_MAX_S
-            and time.monotonic() < began_s + each.grantedTTL + LATE_S
+            and time.monotonic() < began_s + each.grantedTTL + LATE_EXPIRY_S
             for each in self._living(failed)
         ):
-            self._patience.sleep(POLL_S)
+            self._limits.sleep(POLL_S)
             failed &= self._unrenewed(replica, since_ms)
 
     def _unrenewed(self, replica: str, since_ms: float) -> set[int]:

@@ -25,18 +25,11 @@ from conclave.tools.drill.judge.service import is_death
 from conclave.tools.drill.plan.service import ReadyPlan, service_order, settings_of
 from conclave.tools.explore.plan.scenario import Scenario, given_timeout_ms, replicas_of
 from conclave.tools.explore.result import Failed, OwnExit, RunResult
-from conclave.tools.explore.run.patience import Patience
+from conclave.tools.explore.run.limits import TimeLimits
 from conclave.tools.explore.run.trace import RunTrace
+from conclave.tools.explore.waits import FIRST_REQUEST_S, NEXT_REPLICA_S, SERVICE_POLL_MS
 from conclave.tools.terminal.view.trace_marks import time_ms_of
 
-TURN_S: Final = 5.0
-"""The next replica starts after this time in any case: replicas may wait for each other."""
-FIRST_REQUEST_S: Final = 1.0
-"""The first run waits this long for a request of a service that has passed its `ready` check."""
-LOOK_MS: Final = 100
-STOP_MS: Final = 2_000
-CONTROLLER_STOP_MS: Final = 50
-"""What a controller leaves is restored, and some take seconds to stop."""
 LOG_LINES: Final = 8
 RESTARTABLE: Final = frozenset({"exited", "backoff", "failed"})
 
@@ -68,15 +61,15 @@ class Services:
     """The services of one run. Methods raise `Failed` for the program's failures."""
 
     def __init__(
-        self, scenario: Scenario, client: ClusterClient, trace: RunTrace, patience: Patience
+        self, scenario: Scenario, client: ClusterClient, trace: RunTrace, limits: TimeLimits
     ) -> None:
         self._plans = scenario.drill.services
         self._owners = scenario.owners
         self._is_job = scenario.is_job
-        self._stop_ms = CONTROLLER_STOP_MS if scenario.drill.kubernetes else STOP_MS
+        self._stop_ms = scenario.server.stop_ms
         self._client = client
         self._trace = trace
-        self._patience = patience
+        self._limits = limits
         self._elected = {
             each
             for name, plan in self._plans.items()
@@ -94,12 +87,14 @@ class Services:
             for replica in replicas_of(name, plan):
                 self._started.append(replica)
                 self.start(replica)
-                self._await_ready(replica, TURN_S if plan.replicas > 1 else inf)
+                self._await_ready(replica, NEXT_REPLICA_S if plan.replicas > 1 else inf)
                 if clean is None:
                     is_unsure = plan.ready is None or replica in self._elected
-                    self._trace.await_start(replica, TURN_S if is_unsure else FIRST_REQUEST_S)
+                    self._trace.await_start(
+                        replica, NEXT_REPLICA_S if is_unsure else FIRST_REQUEST_S
+                    )
                 elif usual := clean.sent_at_start(replica):
-                    self._trace.await_start(replica, TURN_S, usual)
+                    self._trace.await_start(replica, NEXT_REPLICA_S, usual)
             self.await_ready()
 
     def await_ready(self) -> None:
@@ -133,7 +128,7 @@ class Services:
         if not self._is_job and self.row(replica)["state"] in RESTARTABLE:
             self.start(replica)
 
-    def reaches(self, replica: str, state: str, timeout_ms: int = LOOK_MS) -> bool:
+    def reaches(self, replica: str, state: str, timeout_ms: int = SERVICE_POLL_MS) -> bool:
         """Wait for a state of `conclave wait`, and return whether it was reached in time."""
         with suppress(WaitTimeout):
             self._client.wait(f"service {replica}={state}", timeout_ms=timeout_ms)
@@ -173,9 +168,9 @@ class Services:
 
     def _await_ready(self, replica: str, most_s: float) -> None:
         """Wait for a replica, and give up without a failure after `most_s`."""
-        patience, began_s = self._patience, time.monotonic()
+        limits, began_s = self._limits, time.monotonic()
         given_ms = given_timeout_ms(self._plans[self._owners[replica]].ready or ReadyPlan())
-        limit_s = patience.usual_s if given_ms is None else given_ms / 1e3
+        limit_s = limits.usual_s if given_ms is None else given_ms / 1e3
         while not self.reaches(replica, "running") and time.monotonic() - began_s < most_s:
             row = self.row(replica)
             if (ended := row["exit"]) is not None and not ended["expected"]:
@@ -184,16 +179,16 @@ class Services:
                     return  # it has done its work
             if row["state"] == "stopped":
                 return
-            if patience.waited_s(began_s) > limit_s:
+            if limits.waited_s(began_s) > limit_s:
                 self._fail_to_start(replica, row, limit_s)
-            if row["state"] == "failed" and patience.over.is_set():
+            if row["state"] == "failed" and limits.over.is_set():
                 self.start(replica)  # its restarts were used up during the fault
 
     def _check_exit(self, replica: str, ended: Exit) -> None:
         policy = self._plans[self._owners[replica]].restart
         if policy == "never" and ended["code"] != 0:
             raise Failed("exits", f"{self._owners[replica]} exits", self._exit_line(replica, ended))
-        if policy is None and not self._patience.struck.is_set():
+        if policy is None and not self._limits.injected.is_set():
             raise Failed(
                 "exits",
                 f"{self._owners[replica]} exits without a fault",

@@ -17,12 +17,11 @@ from conclave.tools.drill.run.execute import repeat_pauses
 from conclave.tools.explore.plan.scenario import Job, Scenario, given_timeout_ms, is_check
 from conclave.tools.explore.result import Failed, RunResult, SymptomKind
 from conclave.tools.explore.run.attempt import Attempts, text_of
-from conclave.tools.explore.run.fault import FaultInjector
-from conclave.tools.explore.run.patience import Patience
+from conclave.tools.explore.run.injector import FaultInjector
+from conclave.tools.explore.run.limits import TimeLimits
 from conclave.tools.explore.run.services import Services
+from conclave.tools.explore.waits import NOTICE_S
 
-NOTICE_S: Final = 0.2
-"""A step may fail because its request is held, a moment before the run knows of that."""
 DETAIL_LINES: Final = 8
 
 
@@ -41,7 +40,7 @@ class Steps:
         attempts: Attempts,
         services: Services,
         fault: FaultInjector | None,
-        patience: Patience,
+        limits: TimeLimits,
         result: RunResult,
     ) -> None:
         self._scenario = scenario
@@ -49,13 +48,13 @@ class Steps:
         self._attempts = attempts
         self._services = services
         self._fault = fault
-        self._patience = patience
+        self._limits = limits
         self._result = result
 
     def perform(self, step: Step, number: int) -> None:
         """Perform a step. Those of `setup` have the number 0."""
         if isinstance(step, Sleep):
-            self._patience.sleep(step.for_ms / 1e3)
+            self._limits.sleep(step.for_ms / 1e3)
         elif isinstance(step, Parallel):
             self._perform_branches(step.branches, number)
         else:
@@ -64,14 +63,14 @@ class Steps:
     def holds(self, step: Step) -> bool:
         """Run a check once, and return whether it has succeeded."""
         try:
-            self._attempt(step, time.monotonic(), self._patience.usual_s)
+            self._attempt(step, time.monotonic(), self._limits.usual_s)
         except ExecFailed:
             return False
         return True
 
     def await_recovery(self, *, of_any_fault: bool) -> None:
         """Wait for the end of a fault that blocks the next step, and for the services."""
-        if self._fault and self._patience.struck.is_set():
+        if self._fault and self._limits.injected.is_set():
             if of_any_fault or self._fault.blocks:
                 self._fault.await_end()
             self.timed(self._services.await_ready)
@@ -91,14 +90,14 @@ class Steps:
             try:
                 list(pool.map(follow, branches))
             except BaseException:
-                self._patience.ended.set()
+                self._limits.ended.set()
                 raise
 
     def _perform_until_it_succeeds(self, step: Step, number: int) -> None:
-        patience, limit_s, pauses_s = self._patience, self._limit_s(step, number), repeat_pauses()
+        limits, limit_s, pauses_s = self._limits, self._limit_s(step, number), repeat_pauses()
         since_s, failure = time.monotonic(), None
         while True:
-            was_over, began_s = patience.over.is_set(), time.monotonic()
+            was_over, began_s = limits.over.is_set(), time.monotonic()
             try:
                 if is_check(step):
                     self._attempt(step, since_s, limit_s)
@@ -117,51 +116,51 @@ class Steps:
                 if failure is None and not is_check(step):
                     self._result.repeated[number], since_s = error.message, time.monotonic()
                 failure = error
-            if (was_over or not patience.struck.is_set()) and patience.waited_s(since_s) > limit_s:
+            if (was_over or not limits.injected.is_set()) and limits.waited_s(since_s) > limit_s:
                 raise self._failed("fails", step, number, failure, limit_s)
             self.await_recovery(of_any_fault=True)
-            patience.sleep(next(pauses_s))
-        if failure is not None or patience.over.is_set():
+            limits.sleep(next(pauses_s))
+        if failure is not None or limits.over.is_set():
             self._note_recovery(since_s)
 
     def _attempt(self, step: Step, since_s: float, limit_s: float) -> None:
-        patience = self._patience
+        limits = self._limits
         self._attempts.run(
-            step, lambda: patience.ended.is_set() or patience.waited_s(since_s) > limit_s
+            step, lambda: limits.ended.is_set() or limits.waited_s(since_s) > limit_s
         )
 
     def _may_fail(self, step: Step) -> bool:
         if isinstance(step, Job):
-            return not step.is_second and self._has_struck()
+            return not step.is_second and self._is_injected()
         return getattr(step, "allow_failure", False)
 
     def _is_repeated(self, step: Step) -> bool:
-        return not isinstance(step, Job) and (is_check(step) or self._has_struck())
+        return not isinstance(step, Job) and (is_check(step) or self._is_injected())
 
-    def _has_struck(self) -> bool:
-        return self._fault is not None and self._patience.struck.wait(NOTICE_S)
+    def _is_injected(self) -> bool:
+        return self._fault is not None and self._limits.injected.wait(NOTICE_S)
 
     def _attempt_limit_s(self, step: Step) -> float:
         """A step may wait for the program's recovery, as `kubectl delete` does for a finalizer."""
         own_s: float = getattr(step, "timeout_ms", 0.0) / 1e3
-        return max(own_s, self._patience.usual_s) if given_timeout_ms(step) is None else own_s
+        return max(own_s, self._limits.usual_s) if given_timeout_ms(step) is None else own_s
 
     def _limit_s(self, step: Step, number: int) -> float:
         """The time in which a step that is repeated has to succeed."""
         if (given_ms := given_timeout_ms(step)) is not None:
             return given_ms / 1e3
         # A command may need a leader, and so the expiry of the last leader's lease.
-        lease_s = self._patience.ttl_s if isinstance(step, Command) else 0.0
-        return self._patience.usual_s + lease_s + self._clean.step_seconds(number)
+        lease_s = self._limits.ttl_s if isinstance(step, Command) else 0.0
+        return self._limits.usual_s + lease_s + self._clean.step_seconds(number)
 
     def _failed(
         self, kind: SymptomKind, step: Step, number: int, error: ExecFailed, limit_s: float = 0.0
     ) -> Failed:
         first, *others = error.message.splitlines() or [""]
         lines = [first, *others[-DETAIL_LINES:]]
-        again = f"retried for {limit_s:.3g} s without success" * bool(limit_s)
+        again = f"retried for {limit_s:.3g} s without success" if limit_s else ""
         detail = filter(None, (text_of(step), *lines, again))
         return Failed(kind, f"{self._scenario.title_of(number)} {kind}", *detail, output=lines[-1])
 
     def _note_recovery(self, since_s: float) -> None:
-        self._result.recovery_s = max(self._result.recovery_s, self._patience.waited_s(since_s))
+        self._result.recovery_s = max(self._result.recovery_s, self._limits.waited_s(since_s))

@@ -11,27 +11,25 @@ from typing import Final
 
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.host.trace_file import TraceReader, settled
-from conclave.cluster.model.trace import KUBERNETES, Record
+from conclave.cluster.model.trace import Record
 from conclave.tools.explore.plan.scenario import Scenario
-from conclave.tools.explore.result import count_requests
+from conclave.tools.explore.records import count_requests
+from conclave.tools.explore.waits import QUIET_S, SETTLE_S, TRACE_POLL_MAX_S, TRACE_POLL_S
 
-QUIET_S: Final = 0.1
-SETTLE_S: Final = 1.0
-"""A service that keeps sending new requests counts as settled after this time."""
-POLL_S: Final = 0.02
-POLL_MAX_S: Final = 0.1
 RECORDS_MAX: Final = 500_000
 
 
 class RunTrace:
     """The records of the services. Any thread may use it."""
 
-    def __init__(self, client: ClusterClient, scenario: Scenario) -> None:
+    def __init__(
+        self, client: ClusterClient, scenario: Scenario, explores: Callable[[Record], bool]
+    ) -> None:
         self._client = client
         self._replicas = list(scenario.owners)
-        self._on_kubernetes = scenario.drill.kubernetes is not None
-        self.uses_etcd = False
-        """On Kubernetes: records of etcd were left out."""
+        self._explores = explores
+        self.others: list[Record] = []
+        """The records that `explores` has rejected, because they belong to another server."""
         self._readers: dict[str, TraceReader] = {}
         self._files = ExitStack()
         self._records: list[Record] = []
@@ -50,10 +48,9 @@ class RunTrace:
                 if name not in self._readers:
                     self._readers[name] = self._files.enter_context(TraceReader(Path(path)))
                 read = self._readers[name].read()
-                kept = [it for it in read if it.protocol == KUBERNETES or not self._on_kubernetes]
-                self.uses_etcd |= len(kept) < len(read)
-                self._records += kept
-            del self._records[RECORDS_MAX:]
+                for record in read:
+                    (self._records if self._explores(record) else self.others).append(record)
+            del self._records[RECORDS_MAX:], self.others[RECORDS_MAX:]
             return settled(self._records)
 
     def await_start(self, replica: str, first_s: float, usual: int | None = None) -> None:
@@ -69,7 +66,9 @@ class RunTrace:
 
         end_s = time.monotonic() + first_s
         while time.monotonic() < end_s and not count(self.records()):
-            time.sleep(min(POLL_MAX_S, max(POLL_S, (time.monotonic() - end_s + first_s) / 10)))
+            time.sleep(
+                min(TRACE_POLL_MAX_S, max(TRACE_POLL_S, (time.monotonic() - end_s + first_s) / 10))
+            )
         self.settle(lambda records: usual is not None and count(records) >= usual)
 
     def settle(self, is_done: Callable[[Sequence[Record]], bool] = lambda _: False) -> None:
@@ -81,4 +80,4 @@ class RunTrace:
                 known, since_s = kinds, now_s
             elif now_s - since_s >= QUIET_S:
                 return
-            time.sleep(min(POLL_S, max(0.0, since_s + QUIET_S - time.monotonic())))
+            time.sleep(min(TRACE_POLL_S, max(0.0, since_s + QUIET_S - time.monotonic())))

@@ -18,7 +18,12 @@ TAB: Final = 4
 
 def counted(number: int, noun: str) -> str:
     """Return `1 run` or `2 runs`."""
-    return f"{number} {noun}" + "s" * (number != 1)
+    return f"1 {noun}" if number == 1 else f"{number} {noun}s"
+
+
+def first_few(texts: Sequence[str], most: int = LISTED_MAX) -> list[str]:
+    """Return the first texts, and the number of the others."""
+    return [*texts[:most], f"and {len(texts) - most} more"] if len(texts) > most else list(texts)
 
 
 def plan_line(report: SearchReport) -> str:
@@ -46,8 +51,9 @@ def finding_lines(finding: Finding, paint: Paint = PLAIN) -> list[str]:
 
 def evidence(finding: Finding) -> str:
     """Return why a finding can be trusted."""
-    runs, clean = finding.failed_runs, finding.clean_runs
-    return f"It failed in {runs} of {runs} runs with the fault, and in 0 of {clean} without."
+    with_fault = f"{finding.failed_runs} of {finding.fault_runs or finding.failed_runs}"
+    without = f"{finding.failed_clean_runs} of {finding.clean_runs}"
+    return f"It failed in {with_fault} runs with the fault, and in {without} without."
 
 
 def summary_lines(report: SearchReport, paint: Paint = PLAIN) -> list[str]:
@@ -60,9 +66,7 @@ def summary_lines(report: SearchReport, paint: Paint = PLAIN) -> list[str]:
             lines += _some(finding.also)
     for outcome, word in (("flaky", "FLAKY"), ("not-reached", "NOT REACHED"), ("passed", "SLOW")):
         rows = [row for row in report.runs if row.outcome == outcome and row.note]
-        texts = [f"{row.name}: {row.note}" for row in rows[:LISTED_MAX]]
-        texts += [f"and {len(rows) - LISTED_MAX} more"] * (len(rows) > LISTED_MAX)
-        for text in texts:
+        for text in first_few([f"{row.name}: {row.note}" for row in rows]):
             first, *others = map(printable, text.split("\n"))
             lines += [f"{paint(word, 'yellow')}  {first}", *(f"  {each}" for each in others)]
     lines += (f"{paint('MASK', 'yellow')}  {each}" for each in mask_lines(report))
@@ -82,18 +86,19 @@ def mask_lines(report: SearchReport) -> Iterator[str]:
     for mask in report.masks:
         what = f"{mask.object} {mask.field}" if mask.field else f"the number of {mask.object}"
         steps = ", ".join(f"step {each}" if each else "the start" for each in mask.steps)
-        when = f" after {steps}" * bool(steps)
+        when = f" after {steps}" if steps else ""
         yield printable(f"{what} is not compared{when}; clean runs had {', '.join(mask.values)}")
 
 
 def count_line(report: SearchReport) -> str:
     """Return how many runs have each outcome."""
     left = report.count("left")
-    findings = f" ({counted(len(report.findings), 'finding')})" * bool(report.findings)
+    findings = f" ({counted(len(report.findings), 'finding')})" if report.findings else ""
+    not_started = f"; {left} not started" if left else ""
     return (
         f"{counted(len(report.runs) - left, 'run')}: {report.count('failed')} failed{findings},"
         f" {report.count('passed')} passed, {report.count('flaky')} flaky,"
-        f" {report.count('not-reached')} not reached" + f"; {left} not started" * bool(left)
+        f" {report.count('not-reached')} not reached{not_started}"
     )
 
 
@@ -116,7 +121,7 @@ def _excerpt_lines(excerpt: Sequence[ExcerptLine], paint: Paint) -> Iterator[str
             yield paint(f"  > {next(rows)}", "bold")
         elif first and each.verb in (STARTS, EXITS):  # no column names the replica
             next(rows)
-            words = f"{each.replica} {each.verb}" + f": {each.text}" * bool(each.text)
+            words = ": ".join(filter(None, (f"{each.replica} {each.verb}", each.text)))
             yield f"    ({printable(words)})"
         else:
             yield f"    {next(rows)}"
@@ -127,5 +132,4 @@ def _names(report: SearchReport, outcome: RunOutcome) -> list[str]:
 
 
 def _some(names: Sequence[str]) -> list[str]:
-    rest = [f"and {len(names) - LISTED_MAX} more"] * (len(names) > LISTED_MAX)
-    return [f"    {printable(name)}" for name in (*names[:LISTED_MAX], *rest)]
+    return [f"    {printable(name)}" for name in first_few(names)]

@@ -2,9 +2,9 @@
 
 from conclave.cluster.model.trace import KUBERNETES
 from conclave.tools.drill.plan.drill import KubernetesPlan
+from conclave.tools.explore.plan.choice import Choice, choose_runs
+from conclave.tools.explore.plan.planned_run import PlannedRun, read_name
 from conclave.tools.explore.plan.points import find_points
-from conclave.tools.explore.plan.trial import Trial, read_name
-from conclave.tools.explore.plan.trials import Choice, choose_trials
 from tests.tools.explore.recorded import APP, record, run_of, scenario_of
 
 SCENARIO = "kubernetes: true\n" + APP + "steps: [exec: a]"
@@ -14,14 +14,14 @@ def request(time_ms, verb, key, **more):
     return record(time_ms, verb, key, protocol=KUBERNETES, **more)
 
 
-def trials_of(*records):
+def runs_of(*records):
     scenario, run = scenario_of(SCENARIO), run_of(records, running=())
     points = find_points([run] * 3, scenario.owners, str)
-    return {str(each) for each in choose_trials(scenario, run, points, Choice())}
+    return {str(each) for each in choose_runs(scenario, run, points, Choice())}
 
 
 def test_each_kind_of_request_gets_the_faults_that_can_show_a_bug():
-    found = trials_of(
+    found = runs_of(
         request(1, "list", "pods"),
         request(2, "watch", "pods"),
         request(3, "event", "pods/a/b"),
@@ -38,7 +38,7 @@ def test_each_kind_of_request_gets_the_faults_that_can_show_a_bug():
 
 
 def test_discovery_events_dry_runs_and_writes_without_a_change_are_not_points():
-    found = trials_of(
+    found = runs_of(
         request(1, "http", "/apis"),
         request(2, "create", "events/a/b."),
         request(3, "create", "pods/a/b", request="dry run"),
@@ -51,7 +51,7 @@ def test_discovery_events_dry_runs_and_writes_without_a_change_are_not_points():
 
 
 def test_only_the_first_two_renewals_of_a_lease_are_points():
-    found = trials_of(*(request(n, "update", "leases/a/b", revision=n) for n in range(1, 9)))
+    found = runs_of(*(request(n, "update", "leases/a/b", revision=n) for n in range(1, 9)))
 
     assert {name.partition("leases/a/b")[2] for name in found} == {"", " #2"}
 
@@ -88,7 +88,7 @@ def test_condition_names_the_api_server():
     server = scenario_of(SCENARIO).server
 
     sentences = [
-        Trial(*read_name(name)).condition("app", "", server)
+        PlannedRun(*read_name(name)).wording("app", "", server).condition
         for name in ("reject at app list pods", "gap at app event pods/a/b")
     ]
 

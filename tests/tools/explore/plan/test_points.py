@@ -10,8 +10,8 @@ from hypothesis import strategies as st
 from conclave.cluster.model.point import escaped
 from conclave.cluster.traffic.chain.describe import KEY_BYTES_MAX, key_text
 from conclave.tools.drill.plan.variable import disguise
+from conclave.tools.explore.plan.planned_run import PlannedRun, read_name
 from conclave.tools.explore.plan.points import find_points, occurrences
-from conclave.tools.explore.plan.trial import Trial, read_name
 from tests.tools.explore.recorded import SECRET, record, run_of
 
 OWNERS = {"app": "app", "web-1": "web", "web-2": "web"}
@@ -71,7 +71,7 @@ def test_name_leads_back_to_its_request(keys):
     assert bool(found) == bool(keys)
     for point, seen in found:
         assert read_name(str(point)) == (None, point)
-        assert read_name(str(Trial("lost", point))) == ("lost", point)
+        assert read_name(str(PlannedRun("lost", point))) == ("lost", point)
         assert occurrences(point, run.records, OWNERS)[point.occurrence - 1] is seen
 
 

@@ -1,6 +1,6 @@
 """Ends the election Leases of a controller that has died, so that the next one can lead.
 
-A run deletes them, which saves their 15 s. A patient run waits until they have expired.
+A run deletes them, which saves their 15 s. A run with the long wait lets them expire.
 """
 
 from __future__ import annotations
@@ -12,8 +12,9 @@ from contextlib import suppress
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.model.trace import KUBERNETES_WRITES, Record
 from conclave.tools.api.kv import KeyValues
-from conclave.tools.explore.result import LEASES, resource_of
-from conclave.tools.explore.run.patience import TTL_MAX_S, Patience
+from conclave.tools.explore.records import LEASES, resource_of
+from conclave.tools.explore.run.limits import TimeLimits
+from conclave.tools.explore.waits import TTL_MAX_S
 from conclave.tools.kube.rest.access import OBJECTS
 
 
@@ -32,10 +33,10 @@ def leases_of(replica: str, records: Sequence[Record]) -> list[str]:
     return [OBJECTS + key for key, writer in writers.items() if writer == replica]
 
 
-def release(client: ClusterClient, keys: Sequence[str], patience: Patience) -> float:
-    """Delete these Leases, unless the run is patient. Returns the seconds for which they remain."""
+def release(client: ClusterClient, keys: Sequence[str], limits: TimeLimits) -> float:
+    """Delete these Leases, except with the long wait. Returns the seconds for which they remain."""
     kv = KeyValues(client)
-    if patience.patient:
+    if limits.long_wait:
         return max((_duration_s(kv.get(key)) for key in keys), default=0.0)
     for key in keys:
         kv.delete(key)

@@ -1,26 +1,15 @@
-"""The time limits of a run. None of them counts while the fault is active.
-
-A search gives a program `QUICK_S` to recover. The confirmation of a failure is *patient*: it waits
-longer than usual back-offs, and than the program's leases. A limit that the user has set holds in
-both.
-"""
+"""The time limits of a run. None of them counts while the fault is active."""
 
 from __future__ import annotations
 
 import time
 from collections.abc import Iterable
 from threading import Event
-from typing import Final
 
 from conclave.cluster.model.trace import Record
 from conclave.tools.drill.run.perform import Stopped
-
-QUICK_S: Final = 10.0
-PATIENT_S: Final = 30.0
-CONTROLLER_PATIENT_S: Final = 70.0
-"""On Kubernetes. kopf repeats a handler that has failed after 60 s."""
-TTL_MAX_S: Final = 120
-"""No run waits for the expiry of a longer lease, except to pause a service past it."""
+from conclave.tools.explore.plan.scenario import Scenario
+from conclave.tools.explore.waits import SHORT_WAIT_S, TTL_MAX_S
 
 
 def longest_ttl_s(records: Iterable[Record]) -> int:
@@ -28,27 +17,27 @@ def longest_ttl_s(records: Iterable[Record]) -> int:
     return max((each.ttl_s for each in records if each.ttl_s <= TTL_MAX_S), default=0)
 
 
-class Patience:
+class TimeLimits:
     """Shared by the threads of one run. Times are those of `time.monotonic`.
 
     Args:
         ttl_s: the longest TTL of the services, as far as it is known.
     """
 
-    def __init__(self, *, patient: bool, ttl_s: float, kubernetes: bool = False) -> None:
-        self.patient = patient
+    def __init__(self, scenario: Scenario, *, long_wait: bool, ttl_s: float) -> None:
+        self.long_wait = long_wait
         self.ttl_s = ttl_s
-        longest_s = CONTROLLER_PATIENT_S if kubernetes else PATIENT_S
-        self.usual_s = max(longest_s, QUICK_S + ttl_s) if patient else QUICK_S
+        longest_s = scenario.server.long_wait_s
+        self.usual_s = max(longest_s, SHORT_WAIT_S + ttl_s) if long_wait else SHORT_WAIT_S
         """The limit for a recovery if the user has set none."""
-        self.struck, self.over, self.ended = Event(), Event(), Event()
+        self.injected, self.over, self.ended = Event(), Event(), Event()
         """The fault has begun; the fault is over; the run has ended."""
         self._over_s = 0.0
 
     @property
     def is_active(self) -> bool:
-        """Whether the fault has struck, and is not over."""
-        return self.struck.is_set() and not self.over.is_set()
+        """Whether the fault was injected, and is not over."""
+        return self.injected.is_set() and not self.over.is_set()
 
     def end_fault(self) -> None:
         """Let the limits count from now."""

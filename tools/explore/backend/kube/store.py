@@ -87,7 +87,8 @@ class Store:
             before = self._present.pop(key, None)
             if stored is not None:
                 self._present[key] = stored
-                self._created += [stored] * (before is None)
+                if before is None:
+                    self._created.append(stored)
             elif before is not None:
                 self._deleted.append(before)
             if stored or before:

@@ -4,7 +4,9 @@ import pytest
 
 from conclave.cluster.model.errors import BadRequest
 from conclave.cluster.model.point import Point
-from conclave.tools.explore.plan.trial import Trial, faults_at, read_name
+from conclave.tools.explore.faults.table import faults_at
+from conclave.tools.explore.plan.planned_run import PlannedRun, read_name
+from conclave.tools.explore.server import ETCD
 
 
 @pytest.mark.parametrize(
@@ -54,11 +56,12 @@ def test_wrong_name_is_refused(text, message):
     ],
 )
 def test_fault_is_a_clause(name, replica, clause):
-    assert Trial(*read_name(name)).condition(replica, "the scenario") == clause
+    assert PlannedRun(*read_name(name)).wording(replica, "the scenario", ETCD).condition == clause
 
 
 @pytest.mark.parametrize("verb", ["put", "range", "watch", "event", "step"])
 def test_each_fault_of_a_verb_has_a_clause_of_its_own(verb):
-    trials = [Trial(fault, Point("app", verb, "1")) for fault in faults_at(verb)]
+    point = Point("app", verb, "1")
+    runs = [PlannedRun(fault, point) for fault in faults_at(point)]
 
-    assert len({each.condition("app", "step 1") for each in trials}) == len(trials)
+    assert len({each.wording("app", "step 1", ETCD).condition for each in runs}) == len(runs)

@@ -4,18 +4,12 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Sequence
-from typing import Final
 
+from conclave.tools.explore.backend.kube.activity import Activity
+from conclave.tools.explore.backend.kube.store import Store
 from conclave.tools.explore.objects.compare import Difference
 from conclave.tools.explore.objects.snapshot import Objects, Snapshot
-from conclave.tools.explore.run.activity import Activity
-from conclave.tools.explore.run.store import Store
-
-POLL_S: Final = (0.025, 0.2)
-"""The shortest and the longest pause between two looks."""
-CPU_LOOK_S: Final = 0.4
-QUIET_TIMES_MAX: Final = 4
-"""A service that keeps computing or sending is awaited for this many quiet times."""
+from conclave.tools.explore.waits import CPU_POLL_S, OBJECTS_POLL_S, QUIET_TIMES_MAX
 
 
 class Wait:
@@ -46,7 +40,9 @@ class Wait:
     @property
     def pause_s(self) -> float:
         """The time until the next look. It grows with the wait, to leave the CPU to the others."""
-        return min(max(POLL_S[0], (time.monotonic() - self._began_s) / 5), POLL_S[1])
+        return min(
+            max(OBJECTS_POLL_S[0], (time.monotonic() - self._began_s) / 5), OBJECTS_POLL_S[1]
+        )
 
     def look(self) -> None:
         """Read the objects and the trace."""
@@ -58,7 +54,7 @@ class Wait:
             if unequal != self._unequal:
                 self._unequal = unequal
                 self.disturb()
-        if time.monotonic() - self._cpu_read_s > CPU_LOOK_S:
+        if time.monotonic() - self._cpu_read_s > CPU_POLL_S:
             self.is_computing, self._cpu_read_s = self.activity.was_computing(), time.monotonic()
 
     def disturb(self) -> None:

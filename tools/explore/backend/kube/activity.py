@@ -11,7 +11,7 @@ import psutil
 
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.model.trace import END, WATCH, Record
-from conclave.tools.explore.result import is_routine, resource_of, without_numbers
+from conclave.tools.explore.records import is_routine, resource_of, without_numbers
 from conclave.tools.explore.run.trace import RunTrace
 
 BUSY_SHARE: Final = 0.03

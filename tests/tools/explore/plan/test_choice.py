@@ -2,9 +2,10 @@
 
 import pytest
 
+from conclave.tools.explore.plan.choice import Choice, choose_runs
+from conclave.tools.explore.plan.planned_run import read_name
 from conclave.tools.explore.plan.points import find_points
-from conclave.tools.explore.plan.trial import read_name
-from conclave.tools.explore.plan.trials import PAUSE_TTL_S, Choice, choose_trials
+from conclave.tools.explore.waits import PAUSE_TTL_S
 from tests.tools.explore.recorded import APP, record, run_of, scenario_of
 
 SCENARIO = scenario_of(APP + "steps: [exec: a, expect: b]")
@@ -14,7 +15,7 @@ WRITES = [record(11, "put", "a"), record(12, "put", "a"), record(13, "put", "b")
 def names(records, **choice):
     clean = run_of(records, steps_ms=(10, 20))
     points = find_points([clean] * 3, SCENARIO.owners, str)
-    return list(map(str, choose_trials(SCENARIO, clean, points, Choice(**choice))))
+    return list(map(str, choose_runs(SCENARIO, clean, points, Choice(**choice))))
 
 
 def faults(records, point, **choice):
@@ -37,7 +38,7 @@ def grant(ttl_s):
         ("event", {}, "crash delay gap"),
     ],
 )
-def test_point_gets_the_faults_that_can_strike_there(verb, more, expected):
+def test_point_gets_the_faults_that_can_be_injected_there(verb, more, expected):
     assert faults([record(11, verb, "k", **more)], f"app {verb} k") == set(expected.split())
 
 

@@ -10,29 +10,28 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any, Final
 
 from conclave.tools.api.kube import KubeControlPlane
+from conclave.tools.explore.backend.kube.activity import Activity, Watches
+from conclave.tools.explore.backend.kube.store import Store
+from conclave.tools.explore.backend.kube.wait import Wait
 from conclave.tools.explore.objects.compare import Difference
 from conclave.tools.explore.objects.expected import Expected
 from conclave.tools.explore.objects.snapshot import Snapshot
 from conclave.tools.explore.plan.scenario import Scenario
-from conclave.tools.explore.result import Failed, Mismatch, RunResult
-from conclave.tools.explore.run.activity import Activity, Watches
-from conclave.tools.explore.run.patience import QUICK_S, Patience
-from conclave.tools.explore.run.store import Store
-from conclave.tools.explore.run.wait import Wait
+from conclave.tools.explore.result import Failed, Mismatch
+from conclave.tools.explore.run.backend import RunParts, StateCheck
+from conclave.tools.explore.waits import (
+    CLEAN_S,
+    FAULT_QUIET_S,
+    LEARN_QUIET_S,
+    POLLING_QUIET_S,
+    QUIET_S,
+    SHORT_WAIT_S,
+)
 
-LEARN_QUIET_S: Final = 2.0
-"""Before a clean run's objects count as the result of a step."""
-POLLING_QUIET_S: Final = 11.0
-"""The same if the services have no watch, and so have to poll."""
-FAULT_QUIET_S: Final = 1.2
-"""Once after the fault. It outlasts a retry after one second."""
-QUIET_S: Final = 0.1
-"""In all other cases, when the objects are equal."""
-CLEAN_S: Final = 30.0
-"""The limit of a wait in a clean run, and of that for a service's start."""
 DETAIL_LINES: Final = 8
 
 
@@ -49,38 +48,52 @@ class CleanRuns:
     """The objects still changed after `CLEAN_S`."""
 
 
-class Comparison:
-    """The comparisons of one run.
-
-    Args:
-        new_activity: returns one that counts from now.
-        await_recovery: waits for the end of the fault, and for the services.
-    """
+class Comparison(StateCheck):
+    """The comparisons of one run."""
 
     def __init__(
-        self,
-        scenario: Scenario,
-        clean: CleanRuns,
-        kube: KubeControlPlane[Any],
-        store: Store,
-        new_activity: Callable[[], Activity],
-        await_recovery: Callable[[], None],
-        patience: Patience,
-        result: RunResult,
+        self, scenario: Scenario, clean: CleanRuns, kube: KubeControlPlane[Any], run: RunParts
     ) -> None:
+        super().__init__(run.trace)
         self._scenario = scenario
         self._clean = clean
         self._kube = kube
-        self._store = store
-        self._new_activity = new_activity
-        self._await_recovery = await_recovery
-        self._patience = patience
-        self._result = result
+        self._store = store = Store(run.client)
+        self._new_activity = partial(Activity, run.client, run.trace, scenario.owners)
+        self._spec = run.spec
+        self._await_recovery = run.await_recovery
+        self._limits = run.limits
+        self._result = run.result
         self._is_after_fault = False
         """A comparison has begun after the fault's end."""
         self._definitions = _definitions_in(store.snapshot())
 
-    def learn(self, step: int) -> None:
+    def before_idle(self, step: int) -> None:
+        """Let the services look at their objects again, as they would in time."""
+        if self._spec.resync:
+            self._learn(step)
+            self._store.resync()
+
+    def after_step(self, step: int) -> None:
+        """Compare the objects. A clean run learns them."""
+        if self._scenario.compares_after(step):
+            (self._check if self._spec.planned else self._learn)(step)
+
+    def at_end(self) -> None:
+        """Check again after a late fault, and compare how often the objects were created."""
+        expected = self._clean.objects
+        if self._spec.planned is None:
+            expected.learn_creations(self._store.snapshot())
+            return
+        if not self._is_after_fault:
+            self._check(len(self._scenario.drill.steps))
+        self._result.creations = list(expected.other_creations(self._store.snapshot()))
+
+    def close(self) -> None:
+        """Stop following the objects."""
+        self._store.close()
+
+    def _learn(self, step: int) -> None:
         """In a clean run: wait for rest, and take the objects as right."""
         clean, began_s = self._clean, time.monotonic()
         is_first = not clean.objects.knows(step)
@@ -105,12 +118,7 @@ class Comparison:
         clean.watches[step] = clean.watches.get(step, wait.activity.watches) & wait.activity.watches
         clean.took_s[step] = max(clean.took_s.get(step, 0.0), wait.active_s - began_s)
 
-    def resync(self, step: int) -> None:
-        """In a clean run: let the services look at their objects again, as they would in time."""
-        self.learn(step)
-        self._store.resync()
-
-    def check(self, step: int) -> None:
+    def _check(self, step: int) -> None:
         """In a run with a fault: wait for the right objects.
 
         Raises:
@@ -119,28 +127,15 @@ class Comparison:
         while not self._check_once(step):
             self._await_recovery()
 
-    def check_after_fault(self, step: int) -> None:
-        """Check again if the fault has struck since the last check."""
-        if not self._is_after_fault:
-            self.check(step)
-
-    def end(self, *, is_clean: bool) -> None:
-        """Compare how often the objects were created."""
-        snapshot, expected = self._store.snapshot(), self._clean.objects
-        if is_clean:
-            expected.learn_creations(snapshot)
-        else:
-            self._result.creations = list(expected.other_creations(snapshot))
-
     def _check_once(self, step: int) -> bool:
-        """Return False if the fault has struck meanwhile."""
-        patience, clean, began_s = self._patience, self._clean, time.monotonic()
-        is_over = patience.over.is_set()
+        """Return False if the fault was injected meanwhile."""
+        limits, clean, began_s = self._limits, self._clean, time.monotonic()
+        is_over = limits.over.is_set()
         is_first = is_over and not self._is_after_fault
         self._is_after_fault = is_over
-        limit_s = (self._scenario.recovery_s or patience.usual_s) if is_over else 2 * CLEAN_S
+        limit_s = (self._scenario.recovery_s or limits.usual_s) if is_over else 2 * CLEAN_S
         wait, since_s = Wait(self._store, self._new_activity(), self._differences(step)), began_s
-        while is_over or not patience.struck.is_set():
+        while is_over or not limits.injected.is_set():
             self._look(wait)
             now_s = time.monotonic()
             blind = {service for service, _ in clean.watches[step] - wait.activity.watches}
@@ -150,16 +145,16 @@ class Comparison:
             if wait.differences:
                 if now_s - since_s > limit_s + clean.took_s[step]:
                     raise self._failure(step, wait.differences, now_s - began_s)
-            elif blind and now_s - since_s < (min(limit_s, QUICK_S) if is_over else limit_s):
+            elif blind and now_s - since_s < (min(limit_s, SHORT_WAIT_S) if is_over else limit_s):
                 wait.disturb()
             elif blind and is_over and (given_up := self._given_up(step, wait)):
                 if now_s - since_s > limit_s:
                     raise _no_watch(*given_up[0], now_s - began_s)
                 wait.disturb()
             elif self._is_at_rest(wait, FAULT_QUIET_S) if is_first else wait.is_quiet(QUIET_S):
-                recovery_s = (wait.disturbed_s - began_s) * is_over
+                recovery_s = wait.disturbed_s - began_s if is_over else 0.0
                 self._result.recovery_s = max(self._result.recovery_s, recovery_s)
-                return is_over or not patience.struck.is_set()
+                return is_over or not limits.injected.is_set()
         return False
 
     def _given_up(self, step: int, wait: Wait) -> list[tuple[str, str]]:
@@ -175,7 +170,7 @@ class Comparison:
 
     def _look(self, wait: Wait) -> None:
         """The garbage collector needs 30 s to notice a kind that a run has added."""
-        self._patience.sleep(wait.pause_s)
+        self._limits.sleep(wait.pause_s)
         wait.look()
         if (definitions := _definitions_in(wait.snapshot)) - self._definitions:
             self._kube.discover_kinds()
@@ -190,7 +185,8 @@ class Comparison:
     def _failure(self, step: int, found: Sequence[Difference], waited_s: float) -> Failed:
         self._result.mismatch = Mismatch(step, tuple(found), waited_s)
         first, lines = found[0], [str(each) for each in found[:DETAIL_LINES]]
-        lines += [f"and {len(found) - DETAIL_LINES} more"] * (len(found) > DETAIL_LINES)
+        if len(found) > DETAIL_LINES:
+            lines.append(f"and {len(found) - DETAIL_LINES} more")
         state = f"has a wrong {first.field}" if first.field else f"is {first.kind}"
         when = self._scenario.comparison_title(step)
         return Failed(

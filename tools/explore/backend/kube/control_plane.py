@@ -21,8 +21,8 @@ from conclave.tools.api.kube import KubeControlPlane, start_parts
 from conclave.tools.drill.plan.drill import KubernetesPlan
 from conclave.tools.drill.run.cluster import own_cluster
 from conclave.tools.drill.run.kubernetes import bin_directory
+from conclave.tools.explore.backend.kube.client import RunClient
 from conclave.tools.explore.objects.stored import STORES_JSON
-from conclave.tools.explore.run.client import RunClient
 from conclave.tools.explore.run.workspace import Workspace
 
 STATE: Final = "explore"

@@ -1,0 +1,163 @@
+"""Scripted results go in, and verdicts come out. The cases follow "Outcomes" in searches.md."""
+
+from dataclasses import replace
+
+import pytest
+
+from conclave.tools.explore.confirm import Inconclusive, Rules, RunCounts, search_outcome
+from conclave.tools.explore.objects.compare import Difference
+from conclave.tools.explore.plan.planned_run import PlannedRun, read_name
+from conclave.tools.explore.result import Injection, LongLeases, Mismatch, Symptom
+from conclave.tools.explore.spec import RunSpec
+from tests.tools.explore.recorded import run_of
+
+SPEC = RunSpec(clean=run_of([]), planned=PlannedRun(*read_name("lost at app put a")))
+FAILS = Symptom("fails", "step 1 fails", output="total 90")
+HANGS = Symptom("hangs", "step 1 hangs", output="killed")
+UNKNOWN = Symptom("unknown", "two leaders of app cannot be ruled out", ("a check timed out",))
+INJECTED = Injection("app", 5.0, lasted_s=2.0)
+REVOKED = LongLeases(revoked=["conclave revoked the lease of a"])
+
+
+def wrong_objects(field):
+    difference = Difference("wrong", "Secret a", field, "1", "2")
+    symptom = Symptom("objects", f"Secret a has a wrong {field}", (field,), difference.identity)
+    return run_of([], injection=INJECTED, symptom=symptom, mismatch=Mismatch(1, (difference,), 70))
+
+
+RESULTS = {
+    "passes": run_of([], injection=INJECTED),
+    "recovers-late": run_of([], injection=INJECTED, recovery_s=25),
+    "fails": run_of([], injection=INJECTED, symptom=FAILS),
+    "fails-revoked": run_of([], injection=INJECTED, symptom=FAILS, leases=REVOKED),
+    "hangs": run_of([], injection=INJECTED, symptom=HANGS),
+    "unknown": run_of([], injection=INJECTED, symptom=UNKNOWN),
+    "other-write": run_of([], injection=replace(INJECTED, missed="it hit another write")),
+    "wrong-a": wrong_objects("a"),
+    "wrong-b": wrong_objects("b"),
+    "no-fault": run_of([]),
+    "no-fault-fails": run_of([], symptom=FAILS),
+    "no-fault-revoked": run_of([], symptom=FAILS, leases=REVOKED),
+}
+CONFIRMED = "fails fails fails no-fault"
+
+
+def play(rule, script):
+    """Return the decision, and the runs that the rule has asked for. It needs the whole script."""
+    *results, last = (RESULTS[each] for each in script.split())
+    asked = [next(rule).spec, *(rule.send(each).spec for each in results)]
+    with pytest.raises(StopIteration) as end:
+        rule.send(last)
+    return end.value.value, asked
+
+
+def verdict_of(script, rules=None):
+    return play((rules or Rules(lambda _: 0)).verdict(SPEC), script)[0]
+
+
+def asked_in(script):
+    return play(Rules(lambda _: 0).verdict(SPEC), script)[1]
+
+
+@pytest.mark.parametrize(
+    ("script", "outcome", "note"),
+    [
+        ("passes", "passed", ""),
+        ("no-fault passes", "passed", ""),
+        ("unknown passes", "passed", ""),
+        ("other-write passes", "passed", ""),
+        ("fails recovers-late", "passed", "the recovery took 25 s"),
+        (CONFIRMED, "failed", "step 1 fails"),
+        ("fails no-fault fails unknown fails no-fault", "failed", "step 1 fails"),
+        ("fails fails fails no-fault-revoked no-fault", "failed", "step 1 fails"),
+        ("wrong-a wrong-b wrong-b no-fault", "failed", "Secret a has a wrong b"),
+        ("fails passes", "flaky", "step 1 fails in 1 of 2 runs: total 90"),
+        ("fails hangs", "flaky", "step 1 fails in 1 of 2 runs: total 90"),
+        ("fails no-fault no-fault", "flaky", "step 1 fails in 1 of 1 runs: total 90"),
+        ("fails fails passes", "flaky", "step 1 fails in 2 of 3 runs: total 90"),
+        (
+            "fails-revoked fails-revoked passes",
+            "flaky",
+            "step 1 fails in 2 of 3 runs, after conclave revoked the lease of a: total 90",
+        ),
+        (
+            "fails fails fails no-fault-fails",
+            "flaky",
+            "step 1 fails, but in a clean run that idles as long, step 1 fails",
+        ),
+        ("no-fault-fails", "flaky", "step 1 fails before the fault: total 90"),
+        ("unknown unknown", "flaky", f"{UNKNOWN.text}: a check timed out"),
+        ("no-fault no-fault", "not-reached", "the fault was not injected in 2 runs"),
+        ("other-write other-write", "not-reached", "it hit another write"),
+    ],
+)
+def test_results_decide_the_outcome_of_a_run(script, outcome, note):
+    assert verdict_of(script)[:2] == (outcome, note)
+
+
+def test_confirmation_waits_long_once_and_idles_as_long_as_the_fault():
+    idle = RunSpec(clean=SPEC.clean, idle=(1, INJECTED.lasted_s))
+
+    assert asked_in(CONFIRMED) == [SPEC, replace(SPEC, long_wait=True), SPEC, idle]
+
+
+def test_failure_after_a_revocation_has_to_recur_without_one():
+    third = asked_in("fails-revoked fails-revoked fails no-fault")[2]
+
+    assert (third.revokes, third.long_wait) == (False, True)
+
+
+def test_clean_run_idles_as_long_as_the_failure_has_waited_for_objects():
+    idle = asked_in("wrong-a wrong-a wrong-a no-fault")[-1]
+
+    assert (idle.idle, idle.resync) == ((1, 72), True)
+
+
+def test_run_begins_again_if_the_idle_run_has_taught_a_mask():
+    masked = iter([0, 1])
+
+    verdict = verdict_of("wrong-a wrong-a wrong-a no-fault passes", Rules(lambda _: next(masked)))
+
+    assert verdict.outcome == "passed"
+
+
+def test_later_run_with_the_same_symptom_joins_the_finding_without_repetitions():
+    rules = Rules(lambda _: 0)
+
+    found = [verdict_of(each, rules) for each in (CONFIRMED, "fails", "hangs hangs hangs no-fault")]
+
+    assert [(it.finding, bool(it.evidence)) for it in found] == [(1, True), (1, False), (2, True)]
+
+
+def test_evidence_is_counted_from_the_runs():
+    rules = Rules(lambda _: 0)
+    play(rules.clean_run(RunSpec()), "no-fault")
+    verdict_of("fails fails fails no-fault-fails", rules)
+
+    counts = verdict_of(f"no-fault {CONFIRMED}", rules).evidence.counts
+
+    assert counts == RunCounts(failed_runs=3, fault_runs=3, failed_clean_runs=1, clean_runs=3)
+
+
+@pytest.mark.parametrize(
+    ("scripts", "is_selected", "outcome"),
+    [
+        ([], False, "passed"),
+        (["passes", "no-fault no-fault"], False, "passed"),
+        (["fails passes"], True, "passed"),
+        ([CONFIRMED, "no-fault no-fault"], True, "found"),
+        (["no-fault no-fault"], False, "the fault was not injected"),
+        (["other-write other-write"], False, "the fault was not injected"),
+        (["passes", "no-fault no-fault"], True, "the fault was not injected"),
+        (["no-fault-fails", "no-fault no-fault"], False, "the fault was not tested"),
+        (["unknown unknown"], False, "the fault was not tested"),
+        (["passes", "no-fault-fails"], True, "the fault was not tested"),
+    ],
+)
+def test_runs_decide_the_outcome_of_a_search(scripts, is_selected, outcome):
+    try:
+        found = search_outcome({it: verdict_of(it) for it in scripts}, is_selected=is_selected)
+    except Inconclusive as error:
+        found = error.reason.partition(":")[0]
+
+    assert found == outcome

@@ -1,0 +1,1 @@
+"""The two implementations of `run.backend`: `etcd` and `kube`. `choose` picks one."""

@@ -1,0 +1,130 @@
+"""The back end for Kubernetes: one control plane for all runs, whose objects are compared."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, contextmanager
+from functools import cached_property
+from typing import Any
+
+from conclave.cluster.client.client import ClusterClient
+from conclave.cluster.model.trace import KUBERNETES, KUBERNETES_WRITES, Record
+from conclave.tools.api.kube import KubeControlPlane
+from conclave.tools.drill.plan.drill import KubernetesPlan
+from conclave.tools.drill.plan.step import Step
+from conclave.tools.drill.run.kubernetes import require_programs
+from conclave.tools.explore.backend.kube.comparison import CleanRuns, Comparison
+from conclave.tools.explore.backend.kube.control_plane import ControlPlane, new_kube
+from conclave.tools.explore.backend.kube.elections import leases_of, release
+from conclave.tools.explore.objects.compare import ABSENT
+from conclave.tools.explore.objects.expected import Expected, Mask
+from conclave.tools.explore.plan.scenario import Scenario
+from conclave.tools.explore.records import is_routine
+from conclave.tools.explore.result import Mismatch, RunResult
+from conclave.tools.explore.run.backend import Backend, RunParts, StateCheck
+from conclave.tools.explore.run.limits import TimeLimits
+from conclave.tools.explore.run.trace import RunTrace
+from conclave.tools.explore.run.workspace import Workspace
+from conclave.tools.explore.view.text import LISTED_MAX
+from conclave.tools.explore.waits import CLEAN_S
+
+
+class KubeBackend(Backend):
+    """Starts its control plane for the first run.
+
+    Args:
+        kube: a running control plane that stores JSON, to use instead.
+    """
+
+    reuses_cluster = True
+
+    def __init__(
+        self,
+        scenario: Scenario,
+        workspace: Workspace,
+        plan: KubernetesPlan,
+        kube: KubeControlPlane[Any] | None,
+    ) -> None:
+        super().__init__(scenario, workspace, workspace.kubernetes_variables)
+        if kube is None:
+            require_programs(plan, None)
+        self._plan = plan
+        self._lent = kube
+        self._clean_runs = CleanRuns(Expected(scenario.drill.ignore))
+        self._exits = ExitStack()
+
+    @cached_property
+    def _plane(self) -> ControlPlane:
+        kube = self._lent or self._exits.enter_context(new_kube(self._new_config(), self._plan))
+        plane = ControlPlane(kube, self._workspace)
+        if self._lent is not None:
+            self._exits.callback(plane.restore)
+        self._exits.enter_context(plane.declared(self._services))
+        return plane
+
+    def close(self) -> None:
+        """End the control plane, or give a lent one back as it was after `setup`."""
+        self._exits.close()
+
+    @contextmanager
+    def open_run(self) -> Iterator[ClusterClient]:
+        yield self._plane.begin_run()
+
+    def set_up(self, perform: Callable[[Step], None]) -> None:
+        """`setup` runs once, and later runs restore its result."""
+        if not self._plane.is_saved:
+            super().set_up(perform)
+            self._plane.save()
+
+    def explores(self, record: Record) -> bool:
+        return record.protocol == KUBERNETES
+
+    def state_check(self, run: RunParts) -> StateCheck:
+        """For a program that exits by itself, its second run decides instead."""
+        if self.scenario.is_job:
+            return super().state_check(run)
+        return Comparison(self.scenario, self._clean_runs, self._plane.kube, run)
+
+    def expire_history(self, client: ClusterClient) -> None:
+        """The proxy does that, because the API server keeps its history in a cache."""
+
+    def end_elections(
+        self, client: ClusterClient, trace: RunTrace, replica: str, limits: TimeLimits
+    ) -> float:
+        return release(client, leases_of(replica, trace.records()), limits)
+
+    @property
+    def masks(self) -> Sequence[Mask]:
+        return self._clean_runs.objects.masks
+
+    def count_masked(self, mismatch: Mismatch) -> int:
+        expected = self._clean_runs.objects
+        return sum(expected.is_learned(mismatch.step, each) for each in mismatch.differences)
+
+    def notes(self, clean: RunResult) -> Iterator[str]:
+        """The clean runs are the measure, so the user has to know if they look wrong."""
+        if clean.other_records:
+            yield "requests to etcd are not explored in a search on Kubernetes"
+        writes = [it for it in clean.records if it.verb in KUBERNETES_WRITES and not is_routine(it)]
+        if not any(each.outcome == "ok" for each in writes):
+            yield "the services write no objects in a clean run, so only `expect` can check them"
+        for each in _failed_writes(writes)[:LISTED_MAX]:
+            yield f"a write fails without a fault: {each.verb} {each.key}: {each.response}"
+        if any(not it.field or ABSENT in it.values for it in self._clean_runs.objects.masks):
+            yield (
+                "an object or a field exists in only some clean runs, so its absence cannot be"
+                " detected; if it appears late, add an `expect` that waits for it"
+            )
+        for step in sorted(self._clean_runs.restless):
+            when = self.scenario.comparison_title(step)
+            yield f"in a clean run, objects still change {CLEAN_S:g} s after {when}"
+        for entry in [] if self.scenario.is_job else self._clean_runs.objects.unused_entries():
+            yield f"ignore: {entry!r} matches no object or field"
+
+
+def _failed_writes(writes: Sequence[Record]) -> list[Record]:
+    """Return the writes whose last attempt has failed. A conflict or a missing object is usual."""
+    last = {(each.verb, each.key): each for each in writes}.values()
+    return [
+        it for it in last if it.outcome == "error" and not it.response.startswith(("404", "409"))
+    ]

@@ -1,0 +1,46 @@
+"""Kills the replica at a request or an event, restarts it, and waits for its old leases.
+
+A crash can also come before a write: the service may just have changed a file or another system.
+"""
+
+from __future__ import annotations
+
+from conclave.cluster.model.point import Point, TrapFault
+from conclave.cluster.model.trace import EVENT
+from conclave.tools.explore.faults.fault import Actions, Fault, Recover, Site, Wording
+from conclave.tools.explore.records import CHANGES, STEP
+from conclave.tools.explore.server import Server
+
+
+class Crash(Fault):
+    """The fault `crash`."""
+
+    name = "crash"
+    blocks = True
+    drops_event = True
+    kills = True
+
+    def fits(self, point: Point) -> bool:
+        return point.verb in CHANGES if point.before else point.verb != STEP
+
+    def is_planned(self, site: Site) -> bool:
+        """A controller's crash at a read leaves what one before its next write does."""
+        return not site.server.has_controllers or site.point.verb in {*CHANGES, EVENT}
+
+    def trap(self, point: Point) -> TrapFault | None:
+        return "reject" if point.before else "crash"  # the server never gets a rejected request
+
+    def inject(self, run: Actions, replica: str) -> Recover:
+        return run.kill(replica)
+
+    def wording(self, point: Point, server: Server) -> Wording:
+        if point.before:
+            return Wording(
+                "{service} crashes before {its} reaches {server}",
+                "killed before {server} received it",
+            )
+        if point.verb == EVENT:
+            return Wording(
+                "{service} crashes before it receives {the}", "killed before the event arrived"
+            )
+        return Wording("{service} crashes after {its}", "applied, then killed before the response")

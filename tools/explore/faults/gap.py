@@ -1,0 +1,41 @@
+"""Removes the history that a watch needs, so that its client has to read everything again."""
+
+from __future__ import annotations
+
+from conclave.cluster.model.point import Point, TrapFault
+from conclave.cluster.model.trace import EVENT, FROM_NOW, WATCH
+from conclave.tools.explore.faults.fault import Actions, Fault, Recover, Site, Wording
+from conclave.tools.explore.server import Server
+
+
+class Gap(Fault):
+    """The fault `gap`."""
+
+    name = "gap"
+    drops_event = True
+
+    def fits(self, point: Point) -> bool:
+        return point.verb in (WATCH, EVENT) and not point.before
+
+    def is_planned(self, site: Site) -> bool:
+        """A watch without a start revision needs no history."""
+        return site.record is not None and FROM_NOW not in site.record.request
+
+    def trap(self, point: Point) -> TrapFault | None:
+        return "gap"
+
+    def inject(self, run: Actions, replica: str) -> Recover:
+        run.expire_history()
+        return run.release
+
+    def wording(self, point: Point, server: Server) -> Wording:
+        expired = "replaced by the error 410: the watch has expired"
+        if point.verb == WATCH:
+            effect = "held until its start revision was compacted" if server.compacts else expired
+            return Wording("the history is compacted before {owned}", effect)
+        if not server.compacts:
+            return Wording("a watch of {service} expires before {the}", expired)
+        return Wording(
+            "{service} is disconnected before {the}, which is then compacted",
+            "disconnected before the event arrived, which was then compacted",
+        )

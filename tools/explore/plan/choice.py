@@ -1,0 +1,144 @@
+"""Chooses the runs of a search, and their order."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Collection, Iterator, Sequence
+from dataclasses import dataclass
+from hashlib import sha256
+
+from msgspec.structs import replace
+
+from conclave.cluster.model.errors import BadRequest
+from conclave.cluster.model.point import Point
+from conclave.tools.drill.plan.step import Command
+from conclave.tools.explore.faults.fault import FaultName, Site
+from conclave.tools.explore.faults.table import FAULTS, faults_at
+from conclave.tools.explore.plan.planned_run import PlannedRun
+from conclave.tools.explore.plan.points import SeenPoint
+from conclave.tools.explore.plan.scenario import Scenario, is_action
+from conclave.tools.explore.records import CHANGES, STEP
+from conclave.tools.explore.result import RunResult
+from conclave.tools.explore.server import Server
+from conclave.tools.explore.waits import PAUSE_TTL_MAX_S, PAUSE_TTL_S
+
+
+@dataclass(frozen=True, kw_only=True)
+class Choice:
+    """Which runs the user wants."""
+
+    faults: Collection[FaultName] = ()
+    """() = all."""
+    only: Sequence[tuple[FaultName | None, Point]] = ()
+    """Trials, and points with all their faults; () = all."""
+    shard: tuple[int, int] = (1, 1)
+    """A number from 1, and the count of shards."""
+
+    @property
+    def pause_ttl_s(self) -> int:
+        """The longest TTL that a pause waits for."""
+        named = "pause" in self.faults or any(fault == "pause" for fault, _ in self.only)
+        return PAUSE_TTL_MAX_S if named else PAUSE_TTL_S
+
+    def require_support(self, server: Server) -> None:
+        """Check that a server has the faults that the user has named.
+
+        Raises:
+            BadRequest: it lacks one.
+        """
+        supported = [name for name, fault in FAULTS.items() if fault.is_supported(server)]
+        for name in (*self.faults, *dict(self.only)):
+            if name and name not in supported:
+                raise BadRequest(
+                    f"the fault '{name}' is not supported on {server.name}",
+                    hint=f"choose from {', '.join(supported[:-1])} and {supported[-1]}",
+                )
+
+
+def choose_runs(
+    scenario: Scenario, clean: RunResult, points: Sequence[SeenPoint], choice: Choice
+) -> list[PlannedRun]:
+    """Return the runs in their order."""
+    sites = [
+        *_request_sites(scenario, clean, points, choice.pause_ttl_s),
+        *_step_sites(scenario, clean, choice.pause_ttl_s),
+    ]
+    found = [
+        PlannedRun(name, site.point)
+        for site in sites
+        for name in faults_at(site.point)
+        if FAULTS[name].is_planned(site)
+    ]
+    named = [
+        planned
+        for fault, point in choice.only
+        for planned in ([PlannedRun(fault, point)] if fault else _at(point, found))
+    ]
+    found = named or _most_different_first(found)
+    wanted = (each for each in found if each.fault in (choice.faults or FAULTS))
+    return [each for each in dict.fromkeys(wanted) if _in_shard(each, *choice.shard)]
+
+
+def lease_ttls(run: RunResult, replica: str, time_ms: float) -> list[int]:
+    """Return the TTLs of the leases that a replica was granted, and has not revoked, at a time."""
+    ttls = dict[str, int]()
+    for record in (each for each in run.records if each.service == replica and each.lease):
+        if record.ttl_s and record.ended_ms <= time_ms:
+            ttls[record.lease] = record.ttl_s
+        elif record.verb == "revoke" and record.time_ms <= time_ms:
+            ttls.pop(record.lease, None)
+    return list(ttls.values())
+
+
+def _at(point: Point, planned: Sequence[PlannedRun]) -> list[PlannedRun]:
+    """The runs of one point. It may be one that a whole search leaves out."""
+    own = [each for each in planned if replace(each.point, before=False) == point]
+    return own or [PlannedRun(fault, point) for fault in faults_at(point) if fault != "pause"]
+
+
+def _request_sites(
+    scenario: Scenario, clean: RunResult, points: Sequence[SeenPoint], ttl_max_s: int
+) -> Iterator[Site]:
+    for seen in points:
+        record, number = seen.record, clean.step_at(seen.record.time_ms)
+        ttls = lease_ttls(clean, record.service, record.time_ms)
+        for before in (False, True):
+            yield Site(
+                replace(seen.point, before=before),
+                scenario.server,
+                record,
+                holds_lease=any(ttl <= ttl_max_s for ttl in ttls),
+                is_running=number > 0 and not isinstance(scenario.drill.steps[number - 1], Command),
+            )
+
+
+def _step_sites(scenario: Scenario, clean: RunResult, ttl_max_s: int) -> Iterator[Site]:
+    for number, (step, begin) in enumerate(zip(scenario.drill.steps, clean.steps, strict=True), 1):
+        for replica in sorted(begin.running):
+            ttls = lease_ttls(clean, replica, begin.time_ms)
+            yield Site(
+                Point(replica, STEP, str(number)),
+                scenario.server,
+                is_action=is_action(step),
+                holds_lease=any(ttl <= ttl_max_s for ttl in ttls),
+            )
+
+
+def _most_different_first(runs: Sequence[PlannedRun]) -> list[PlannedRun]:
+    """The faults take turns. Each comes once for each verb, then once for each key, then for the
+    other occurrences. Writes and steps come before reads, because more bugs need a fault there."""
+    seen, ranks = Counter[object](), dict[PlannedRun, tuple[int, ...]]()
+    for planned in sorted(runs, key=lambda each: each.point.verb not in {*CHANGES, STEP}):
+        fault, point = planned
+        of_verb = fault, point.service, point.verb, point.before
+        of_key = *of_verb, point.key
+        # A crash before a write is often the same as one after the request before.
+        tier = seen[of_key] + point.before, seen[of_verb]
+        ranks[planned] = *tier, seen[fault, tier], list(FAULTS).index(fault)
+        seen.update([of_verb, of_key, (fault, tier)])
+    return sorted(runs, key=ranks.__getitem__)
+
+
+def _in_shard(planned: PlannedRun, number: int, count: int) -> bool:
+    """The name alone decides, so machines agree even if their lists differ."""
+    return int.from_bytes(sha256(str(planned).encode()).digest()) % count == number - 1

@@ -1,0 +1,97 @@
+"""The plan of one run, which is one fault at one point, and its name.
+
+    crash at bank put bank/a        at a request or a watch event
+    crash before bank put bank/a    after all that the service does before a write
+    down at app-2 step 3            during a step
+
+The point of a step names a replica.
+"""
+
+from __future__ import annotations
+
+import re
+from typing import Final, NamedTuple
+
+from conclave.cluster.model.errors import BadRequest
+from conclave.cluster.model.point import Point
+from conclave.cluster.model.trace import KEEP_ALIVE
+from conclave.tools.explore.faults.fault import FaultName, Wording
+from conclave.tools.explore.faults.table import FAULTS, faults_at, read_fault
+from conclave.tools.explore.records import STEP
+from conclave.tools.explore.server import Server
+
+NAME: Final = re.compile(
+    r"(?:(?P<fault>\S+) (?P<place>at|before) )?(?P<service>\S+) (?!at\b|before\b)(?P<verb>\S+)"
+    r"(?: (?P<key>[^#\s]\S*))?(?: #(?P<number>[1-9][0-9]{0,8}))?"
+)
+NUMBER: Final = re.compile("[1-9][0-9]{0,3}")
+
+
+class PlannedRun(NamedTuple):
+    """One fault at one point."""
+
+    fault: FaultName
+    point: Point
+
+    def __str__(self) -> str:
+        return f"{self.fault} {'before' if self.point.before else 'at'} {self.point}"
+
+    @property
+    def step(self) -> int:
+        """The number of the step that is its point; 0 = the point is a request or an event."""
+        return int(self.point.key) if self.point.verb == STEP else 0
+
+    def wording(self, replica: str, step_title: str, server: Server) -> Wording:
+        """Return the fault in the words of a finding. `step_title` names the run's step."""
+        point = self.point
+        noun = f"{point.verb} of {point.key}" if point.key else point.verb
+        # The occurrence of replicas counts the requests of all, so it is not that replica's own.
+        if replica == point.service and point.occurrence > 1:
+            noun = f"{_ordinal(point.occurrence)} {noun}"
+        words = {
+            "service": replica,
+            "server": server.subject,
+            "its": f"its {noun}",
+            "owned": f"{replica}'s {noun}",
+            "the": step_title if self.step else f"the {noun}",
+        }
+        return Wording(*(it.format(**words) for it in FAULTS[self.fault].wording(point, server)))
+
+
+def is_heartbeat(point: Point) -> bool:
+    """Whether a long fault at this point would let a lease expire."""
+    return point.verb == KEEP_ALIVE
+
+
+def read_name(text: str) -> tuple[FaultName | None, Point]:
+    """Read the name of a run, or that of a point. The fault of a point is None.
+
+    Raises:
+        BadRequest: it is neither, or the fault cannot be injected there.
+    """
+    found = NAME.fullmatch(" ".join(text.split()))
+    key = (found["key"] or "") if found else ""
+    if found is None or (found["verb"] == STEP and (found["number"] or not NUMBER.fullmatch(key))):
+        raise BadRequest(
+            f"{text!r} is not a valid run name, such as 'crash at app put jobs/1 #2'",
+            hint="conclave explore --list prints the names",
+        )
+    before = found["place"] == "before"
+    point = Point(found["service"], found["verb"], key, int(found["number"] or 1), before)
+    fault = read_fault(found["fault"]) if found["fault"] else None
+    if before and fault not in faults_at(point):
+        raise BadRequest(
+            "only a crash can be injected before a point, and only before a write such as a put",
+            hint=f"write '{fault} at {point}'",
+        )
+    if fault is not None and fault not in faults_at(point):
+        raise BadRequest(
+            f"the fault '{fault}' cannot be injected at {point}",
+            hint=f"choose from {', '.join(faults_at(point))}",
+        )
+    return fault, point
+
+
+def _ordinal(number: int) -> str:
+    endings = {} if 10 < number % 100 < 14 else {1: "st", 2: "nd", 3: "rd"}
+    return f"{number}{endings.get(number % 10, 'th')}"

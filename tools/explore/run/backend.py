@@ -1,0 +1,143 @@
+"""The interface between a run and its server. `backend/` implements it for etcd and Kubernetes."""
+
+from __future__ import annotations
+
+import os
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import AbstractContextManager
+from dataclasses import replace
+from itertools import count
+from typing import ClassVar, Final, NamedTuple
+
+from msgspec import structs
+
+from conclave.cluster.client.client import ClusterClient
+from conclave.cluster.model.trace import Record
+from conclave.cluster.settings.config import ClusterConfig
+from conclave.tools.drill.plan.step import Step
+from conclave.tools.drill.plan.validate import validate_new_cluster
+from conclave.tools.drill.run.cluster import cluster_config
+from conclave.tools.explore.objects.expected import Mask
+from conclave.tools.explore.plan.scenario import ONE_NODE, Scenario
+from conclave.tools.explore.result import Mismatch, RunResult
+from conclave.tools.explore.run.limits import TimeLimits
+from conclave.tools.explore.run.services import service_settings
+from conclave.tools.explore.run.trace import RunTrace
+from conclave.tools.explore.run.workspace import Workspace
+from conclave.tools.explore.spec import RunSpec
+
+NUMBERS: Final = count(1)
+
+
+class RunParts(NamedTuple):
+    """The parts of a run that a check of the server's state needs."""
+
+    spec: RunSpec
+    client: ClusterClient
+    trace: RunTrace
+    limits: TimeLimits
+    result: RunResult
+    await_recovery: Callable[[], None]
+    """Waits for the end of the fault, and for the services."""
+
+
+class StateCheck:
+    """Checks what the server stores during one run, and raises `Failed`. This class leaves that to
+    the scenario's own steps. Step 0 is the start of the services."""
+
+    def __init__(self, trace: RunTrace) -> None:
+        self._trace = trace
+
+    def before_idle(self, step: int) -> None:
+        """The run is about to idle after this step."""
+
+    def after_step(self, step: int) -> None:
+        """A step has ended."""
+
+    def at_end(self) -> None:
+        """The steps and the fault are over. Wait for the last requests."""
+        self._trace.settle()
+
+    def close(self) -> None:
+        """The run has ended."""
+
+
+class Backend(ABC):
+    """The server for the runs of one scenario, one at a time. Methods raise `ClusterError`.
+
+    Args:
+        variables: for the services and the steps.
+
+    Raises:
+        BadDrill, BadRequest: the cluster or a service of the scenario cannot work.
+    """
+
+    reuses_cluster: ClassVar[bool] = False
+
+    def __init__(
+        self, scenario: Scenario, workspace: Workspace, variables: Mapping[str, str]
+    ) -> None:
+        self.scenario = scenario
+        self.variables = variables
+        self.config = cluster_config(scenario.drill.cluster or ONE_NODE, "explore")
+        # The validation rejects Python functions in `setup`. A file's `setup` is validated already.
+        validate_new_cluster(structs.replace(scenario.drill, setup=()), self.config)
+        self._workspace = workspace
+        self._services = service_settings(scenario, variables)
+
+    @abstractmethod
+    def close(self) -> None:
+        """End all that outlives a run."""
+
+    # One run.
+
+    @abstractmethod
+    def open_run(self) -> AbstractContextManager[ClusterClient]:
+        """Provide a cluster without traces of earlier runs, whose services are declared."""
+
+    def set_up(self, perform: Callable[[Step], None]) -> None:
+        """Bring the server into its state after the scenario's `setup`."""
+        for step in self.scenario.drill.setup:
+            perform(step)
+
+    def explores(self, record: Record) -> bool:
+        """Whether a record belongs to this server."""
+        return True
+
+    def state_check(self, run: RunParts) -> StateCheck:
+        """Return the check of a run whose set-up is complete."""
+        return StateCheck(run.trace)
+
+    @abstractmethod
+    def expire_history(self, client: ClusterClient) -> None:
+        """Let no watch resume from an earlier revision."""
+
+    def end_elections(
+        self, client: ClusterClient, trace: RunTrace, replica: str, limits: TimeLimits
+    ) -> float:
+        """End the leadership of a dead replica, if the server does not. Returns the seconds for
+        which it remains."""
+        return 0.0
+
+    # What the clean runs have shown.
+
+    @property
+    def masks(self) -> Sequence[Mask]:
+        """The parts of the state that differ between them."""
+        return ()
+
+    def count_masked(self, mismatch: Mismatch) -> int:
+        """Return how many differences of a run these masks cover."""
+        return 0
+
+    def notes(self, clean: RunResult) -> Iterable[str]:
+        """Return the notes of the report about this server."""
+        return ()
+
+    def hint_for(self, output: Sequence[str]) -> str:
+        """Return a hint if a failed clean run seems to need another server; else ""."""
+        return ""
+
+    def _new_config(self) -> ClusterConfig:
+        return replace(self.config, name=f"explore-{os.getpid()}-{next(NUMBERS)}")

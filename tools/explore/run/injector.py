@@ -1,0 +1,207 @@
+"""Injects the one fault of a run, on a thread of its own.
+
+The fault (`faults/`) decides what happens. This module waits for its point, and provides the means.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+from itertools import takewhile
+from threading import Event, Lock, Thread
+
+from conclave.cluster.client.client import ClusterClient
+from conclave.cluster.client.contents import advance
+from conclave.cluster.model.errors import ClusterError
+from conclave.tools.explore.faults.table import FAULTS
+from conclave.tools.explore.plan.planned_run import PlannedRun, is_heartbeat
+from conclave.tools.explore.result import Failed, Injection, RunResult
+from conclave.tools.explore.run.backend import Backend
+from conclave.tools.explore.run.leases import Lease, Leases
+from conclave.tools.explore.run.limits import TimeLimits
+from conclave.tools.explore.run.services import Services
+from conclave.tools.explore.run.trace import RunTrace
+from conclave.tools.explore.waits import (
+    FAULT_S,
+    PAUSABLE_MS,
+    PAUSE_TTL_MAX_S,
+    PAUSE_TTL_S,
+    POLL_S,
+    STEP_GRACE_S,
+    TAKEOVER_S,
+    TTL_FRACTION,
+)
+
+
+class FaultInjector:
+    """The fault of one run.
+
+    Args:
+        clean: a clean run, which tells the TTLs and how long the steps take.
+    """
+
+    def __init__(
+        self,
+        planned: PlannedRun,
+        clean: RunResult,
+        client: ClusterClient,
+        services: Services,
+        leases: Leases,
+        limits: TimeLimits,
+        backend: Backend,
+        trace: RunTrace,
+    ) -> None:
+        self._backend = backend
+        self._trace = trace
+        self._fault = FAULTS[planned.fault]
+        self._planned = planned
+        self._clean = clean
+        self._client = client
+        self._services = services
+        self._leases = leases
+        self._limits = limits
+        self.injection: Injection | None = None
+        self.blocks = self._fault.blocks
+        self._attempted = Event()
+        self._armed = True
+        self._lock = Lock()
+        self._error = ""
+
+    def arm(self) -> None:
+        """Set the trap, if the point is a request or an event."""
+        point = self._planned.point
+        if trap := self._fault.trap(point):
+            self._client.set_trap(
+                point.service,
+                point.verb,
+                trap,
+                key=point.key,
+                occurrence=point.occurrence,
+                reject_ms=1e3 * self._duration_s() if self._fault.rejects_retries else 0.0,
+            )
+            self._spawn(self._await_trap)
+
+    def disarm(self) -> None:
+        """Inject no fault from now on."""
+        with self._lock:
+            self._armed = False
+
+    def before_step(self, number: int) -> None:
+        """Inject the fault now if this step is the point."""
+        replica = self._planned.point.service
+        if number != self._planned.step or replica not in self._services.running():
+            return
+        if self._fault.can_begin(self, replica):
+            self._begin(replica, time.time() * 1e3)
+            recover = self._fault.inject(self, replica)
+            self._spawn(lambda: self._after_attempt(recover))
+
+    def await_end(self) -> None:
+        """Wait until a fault that was injected is over. Each of its waits has a limit. A fault at a
+        step ends now.
+
+        Raises:
+            Failed: it could not be injected.
+        """
+        if self._limits.injected.is_set():
+            self._attempted.set()
+            self._limits.over.wait()
+        if self._error:
+            raise Failed("unknown", "the fault could not be injected", self._error)
+
+    def _spawn(self, work: Callable[[], None]) -> None:
+        def run() -> None:
+            try:
+                work()
+            except Exception as error:  # `await_end` reports it
+                self._error = error.message if isinstance(error, ClusterError) else repr(error)
+            finally:
+                if self.injection is not None:
+                    self.injection.lasted_s = time.time() - self.injection.time_ms / 1e3
+                    self._limits.end_fault()
+
+        Thread(target=run, daemon=True).start()  # it ends with the run
+
+    def _begin(self, replica: str, time_ms: float, key: str = "") -> bool:
+        with self._lock:
+            if self._armed:
+                self.injection = Injection(replica, time_ms, key)
+                self._limits.injected.set()
+            return self._armed
+
+    def _await_trap(self) -> None:
+        # A control plane outlives the run, and has the traps of later ones.
+        ended = self._limits.ended
+        events = takewhile(lambda _: not ended.is_set(), self._client.events(follow=True))
+        held = next((each for each in events if each["type"] == "trap.held"), None)
+        if held is None:
+            return
+        replica = held["node"]
+        possible = self._fault.can_begin(self, replica)
+        if possible and self._begin(replica, held["time_ms"], held["key"]):
+            self._fault.inject(self, replica)()
+        else:
+            self._client.release_trap()
+
+    def _after_attempt(self, recover: Callable[[], object]) -> None:
+        self._attempted.wait(self._clean.step_seconds(self._planned.step) + STEP_GRACE_S)
+        recover()
+
+    # The actions of a fault.
+
+    def release(self) -> None:
+        """Let the held call go on, with the effect of the trap."""
+        self._client.release_trap()
+
+    def let_last(self) -> None:
+        """Wait for the duration of the fault."""
+        self._limits.sleep(self._duration_s())
+
+    def write_unrelated_key(self) -> None:
+        """Increase the revision."""
+        advance(self._client.status(), self._client.token())
+
+    def expire_history(self) -> None:
+        """Remove the history up to now."""
+        self._backend.expire_history(self._client)
+
+    def kill(self, replica: str) -> Callable[[], object]:
+        """Kill a replica, and return the function that brings it back."""
+        self._services.kill(replica)
+        died_ms, has_sessions = time.time() * 1e3, self._services.has_sessions(replica)
+        left = self._leases.left_by(replica, all_are_sessions=has_sessions)
+        election_s = self._backend.end_elections(self._client, self._trace, replica, self._limits)
+
+        def recover() -> None:
+            self._services.restart(replica)
+            self._limits.sleep(election_s)
+            self._leases.outlast(left, died_ms)
+
+        return recover
+
+    def pause(self, replica: str) -> Callable[[], object]:
+        """Pause a replica past its leases, and return the function that resumes it."""
+        if not self._client.pause([replica])["done"]:
+            raise ClusterError(f"{replica} was not running, and could not be paused")
+        self._leases.await_expiry(self._outlasted(replica))
+        self._limits.sleep(TAKEOVER_S)
+        return lambda: self._client.resume([replica])
+
+    def await_lease(self, replica: str) -> bool:
+        """Return whether a replica can be paused past a lease."""
+        end_s = time.monotonic() + PAUSABLE_MS / 1e3
+        while not self._outlasted(replica):
+            if time.monotonic() > end_s:
+                return False
+            self._limits.sleep(POLL_S)
+        return self._services.reaches(replica, "running", PAUSABLE_MS)
+
+    def _outlasted(self, replica: str) -> list[Lease]:
+        """The leases for which a pause waits: the short ones, if there are any."""
+        held = [it for it in self._leases.held_by(replica) if it.grantedTTL <= PAUSE_TTL_MAX_S]
+        return [each for each in held if each.grantedTTL <= PAUSE_TTL_S] or held
+
+    def _duration_s(self) -> float:
+        ttls = [each.ttl_s for each in self._clean.records if each.ttl_s]
+        is_short = is_heartbeat(self._planned.point) and ttls
+        return min(FAULT_S, TTL_FRACTION * min(ttls)) if is_short else FAULT_S

@@ -1,0 +1,58 @@
+"""The two servers whose requests a search explores, as plans and reports need them. Pure.
+
+Other modules read these properties, and do not ask which server it is. `backend/` runs the servers.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Final
+
+from conclave.tools.explore.waits import (
+    CONTROLLER_LONG_WAIT_S,
+    CONTROLLER_STOP_MS,
+    LONG_WAIT_S,
+    STOP_MS,
+)
+
+
+@dataclass(frozen=True, kw_only=True)
+class Server:
+    """The properties of etcd or of Kubernetes."""
+
+    name: str
+    subject: str
+    """Its name as the subject of a sentence."""
+    hint: str
+    """How a program has to find it."""
+    has_leases: bool
+    """Whether the server ends the lease of a paused client."""
+    compacts: bool
+    """Whether a watch loses its history by a compaction. Otherwise the watch just expires."""
+    has_controllers: bool
+    """Whether its clients react to events by writing objects, which a search compares."""
+    long_wait_s: float
+    stop_ms: int
+
+
+ETCD: Final = Server(
+    name="etcd",
+    subject="etcd",
+    hint="the program must connect to $ETCDCTL_ENDPOINTS, and the scenario must wait for its"
+    " requests",
+    has_leases=True,
+    compacts=True,
+    has_controllers=False,
+    long_wait_s=LONG_WAIT_S,
+    stop_ms=STOP_MS,
+)
+API_SERVER: Final = Server(
+    name="Kubernetes",
+    subject="the API server",
+    hint="the program must read $KUBECONFIG, as it does outside a cluster",
+    has_leases=False,
+    compacts=False,
+    has_controllers=True,
+    long_wait_s=CONTROLLER_LONG_WAIT_S,
+    stop_ms=CONTROLLER_STOP_MS,
+)

@@ -1,0 +1,107 @@
+"""All waits and time limits of a search, each with its reason.
+
+A run gives a program the *short wait* to recover. Before a failure counts, one run gives it the
+*long wait*. A limit that the user has set replaces both.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+# Recovery after the fault.
+
+SHORT_WAIT_S: Final = 10.0
+"""Most programs recover within this time, and each failing run costs it."""
+LONG_WAIT_S: Final = 30.0
+"""Longer than the usual backoff of an etcd client."""
+CONTROLLER_LONG_WAIT_S: Final = 70.0
+"""kopf repeats a failed handler after 60 s."""
+
+# Faults.
+
+FAULT_S: Final = 2.0
+"""The duration of `reject` and `delay`. Client libraries hide a shorter error by their retries."""
+TTL_FRACTION: Final = 0.25
+"""At a keep-alive, they last at most this fraction of the TTL. A client counts its TTL from the
+response, so a later one would give two leaders on a real etcd too."""
+TAKEOVER_S: Final = 0.5
+"""A pause goes on for this long after the expiry, so that another replica can act."""
+PAUSABLE_MS: Final = 2_000
+"""A replica may reach the point of a pause just before it is ready and holds a lease."""
+STEP_GRACE_S: Final = 2.0
+"""A step may wait for the affected replica. The fault ends if the step takes this much longer than
+in a clean run."""
+NOTICE_S: Final = 0.2
+"""A step may fail because its request is held, a moment before the run knows of that."""
+LINGER_S: Final = 2.0
+"""The request of a point may follow the last step."""
+
+# Leases.
+
+SHORT_TTL_S: Final = 10
+"""A longer lease may belong to data that is meant to outlive the process. It counts as the
+process's own only if that has kept it alive, is elected, or runs to completion."""
+TTL_MAX_S: Final = 120
+"""No run waits for the expiry of a longer lease, except to pause a service past it."""
+PAUSE_TTL_S: Final = 30
+"""A pause lasts as long as the lease. With a longer TTL, it runs only if the user names it."""
+PAUSE_TTL_MAX_S: Final = 600
+"""The limit of a pause that the user has named."""
+ADOPT_S: Final = 2.0
+"""A restarted process has this long to take its old lease over."""
+LATE_EXPIRY_S: Final = 3.0
+"""etcd rounds the remaining time down, and looks for expired leases twice a second."""
+
+# Services and steps.
+
+READY_MS: Final = 30_000.0
+"""A program without a scenario file may be compiled at its start, as by `go run`."""
+STEP_MS: Final = 60_000.0
+"""A function, or a program that runs to completion, gets the time of an `exec`."""
+EXPECT_MS: Final = 10_000.0
+"""A function that checks the result gets the time of an `expect`."""
+NEXT_REPLICA_S: Final = 5.0
+"""The next replica starts after this time in any case: replicas may wait for each other."""
+FIRST_REQUEST_S: Final = 1.0
+"""A service may send its first request after it has passed its `ready` check."""
+STOP_MS: Final = 2_000
+"""At the end of a run, a service may have to remove what it has outside of `TMPDIR`."""
+CONTROLLER_STOP_MS: Final = 50
+"""What a controller leaves is restored, and some take seconds to stop."""
+STEADY_LEADER_S: Final = 0.5
+STEADY_LEADER_CHECKS: Final = 3
+"""After a fault, one replica has to lead for that time and this many checks, because a second
+leader may still appear."""
+LED_MS: Final = 1_000.0
+"""Checks are periodic. A replica was the leader at its pause if it had said so within this time."""
+
+# Quiet times: no new kind of request, and no change of an object.
+
+QUIET_S: Final = 0.1
+"""Requests that belong together follow each other within this time."""
+SETTLE_S: Final = 1.0
+"""A service that keeps sending new requests to etcd counts as settled after this time."""
+LEARN_QUIET_S: Final = 2.0
+"""A controller may pause within a step, and the first clean run has nothing to compare with."""
+POLLING_QUIET_S: Final = 11.0
+"""Replaces `LEARN_QUIET_S` for a controller without a watch, which may poll every 10 s."""
+FAULT_QUIET_S: Final = 1.2
+"""Once after the fault. It outlasts a retry after one second."""
+QUIET_TIMES_MAX: Final = 4
+"""A service that keeps computing or sending is awaited for this many quiet times."""
+CLEAN_S: Final = 30.0
+"""Some objects never come to rest. This limits a wait in a clean run, and a controller's start."""
+
+# Intervals of polls. Shorter ones would take the CPU from the program.
+
+POLL_S: Final = 0.05
+"""For leaders and leases, which each cost a request."""
+FUNCTION_POLL_S: Final = 0.1
+SERVICE_POLL_MS: Final = 100
+"""Both only check a time limit. Success ends these waits at once."""
+TRACE_POLL_S: Final = 0.02
+TRACE_POLL_MAX_S: Final = 0.1
+OBJECTS_POLL_S: Final = (0.025, 0.2)
+"""These intervals grow with the wait, because most waits are short."""
+CPU_POLL_S: Final = 0.4
+"""The kernel counts CPU time in steps of 10 ms, which a shorter interval cannot tell from noise."""
