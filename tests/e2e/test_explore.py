@@ -93,8 +93,8 @@ def workspace(clusters):
 def perform(workspace):
     """Performs the run of this name, without the clean runs before it."""
 
-    def perform(name, app, *steps, final_checks=()):
-        scenario = from_drill(read_drill(drill_text(app, *steps), "a.json", {}), {})
+    def perform(name, app, *steps, final_checks=(), **keys):
+        scenario = from_drill(read_drill(drill_text(app, *steps, **keys), "a.json", {}), {})
         clean = replace(SLOW_RUN, final_checks=final_checks)
         spec = RunSpec(clean=clean, planned=PlannedRun(*read_name(name)), long_wait=True)
         return perform_run(backend_for(scenario, workspace), spec)
@@ -131,7 +131,7 @@ def explore(home, *arguments):
 # The faults.
 
 
-def test_crash_strikes_between_two_writes(perform):
+def test_crash_comes_between_two_writes(perform):
     run = perform("crash at app put a", server(), once(ask("put:a,put:b")), {"exec": ask("get:a")})
 
     assert (run.symptom, run.injection.key) == (None, "a")
@@ -149,7 +149,7 @@ def test_lost_write_is_applied_and_its_step_is_repeated(perform):
     run = perform("lost at app put a", server(), {"exec": ask("put:a")})
 
     lost, again = requests(run, "put")
-    assert (run.symptom, list(run.repeated), lost.injected) == (None, [1], "lost")
+    assert (run.symptom, [it.step for it in run.retries], lost.injected) == (None, [1], "lost")
     assert lost.response.endswith("the lost response was: rev 2)")
     assert again.revision > 3  # an unrelated key was written
 
@@ -157,7 +157,7 @@ def test_lost_write_is_applied_and_its_step_is_repeated(perform):
 def test_rejected_write_is_not_applied_and_a_step_that_may_fail_runs_once(perform):
     run = perform("reject at app put a", server(), once(ask("put:a")), {"exec": ask("put:b")})
 
-    assert (run.symptom, run.repeated) == (None, {})
+    assert (run.symptom, run.retries) == (None, [])
     assert outcomes(run) == [("put", "a", "reject"), ("put", "b", "ok")]
     assert requests(run, "put")[1].revision == 2
 
@@ -182,7 +182,7 @@ def test_pause_lasts_until_the_lease_has_expired(perform):
 
     run = perform("pause at app put a", server(), *steps)
 
-    assert (run.symptom, run.repeated, run.injection.key) == (None, {}, "a")
+    assert (run.symptom, run.retries, run.injection.key) == (None, [], "a")
 
 
 def test_service_is_down_during_one_step(perform):
@@ -235,7 +235,50 @@ def test_exit_fails_the_run_if_the_service_is_never_restarted(perform):
     assert "request timed out" in run.symptom.detail[0]
 
 
+def test_step_that_prints_a_wrong_result_is_not_retried(perform):
+    run = perform("lost at app put a", server(), {"exec": ask("put:a")}, fail_on="error: 500")
+
+    assert (run.symptom.text, outcomes(run)) == ("step 1 fails", [("put", "a", "lost")])
+
+
+def test_recovery_limits_the_retries_of_a_step(workspace):
+    text = drill_text(server(), once(ask("put:a")), {"exec": "false"}, recovery="500ms")
+    backend = backend_for(from_drill(read_drill(text, "a.json", {}), {}), workspace)
+
+    run = perform_run(backend, RunSpec(planned=PlannedRun(*read_name("lost at app put a"))))
+
+    assert run.symptom.detail[-1] == "retried for 0.5 s without success"
+
+
+def test_short_time_with_two_leaders_is_measured(perform, tmp_path):
+    leads = {"command": f"test {{replica}} = 1 -o -e {tmp_path}/both", "timeout": "10s"}
+    app = server("put:a", replicas=2, leads=leads, budget={"two_leaders_max": LONG})
+    both = f"touch {tmp_path}/both; sleep 2; rm {tmp_path}/both"
+
+    run = perform("delay at app put a", app, {"exec": both})
+
+    assert run.symptom is None
+    assert run.two_leaders_ms["app"] > 0
+
+
 # Verdicts.
+
+
+def test_write_is_found_after_a_varying_number_of_others(search, tmp_path):
+    varying = f"for _ in $(seq {next_count(tmp_path)}); do {ask('put:a')}; done"
+    steps = {"exec": varying}, {"exec": ask("put:a")}
+
+    (run,) = search(server(), *steps, only=["lost at app put a in step 2"]).runs
+
+    assert (run.outcome, [each.step for each in run.retries]) == ("passed", [2])
+
+
+def test_fault_that_hits_a_later_write_does_not_pass(search, tmp_path):
+    first = f"if [ {next_count(tmp_path)} -le {CLEAN_RUNS} ]; then {ask('put:a')}; fi"
+
+    report = search(server(), {"exec": first}, {"exec": ask("put:a")}, only=["lost at app put a"])
+
+    assert (report.exit_code, report.runs[0].note) == (12, "the fault hit another write, in step 2")
 
 
 def test_clean_run_that_fails_is_inconclusive(search):
@@ -307,9 +350,9 @@ def test_final_check_follows_the_expiry_of_a_lease_that_is_no_longer_renewed(per
 )
 def test_run_does_not_wait_for_a_lease_that_is_renewed_replaced_or_left(perform, on_error, more):
     app = server(env={"TTL": str(TTL_MAX_S), "ON_ERROR": on_error})
-    struck = {"expect": "conclave trace app | grep -q injected"}
+    injected = {"expect": "conclave trace app | grep -q injected"}
 
-    run = perform("reject at app keep-alive", app, {"exec": ask("lease:mine")}, struck, *more)
+    run = perform("reject at app keep-alive", app, {"exec": ask("lease:mine")}, injected, *more)
 
     assert (run.symptom, run.injection.replica) == (None, "app")
     assert run.ended_ms - run.injection.time_ms < 1e3 * TTL_MAX_S / 2

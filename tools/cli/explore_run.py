@@ -30,6 +30,7 @@ from conclave.tools.explore.view.junit import junit_xml
 from conclave.tools.explore.view.page import html_page
 from conclave.tools.explore.view.text import (
     counted,
+    coverage_lines,
     finding_lines,
     mask_lines,
     plan_line,
@@ -85,6 +86,7 @@ def explore(
 
     with open_workspace() as workspace:
         scenario = scenario_of(file, program, options, workspace)
+        scenario = scenario.with_keys(fail_on=(*scenario.drill.fail_on, *options["fail_on"]))
         require_report_files(file, options)
         with naming_variables(scenario.drill):
             search = Search(
@@ -172,7 +174,8 @@ def publish(
     finally:
         if report.outcome == "listed":
             lines = [printable(row.name) for row in report.runs]
-            for line in mask_lines(report):
+            notes = (f"note: {printable(each)}" for each in report.notes)
+            for line in (*coverage_lines(report), *mask_lines(report), *notes):
                 session.note(line)
         else:
             lines = summary_lines(report, session.out)

@@ -67,7 +67,10 @@ def command_line(
     file: str | None, program: Sequence[str], options: Mapping[str, Any], *more: str
 ) -> str:
     """Return a command with the same scenario, and with more options."""
-    words = ["conclave", "explore", *filter(None, [file]), *["--kube"] * options["kube"]]
+    words = ["conclave", "explore", *filter(None, [file])]
+    if options["kube"]:
+        words.append("--kube")
+    words += (word for text in options["fail_on"] for word in ("--fail-on", text))
     for key in ("engine", "etcd_path", *OF_PROGRAM):
         if (value := options[key]) is not None:
             option = key.removesuffix("_path").replace("_", "-")

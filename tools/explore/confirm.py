@@ -66,6 +66,8 @@ class RunVerdict(NamedTuple):
     """None = its finding, if it has one, is known already."""
     is_tested: bool = True
     """Whether the fault was injected, and conclave could check the result."""
+    passed: RunResult | None = None
+    """The run that has passed."""
 
 
 class Inconclusive(Exception):
@@ -109,7 +111,7 @@ class Rules:
         if injection is None or not _is_test(run):
             return _untested(run)
         if symptom is None:
-            return RunVerdict("passed")
+            return RunVerdict("passed", passed=run)
         return self._known(symptom) or (yield from self._confirm(spec, run, symptom, injection))
 
     def _fault_run(self, spec: RunSpec, suspect: Symptom | None = None) -> Rule[RunResult]:
@@ -132,7 +134,9 @@ class Rules:
         second = yield from self._fault_run(replace(spec, long_wait=True), first)
         symptom = second.symptom
         if _is_test(second) and not symptom and second.recovery_s > SHORT_WAIT_S:
-            return RunVerdict("passed", f"the recovery took {second.recovery_s:.0f} s")
+            return RunVerdict(
+                "passed", f"the recovery took {second.recovery_s:.0f} s", passed=second
+            )
         if not (second.injection and symptom):
             return self._flaky(first, run)
         # Objects may go on changing during the long wait. That result is then the one to repeat.

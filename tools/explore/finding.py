@@ -41,7 +41,11 @@ Some = TypeVar("Some", bound=msgspec.Struct)
 
 
 class Explanation:
-    """A run whose fault was injected, beside a clean one."""
+    """A run whose fault was injected, beside a clean one.
+
+    Args:
+        write: the point in the clean run; None = its number identifies it.
+    """
 
     def __init__(
         self,
@@ -50,6 +54,7 @@ class Explanation:
         run: RunResult,
         injection: Injection,
         clean: RunResult,
+        write: Record | None = None,
     ) -> None:
         self._scenario = scenario
         self._planned = planned
@@ -60,16 +65,19 @@ class Explanation:
         self._hide_cut = trace_variables(scenario.drill)
         title = scenario.title_of(planned.step)
         self._wording = planned.wording(injection.replica, title, scenario.server)
-        self._in_clean = self._record_at_point(clean)
+        self._in_clean = write or self._record_at_point(clean)
         # The trace lacks an event that was not delivered. A later one has taken its number.
         is_missing = planned.point.verb == EVENT and FAULTS[planned.fault].drops_event
         self._at_point = None if is_missing else self._record_at_point(run)
+        if write is not None:
+            self._at_point = self._held_write()
 
     def finding(self, number: int, symptom: Symptom, counts: RunCounts, command: str) -> Finding:
         """Return the finding of the run."""
+        first_errors = {each.step: each.output for each in reversed(self._run.retries)}
         repeated = (
             f"{self._scenario.title_of(step)} was retried after: {error.splitlines()[-1]}"
-            for step, error in self._run.repeated.items()
+            for step, error in sorted(first_errors.items())
             if not symptom.text.startswith(f"{self._scenario.title_of(step)} ")
         )
         leases = dict.fromkeys([*self._run.leases.revoked, *self._run.leases.notes])
@@ -95,6 +103,16 @@ class Explanation:
         point = self._planned.point
         equal = occurrences(point, run.records, self._scenario.owners)
         return equal[point.occurrence - 1] if point.occurrence <= len(equal) else None
+
+    def _held_write(self) -> Record | None:
+        held = self._injection
+        place = held.replica, self._planned.point.verb, held.key
+        sent = [
+            it
+            for it in self._run.records
+            if (it.service, it.verb, it.key) == place and it.time_ms <= held.time_ms
+        ]
+        return sent[-1] if sent else None
 
     def _clean_time_ms(self) -> float:
         if self._planned.step:

@@ -3,15 +3,26 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
+from math import ceil
+from typing import Final
 
-from conclave.tools.drill.run.secret import trace_variables
+from msgspec.structs import replace
+
+from conclave.cluster.model.trace import DROPPED, Record
+from conclave.tools.drill.run.secret import program_variables, trace_variables
 from conclave.tools.explore.plan.choice import Choice
+from conclave.tools.explore.plan.coverage import requests_of
 from conclave.tools.explore.plan.planned_run import PlannedRun
-from conclave.tools.explore.plan.points import requests_of
-from conclave.tools.explore.result import RunResult
+from conclave.tools.explore.plan.points import Points
+from conclave.tools.explore.result import Retry, RunResult
 from conclave.tools.explore.run.backend import Backend
-from conclave.tools.explore.view.text import LISTED_MAX, counted
+from conclave.tools.explore.view.text import LISTED_MAX, counted, first_few
+from conclave.tools.settings.quantity import format_measured
+
+RETRIES_MAX: Final = 20
+OUTPUT_LINES: Final = 8
+"""The JSON report has all retries, with more of their output."""
 
 
 class Notes:
@@ -22,13 +33,61 @@ class Notes:
         self._choice = choice
         self._backend = backend
         self._taken = set[PlannedRun | None]()
+        self._added: list[str] = []
+        self._unread: dict[tuple[str, str], Record] = {}
+        """An example of undecoded traffic for each replica and verb."""
+        self._retries = defaultdict[object, list[tuple[str, Retry]]](list)
+        """Equal failures of a step that then passed, each with its run."""
+        self._two_leaders = defaultdict[str, list[tuple[float, str]]](list)
+        self._clean_two_leaders_ms = defaultdict[str, float](float)
         self._exits = defaultdict[str, list[str]](list)
         """The runs after which a service has exited by itself, by its name."""
         self._creations = defaultdict[str, list[tuple[str, int, int]]](list)
         """By object: each run with its number of creations, and that of the clean runs."""
 
+    def add(self, text: str) -> None:
+        """Add a note."""
+        self._added.append(text)
+
+    def take_plan(self, points: Points, chosen: Sequence[PlannedRun]) -> None:
+        """Note the changes that get no fault, and the options that select nothing."""
+        choice = self._choice
+        for each in () if choice.only else points.left_out:
+            if each.changes and each.reason in ("similar-key", "too-many", "not-in-all-runs"):
+                self.add(f"no fault is injected at {counted(each.changes, 'write')} ({each.text})")
+        used = {each.fault for each in chosen}
+        for name in dict.fromkeys(choice.faults):
+            if name not in used:
+                self.add(f"no run has the fault '{name}'")
+        selected = {
+            (it, replace(run.point, before=False)) for run in chosen for it in (run.fault, None)
+        }
+        for fault, point in choice.only:
+            if (fault, replace(point, before=False)) not in selected:
+                self.add(
+                    f"'{PlannedRun(fault, point) if fault else point}' is left out"
+                    " by the selected faults or the shard"
+                )
+            elif point.step is None and not points.write_at(point) and points.has_writes(point):
+                self.add(
+                    f"'{point}' is not the same change in all clean runs;"
+                    " --list has names that identify one"
+                )
+
+    def take_passed(self, planned: PlannedRun, run: RunResult) -> None:
+        """Take the run that has let a fault pass."""
+        for retry in run.retries:
+            self._retries[retry.identity].append((str(planned), retry))
+        for name, length_ms in run.two_leaders_ms.items():
+            self._two_leaders[name].append((length_ms, str(planned)))
+
     def take(self, planned: PlannedRun | None, run: RunResult) -> None:
-        """Take a run. Of those with the same fault, the first one counts."""
+        """Take any run. Of those with the same fault, the first one counts."""
+        for record in run.records:
+            if record.undecoded or record.verb == DROPPED:
+                self._unread.setdefault((record.service, record.verb), record)
+        for name, length_ms in () if planned else run.two_leaders_ms.items():
+            self._clean_two_leaders_ms[name] = max(self._clean_two_leaders_ms[name], length_ms)
         if run.injection is None or planned in self._taken:
             return
         self._taken.add(planned)
@@ -42,7 +101,15 @@ class Notes:
     def texts(self, clean: RunResult) -> list[str]:
         """Return all notes so far."""
         of_backend = self._backend.notes(clean) if requests_of(clean) else ()
-        texts = (*self._of_plan(clean), *of_backend, *self._of_runs())
+        texts = (
+            *self._of_plan(clean),
+            *self._added,
+            *self._of_unread(),
+            *of_backend,
+            *self._of_runs(),
+            *self._of_leaders(),
+            *self._of_retries(),
+        )
         return list(map(trace_variables(self._scenario.drill), texts))
 
     def _of_plan(self, clean: RunResult) -> Iterator[str]:
@@ -57,6 +124,45 @@ class Notes:
         if whole and ttl_s > self._choice.pause_ttl_s:
             named = "" if self._choice.faults else ", or pass --faults pause"
             yield f"pause is skipped for a lease of {ttl_s} s: use a shorter TTL{named}"
+
+    def _of_unread(self) -> Iterator[str]:
+        for (name, verb), record in self._unread.items():
+            if verb == DROPPED:
+                yield f"the trace of {name} is incomplete, and may lack points: {record.response}"
+            else:
+                example = " ".join(filter(None, (verb, record.key, record.request)))
+                yield f"traffic of {name} could not be decoded, so it may lack points: {example}"
+
+    def _of_leaders(self) -> Iterator[str]:
+        for name, rows in self._two_leaders.items():
+            clean_ms = self._clean_two_leaders_ms[name]
+            if longer := [each for each in rows if each[0] > clean_ms]:
+                length_ms, run = max(longer)
+                usual = f"at most {format_measured(clean_ms)}" if clean_ms else "never"
+                yield (
+                    f"{name} had two leaders (split brain) in {counted(len(longer), 'run')},"
+                    f" for {format_measured(length_ms)} in '{run}', but {usual} in a clean run;"
+                    f" to make that a finding, give {name}"
+                    f" 'budget: {{two_leaders_max: {ceil(clean_ms)}ms}}'"
+                )
+
+    def _of_retries(self) -> Iterator[str]:
+        """Rare outputs come first: most failures only report the injected error."""
+        texts, hide = list[str](), program_variables(self._scenario.drill)
+        for rows in sorted(self._retries.values(), key=len):
+            run, retry = rows[0]
+            first, *others = hide(retry.output).splitlines() or [""]
+            texts.append(
+                f"{self._scenario.title_of(retry.step)} passed only when retried in"
+                f" {counted(len(rows), 'run')}, such as '{run}', after:"
+                f" {' | '.join([first, *others[-OUTPUT_LINES:]])}"
+            )
+        yield from first_few(texts, RETRIES_MAX)
+        if texts:
+            yield (
+                "if such an output shows a wrong result, make it a failure with --fail-on TEXT"
+                " (fail_on in a file or in pytest), where TEXT is a part of that output"
+            )
 
     def _of_runs(self) -> Iterator[str]:
         for name, runs in self._exits.items():

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
-from typing import Final
+from collections import defaultdict
+from collections.abc import Callable, Iterable
+from typing import Final, TypeVar
 
 from conclave.cluster.model.trace import (
     CONNECT,
@@ -28,9 +29,7 @@ CHANGES: Final = frozenset({"put", "delete", "txn", *KUBERNETES_WRITES})
 """Writes of the user's data. The service may have changed a file or another system just before."""
 ROUTINE: Final = frozenset({CONNECT, DISCONNECT, KEEP_ALIVE, PROGRESS})
 """Verbs of records that come with time, and say little about what a program does."""
-LEASES: Final = "leases"
-EVENTS: Final = "events"
-"""The same among the resources of Kubernetes."""
+Key = TypeVar("Key")
 
 
 def count_requests(records: Iterable[Record], replica: str) -> int:
@@ -43,12 +42,56 @@ def resource_of(record: Record) -> str:
     return record.key.partition("/")[0] if record.protocol == KUBERNETES else ""
 
 
+def is_lease(record: Record) -> bool:
+    """Whether a record concerns the Lease objects of Kubernetes."""
+    return (record.group, resource_of(record)) == ("coordination.k8s.io", "leases")
+
+
+def is_event_object(record: Record) -> bool:
+    """Whether a record concerns the Event objects of Kubernetes."""
+    return resource_of(record) == "events" and record.group in ("", "events.k8s.io")
+
+
+def is_renewal(record: Record) -> bool:
+    """Whether a record belongs to the upkeep of a lease, of etcd or of Kubernetes."""
+    return record.verb == KEEP_ALIVE or is_lease(record)
+
+
+def is_change(record: Record) -> bool:
+    """Whether a request has changed the user's data."""
+    is_write = record.verb in CHANGES and not is_routine(record)
+    return is_write and record.outcome == "ok" and not record.unchanged
+
+
+def is_refused_write(record: Record) -> bool:
+    """Whether the API server has refused a write."""
+    return bool(resource_of(record)) and record.verb in CHANGES and record.outcome == "error"
+
+
+def is_idle(record: Record) -> bool:
+    """Whether a controller's write has changed nothing, or had a conflict. Chance decides how many
+    there are. On etcd, a failed comparison is a result like any other."""
+    return bool(resource_of(record)) and (
+        record.unchanged or record.response.startswith("409 Conflict")
+    )
+
+
 def is_routine(record: Record) -> bool:
     """Whether a record comes with time, and says little about what a program does."""
     if record.protocol != KUBERNETES:
         return record.verb in ROUTINE
     is_plain = record.verb == HTTP or (record.verb == END and record.outcome != "error")
-    return is_plain or record.verb in ROUTINE or resource_of(record) in (LEASES, EVENTS)
+    return is_plain or record.verb in ROUTINE or is_lease(record) or is_event_object(record)
+
+
+def grouped(
+    records: Iterable[Record], key: Callable[[Record], Key]
+) -> defaultdict[Key, list[Record]]:
+    """Return the records by a key, each group in their order."""
+    groups: defaultdict[Key, list[Record]] = defaultdict(list)
+    for record in records:
+        groups[key(record)].append(record)
+    return groups
 
 
 def without_numbers(text: str) -> str:

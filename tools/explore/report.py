@@ -14,7 +14,8 @@ from conclave.cluster.model.trace import Record
 from conclave.tools.explore.faults.fault import FaultName
 from conclave.tools.explore.objects.compare import Difference
 from conclave.tools.explore.objects.expected import Mask
-from conclave.tools.explore.result import SymptomKind
+from conclave.tools.explore.plan.coverage import LeftOut
+from conclave.tools.explore.result import Retry, SymptomKind
 
 SCHEMA: Final = "conclave/explore.v1"
 RunOutcome: TypeAlias = Literal["passed", "failed", "flaky", "not-reached", "left"]
@@ -37,7 +38,7 @@ class RunRow(msgspec.Struct, frozen=True, kw_only=True):
     point: Point
     outcome: RunOutcome = "left"
     """`failed`: it shows a finding. `flaky`: it has failed, and that was not confirmed.
-    `not-reached`: the fault was not injected. `left`: it was not run."""
+    `not-reached`: the fault was not injected at its point. `left`: it was not run."""
     note: str = ""
     """Why it has this outcome; may be empty if it has passed. If it is flaky, a second line has
     the command that repeats it."""
@@ -45,6 +46,8 @@ class RunRow(msgspec.Struct, frozen=True, kw_only=True):
     """The number of its finding; 0 = none."""
     duration_ms: float = 0.0
     """With the runs that have confirmed it."""
+    retries: tuple[Retry, ...] = ()
+    """If it has passed: the steps that passed only when retried."""
 
 
 class TraceMark(msgspec.Struct, frozen=True):
@@ -134,8 +137,10 @@ class SearchReport(msgspec.Struct, frozen=True, kw_only=True):
     clean_runs: int = 0
     """Runs without a fault that have passed before the search."""
     requests: int = 0
-    """Requests and watch events of one clean run."""
+    """Requests and watch events of one clean run, without those that can never be points."""
     points: int = 0
+    left_out: tuple[LeftOut, ...] = ()
+    """All requests and events of the clean runs that are not points, counted by reason."""
     runs: tuple[RunRow, ...] = ()
     findings: tuple[Finding, ...] = ()
     masks: tuple[Mask, ...] = ()

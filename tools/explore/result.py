@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import re
 from bisect import bisect_right
 from dataclasses import dataclass, field
 from itertools import takewhile
 from typing import Literal, NamedTuple, TypeAlias
+
+import msgspec
 
 from conclave.cluster.model.trace import (
     Record,
@@ -95,6 +98,21 @@ class StepBegin(NamedTuple):
     time_ms: float
     running: frozenset[str]
     """The replicas that were running."""
+    waits: bool = False
+    """The step only waits, so it belongs to the one before."""
+
+
+class Retry(msgspec.Struct, frozen=True):
+    """A step has failed after the fault, and was retried."""
+
+    step: int
+    output: str
+    """The error and the end of the output."""
+
+    @property
+    def identity(self) -> tuple[int, str]:
+        """The same for equal failures. A short number may be a wrong result, so it stays."""
+        return self.step, re.sub(r"\d+(?:[.:]\d+)+|\d+ ?ms\b|[0-9a-f]{5,}", "0", self.output)
 
 
 @dataclass(slots=True)
@@ -130,8 +148,10 @@ class RunResult:
     renewal_s: float = 0.0
     """The wait after the last step for a lease whose keep-alive the fault has failed."""
     leases: LongLeases = field(default_factory=LongLeases)
-    repeated: dict[int, str] = field(default_factory=dict)
-    """Steps that failed after the fault and were repeated, each with its first error."""
+    retries: list[Retry] = field(default_factory=list)
+    """The first failure of each step that was retried, and later ones with another output."""
+    two_leaders_ms: dict[str, float] = field(default_factory=dict)
+    """By service: the longest time with two leaders, which its budget has allowed."""
     starts: list[tuple[float, str]] = field(default_factory=list)
     """When each process of a replica was started."""
     exits: list[OwnExit] = field(default_factory=list)
@@ -146,6 +166,13 @@ class RunResult:
     def step_at(self, time_ms: float) -> int:
         """Return the number of the step that was running; 0 = the services were starting."""
         return bisect_right([each.time_ms for each in self.steps], time_ms)
+
+    def action_at(self, time_ms: float) -> int:
+        """As `step_at`, but a step that only waits counts as the one before."""
+        number = self.step_at(time_ms)
+        while number and self.steps[number - 1].waits:
+            number -= 1
+        return number
 
     def step_seconds(self, number: int) -> float:
         """Return how long a step took."""

@@ -30,8 +30,9 @@ from conclave.tools.explore.confirm import (
 from conclave.tools.explore.finding import Explanation, hidden_texts
 from conclave.tools.explore.notes import Notes
 from conclave.tools.explore.plan.choice import Choice, choose_runs
+from conclave.tools.explore.plan.coverage import requests_of
 from conclave.tools.explore.plan.planned_run import PlannedRun
-from conclave.tools.explore.plan.points import SeenPoint, find_points, occurrences, requests_of
+from conclave.tools.explore.plan.points import Points, SeenPoint, find_points, occurrences
 from conclave.tools.explore.report import (
     EXIT_CODES,
     Finding,
@@ -92,6 +93,7 @@ class Search:
         self._hide = program_variables(scenario.drill)
         self._began_s = time.monotonic()
         self._clean = RunResult()
+        self._points = Points()
         self._rows: list[RunRow] = []
         self._findings: dict[int, Finding] = {}
         self._notes = Notes(backend, choice)
@@ -125,6 +127,8 @@ class Search:
         Raises:
             ClusterError: a cluster did not start.
         """
+        if only_list and for_s < inf:
+            self._notes.add("--for has no effect with --list")
         verdicts = dict[str, RunVerdict]()
         try:
             with closing(self._backend):
@@ -156,14 +160,23 @@ class Search:
         clean.final_checks = tuple(
             each for each in clean.final_checks if all(each in run.final_checks for run in runs)
         )
-        points = find_points(runs, self._scenario.owners, trace_variables(self._scenario.drill))
-        self._head = replace(self._head, requests=len(requests_of(clean)), points=len(points))
+        self._points = find_points(
+            runs, self._scenario.owners, trace_variables(self._scenario.drill)
+        )
+        points = self._points.seen
+        self._head = replace(
+            self._head,
+            requests=len(requests_of(clean)),
+            points=len(points),
+            left_out=tuple(self._points.left_out),
+        )
         if not points:
             raise Inconclusive(f"{unseen} in all clean runs", hint)
         chosen = choose_runs(self._scenario, clean, points, self._choice)
         self._rows = [RunRow(name=str(each), fault=each.fault, point=each.point) for each in chosen]
         for planned in chosen if self._choice.only else ():
             self._require_point(planned, runs, points)
+        self._notes.take_plan(self._points, chosen)
         if not chosen and self._choice.shard[1] == 1:
             raise Inconclusive(
                 "the selected faults do not apply to any point in the scenario",
@@ -201,6 +214,8 @@ class Search:
         point, owners = planned.point, self._scenario.owners
         if planned.step:
             exists = point.service in owners and planned.step <= len(self._clean.steps)
+        elif point.step is not None:
+            exists = self._points.write_at(point) is not None
         else:
             counts = (len(occurrences(point, requests_of(run), owners)) for run in runs)
             exists = max(counts) >= point.occurrence
@@ -240,18 +255,30 @@ class Search:
                 return cast("Some", end.value)
 
     def _try(self, planned: PlannedRun) -> RunVerdict:
-        began_s, spec = time.monotonic(), RunSpec(clean=self._clean, planned=planned)
+        began_s = time.monotonic()
+        spec = RunSpec(clean=self._clean, planned=planned, match=self._points.match(planned.point))
         verdict = self._follow(self._rules.verdict(spec), str(planned), len(self._rows))
         self._set_row(verdict, duration_ms=round(1e3 * (time.monotonic() - began_s)))
-        if verdict.evidence is not None:
+        if verdict.passed is not None:
+            self._notes.take_passed(planned, verdict.passed)
+            self._set_row(
+                verdict,
+                retries=tuple(hidden_texts(it, self._hide) for it in verdict.passed.retries),
+            )
+        elif verdict.evidence is not None:
             self._add_finding(planned, verdict.finding, verdict.evidence)
         elif known := self._findings.get(verdict.finding):
             self._findings[known.number] = replace(known, also=(*known.also, str(planned)))
-        return verdict
+        return verdict._replace(evidence=None, passed=None)  # the traces need much memory
 
     def _add_finding(self, planned: PlannedRun, number: int, evidence: Evidence) -> None:
         explanation = Explanation(
-            self._scenario, planned, evidence.run, evidence.injection, self._clean
+            self._scenario,
+            planned,
+            evidence.run,
+            evidence.injection,
+            self._clean,
+            self._points.write_at(planned.point),
         )
         self._findings[number] = explanation.finding(
             number, evidence.symptom, evidence.counts, self._command_for(str(planned))

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from conclave.tools.explore.plan.planned_run import PlannedRun
+from conclave.tools.explore.plan.writes import WriteMatch
 from conclave.tools.explore.result import RunResult
 
 
@@ -16,6 +17,8 @@ class RunSpec:
     """The first clean run; None = this is it."""
     planned: PlannedRun | None = None
     """None = a clean run."""
+    match: WriteMatch | None = None
+    """How to find the planned write; None = the number of the point decides."""
     long_wait: bool = False
     revokes: bool = True
     """Whether the run may revoke the long lease of a dead process."""

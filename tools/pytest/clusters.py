@@ -48,6 +48,7 @@ class PytestCluster(DrillCluster):
         setup: Callable[[Cluster], object] | None = None,
         expect: Use | None = None,
         allow_failure: bool = False,
+        fail_on: str | Iterable[str] = (),
         only: str | Iterable[str] = (),
         faults: str | Iterable[str] = (),
         timeout: Duration | None = None,
@@ -68,6 +69,8 @@ class PytestCluster(DrillCluster):
             expect: `expect(cluster, service)` is repeated at the end, until it neither raises an
                 exception nor returns False.
             allow_failure: the scenario is called once, and may fail.
+            fail_on: texts that show a wrong result, such as "AssertionError". A step that fails
+                with one of them is not retried.
             only: the names of runs, as a finding prints them.
             faults: the names of faults. Default: all.
             timeout: of the scenario, of `expect`, and of a program that exits.
@@ -90,7 +93,7 @@ class PytestCluster(DrillCluster):
             allow_failure=allow_failure,
             timeout=timeout,
         )
-        report = explore.search(planned, choice)
+        report = explore.search(planned, choice, fail_on)
         explore.require_pass(report)
         return report
 

@@ -8,11 +8,9 @@ import os
 import shlex
 import warnings
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
-from dataclasses import replace
 from typing import Any, TypeAlias
 
 import pytest
-from msgspec import structs
 
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.model.errors import BadRequest
@@ -142,10 +140,8 @@ def kube_scenario_of(
         found = from_program(plan, named, {}, setup=first, kubernetes=kubernetes)
     else:
         found = from_job(plan, {}, setup=first, check=check, kubernetes=kubernetes, **limit)
-    drill = structs.replace(found.drill, ignore=tuple(map(str, _listed(ignore))))
-    if recovery is not None:
-        drill = structs.replace(drill, recovery_ms=1e3 * seconds(recovery))
-    return replace(found, drill=drill)
+    found = found.with_keys(ignore=tuple(map(str, _listed(ignore))))
+    return found if recovery is None else found.with_keys(recovery_ms=1e3 * seconds(recovery))
 
 
 def choice_of(only: str | Iterable[str], faults: str | Iterable[str]) -> Choice:
@@ -164,9 +160,13 @@ def choice_of(only: str | Iterable[str], faults: str | Iterable[str]) -> Choice:
 
 
 def search(
-    scenario: Scenario, choice: Choice, kube: KubeControlPlane[Any] | None = None
+    scenario: Scenario,
+    choice: Choice,
+    fail_on: str | Iterable[str],
+    kube: KubeControlPlane[Any] | None = None,
 ) -> SearchReport:
     """Perform a search, on the control plane of a test if there is one."""
+    scenario = scenario.with_keys(fail_on=tuple(map(str, _listed(fail_on))))
     with open_workspace() as workspace:
         return Search(backend_for(scenario, workspace, kube), choice, _repeats).run()
 

@@ -39,6 +39,7 @@ class PytestKube(KubeControlPlane[Some]):
         setup: KubeSteps = (),
         expect: KubeStep | None = None,
         ignore: str | Iterable[str] = (),
+        fail_on: str | Iterable[str] = (),
         only: str | Iterable[str] = (),
         faults: str | Iterable[str] = (),
         timeout: Duration | None = None,
@@ -61,6 +62,8 @@ class PytestKube(KubeControlPlane[Some]):
             expect: a step that is repeated at the end until it succeeds. A function also fails if
                 it returns False.
             ignore: objects and fields that are not compared, such as `Secret db data.password`.
+            fail_on: texts that show a wrong result, such as "AssertionError". A step that fails
+                with one of them is not retried.
             only: the names of runs, as a finding prints them.
             faults: the names of faults. Default: all.
             timeout: of each step, and of a program that exits.
@@ -86,7 +89,7 @@ class PytestKube(KubeControlPlane[Some]):
             timeout=timeout,
             recovery=recovery,
         )
-        report = explore.search(planned, choice, self)
+        report = explore.search(planned, choice, fail_on, self)
         explore.require_pass(report)
         return report
 

@@ -8,7 +8,7 @@ from conclave.tools.explore.confirm import RunCounts
 from conclave.tools.explore.finding import TRACE_AFTER, TRACE_BEFORE, Explanation
 from conclave.tools.explore.plan.planned_run import PlannedRun, read_name
 from conclave.tools.explore.report import RunRow, SearchReport
-from conclave.tools.explore.result import Injection, LongLeases, OwnExit, Symptom
+from conclave.tools.explore.result import Injection, LongLeases, OwnExit, Retry, Symptom
 from conclave.tools.explore.view.text import LISTED_MAX, finding_lines, summary_lines
 from conclave.tools.terminal.view.trace_marks import Mark
 from tests.tools.explore.recorded import SECRET, record, run_of, scenario_of
@@ -102,9 +102,9 @@ def test_fault_at_a_step_has_no_record():
 
 
 def test_earlier_step_that_was_repeated_is_named():
-    repeated = {1: "exit code 22: a\nstatus 500", 2: "exit code 1"}
+    retries = [Retry(1, "exit code 22: a\nstatus 500"), Retry(2, "exit code 1")]
 
-    finding = finding_of("lost at app put bank/a", CLEAN, repeated=repeated)
+    finding = finding_of("lost at app put bank/a", CLEAN, retries=retries)
 
     assert finding.detail == ("step 1 was retried after: status 500", *FAILS.detail)
 
@@ -122,7 +122,7 @@ def test_long_trace_is_cut_around_the_point():
 def test_finding_has_no_secret():
     key, cut = f"users/{SECRET}", f'"{SECRET[:10]}…"'
     records = [record(at, "put", key, request=cut, response=SECRET) for at in (11, 12, 13)]
-    said = {"log": (SECRET,), "marks": [Mark(10, SECRET)], "repeated": {1: SECRET}}
+    said = {"log": (SECRET,), "marks": [Mark(10, SECRET)], "retries": [Retry(1, SECRET)]}
     symptom = FAILS._replace(detail=(SECRET,), output=SECRET)
 
     finding = finding_of(

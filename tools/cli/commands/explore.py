@@ -181,6 +181,13 @@ def complete_faults(
     type=duration,
     help="Timeout for each of --scenario, --expect, and a PROGRAM that runs to completion.",
 )
+@click.option(
+    "--fail-on",
+    metavar="TEXT",
+    multiple=True,
+    help="Fail the run, instead of retrying the step, if the end of a failed step's output has "
+    "this text. Also matches 'exit code 3'. Repeatable.",
+)
 @click.pass_context
 def explore_command(ctx: click.Context, /, file: str | None, **options: Any) -> None:
     """Run a scenario repeatedly, injecting one fault at one of your program's requests each time.

@@ -161,10 +161,14 @@ class Drill(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     writes the next one. This keeps a lost event visible as stale data."""
     recovery_ms: float = RECOVERY_MS
     """Time for services to recover after the last step, unless their budget allows more. In a
-    search on Kubernetes, the time for objects to reach the same state as in the clean runs."""
+    search, the time to recover after the fault; on Kubernetes, the time for objects to reach the
+    same state as in the clean runs."""
     ignore: tuple[str, ...] = ()
     """Objects and fields that a search on Kubernetes does not compare, such as
     `Secret default/db data.password`. Only `conclave explore` uses this key."""
+    fail_on: tuple[str, ...] = ()
+    """Texts that show a wrong result. A step that fails with one of them in its output fails the
+    run, and is not retried. Only `conclave explore` uses this key."""
     budget: Budget = Budget()
     """Limits on the drill's impact."""
     abort: Abort = Abort()

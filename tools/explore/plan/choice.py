@@ -93,7 +93,10 @@ def lease_ttls(run: RunResult, replica: str, time_ms: float) -> list[int]:
 def _at(point: Point, planned: Sequence[PlannedRun]) -> list[PlannedRun]:
     """The runs of one point. It may be one that a whole search leaves out."""
     own = [each for each in planned if replace(each.point, before=False) == point]
-    return own or [PlannedRun(fault, point) for fault in faults_at(point) if fault != "pause"]
+    places = point, replace(point, before=True)
+    return own or [
+        PlannedRun(fault, it) for it in places for fault in faults_at(it) if fault != "pause"
+    ]
 
 
 def _request_sites(
@@ -140,5 +143,8 @@ def _most_different_first(runs: Sequence[PlannedRun]) -> list[PlannedRun]:
 
 
 def _in_shard(planned: PlannedRun, number: int, count: int) -> bool:
-    """The name alone decides, so machines agree even if their lists differ."""
+    """The name alone decides, so machines agree even if their lists differ. A write's number
+    does not count, because another machine may name that write by its step."""
+    if planned.point.verb in CHANGES:
+        planned = planned._replace(point=replace(planned.point, occurrence=1, step=None))
     return int.from_bytes(sha256(str(planned).encode()).digest()) % count == number - 1

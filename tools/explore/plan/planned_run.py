@@ -1,8 +1,9 @@
 """The plan of one run, which is one fault at one point, and its name.
 
-    crash at bank put bank/a        at a request or a watch event
-    crash before bank put bank/a    after all that the service does before a write
-    down at app-2 step 3            during a step
+    crash at bank put bank/a               at a request or a watch event
+    crash before bank put bank/a           after all that the service does before a write
+    lost at op patch pods/a/b in step 2    at a write whose number varies between runs
+    down at app-2 step 3                   during a step
 
 The point of a step names a replica.
 """
@@ -17,12 +18,13 @@ from conclave.cluster.model.point import Point
 from conclave.cluster.model.trace import KEEP_ALIVE
 from conclave.tools.explore.faults.fault import FaultName, Wording
 from conclave.tools.explore.faults.table import FAULTS, faults_at, read_fault
-from conclave.tools.explore.records import STEP
+from conclave.tools.explore.records import CHANGES, STEP
 from conclave.tools.explore.server import Server
 
 NAME: Final = re.compile(
     r"(?:(?P<fault>\S+) (?P<place>at|before) )?(?P<service>\S+) (?!at\b|before\b)(?P<verb>\S+)"
-    r"(?: (?P<key>[^#\s]\S*))?(?: #(?P<number>[1-9][0-9]{0,8}))?"
+    r"(?: (?P<key>[^#\s]\S*))?(?: in step (?P<step>[0-9]{1,4}))?"
+    r"(?: #(?P<number>[1-9][0-9]{0,8}))?"
 )
 NUMBER: Final = re.compile("[1-9][0-9]{0,3}")
 
@@ -48,6 +50,8 @@ class PlannedRun(NamedTuple):
         # The occurrence of replicas counts the requests of all, so it is not that replica's own.
         if replica == point.service and point.occurrence > 1:
             noun = f"{_ordinal(point.occurrence)} {noun}"
+        if point.step is not None:
+            noun += f" in step {point.step}" if point.step else " at its start"
         words = {
             "service": replica,
             "server": server.subject,
@@ -77,7 +81,13 @@ def read_name(text: str) -> tuple[FaultName | None, Point]:
             hint="conclave explore --list prints the names",
         )
     before = found["place"] == "before"
-    point = Point(found["service"], found["verb"], key, int(found["number"] or 1), before)
+    step = int(found["step"]) if found["step"] else None
+    point = Point(found["service"], found["verb"], key, int(found["number"] or 1), before, step)
+    if step is not None and point.verb not in CHANGES:
+        raise BadRequest(
+            f"{text!r} is not a valid run name: only a write has 'in step'",
+            hint="conclave explore --list prints the names",
+        )
     fault = read_fault(found["fault"]) if found["fault"] else None
     if before and fault not in faults_at(point):
         raise BadRequest(

@@ -1,41 +1,42 @@
 """Finds the points that all clean runs have in common.
 
-A segment of a key that differs between the runs becomes `*`, and so does one that makes many keys
-of one kind. Of equal requests, the first, the second and the last are points. So is the first one
-of each step, of each replica and of each content. On Kubernetes, a write that changes nothing is
-not a point.
+Each write with a new content is a point. Of equal requests, the first, the second and the last are
+points, and so is the first one of each step and of each replica. All other requests and events get
+a reason (`coverage`).
 """
 
 from __future__ import annotations
 
-import re
-from bisect import bisect_left
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-from itertools import accumulate
-from typing import Final, NamedTuple
+from dataclasses import dataclass, field
+from math import inf
+from typing import NamedTuple
 
-from conclave.cluster.model import trace
-from conclave.cluster.model.point import ANY, Point, escaped
-from conclave.cluster.model.trace import Record
-from conclave.tools.explore.records import EVENTS, LEASES, resource_of, without_numbers
-from conclave.tools.explore.result import RunResult
+from msgspec.structs import replace
 
-NOT_POINTS: Final = frozenset(
-    {trace.CONNECT, trace.DISCONNECT, trace.END, trace.PROGRESS, trace.DROPPED, "unwatch"}
-    | {"http", "health", "status", "alarm", "member-list"}
+from conclave.cluster.model.point import Point
+from conclave.cluster.model.trace import EVENT, Record
+from conclave.tools.explore.plan.coverage import (
+    CONTENTS_IN_STEP_MAX,
+    LeftOut,
+    Reason,
+    count_left_out,
+    requests_of,
 )
-"""Records that are not requests, and requests that only discover the cluster."""
-UPDATES: Final = frozenset({"update", "patch"})
-NUMBERED_MAX: Final = 4
-"""More keys that differ only in numbers count as equal."""
-SIBLINGS_MAX: Final = 16
-"""More keys that differ only in their last segment count as equal."""
-LEADING_WORDS: Final = re.compile(r"(?:[A-Za-z]+[-_.:=])*")
-Subject = tuple[str, str]
-"""A service and a verb."""
-Segment = tuple[int, str]
-"""A part of an escaped key between slashes, with its place."""
+from conclave.tools.explore.plan.patterns import NUMBERED_MAX, by_segment, candidates, patterns_of
+from conclave.tools.explore.plan.writes import Row, WriteMatch, Writes
+from conclave.tools.explore.records import (
+    CHANGES,
+    grouped,
+    is_change,
+    is_idle,
+    is_lease,
+    is_refused_write,
+    is_renewal,
+    without_numbers,
+)
+from conclave.tools.explore.result import RunResult
 
 
 class SeenPoint(NamedTuple):
@@ -45,10 +46,30 @@ class SeenPoint(NamedTuple):
     record: Record
 
 
-def requests_of(run: RunResult) -> list[Record]:
-    """Return the records of a run that may be points."""
-    records = (each for each in run.records if each.time_ms <= run.ended_ms)
-    return [it for it in records if it.verb not in NOT_POINTS and resource_of(it) != EVENTS]
+@dataclass(slots=True)
+class Points:
+    """The points of a search."""
+
+    seen: list[SeenPoint] = field(default_factory=list)
+    """In the order of the first clean run."""
+    left_out: list[LeftOut] = field(default_factory=list)
+    writes: dict[Point, tuple[Writes, Row]] = field(default_factory=dict)
+    """Each write that all clean runs have, under each of its names, even if it is left out."""
+
+    def write_at(self, point: Point) -> Record | None:
+        """Return the first clean run's record of a write; None = only its number identifies it."""
+        found = self.writes.get(replace(point, before=False))
+        return found[1][0] if found else None
+
+    def has_writes(self, point: Point) -> bool:
+        """Whether the search has points with the service, the verb and the key of this write."""
+        place = point.service, point.verb, point.key
+        return any((each.service, each.verb, each.key) == place for each in self.writes)
+
+    def match(self, point: Point) -> WriteMatch | None:
+        """Return how a run finds a write; None = only its number identifies it."""
+        found = self.writes.get(replace(point, before=False))
+        return found[0].match(found[1]) if found else None
 
 
 def occurrences(point: Point, records: Sequence[Record], owners: Mapping[str, str]) -> list[Record]:
@@ -59,141 +80,148 @@ def occurrences(point: Point, records: Sequence[Record], owners: Mapping[str, st
 
 def find_points(
     runs: Sequence[RunResult], owners: Mapping[str, str], hide: Callable[[str], str]
-) -> list[SeenPoint]:
-    """Return the points in the order of the first run.
+) -> Points:
+    """Return the points of clean runs.
 
     Args:
         hide: replaces secrets. The name of a point has none.
     """
-    by_subject = [_by_subject(run, owners) for run in runs]
-    found, idle = list[SeenPoint](), _idle_records(runs[0].records)
+    points, reasons = Points(), list[tuple[Record, Reason]]()
+    new_writes = set(_new_writes(runs[0]))
+    for point, own, fitting in _series(runs, owners, hide):
+        if point.verb in CHANGES and not all(map(is_renewal, own)):
+            rows = _write_rows(point, own, fitting, runs, points)
+        else:
+            rows = _numbered_rows(point, own, fitting)
+        is_series = len({each.key for each in own}) > NUMBERED_MAX
+        chosen = _first_of_kinds(rows, runs)
+        if not is_series:
+            chosen |= _with_new_content(rows, runs, new_writes)
+        points.seen += (SeenPoint(name, row[0]) for name, row in rows.items() if name in chosen)
+        names = {row[0]: name for name, row in rows.items()}
+        reasons += (
+            (it, _reason(it, in_all=it in names, is_series=is_series, is_new=it in new_writes))
+            for it in own
+            if names.get(it) not in chosen
+        )
+    points.seen.sort(key=lambda each: each.record.time_ms)
+    points.left_out = count_left_out(runs, reasons)
+    return points
+
+
+def _series(
+    runs: Sequence[RunResult], owners: Mapping[str, str], hide: Callable[[str], str]
+) -> Iterator[tuple[Point, list[Record], list[list[Record]]]]:
+    """Yield each pattern of keys, the first run's requests that it names, and each run's requests
+    that fit it. A key may fit a pattern, and be a point by its own name."""
+    by_subject = [
+        grouped(requests_of(run), lambda it: (owners[it.service], it.verb)) for run in runs
+    ]
     for subject in by_subject[0]:
-        records = [each.get(subject, []) for each in by_subject]
-        patterns = _patterns([{each.key for each in own} for own in records], hide)
-        indexes = [_by_segment(own) for own in records]
+        records = [each[subject] for each in by_subject]
+        patterns = patterns_of([{each.key for each in own} for own in records], hide)
+        indexes = [by_segment(own) for own in records]
         for pattern in dict.fromkeys(patterns.values()):
             point = Point(*subject, pattern)
-            equal = [
-                occurrences(point, _candidates(pattern, own, index), owners)
+            fitting = [
+                occurrences(point, candidates(pattern, own, index), owners)
                 for own, index in zip(records, indexes, strict=True)
             ]
-            # A key may fit a pattern, and be a point by its own name.
-            rows = enumerate(zip(*equal, strict=False), 1)
-            own_rows = {
-                number: row
-                for number, row in rows
-                if patterns[row[0].key] == pattern and row[0] not in idle
-            }
-            found += (
-                SeenPoint(Point(*subject, pattern, number), own_rows[number][0])
-                for number in _distinct(own_rows, runs)
-            )
-    return sorted(found, key=lambda each: each.record.time_ms)
+            yield point, [it for it in fitting[0] if patterns[it.key] == pattern], fitting
 
 
-def _idle_records(records: Sequence[Record]) -> set[Record]:
-    """Return the writes to Kubernetes that have changed nothing, and the events of its Leases. A
-    change has a newer version than any that was seen before the request."""
-    found = {it for it in records if it.verb == trace.EVENT and resource_of(it) == LEASES}
-    ended = sorted((each.ended_ms, each.revision) for each in records if resource_of(each))
-    newest = [0, *accumulate((revision for _, revision in ended), max)]
-    for record in (it for it in records if resource_of(it) and it.verb in trace.KUBERNETES_WRITES):
-        known = newest[bisect_left(ended, (record.time_ms, 0))]
-        is_old = record.verb in UPDATES and 0 < record.revision <= known
-        if is_old or "dry run" in record.request:
-            found.add(record)
-    return found
+def _numbered_rows(
+    point: Point, own: Sequence[Record], fitting: Sequence[Sequence[Record]]
+) -> dict[Point, Row]:
+    """Pair the requests of the runs by their number. The events of a Lease are not points."""
+    named = {it for it in own if not is_idle(it) and not (it.verb == EVENT and is_lease(it))}
+    rows = enumerate(zip(*fitting, strict=False), 1)
+    return {replace(point, occurrence=number): row for number, row in rows if row[0] in named}
 
 
-def _is_heartbeat(record: Record) -> bool:
-    return record.verb == trace.KEEP_ALIVE or resource_of(record) == LEASES
+def _write_rows(
+    point: Point,
+    own: Sequence[Record],
+    fitting: Sequence[Sequence[Record]],
+    runs: Sequence[RunResult],
+    points: Points,
+) -> dict[Point, Row]:
+    """Name each write by its number if that is reliable, and else by its step. Both names are added
+    to `points.writes`."""
+    writes, named, in_step = Writes(fitting, runs), set(own), Counter[int]()
+    numbers = {it: number for each in fitting for number, it in enumerate(each, 1)}
+    first_idle = min((number for it, number in numbers.items() if is_idle(it)), default=inf)
+    rows = dict[Point, Row]()
+    for row in (each for each in writes.rows() if each[0] in named):
+        step, number = runs[0].action_at(row[0].time_ms), numbers[row[0]]
+        in_step[step] += 1
+        name = replace(point, step=step, occurrence=in_step[step])
+        points.writes[name] = writes, row
+        if all(numbers[each] == number for each in row):
+            by_number = replace(point, occurrence=number)
+            points.writes[by_number] = writes, row
+            name = by_number if number < first_idle else name
+        rows[name] = row
+    return rows
 
 
-def _by_subject(run: RunResult, owners: Mapping[str, str]) -> dict[Subject, list[Record]]:
-    found = defaultdict[Subject, list[Record]](list)
-    for record in requests_of(run):
-        found[owners[record.service], record.verb].append(record)
-    return found
-
-
-def _by_segment(records: Sequence[Record]) -> dict[Segment, list[Record]]:
-    found = defaultdict[Segment, list[Record]](list)
-    for record in records:
-        for segment in enumerate(escaped(record.key).split("/")):
-            found[segment].append(record)
-    return found
-
-
-def _candidates(
-    pattern: str, records: Sequence[Record], index: Mapping[Segment, Sequence[Record]]
-) -> Sequence[Record]:
-    """Return the records whose keys have the rarest fixed segment of a pattern."""
-    fixed = (each for each in enumerate(pattern.split("/")) if ANY not in each[1])
-    return min((index.get(each, ()) for each in fixed), key=len, default=records)
-
-
-def _distinct(rows: Mapping[int, Sequence[Record]], runs: Sequence[RunResult]) -> set[int]:
-    """Choose among equal requests. A row has the record of each run for one occurrence."""
-    numbers, firsts = list(rows), dict[object, int]()
-    for number, row in rows.items():
+def _first_of_kinds(rows: Mapping[Point, Row], runs: Sequence[RunResult]) -> set[Point]:
+    """Choose the first two requests, the last one, and the first one of each step, replica and
+    form."""
+    firsts = dict[object, Point]()
+    for name, row in rows.items():
         kinds = {_kind_of(record, run) for record, run in zip(row, runs, strict=True)}
         if len(kinds) == 1:
-            firsts.setdefault(kinds.pop(), number)
-    # The number of the last keep-alive depends on the speed of the run.
-    last = [each for each in numbers[-1:] if not _is_heartbeat(rows[each][0])]
-    return {*numbers[:2], *last, *firsts.values()}
+            firsts.setdefault(kinds.pop(), name)
+    # The number of a controller's failed writes, and of keep-alives, depends on the run's speed.
+    names = [name for name, row in rows.items() if not is_refused_write(row[0])]
+    last = [each for each in names[-1:] if not is_renewal(rows[each][0])]
+    return {*names[:2], *last, *firsts.values()}
 
 
-def _kind_of(record: Record, run: RunResult) -> tuple[str, int, str]:
-    step = 0 if _is_heartbeat(record) else run.step_at(record.time_ms)
-    content = record.response if record.verb == trace.EVENT else record.request
-    return record.service, step, without_numbers(content)
+def _kind_of(record: Record, run: RunResult) -> tuple[object, ...]:
+    step = 0 if is_renewal(record) else run.step_at(record.time_ms)
+    words = record.response if record.verb == EVENT else record.request
+    return record.service, step, record.group, without_numbers(words)
 
 
-def _patterns(keys: Sequence[Collection[str]], hide: Callable[[str], str]) -> dict[str, str]:
-    """Return the pattern of each key of the first run. `keys` has those of each run."""
-    common = set.intersection(*({part for key in own for part in key.split("/")} for own in keys))
-    patterns = {key: "/".join(_segments(key, common, hide)) for key in sorted(keys[0])}
-    for merge, most in ((_without_numbers, NUMBERED_MAX), (_any_sibling, SIBLINGS_MAX)):
-        groups = defaultdict[str, set[str]](set)
-        for pattern in patterns.values():
-            groups[merge(pattern)].add(pattern)
-        merged = {wide: _narrowed(wide, own) for wide, own in groups.items() if len(own) > most}
-        patterns = {key: merged.get(merge(each), each) for key, each in patterns.items()}
-    return patterns
+def _with_new_content(
+    rows: Mapping[Point, Row], runs: Sequence[RunResult], new_writes: Collection[Record]
+) -> set[Point]:
+    """Choose the requests that differ from earlier ones, even if only in a number."""
+    by_step, seen = defaultdict[int, list[Point]](list), set[object]()
+    for name, (first, *others) in rows.items():
+        step, content = runs[0].action_at(first.time_ms), _content_of(first)
+        is_stable = all(_content_of(each) == content for each in others)
+        is_new = is_stable and (step, content) not in seen and first.verb != EVENT
+        seen.add((step, content))
+        if first in new_writes or (is_new and not is_renewal(first)):
+            by_step[step].append(name)
+    return {name for names in by_step.values() for name in names[:CONTENTS_IN_STEP_MAX]}
 
 
-def _narrowed(wide: str, patterns: Collection[str]) -> str:
-    """Return a pattern with the segments that all of `patterns` have in common, such as `v1`."""
-    columns = zip(wide.split("/"), *(each.split("/") for each in patterns), strict=True)
-    return "/".join(own[0] if len(set(own)) == 1 else either for either, *own in columns)
+def _content_of(record: Record) -> tuple[str, bool]:
+    return record.content or record.request, is_change(record)
 
 
-def _segments(key: str, common: Collection[str], hide: Callable[[str], str]) -> Iterator[str]:
-    shown = hide(key).split("/")
-    for segment, word in zip(key.split("/"), escaped(key).split("/"), strict=True):
-        if segment not in shown:
-            yield ANY
-        else:
-            yield word if segment in common else _stem(word) + ANY
+def _new_writes(run: RunResult) -> Iterator[Record]:
+    """Yield the changes that do not repeat the last change of their key."""
+    last = dict[tuple[str, str], tuple[str, str]]()
+    for record in filter(is_change, run.records):
+        key, write = (record.group, record.key), (record.verb, record.content)
+        if last.get(key) != write:
+            yield record
+        last[key] = write
 
 
-def _stem(word: str) -> str:
-    """Return the beginning of a segment that is not generated: `job-` of `job-8f3a`. Eight random
-    hex digits may all be letters."""
-    found = LEADING_WORDS.match(word)
-    return re.sub(r"\b[a-f]{4,}\b.*", "", found[0] if found else "")
-
-
-def _without_numbers(pattern: str) -> str:
-    return "/".join(_stem(it) + ANY if _has_number(it) else it for it in pattern.split("/"))
-
-
-def _has_number(word: str) -> bool:
-    """An escaped byte may be a part of a binary number, but a space is text."""
-    return any(map(str.isdigit, word.replace(escaped(" "), "")))
-
-
-def _any_sibling(pattern: str) -> str:
-    parent, slash, _ = pattern.rpartition("/")
-    return f"{parent}{slash}{ANY}"
+def _reason(record: Record, *, in_all: bool, is_series: bool, is_new: bool) -> Reason:
+    reasons: dict[Reason, bool] = {
+        "heartbeat": is_renewal(record),
+        "no-change": is_idle(record) and record.unchanged,
+        "conflict": is_idle(record),
+        "not-in-all-runs": not in_all,
+        "similar-key": is_series,
+        "later-event": record.verb == EVENT,
+        "too-many": is_new,
+    }
+    return next((reason for reason, holds in reasons.items() if holds), "repeated")

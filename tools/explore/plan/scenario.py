@@ -5,10 +5,11 @@ It comes from a drill file, or from a command with a script or a function that u
 
 from __future__ import annotations
 
+import dataclasses
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from itertools import islice
-from typing import Final
+from typing import Any, Final
 
 import msgspec
 from msgspec.structs import replace
@@ -35,6 +36,7 @@ from conclave.tools.drill.plan.step import (
 )
 from conclave.tools.drill.plan.validate import validate_drill
 from conclave.tools.explore.plan.parts import without_parts
+from conclave.tools.explore.plan.unused import UNUSED_CHECKS, unused_keys
 from conclave.tools.explore.server import API_SERVER, ETCD, Server
 from conclave.tools.explore.waits import EXPECT_MS, READY_MS, STEP_MS
 
@@ -43,9 +45,6 @@ PROGRAM: Final = "app"
 """The name of the service in a scenario without a file."""
 ONE_NODE: Final = ClusterPlan(nodes=1)
 """The proxy injects the faults, so more nodes would only cost time."""
-UNUSED_KEYS: Final = ("workload", "steady", "budget", "abort")
-UNUSED_CHECKS: Final = ("probe", "probes", "writes", "fresh")
-"""Their requests come at random times, so no two runs would agree."""
 
 
 class Function(Step, frozen=True, kw_only=True):
@@ -78,8 +77,23 @@ class Scenario:
     """Its steps are a flat list, and its services have no checks but `ready` and `leads`."""
     titles: Mapping[int, str] = field(default_factory=dict)
     """Names of steps by their number, instead of `step 1`."""
-    unused: tuple[str, ...] = ()
-    """Keys of the file that a search ignores."""
+    dropped: tuple[str, ...] = ()
+    """Keys that the user has set, and that no search uses."""
+
+    @property
+    def unused(self) -> tuple[str, ...]:
+        """All keys that have no effect in this search."""
+        compares = self.server.has_controllers and not self.is_job
+        is_unused = {
+            "ignore": self.drill.ignore and not compares,
+            "recovery": self.recovery_s is not None and self.is_job,
+            "fail_on": self.drill.fail_on and not any(map(is_action, self.drill.steps)),
+        }
+        return *self.dropped, *(key for key, unused in is_unused.items() if unused)
+
+    def with_keys(self, **keys: Any) -> Scenario:
+        """Return the scenario with other values for fields of its drill."""
+        return dataclasses.replace(self, drill=replace(self.drill, **keys))
 
     @property
     def is_job(self) -> bool:
@@ -93,16 +107,14 @@ class Scenario:
 
     @property
     def recovery_s(self) -> float | None:
-        """The time for the objects of Kubernetes to become right; None = the user has set none."""
+        """The time for the program to recover after the fault; None = the user has set none."""
         given_ms = self.drill.recovery_ms
         return None if given_ms is RECOVERY_MS else given_ms / 1e3  # by identity, as for timeouts
 
     def compares_after(self, number: int) -> bool:
         """Whether objects are compared after a step; 0 = the start. A step that only waits belongs
         to the one before."""
-        following = self.drill.steps[number : number + 1]
-        waits = any(isinstance(it, Expect | ExpectFunction | Sleep | Wait) for it in following)
-        return not waits
+        return not any(map(is_wait, self.drill.steps[number : number + 1]))
 
     @property
     def owners(self) -> dict[str, str]:
@@ -134,6 +146,11 @@ def is_check(step: Step) -> bool:
     return isinstance(step, Expect | ExpectFunction | Command)
 
 
+def is_wait(step: Step) -> bool:
+    """Whether a step only waits, for a time or for a result."""
+    return isinstance(step, Expect | ExpectFunction | Sleep | Wait)
+
+
 def is_action(step: Step) -> bool:
     """Whether a step runs code of the user that may change something."""
     if isinstance(step, Parallel):
@@ -159,15 +176,7 @@ def from_drill(drill: Drill, settings: Mapping[str, str]) -> Scenario:
     validate_drill(drill, [f"n{number + 1}" for number in range(cluster.nodes)])
     selectors = service_selectors(drill.services)
     steps = _flat([Repeat(times=drill.repeat, steps=drill.steps)], selectors)
-    usual, plain = Drill(name="", steps=()), ServicePlan()
-    unused = [key for key in UNUSED_KEYS if getattr(drill, key) != getattr(usual, key)]
-    unused += ["ignore"] * bool(drill.ignore and not drill.kubernetes)
-    unused += [
-        f"services.{name}.{key}"
-        for name, plan in drill.services.items()
-        for key in UNUSED_CHECKS
-        if getattr(plan, key)
-    ]
+    plain = ServicePlan()
     without_checks = {key: getattr(plain, key) for key in UNUSED_CHECKS}
     runnable = replace(
         drill,
@@ -176,7 +185,7 @@ def from_drill(drill: Drill, settings: Mapping[str, str]) -> Scenario:
         steps=steps,
         always=tuple(step for step in drill.always if isinstance(step, Shell | Function)),
     )
-    return Scenario(drill=runnable, unused=tuple(unused))
+    return Scenario(drill=runnable, dropped=tuple(unused_keys(drill)))
 
 
 def from_program(
@@ -201,8 +210,8 @@ def from_program(
     drill = Drill(
         name=name, services={name: plan}, steps=tuple(steps.values()), kubernetes=kubernetes
     )
-    checked = replace(from_drill(drill, settings).drill, setup=tuple(setup))
-    return Scenario(drill=checked, titles=dict(enumerate(steps, 1)))
+    checked = from_drill(drill, settings).with_keys(setup=tuple(setup))
+    return dataclasses.replace(checked, titles=dict(enumerate(steps, 1)))
 
 
 def from_job(
@@ -226,7 +235,7 @@ def from_job(
         "the second run": replace(first, is_second=True),
     }
     steps |= {} if check is None else {"the expectation": check}
-    return from_program(
+    found = from_program(
         replace(plan, restart="never"),
         steps,
         settings,
@@ -234,6 +243,9 @@ def from_job(
         name=name,
         kubernetes=kubernetes,
     )
+    of_servers = {"restart": plan.restart not in (None, "never"), "ready": plan.ready}
+    dropped = (f"services.{name}.{key}" for key, is_set in of_servers.items() if is_set)
+    return dataclasses.replace(found, dropped=(*found.dropped, *dropped))
 
 
 def given_timeout_ms(plan: Step | ReadyPlan) -> float | None:

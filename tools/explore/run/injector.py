@@ -15,6 +15,9 @@ from conclave.cluster.client.contents import advance
 from conclave.cluster.model.errors import ClusterError
 from conclave.tools.explore.faults.table import FAULTS
 from conclave.tools.explore.plan.planned_run import PlannedRun, is_heartbeat
+from conclave.tools.explore.plan.points import occurrences
+from conclave.tools.explore.plan.writes import CONTENTS_MAX, WriteMatch
+from conclave.tools.explore.records import is_change
 from conclave.tools.explore.result import Failed, Injection, RunResult
 from conclave.tools.explore.run.backend import Backend
 from conclave.tools.explore.run.leases import Lease, Leases
@@ -43,6 +46,7 @@ class FaultInjector:
     def __init__(
         self,
         planned: PlannedRun,
+        match: WriteMatch | None,
         clean: RunResult,
         client: ClusterClient,
         services: Services,
@@ -55,6 +59,7 @@ class FaultInjector:
         self._trace = trace
         self._fault = FAULTS[planned.fault]
         self._planned = planned
+        self._match = match or WriteMatch(planned.point.occurrence, changes=False)
         self._clean = clean
         self._client = client
         self._services = services
@@ -67,19 +72,30 @@ class FaultInjector:
         self._lock = Lock()
         self._error = ""
 
-    def arm(self) -> None:
-        """Set the trap, if the point is a request or an event."""
-        point = self._planned.point
-        if trap := self._fault.trap(point):
-            self._client.set_trap(
-                point.service,
-                point.verb,
-                trap,
-                key=point.key,
-                occurrence=point.occurrence,
-                reject_ms=1e3 * self._duration_s() if self._fault.rejects_retries else 0.0,
-            )
-            self._spawn(self._await_trap)
+    def arm(self, step: int) -> None:
+        """Set the trap for a request or an event, if its count begins with this step."""
+        point, match = self._planned.point, self._match
+        trap = self._fault.trap(point)
+        if trap is None or step != match.from_step:
+            return
+        self._client.set_trap(
+            point.service,
+            point.verb,
+            trap,
+            key=point.key,
+            occurrence=match.occurrence,
+            reject_ms=1e3 * self._duration_s() if self._fault.rejects_retries else 0.0,
+            content=match.content,
+            unlike=None if match.unlike is None else [*match.unlike, *self._written()],
+            changes=match.changes,
+        )
+        self._spawn(self._await_trap)
+
+    def verify(self, run: RunResult) -> None:
+        """Note if the planned write did not come, and the fault has hit a later one instead."""
+        last_step = self._match.last_step
+        if self.injection and (step := run.action_at(self.injection.time_ms)) > last_step:
+            self.injection.missed = f"the fault hit another write, in step {step}"
 
     def disarm(self) -> None:
         """Inject no fault from now on."""
@@ -108,6 +124,12 @@ class FaultInjector:
             self._limits.over.wait()
         if self._error:
             raise Failed("unknown", "the fault could not be injected", self._error)
+
+    def _written(self) -> list[str]:
+        """The contents that the point's keys have had in this run."""
+        owners = self._backend.scenario.owners
+        earlier = occurrences(self._planned.point, self._trace.records(), owners)
+        return list(dict.fromkeys(it.content for it in earlier if is_change(it)))[-CONTENTS_MAX:]
 
     def _spawn(self, work: Callable[[], None]) -> None:
         def run() -> None:

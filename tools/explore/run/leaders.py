@@ -37,6 +37,8 @@ class Leaders:
         self._plans = {name: plan for name, plan in scenario.drill.services.items() if plan.leads}
         self._client = client
         self._limits = limits
+        self.longest_ms: dict[str, float] = {}
+        """By service: the longest time with two leaders at the last check."""
 
     def await_one(self) -> None:
         """Wait until each service has exactly one leader, or no running replica."""
@@ -97,8 +99,10 @@ class Leaders:
     def _check_two(self, name: str, plan: ServicePlan) -> None:
         answers, allowed_ms = self._answers(name), self._allowed_ms(plan)
         last_ms = max((sent_ms for _, sent_ms, _, _ in answers.leads), default=0.0)
-        for span in leader_spans(answers, last_ms):
-            if span.kind == "two-leaders" and span.length_ms(last_ms) > allowed_ms:
+        spans = [each for each in leader_spans(answers, last_ms) if each.kind == "two-leaders"]
+        self.longest_ms[name] = max((each.length_ms(last_ms) for each in spans), default=0.0)
+        for span in spans:
+            if span.length_ms(last_ms) > allowed_ms:
                 raise Failed(
                     "two-leaders",
                     f"{name} has two leaders (split brain)",

@@ -28,11 +28,19 @@ class TimeLimits:
         self.long_wait = long_wait
         self.ttl_s = ttl_s
         longest_s = scenario.server.long_wait_s
-        self.usual_s = max(longest_s, SHORT_WAIT_S + ttl_s) if long_wait else SHORT_WAIT_S
-        """The limit for a recovery if the user has set none."""
+        self._default_s = max(longest_s, SHORT_WAIT_S + ttl_s) if long_wait else SHORT_WAIT_S
+        # Where objects are compared, `recovery` is the time for them alone.
+        self._recovery_s = None if scenario.server.has_controllers else scenario.recovery_s
         self.injected, self.over, self.ended = Event(), Event(), Event()
         """The fault has begun; the fault is over; the run has ended."""
         self._over_s = 0.0
+
+    @property
+    def usual_s(self) -> float:
+        """The limit of a wait that has no timeout of its own."""
+        if self._recovery_s is not None and self.injected.is_set():
+            return self._recovery_s
+        return self._default_s
 
     @property
     def is_active(self) -> bool:

@@ -21,6 +21,7 @@ from conclave.tools.explore.plan.scenario import (
     ExpectFunction,
     Job,
     is_action,
+    is_wait,
 )
 from conclave.tools.explore.result import Failed, RunResult, StepBegin, Symptom
 from conclave.tools.explore.run.attempt import Attempts, text_of
@@ -73,9 +74,17 @@ class Run:
         program = next(iter(scenario.owners)) if scenario.titles else ""  # it has no file
         self._attempts = Attempts(client, self._services, backend.variables, program)
         self._fault = spec.planned and FaultInjector(
-            spec.planned, clean, client, self._services, self._leases, limits, backend, trace
+            spec.planned,
+            spec.match,
+            clean,
+            client,
+            self._services,
+            self._leases,
+            limits,
+            backend,
+            trace,
         )
-        self._result = RunResult(leases=self._leases.long)
+        self._result = RunResult(leases=self._leases.long, two_leaders_ms=self._leaders.longest_ms)
         self._steps = Steps(
             scenario, clean, self._attempts, self._services, self._fault, limits, self._result
         )
@@ -88,6 +97,7 @@ class Run:
             if self._fault:
                 self._fault.disarm()
                 result.injection = self._fault.injection
+                self._fault.verify(result)
             self._collect()
         finally:
             self._limits.ended.set()
@@ -120,7 +130,7 @@ class Run:
             )
         )
         if self._fault:
-            self._fault.arm()
+            self._fault.arm(0)
         self._services.start_all(self._spec.clean)
         self._steps.await_recovery(of_any_fault=False)
         self._await_leaders()
@@ -132,8 +142,11 @@ class Run:
             self._steps.await_recovery(of_any_fault=False)
             if isinstance(step, Job) and step.is_second and not self._between_jobs(step):
                 return
-            result.steps.append(StepBegin(time.time() * 1e3, self._services.running()))
+            result.steps.append(
+                StepBegin(time.time() * 1e3, self._services.running(), is_wait(step))
+            )
             if fault:
+                fault.arm(number)
                 fault.before_step(number)
                 if not is_action(step):
                     self._steps.await_recovery(of_any_fault=False)

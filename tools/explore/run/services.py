@@ -170,7 +170,6 @@ class Services:
         """Wait for a replica, and give up without a failure after `most_s`."""
         limits, began_s = self._limits, time.monotonic()
         given_ms = given_timeout_ms(self._plans[self._owners[replica]].ready or ReadyPlan())
-        limit_s = limits.usual_s if given_ms is None else given_ms / 1e3
         while not self.reaches(replica, "running") and time.monotonic() - began_s < most_s:
             row = self.row(replica)
             if (ended := row["exit"]) is not None and not ended["expected"]:
@@ -179,6 +178,7 @@ class Services:
                     return  # it has done its work
             if row["state"] == "stopped":
                 return
+            limit_s = limits.usual_s if given_ms is None else given_ms / 1e3
             if limits.waited_s(began_s) > limit_s:
                 self._fail_to_start(replica, row, limit_s)
             if row["state"] == "failed" and limits.over.is_set():

@@ -1,7 +1,7 @@
 """Performs the steps of a run, and decides when one has failed.
 
 A step that fails after the fault is repeated when the fault is over, as a user would repeat it. A
-step that fails before the fault is not, and neither is one that hangs.
+step that fails before the fault is not, nor is one that hangs or prints a text of `fail_on`.
 """
 
 from __future__ import annotations
@@ -14,8 +14,14 @@ from typing import Final
 from conclave.tools.drill.errors import ExecFailed, ExecKilled
 from conclave.tools.drill.plan.step import Command, Parallel, Sleep, Step
 from conclave.tools.drill.run.execute import repeat_pauses
-from conclave.tools.explore.plan.scenario import Job, Scenario, given_timeout_ms, is_check
-from conclave.tools.explore.result import Failed, RunResult, SymptomKind
+from conclave.tools.explore.plan.scenario import (
+    Job,
+    Scenario,
+    given_timeout_ms,
+    is_action,
+    is_check,
+)
+from conclave.tools.explore.result import Failed, Retry, RunResult, SymptomKind
 from conclave.tools.explore.run.attempt import Attempts, text_of
 from conclave.tools.explore.run.injector import FaultInjector
 from conclave.tools.explore.run.limits import TimeLimits
@@ -23,6 +29,8 @@ from conclave.tools.explore.run.services import Services
 from conclave.tools.explore.waits import NOTICE_S
 
 DETAIL_LINES: Final = 8
+OUTPUTS_MAX: Final = 4
+"""Different outputs of one retried step that a run keeps."""
 
 
 class Steps:
@@ -94,10 +102,11 @@ class Steps:
                 raise
 
     def _perform_until_it_succeeds(self, step: Step, number: int) -> None:
-        limits, limit_s, pauses_s = self._limits, self._limit_s(step, number), repeat_pauses()
+        limits, pauses_s = self._limits, repeat_pauses()
         since_s, failure = time.monotonic(), None
         while True:
             was_over, began_s = limits.over.is_set(), time.monotonic()
+            limit_s = self._limit_s(step, number)
             try:
                 if is_check(step):
                     self._attempt(step, since_s, limit_s)
@@ -109,12 +118,15 @@ class Steps:
                     raise self._failed("fails", step, number, failure, limit_s) from error
                 raise self._failed("hangs", step, number, error) from error
             except ExecFailed as error:
+                if self._is_final(step, error):
+                    raise self._failed("fails", step, number, error) from error
                 if self._may_fail(step):
                     return
                 if not self._is_repeated(step):
                     raise self._failed("fails", step, number, error) from error
-                if failure is None and not is_check(step):
-                    self._result.repeated[number], since_s = error.message, time.monotonic()
+                if not is_check(step):
+                    self._note_retry(Retry(number, error.message))
+                    since_s = time.monotonic() if failure is None else since_s
                 failure = error
             if (was_over or not limits.injected.is_set()) and limits.waited_s(since_s) > limit_s:
                 raise self._failed("fails", step, number, failure, limit_s)
@@ -128,6 +140,15 @@ class Steps:
         self._attempts.run(
             step, lambda: limits.ended.is_set() or limits.waited_s(since_s) > limit_s
         )
+
+    def _is_final(self, step: Step, error: ExecFailed) -> bool:
+        """Whether the user has declared this output a wrong result."""
+        return is_action(step) and any(it in error.message for it in self._scenario.drill.fail_on)
+
+    def _note_retry(self, retry: Retry) -> None:
+        known = [it for it in self._result.retries if it.step == retry.step]
+        if len(known) < OUTPUTS_MAX and all(it.identity != retry.identity for it in known):
+            self._result.retries.append(retry)
 
     def _may_fail(self, step: Step) -> bool:
         if isinstance(step, Job):

@@ -20,7 +20,7 @@ from conclave.tools.explore.report import (
     SearchOutcome,
     SearchReport,
 )
-from conclave.tools.explore.view.text import evidence, mask_lines
+from conclave.tools.explore.view.text import coverage_lines, evidence, mask_lines
 from conclave.tools.explore.view.traces import traces_html
 from conclave.tools.settings.quantity import format_measured
 from conclave.tools.terminal.view.table import printable
@@ -50,6 +50,7 @@ def html_page(report: SearchReport) -> str:
         ("cause", "Cause", failure),
         *((_anchor(it.number), f"Finding {it.number}", _finding(it)) for it in report.findings),
         ("masks", "Learned masks", [_lines(mask_lines(report))]),
+        ("points", "Points", [_lines(coverage_lines(report))]),
         ("runs", "Runs", [_runs(report.runs)]),
     ]
     shown = [(name, title, content) for name, title, content in parts if any(content)]

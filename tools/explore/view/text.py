@@ -33,6 +33,14 @@ def plan_line(report: SearchReport) -> str:
     return f"{report.clean_runs} clean runs passed: {', '.join(sizes)}, {runs}"
 
 
+def coverage_lines(report: SearchReport) -> Iterator[str]:
+    """Yield how many requests and events are points, and why the others are not."""
+    if total := report.points + sum(each.count for each in report.left_out):
+        yield f"requests and events in the clean runs: {total}"
+        yield f"{report.points:>6}  points"
+        yield from (f"{each.count:>6}  left out: {each.text}" for each in report.left_out)
+
+
 def finding_lines(finding: Finding, paint: Paint = PLAIN) -> list[str]:
     """Return a finding with its requests, its evidence, and the command that repeats it."""
     detail = "\n".join(finding.detail).expandtabs(TAB).splitlines()

@@ -14,7 +14,7 @@ WRITES = [record(11, "put", "a"), record(12, "put", "a"), record(13, "put", "b")
 
 def names(records, **choice):
     clean = run_of(records, steps_ms=(10, 20))
-    points = find_points([clean] * 3, SCENARIO.owners, str)
+    points = find_points([clean] * 3, SCENARIO.owners, str).seen
     return list(map(str, choose_runs(SCENARIO, clean, points, Choice(**choice))))
 
 

@@ -7,6 +7,7 @@ from conclave.tools.explore.plan.planned_run import PlannedRun, read_name
 from conclave.tools.explore.plan.points import find_points
 from tests.tools.explore.recorded import APP, record, run_of, scenario_of
 
+LEASES = "coordination.k8s.io"
 SCENARIO = "kubernetes: true\n" + APP + "steps: [exec: a]"
 
 
@@ -16,7 +17,7 @@ def request(time_ms, verb, key, **more):
 
 def runs_of(*records):
     scenario, run = scenario_of(SCENARIO), run_of(records, running=())
-    points = find_points([run] * 3, scenario.owners, str)
+    points = find_points([run] * 3, scenario.owners, str).seen
     return {str(each) for each in choose_runs(scenario, run, points, Choice())}
 
 
@@ -41,17 +42,17 @@ def test_discovery_events_dry_runs_and_writes_without_a_change_are_not_points():
     found = runs_of(
         request(1, "http", "/apis"),
         request(2, "create", "events/a/b."),
-        request(3, "create", "pods/a/b", request="dry run"),
-        request(4, "event", "leases/a/b", revision=7),
-        request(5, "patch", "pods/a/c", revision=7),
+        request(3, "create", "pods/a/b", unchanged=True),
+        request(4, "event", "leases/a/b", group=LEASES),
+        request(5, "patch", "pods/a/c", unchanged=True),
         request(6, "patch", "pods/a/c", revision=8),
     )
 
-    assert {name.partition(" app ")[2] for name in found} == {"patch pods/a/c #2"}
+    assert {name.partition(" app ")[2] for name in found} == {"patch pods/a/c in step 1"}
 
 
 def test_only_the_first_two_renewals_of_a_lease_are_points():
-    found = runs_of(*(request(n, "update", "leases/a/b", revision=n) for n in range(1, 9)))
+    found = runs_of(*(request(n, "update", "leases/a/b", group=LEASES) for n in range(1, 9)))
 
     assert {name.partition("leases/a/b")[2] for name in found} == {"", " #2"}
 

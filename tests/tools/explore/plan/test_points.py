@@ -32,7 +32,7 @@ def puts(keys):
 
 def points_of(*runs, hide=str):
     """One run stands for three equal ones."""
-    return find_points(runs * 3 if len(runs) == 1 else runs, OWNERS, hide)
+    return find_points(runs * 3 if len(runs) == 1 else runs, OWNERS, hide).seen
 
 
 def names(*runs, hide=str):

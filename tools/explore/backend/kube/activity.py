@@ -16,16 +16,21 @@ from conclave.tools.explore.run.trace import RunTrace
 
 BUSY_SHARE: Final = 0.03
 """Services that use more than this fraction of one CPU are computing."""
-Watches: TypeAlias = frozenset[tuple[str, str]]
-"""Each with its service and its resource."""
+Watch: TypeAlias = tuple[str, str, str]
+"""A service, a resource and its API group."""
+Watches: TypeAlias = frozenset[Watch]
 
 
 def open_watches(records: Iterable[Record], owners: Mapping[str, str]) -> Watches:
     """Return the watches that are open at the end of a trace."""
-    by_connection = dict[int, tuple[str, str]]()
+    by_connection = dict[int, Watch]()
     for record in records:
         if record.verb == WATCH and record.outcome == "ok":
-            by_connection[record.connection] = owners[record.service], resource_of(record)
+            by_connection[record.connection] = (
+                owners[record.service],
+                resource_of(record),
+                record.group,
+            )
         elif record.verb == END:
             by_connection.pop(record.connection, None)
     return frozenset(by_connection.values())
@@ -72,15 +77,15 @@ class Activity:
         sent = self._since_starts().items()
         return any(self._owners[name] in services and not records for name, records in sent)
 
-    def given_up(self, watches: Watches) -> list[tuple[str, str]]:
+    def given_up(self, watches: Watches) -> list[Watch]:
         """Return those of these watches that are not open, although the running process has asked
         for their resource, or has no watch at all. Some libraries open a watch on first use."""
         asked = {
-            (self._owners[name], resource_of(each))
+            (self._owners[name], resource_of(each), each.group)
             for name, records in self._since_starts().items()
             for each in records
         }
-        watching = {service for service, _ in self.watches}
+        watching = {service for service, _, _ in self.watches}
         return sorted(it for it in watches - self.watches if it in asked or it[0] not in watching)
 
     def _since_starts(self) -> dict[str, list[Record]]:

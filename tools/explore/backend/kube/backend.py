@@ -120,11 +120,12 @@ class KubeBackend(Backend):
             yield f"in a clean run, objects still change {CLEAN_S:g} s after {when}"
         for entry in [] if self.scenario.is_job else self._clean_runs.objects.unused_entries():
             yield f"ignore: {entry!r} matches no object or field"
+        yield from self._clean_runs.objects.ambiguous_entries()
 
 
 def _failed_writes(writes: Sequence[Record]) -> list[Record]:
     """Return the writes whose last attempt has failed. A conflict or a missing object is usual."""
-    last = {(each.verb, each.key): each for each in writes}.values()
+    last = {(each.verb, each.group, each.key): each for each in writes}.values()
     return [
         it for it in last if it.outcome == "error" and not it.response.startswith(("404", "409"))
     ]

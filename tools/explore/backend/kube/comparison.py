@@ -14,7 +14,7 @@ from functools import partial
 from typing import Any, Final
 
 from conclave.tools.api.kube import KubeControlPlane
-from conclave.tools.explore.backend.kube.activity import Activity, Watches
+from conclave.tools.explore.backend.kube.activity import Activity, Watch, Watches
 from conclave.tools.explore.backend.kube.store import Store
 from conclave.tools.explore.backend.kube.wait import Wait
 from conclave.tools.explore.objects.compare import Difference
@@ -138,7 +138,7 @@ class Comparison(StateCheck):
         while is_over or not limits.injected.is_set():
             self._look(wait)
             now_s = time.monotonic()
-            blind = {service for service, _ in clean.watches[step] - wait.activity.watches}
+            blind = {service for service, _, _ in clean.watches[step] - wait.activity.watches}
             may_start = blind and is_first and now_s - began_s < CLEAN_S
             if may_start and (wait.is_computing or wait.activity.is_starting(blind)):
                 since_s = now_s  # the time for a start does not count
@@ -149,7 +149,7 @@ class Comparison(StateCheck):
                 wait.disturb()
             elif blind and is_over and (given_up := self._given_up(step, wait)):
                 if now_s - since_s > limit_s:
-                    raise _no_watch(*given_up[0], now_s - began_s)
+                    raise _no_watch(*given_up[0][:2], now_s - began_s)
                 wait.disturb()
             elif self._is_at_rest(wait, FAULT_QUIET_S) if is_first else wait.is_quiet(QUIET_S):
                 recovery_s = wait.disturbed_s - began_s if is_over else 0.0
@@ -157,7 +157,7 @@ class Comparison(StateCheck):
                 return is_over or not limits.injected.is_set()
         return False
 
-    def _given_up(self, step: int, wait: Wait) -> list[tuple[str, str]]:
+    def _given_up(self, step: int, wait: Wait) -> list[Watch]:
         """Return the lost watches among those that a clean run has all the time. They count only
         at the end, because a wrong object says more."""
         is_last = step == len(self._scenario.drill.steps)

@@ -12,7 +12,7 @@ from contextlib import suppress
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.model.trace import KUBERNETES_WRITES, Record
 from conclave.tools.api.kv import KeyValues
-from conclave.tools.explore.records import LEASES, resource_of
+from conclave.tools.explore.records import is_lease
 from conclave.tools.explore.run.limits import TimeLimits
 from conclave.tools.explore.waits import TTL_MAX_S
 from conclave.tools.kube.rest.access import OBJECTS
@@ -24,9 +24,7 @@ def leases_of(replica: str, records: Sequence[Record]) -> list[str]:
     writes = [
         each
         for each in records
-        if each.verb in KUBERNETES_WRITES
-        and resource_of(each) == LEASES
-        and each.outcome != "error"
+        if each.verb in KUBERNETES_WRITES and is_lease(each) and each.outcome != "error"
     ]
     created = {each.key for each in writes if each.verb == "create"}
     writers = {each.key: each.service for each in writes if each.key in created}

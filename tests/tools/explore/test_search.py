@@ -1,0 +1,119 @@
+"""The report of a search whose runs have scripted results."""
+
+import pytest
+
+from conclave.tools.explore.backend.choose import backend_for
+from conclave.tools.explore.plan.choice import Choice
+from conclave.tools.explore.plan.planned_run import read_name
+from conclave.tools.explore.result import Injection, Retry, Symptom
+from conclave.tools.explore.run.workspace import Workspace
+from conclave.tools.explore.search import Search
+from tests.tools.explore.recorded import APP, SECRET, record, run_of, scenario_of
+
+PUT = record(5, "put", "a")
+FAILS = Symptom("fails", "step 1 fails", output="exit code 1")
+LOST = Choice(faults=["lost"])
+
+
+@pytest.fixture
+def search_of(tmp_path):
+    """Clean runs get the fields in `clean`, and the others those in `with_fault`."""
+
+    def create(choice=LOST, *, text=APP, clean=(), runs_max=100, **with_fault):
+        left = [None] * runs_max
+
+        def perform(_, spec):
+            if not left:
+                raise KeyboardInterrupt
+            left.pop()
+            fields = (
+                {"injection": Injection("app", 5, "a"), **with_fault} if spec.planned else clean
+            )
+            return run_of(**{"records": [PUT], **dict(fields)})
+
+        backend = backend_for(scenario_of(text + "steps: [exec: a]"), Workspace(tmp_path))
+        return Search(backend, choice, lambda name: f"repeat {name}", perform=perform)
+
+    return create
+
+
+@pytest.mark.parametrize(
+    ("script", "exit_code", "reason"),
+    [
+        ({}, 0, ""),
+        ({"symptom": FAILS}, 11, ""),
+        ({"clean": {"symptom": FAILS}}, 12, "clean run 1: step 1 fails"),
+        ({"clean": {"records": []}}, 12, "no request to etcd was seen"),
+        ({"injection": None}, 12, "the fault was not injected: lost at app put a"),
+        ({"injection": None, "symptom": FAILS}, 12, "the fault was not tested: lost at app put a"),
+        (
+            {"choice": Choice(only=[read_name("app put a in step 2")])},
+            12,
+            "the clean runs have no point 'app put a in step 2'",
+        ),
+    ],
+)
+def test_results_decide_the_exit_code(search_of, script, exit_code, reason):
+    report = search_of(**script).run()
+
+    assert (report.exit_code, report.reason) == (exit_code, reason)
+
+
+def test_flaky_run_has_the_command_that_repeats_it(search_of):
+    (row,) = search_of(injection=None, symptom=FAILS).run().runs
+
+    assert (row.outcome, row.note.splitlines()[1]) == ("flaky", "repeat lost at app put a")
+
+
+def test_runs_after_the_time_limit_are_not_started(search_of):
+    report = search_of(Choice(faults=["lost", "delay"])).run(for_s=0)
+
+    assert ([row.outcome for row in report.runs], report.exit_code) == (["passed", "left"], 0)
+
+
+@pytest.mark.parametrize(("runs_max", "first", "findings"), [(5, "flaky", 0), (7, "failed", 1)])
+def test_interrupted_search_keeps_what_it_has_found(search_of, runs_max, first, findings):
+    search = search_of(Choice(faults=["lost", "delay"]), runs_max=runs_max, symptom=FAILS)
+
+    with pytest.raises(KeyboardInterrupt):
+        search.run()
+
+    assert [row.outcome for row in search.report.runs] == [first, "left"]
+    assert (search.report.exit_code, len(search.report.findings)) == (130, findings)
+
+
+@pytest.mark.parametrize(
+    ("script", "note"),
+    [
+        ({"retries": [Retry(1, "exit code 1: stock is 4")]}, "after: exit code 1: stock is 4"),
+        ({"retries": [Retry(1, "exit code 1")]}, "make it a failure with --fail-on TEXT"),
+        ({"two_leaders_ms": {"app": 800}}, "two leaders (split brain) in 1 run, for 800 ms"),
+        ({"two_leaders_ms": {"app": 800}}, "'budget: {two_leaders_max: 0ms}'"),
+        ({"records": [record(6, "http", "/exec", undecoded=True)]}, "could not be decoded"),
+        ({"clean": {"records": [PUT, record(6, "dropped")]}}, "the trace of app is incomplete"),
+        ({"choice": Choice(faults=["lost", "gap"])}, "no run has the fault 'gap'"),
+        (
+            {"choice": Choice(faults=["lost"], only=[read_name("delay at app put a")])},
+            "'delay at app put a' is left out",
+        ),
+        ({"text": APP + "seed: 1\nhold_fresh: 1s\n"}, "does not use seed, hold_fresh"),
+        ({"text": APP + "always: [heal]\n"}, "does not use 'heal' in always"),
+    ],
+)
+def test_report_notes_what_a_pass_does_not_show(search_of, script, note):
+    assert note in "\n".join(search_of(**script).run().notes)
+
+
+def test_overlap_that_clean_runs_have_too_is_not_noted(search_of):
+    overlap = {"two_leaders_ms": {"app": 200}}
+
+    assert search_of(clean=overlap, **overlap).run().notes == ()
+
+
+def test_output_of_a_retried_step_has_no_secret(search_of):
+    text = "services: {app: {run: './app ${TOKEN}'}}\n"
+
+    report = search_of(text=text, retries=[Retry(1, SECRET)]).run()
+
+    assert report.runs[0].retries == (Retry(1, "${TOKEN}"),)
+    assert SECRET not in repr(report)

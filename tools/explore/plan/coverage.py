@@ -1,0 +1,106 @@
+"""Accounts for the requests and events of the clean runs: each is a point, or has a reason."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from functools import reduce
+from operator import or_
+from typing import Final, Literal, TypeAlias
+
+import msgspec
+
+from conclave.cluster.model.trace import CONNECT, DISCONNECT, DROPPED, END, HTTP, PROGRESS, Record
+from conclave.tools.explore.records import is_change, is_event_object, resource_of
+from conclave.tools.explore.result import RunResult
+
+Reason: TypeAlias = Literal[
+    "discovery",
+    "watch-control",
+    "event-object",
+    "other-server",
+    "after-end",
+    "heartbeat",
+    "no-change",
+    "conflict",
+    "repeated",
+    "later-event",
+    "similar-key",
+    "too-many",
+    "not-in-all-runs",
+]
+CONTENTS_IN_STEP_MAX: Final = 32
+"""A counter has a new content in each write, and would give runs without end."""
+REASONS: Final[Mapping[Reason, str]] = {
+    "discovery": "discovery, status, health and plain HTTP",
+    "watch-control": "cancellations and progress notifications of watches",
+    "event-object": "requests for Event objects",
+    "other-server": "requests to etcd in a search on Kubernetes",
+    "after-end": "after the last step, or in a program's second run",
+    "heartbeat": "further keep-alives, and further requests and events of Leases",
+    "no-change": "dry runs, and writes that change nothing",
+    "conflict": "updates that failed with a conflict",
+    "repeated": "repetitions of an equal request",
+    "later-event": "further events of the same key and type in one step",
+    "similar-key": "further keys of a series, such as jobs/*",
+    "too-many": f"writes after {CONTENTS_IN_STEP_MAX} different ones to one key in one step",
+    "not-in-all-runs": "not in all clean runs",
+}
+NOT_REQUESTS: Final = frozenset({CONNECT, DISCONNECT, END, DROPPED})
+DISCOVERY: Final = frozenset({HTTP, "health", "status", "alarm", "member-list"})
+
+
+class LeftOut(msgspec.Struct, frozen=True):
+    """The requests and events that are not points for one reason."""
+
+    reason: Reason
+    text: str
+    count: int
+    changes: int
+    """How many of them are writes that change the store."""
+
+
+def fixed_reason(record: Record, run: RunResult) -> Reason | None:
+    """Return why a request is never a point; None = it may be one."""
+    if record.verb in DISCOVERY:
+        return "discovery"
+    if record.verb in (PROGRESS, "unwatch"):
+        return "watch-control"
+    if is_event_object(record):
+        return "event-object"
+    return "after-end" if record.time_ms > run.ended_ms else None
+
+
+def requests_of(run: RunResult) -> list[Record]:
+    """Return the records of a run that may be points."""
+    return [it for it in _sent(run.records) if not fixed_reason(it, run)]
+
+
+def count_left_out(
+    runs: Sequence[RunResult], reasons: Iterable[tuple[Record, Reason]]
+) -> list[LeftOut]:
+    """Count what is left out of the first run, and what only other runs have.
+
+    Args:
+        reasons: for those of `requests_of` that are not points.
+    """
+    first, found = runs[0], list(reasons)
+    found += ((it, why) for it in _sent(first.records) if (why := fixed_reason(it, first)))
+    found += ((it, "other-server") for it in _sent(first.other_records))
+    counts = Counter(reason for _, reason in found)
+    changes = Counter(reason for record, reason in found if is_change(record))
+    kinds = [Counter(map(_kind, requests_of(run))) for run in runs]
+    for (_, is_write), more in (reduce(or_, kinds) - kinds[0]).items():
+        counts["not-in-all-runs"] += more
+        changes["not-in-all-runs"] += more if is_write else 0
+    return [
+        LeftOut(it, text, counts[it], changes[it]) for it, text in REASONS.items() if counts[it]
+    ]
+
+
+def _kind(record: Record) -> tuple[str, bool]:
+    return f"{record.verb} {resource_of(record)}", is_change(record)
+
+
+def _sent(records: Iterable[Record]) -> Iterator[Record]:
+    return (each for each in records if each.verb not in NOT_REQUESTS)
