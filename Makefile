@@ -49,6 +49,6 @@ sim-mutants: .venv/installed ; $(BIN)/python -m tests.simulator.mutants $(NUMBER
 clean: ; rm -rf .venv .cache build dist *.egg-info
 
 .venv/product .venv/installed: setup.cfg pyproject.toml
-	$(PYTHON) -m venv .venv
+	test -x $(BIN)/pip || $(PYTHON) -m venv .venv
 	$(BIN)/pip install --quiet --disable-pip-version-check --editable '.$(if $(findstring installed,$@),[test])'
 	touch $@
