@@ -64,14 +64,14 @@ class Point(msgspec.Struct, frozen=True, order=True):
     occurrence: int = 1
     """Counted from the start of the service."""
     before: bool = False
-    """The service has sent the request, and etcd has not got it. Only a crash strikes there."""
+    """The service has sent the request, and the server has not got it. Only for a crash."""
     step: int | None = None
     """`occurrence` counts the different writes of this step instead; 0 = the services' start. The
     explorer translates such a point for the proxy."""
 
     def __str__(self) -> str:
         step = "" if self.step is None else f"in step {self.step}"
-        number = f"#{self.occurrence}" * (self.occurrence > 1)
+        number = f"#{self.occurrence}" if self.occurrence > 1 else ""
         return " ".join(filter(None, (self.service, self.verb, self.key, step, number)))
 
     def fits(self, verb: str, key: str) -> bool:
