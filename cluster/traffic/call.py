@@ -132,6 +132,8 @@ class Call:
     """The error that was injected, as `link --answer` or a trap names it."""
     lost: Message | None = None
     """The response that the service did not get."""
+    requires_leader: bool = False
+    """It has the metadata `hasleader`."""
     upgrades: bool = False
     """It asks etcd's gateway for a WebSocket, whose bytes pass unread."""
 

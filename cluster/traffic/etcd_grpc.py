@@ -27,6 +27,7 @@ from conclave.cluster.traffic.call import (
     name_of,
 )
 from conclave.cluster.traffic.chain.stages import Chain
+from conclave.node.api.call import requires_leader
 from conclave.node.api.connection import HEADER_FRAMES_MAX, HEADERS_BYTES_MAX
 from conclave.transport.errors import TransportError
 from conclave.transport.grpc import (
@@ -170,6 +171,7 @@ class GrpcConnection(asyncio.Protocol):
     def _begin(self, head: UnaryCall | CallStarted) -> ServiceEnd:
         method = METHODS.get(head.path) or Method(name_of(head.path).lstrip("/"))
         call = Call(self._origin, method, any(name in head.metadata for name in TOKENS))
+        call.requires_leader = requires_leader(head.metadata)
         member = MemberEnd(self, method, head)
         service = self.of_service[head.call_id] = ServiceEnd(self, method, head.call_id, member)
         self._chain.begin(call, service, member)

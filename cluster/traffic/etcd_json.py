@@ -130,6 +130,7 @@ class JsonConnection(HttpConnection):
     ) -> ServiceEnd:
         service = ServiceEnd(responder, method, member)
         call = Call(self._origin, method)
+        call.requires_leader = request.headers.get("grpc-metadata-hasleader") == "true"
         call.upgrades = request.headers.get("upgrade", "").lower() == "websocket"
         self._chain.begin(call, service, member)
         responder.on_disconnect = service.cancel

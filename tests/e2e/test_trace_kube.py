@@ -313,8 +313,9 @@ def test_rejected_request_gets_429_and_its_retry_500(app):
     first = creating.result()
     assert (first.status, first.getheader("Retry-After")) == (429, "1")
     assert first.read() == b"Too many requests, please try again later.\n"
-    assert app.create("a")[1]["reason"] == "InternalError"
-    assert "Internal error occurred" in app.kubectl("create", "configmap", "a").stderr
+    status, error = app.create("a")
+    assert (status, error.get("reason")) == (500, None)
+    assert "etcdserver: request timed out" in app.kubectl("create", "configmap", "a").stderr
     assert app.create("b")[0] == 201
     assert app.direct.names(app.maps) == ["b"]
     app.trap("reject", "create", "other")
@@ -416,7 +417,7 @@ def test_scheduler_reads_the_error_in_protobuf_and_lists_again(app, tmp_path):
     assert app.until("event", "namespaces/later").response.startswith("added")
     text = log.read_text(errors="replace")
     assert f"{PROTOBUF};stream=watch" in text
-    assert "too old resource version" in text
+    assert "provided watch is too old" in text
     assert len([each for each in app.records("end") if each.injected]) == 1
 
 

@@ -12,11 +12,10 @@ from conclave.cluster.traffic.chain.describe import (
     key_text,
     verb_of,
 )
+from conclave.cluster.traffic.chain.etcd_errors import DISCONNECTED, rejection, timeout
 from conclave.cluster.traffic.chain.record import EVENTS_MAX, OBSERVE, WATCH
 from conclave.cluster.traffic.chain.trap import Hold, Trapper
 from conclave.cluster.traffic.writes.etcd import content_of, is_unchanged
-from conclave.node.api.errors import STOPPED
-from conclave.node.api.wrong_answers import ERRORS
 
 BLOCKING: Final = frozenset({"Lock/Lock", "Election/Campaign"})
 
@@ -26,6 +25,7 @@ class EtcdHold(Hold):
 
     def __init__(self, call: Call, trapper: Trapper) -> None:
         self._method = call.method.name
+        self._last_request: object = None
         super().__init__(
             call,
             trapper,
@@ -33,6 +33,11 @@ class EtcdHold(Hold):
             blocks=self._method in BLOCKING,
             one_request=call.method.unary,
         )
+
+    def request(self, message: Message) -> None:
+        """The error of a call depends on its request."""
+        self._last_request = message.content
+        super().request(message)
 
     def _key_of(self, message: Message) -> str | None:
         if (request := message.content) is None:
@@ -59,15 +64,15 @@ class EtcdHold(Hold):
             yield from (key_text(each.kv.key) for each in message.content.events[:EVENTS_MAX])
 
     def _reject(self, *, again: bool) -> None:
-        """etcd ends a stream with `no leader` only if its client has asked for that."""
-        error = ERRORS["no-leader"] if self._call.method.unary else STOPPED
+        error = rejection(self._call, self._last_request)
         self._fail(error.status, error.text)
 
     def _lose(self) -> None:
         if self._call.method.unary:
             self._call.lost = self._response
-            self._fail(ERRORS["lost"].status, ERRORS["lost"].text)
+            error = timeout(self._call, self._last_request)
+            self._fail(error.status, error.text)
 
     def _cut(self) -> None:
         if self._outward is not None:
-            self._fail(STOPPED.status, STOPPED.text)
+            self._fail(DISCONNECTED.status, DISCONNECTED.text)

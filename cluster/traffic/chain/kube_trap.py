@@ -1,8 +1,8 @@
 """The effects of a trap on a call to the API server.
 
-lost     the service gets 504 Timeout
-reject   the request gets 429, and its retries get 500: client-go repeats a 429 unnoticed
-gap      the watch gets an ERROR event with 410 Expired, and ends. The version stays expired
+TIME_OUT    the service gets 504 Timeout
+FAIL        the request gets 429, and its retries get 500: client-go repeats a 429 unnoticed
+END_WATCH   the watch gets an ERROR event with 410 Expired, and ends. The version stays expired
 """
 
 from __future__ import annotations
@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from functools import partial
 from typing import Final
+from uuid import uuid4
 
 from conclave.cluster.model.trace import WATCH
 from conclave.cluster.traffic.call import Message
@@ -20,12 +21,13 @@ from conclave.cluster.traffic.kube_call import SUCCESS, KubeCall
 from conclave.cluster.traffic.kubernetes.objects import CHANGES, Event, encoding_of, read_event
 from conclave.cluster.traffic.kubernetes.request import LIST
 from conclave.cluster.traffic.kubernetes.status import (
-    INTERNAL_ERROR,
-    TIMEOUT,
-    TOO_MANY_REQUESTS,
+    COMPACTED,
     Response,
+    audited,
     expired_event,
-    failure,
+    rejection,
+    timeout,
+    too_old,
     watch_head,
 )
 
@@ -88,13 +90,12 @@ class KubeHold(Hold):
             yield describe_key(self._request.key_of(event.object))
 
     def _reject(self, *, again: bool) -> None:
-        response = failure(self._request.accepted, INTERNAL_ERROR) if again else TOO_MANY_REQUESTS
-        self._respond(response)
+        self._respond(rejection(self._request, again=again))
 
     def _lose(self) -> None:
         if self._request.verb != WATCH:
             self._call.lost = self._response
-            self._respond(failure(self._request.accepted, TIMEOUT))
+            self._respond(timeout(self._request))
 
     def _cut(self) -> None:
         """The initial events of a watch have old versions, in any order. So the service may know a
@@ -110,7 +111,7 @@ class KubeHold(Hold):
         self._expire(expiry)
 
     def _respond(self, response: Response) -> None:
-        self._call.response = response
+        self._call.response = audited(self._request, response, str(uuid4()))
         self._fail(response.status, describe_error(self._request, response, injected=True))
 
     def _expire(self, expiry: Expiry) -> None:
@@ -118,9 +119,11 @@ class KubeHold(Hold):
         self._ended, call.injected = True, self._trapper.fault
         self.inner.cancel()
         if not self._responses:
-            call.response, call.in_pieces = watch_head(self._request.accepted), True
+            head = watch_head(self._request.accepted)
+            call.response, call.in_pieces = audited(self._request, head, str(uuid4())), True
             self.outer.response(Message(b""))
         encoding = encoding_of(call.response.header("content-type"))
-        frame = expired_event(encoding, self._newest, expiry.oldest)
+        text = COMPACTED if self._responses else too_old(self._newest, expiry.oldest)
+        frame = expired_event(encoding, text)
         self.outer.response(Message(frame, partial(read_event, encoding)))
         self.outer.end(SUCCESS, "")

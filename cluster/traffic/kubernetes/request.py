@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from conclave.cluster.model.trace import HTTP, WATCH
+from conclave.cluster.traffic.kubernetes import built_in
 from conclave.cluster.traffic.kubernetes.objects import (
     JSON,
     Summary,
@@ -87,8 +88,13 @@ class ApiRequest:
 
     @property
     def accepted(self) -> str:
-        """The encoding that the client prefers."""
-        return encoding_of(self.http.headers.get("accept", "")) or JSON
+        """The encoding of the response. Tables and whole custom resources have no protobuf."""
+        for offer in self.http.headers.get("accept", "").split(","):
+            has_schema = self.group in built_in.GROUPS or "as=PartialObjectMetadata" in offer
+            encoding = encoding_of(offer)
+            if encoding == JSON or (encoding and has_schema and "as=Table" not in offer):
+                return encoding
+        return JSON
 
     @property
     def version(self) -> int:

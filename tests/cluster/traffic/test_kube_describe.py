@@ -15,7 +15,12 @@ from conclave.cluster.traffic.chain.kube_describe import (
 from conclave.cluster.traffic.kubernetes.objects import JSON, PROTOBUF, Summary
 from conclave.cluster.traffic.kubernetes.protobuf import encode, wrap
 from conclave.cluster.traffic.kubernetes.request import understand
-from conclave.cluster.traffic.kubernetes.status import TOO_MANY_REQUESTS, failure
+from conclave.cluster.traffic.kubernetes.status import (
+    TOO_MANY_REQUESTS,
+    failure,
+    rejection,
+    timeout,
+)
 from conclave.transport.http1 import Request
 
 PODS, SECRETS = "/api/v1/namespaces/a/pods", "/api/v1/namespaces/a/secrets"
@@ -134,3 +139,29 @@ def test_version_of_a_new_list_is_never_expired(listed, oldest):
     expiry.listed(listed)
 
     assert expiry.oldest == oldest
+
+
+@pytest.mark.parametrize(
+    ("line", "statuses"),
+    [
+        (f"POST {PODS}", [429, 500]),
+        (f"GET {PODS}?watch=1", [429, 429]),
+        (f"GET {PODS}/web/log", [500, 500]),
+    ],
+)
+def test_rejection_is_one_that_the_api_server_has_for_the_request(line, statuses):
+    assert [rejection(request(line), again=each).status for each in (False, True)] == statuses
+
+
+@pytest.mark.parametrize(
+    ("line", "media_type"),
+    [
+        (f"POST {PODS}", PROTOBUF),
+        ("POST /apis/example.com/v1/things", JSON),
+        (f"GET {PODS}", "text/plain; charset=utf-8"),
+    ],
+)
+def test_timeout_has_the_encoding_of_the_api_server(line, media_type):
+    response = timeout(request(line, accept=f"{PROTOBUF}, {JSON}"))
+
+    assert (response.status, response.header("content-type")) == (504, media_type)

@@ -17,7 +17,7 @@ from conclave.cluster.traffic.kubernetes.objects import (
     read_event,
 )
 from conclave.cluster.traffic.kubernetes.protobuf import MAGIC, encode, wrap
-from conclave.cluster.traffic.kubernetes.status import TIMEOUT, expired_event, failure
+from conclave.cluster.traffic.kubernetes.status import TIMEOUT, expired_event, failure, too_old
 
 METADATA = {"name": "db", "namespace": "shop", "resourceVersion": "300"}
 DB = Summary(name="db", namespace="shop", version=300)
@@ -98,7 +98,7 @@ def test_injected_errors_are_read_like_real_ones(encoding):
     status = Summary(code=410, reason="Expired", message="too old resource version: 3 (8)")
 
     assert read_body(encoding, failure(encoding, TIMEOUT).body) == TIMEOUT
-    assert read_event(encoding, expired_event(encoding, 3, 8)) == Event("ERROR", status)
+    assert read_event(encoding, expired_event(encoding, too_old(3, 8))) == Event("ERROR", status)
 
 
 @pytest.mark.parametrize(

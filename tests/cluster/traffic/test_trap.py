@@ -26,7 +26,7 @@ PUT, LOCK = "/etcdserverpb.KV/Put", "/v3lockpb.Lock/Lock"
 KEEP_ALIVE = "/etcdserverpb.Lease/LeaseKeepAlive"
 TIMED_OUT = Failed(14, "etcdserver: request timed out")
 NO_LEADER = Failed(14, "etcdserver: no leader")
-STOPPED = Failed(14, "etcdserver: server stopped")
+DISCONNECTED = Failed(14, "error reading from server: EOF")
 PREFIX = rpc.WatchCreateRequest(key=b"k", range_end=b"l")
 LONG_MS = 600_000.0
 GRPC = pytest.mark.parametrize("service", [ApiClient], indirect=True, ids=["grpc"])
@@ -107,7 +107,7 @@ def write(direct, *keys):
         ("pause", 1, None, 1),
         ("lost", 1, TIMED_OUT, 1),
         ("delay", 0, None, 1),
-        ("reject", 0, NO_LEADER, 0),
+        ("reject", 0, TIMED_OUT, 0),
     ],
 )
 def test_write_has_the_effect_of_its_fault(
@@ -129,7 +129,10 @@ def test_write_has_the_effect_of_its_fault(
     ("fault", "words"),
     [
         ("lost", "etcdserver: request timed out (injected; the lost response was: rev 2)"),
-        ("reject", "etcdserver: no leader (injected; the member did not receive the request)"),
+        (
+            "reject",
+            "etcdserver: request timed out (injected; the member did not receive the request)",
+        ),
     ],
 )
 def test_trace_says_that_an_error_was_injected(proxy, service, later, fault, words):
@@ -141,6 +144,26 @@ def test_trace_says_that_an_error_was_injected(proxy, service, later, fault, wor
 
     record = proxy.until("put", "error")
     assert (record.injected, record.response) == (fault, words)
+
+
+@GRPC
+@pytest.mark.parametrize(
+    ("serializable", "hasleader", "error"),
+    [(False, "false", TIMED_OUT), (True, "false", DISCONNECTED), (True, "true", NO_LEADER)],
+)
+def test_rejected_read_gets_an_error_that_etcd_can_cause(
+    proxy, service, later, serializable, hasleader, error
+):
+    proxy.set_trap("reject", "range", "k")
+    request = rpc.RangeRequest(key=b"k", serializable=serializable).SerializeToString()
+    reading = later(
+        service.raw, "/etcdserverpb.KV/Range", request, metadata=[("hasleader", hasleader)]
+    )
+    held(proxy)
+
+    proxy.release_trap()
+
+    assert reading.result(DEADLINE_S) == error
 
 
 def test_other_calls_pass_a_held_one(proxy, service, later):
@@ -158,7 +181,7 @@ def test_rejection_lasts_for_equal_requests_only(proxy, service, direct, later):
 
     proxy.release_trap()
 
-    assert [put(service, key) for key in (b"k/1", b"k/2", b"x")] == [NO_LEADER, NO_LEADER, None]
+    assert [put(service, key) for key in (b"k/1", b"k/2", b"x")] == [TIMED_OUT, TIMED_OUT, None]
     proxy.set_trap("reject", "range")
     assert put(service, b"k/1") is None
 
@@ -203,7 +226,7 @@ def test_lost_lock_is_acquired_first(proxy, service, direct, later):
 
     proxy.release_trap()
 
-    assert (locking.result(DEADLINE_S), version(direct, b"l/ab")) == (TIMED_OUT, 1)
+    assert (locking.result(DEADLINE_S), version(direct, b"l/ab")) == (Failed(2, TIMED_OUT.text), 1)
 
 
 # Counting.
@@ -360,16 +383,17 @@ def test_gap_lets_the_history_be_compacted_before_a_watch(proxy, service, direct
         assert "compacted up to rev 3" in proxy.until("end", "error").response
 
 
-def test_rejected_watch_fails(proxy, service, later):
+@pytest.mark.parametrize(("require_leader", "error"), [(False, DISCONNECTED), (True, NO_LEADER)])
+def test_rejected_watch_fails(proxy, service, later, require_leader, error):
     proxy.set_trap("reject", "watch", "k")
-    with Watching(service) as watching:
+    with Watching(service, require_leader=require_leader) as watching:
         watching.send(rpc.WatchRequest(create_request=PREFIX))
         failing = later(watching.failed)
         held(proxy)
 
         proxy.release_trap()
 
-        assert failing.result(DEADLINE_S) == STOPPED
+        assert failing.result(DEADLINE_S) == error
     assert proxy.until("watch", "error").injected == "reject"
 
 
@@ -400,9 +424,9 @@ def test_gap_ends_the_stream_before_its_event(proxy, service, direct):
 
         proxy.release_trap()
 
-        assert watching.failed() == STOPPED
+        assert watching.failed() == DISCONNECTED
     end = proxy.until("end", "error")
-    assert (end.injected, end.response, of_verb(proxy, "event")) == ("gap", STOPPED.text, [])
+    assert (end.injected, end.response, of_verb(proxy, "event")) == ("gap", DISCONNECTED.text, [])
 
 
 def test_end_of_a_stream_does_not_overtake_a_held_event(member, proxy, service, direct):
@@ -446,7 +470,7 @@ def test_rejected_retry_ends_its_stream_with_the_other_watches(proxy, service):
 
         second.send(rpc.WatchRequest(create_request=PREFIX))
 
-        assert (first.failed(), second.failed()) == (STOPPED, STOPPED)
+        assert (first.failed(), second.failed()) == (DISCONNECTED, DISCONNECTED)
     wait_until(lambda: [each.outcome for each in of_verb(proxy, "watch")] == ["ok", *["error"] * 3])
 
 
@@ -462,7 +486,7 @@ def test_keep_alive_is_a_point(proxy, service, direct, later, fault):
     proxy.release_trap()
 
     if fault == "reject":
-        assert renewing.exception(DEADLINE_S).details() == STOPPED.text
+        assert renewing.exception(DEADLINE_S).details() == TIMED_OUT.text
     else:
         assert [each.TTL for each in renewing.result(DEADLINE_S)] == [600]
 
