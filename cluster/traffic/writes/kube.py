@@ -16,6 +16,7 @@ from conclave.cluster.traffic.kubernetes.protobuf import MAGIC, Field, read_fiel
 from conclave.cluster.traffic.kubernetes.request import ApiRequest
 from conclave.cluster.traffic.writes.digest import (
     PARSED_BYTES_MAX,
+    STEP_BYTES,
     UUID,
     Normalizer,
     TooComplex,
@@ -119,6 +120,7 @@ def _parse_yaml(body: bytes, normalizer: Normalizer) -> object:
     """The events are checked first: the loader has no limit for depth or aliases."""
     import yaml  # most clients send JSON
 
+    normalizer.spend(len(body) // STEP_BYTES)
     loader, depth = getattr(yaml, "CSafeLoader", yaml.SafeLoader), 0
     try:
         for event in yaml.parse(body, loader):
