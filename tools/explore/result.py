@@ -112,7 +112,7 @@ class Retry(msgspec.Struct, frozen=True):
     @property
     def identity(self) -> tuple[int, str]:
         """The same for equal failures. A short number may be a wrong result, so it stays."""
-        return self.step, re.sub(r"\d+(?:[.:]\d+)+|\d+ ?ms\b|[0-9a-f]{5,}", "0", self.output)
+        return self.step, re.sub(r"\d+(?:[.:]\d+)+|\d+ ?ms\b|[0-9a-f]{4,}", "0", self.output)
 
 
 @dataclass(slots=True)

@@ -34,6 +34,7 @@ from conclave.tools.explore.records import (
     is_lease,
     is_refused_write,
     is_renewal,
+    resource_of,
     without_numbers,
 )
 from conclave.tools.explore.result import RunResult
@@ -205,11 +206,12 @@ def _content_of(record: Record) -> tuple[str, bool]:
 
 
 def _new_writes(run: RunResult) -> Iterator[Record]:
-    """Yield the changes that do not repeat the last change of their key."""
+    """Yield the changes that do not repeat the last change of their key. The API server stores no
+    repetition, so each of its changes has something new, if only a timestamp."""
     last = dict[tuple[str, str], tuple[str, str]]()
     for record in filter(is_change, run.records):
         key, write = (record.group, record.key), (record.verb, record.content)
-        if last.get(key) != write:
+        if last.get(key) != write or resource_of(record):
             yield record
         last[key] = write
 

@@ -55,8 +55,8 @@ def left_out(points):
 
 @pytest.mark.parametrize(
     "scripts",
-    [["a b c d e"], ["a b a b a"], ["a b c d e", "v w x y z"]],
-    ids=["different", "alternating", "random"],
+    [["a b c d e"], ["a a a a a"], ["a b c d e", "v w x y z"]],
+    ids=["different", "timestamps", "random"],
 )
 def test_each_write_with_a_new_content_is_a_point(scripts):
     assert names(*scripts) == ["", "#2", "#3", "#4", "#5"]
@@ -99,7 +99,6 @@ def test_write_is_found_by_its_content_and_step(name, scripts, expected):
     ("scripts", "expected"),
     [
         (["a =a !b b"], {"no-change": 1, "conflict": 1}),
-        (["a a a a a"], {"repeated": 2}),
         (["a b", "a"], {"not-in-all-runs": 1}),
         (["a", "a b"], {"not-in-all-runs": 1}),
         ([" ".join(map(str, range(CONTENTS_IN_STEP_MAX + 5)))], {"too-many": 4}),
@@ -107,6 +106,13 @@ def test_write_is_found_by_its_content_and_step(name, scripts, expected):
 )
 def test_write_that_is_not_a_point_has_a_reason(scripts, expected):
     assert left_out(points_of(*scripts)) == expected
+
+
+@pytest.mark.parametrize(("contents", "expected"), [("aaaaa", {"repeated": 2}), ("ababa", {})])
+def test_put_is_a_repetition_only_if_its_key_has_that_value(contents, expected):
+    clean = run_of(record(at, "put", "k", content=each) for at, each in enumerate(contents))
+
+    assert left_out(find_points([clean], {"app": "app"}, str)) == expected
 
 
 @pytest.mark.parametrize("resource", ["events", "leases"])
