@@ -41,6 +41,8 @@ PUBLISH_BYTES_MAX = 16 << 20
 """With more pending output on all streams, watchers fall behind instead of getting new events."""
 PUBLISH_EVENTS_MAX = 50_000
 """With more events in one revision, counted once per watcher, all watchers fall behind."""
+REMOVED_WATCHERS_MAX = 1024
+"""Watchers of a closed stream that are removed at once, and with each tick."""
 PROGRESS_NOTIFY_TICKS = 60_000
 
 
@@ -69,6 +71,8 @@ class WatchHub:
         self._opened: set[int] = set()
         """Streams that were opened since the last tick."""
         self._streams: dict[int, Stream] = {}
+        self._closing: dict[int, Stream] = {}
+        """Those of them that are closed, but still have watchers. They get no output."""
         self._last_stream_id = 0
         self._synced = WatcherIndex()
         self._behind: dict[Watcher, None] = {}
@@ -95,13 +99,19 @@ class WatchHub:
 
     def close_stream(self, stream_id: int) -> None:
         """Close a stream and its watchers. Output that was not taken is dropped."""
-        stream = self._streams.pop(stream_id)
+        stream = self._closing[stream_id] = self._streams[stream_id]
+        stream.paused = True
         self._opened.discard(stream_id)
         self._notify_at.pop(stream_id, None)
-        for watcher in stream.watchers.values():
-            self._unregister(stream, watcher)
+        self._remove_watchers(stream)
         if stream.queued:
             self._output = [entry for entry in self._output if entry[0] != stream_id]
+
+    def _remove_watchers(self, closed: Stream) -> None:
+        for watcher_id in list(islice(closed.watchers, REMOVED_WATCHERS_MAX)):
+            self._unregister(closed, closed.watchers.pop(watcher_id))
+        if not closed.watchers:
+            del self._streams[closed.id], self._closing[closed.id]
 
     def pause(self, stream_id: int) -> None:
         """Send nothing to a stream except answers to its own requests."""
@@ -127,7 +137,7 @@ class WatchHub:
     @property
     def streams(self) -> int:
         """Number of open streams."""
-        return len(self._streams)
+        return len(self._streams) - len(self._closing)
 
     @property
     def watchers_unsynced(self) -> int:
@@ -329,6 +339,8 @@ class WatchHub:
         """Count ticks. At each interval since a stream was opened, send the current revision to
         its watchers without recent events."""
         self._ticks += count
+        if self._closing:
+            self._remove_watchers(next(iter(self._closing.values())))
         for stream_id in sorted(self._opened):  # their first interval has begun with the last tick
             self._notify_at[stream_id] = self._ticks - 1 + self._progress_notify_ticks
         self._opened.clear()
@@ -346,7 +358,7 @@ class WatchHub:
     def ticks_left(self, ticks_max: int) -> int:
         """Return how many ticks, up to `ticks_max`, the next `tick` may count without delaying a
         progress notification."""
-        if self._opened:
+        if self._opened or self._closing:
             return 1
         due = next(iter(self._notify_at.values()), None)
         return ticks_max if due is None else min(ticks_max, due - self._ticks)
@@ -384,6 +396,8 @@ class WatchHub:
             self._emit(stream, part)
 
     def _emit(self, stream: Stream, message: bytes) -> None:
+        if stream.id in self._closing:
+            return
         stream.queued += len(message)
         self._queued += len(message)
         self._output.append((stream.id, message))

@@ -2,8 +2,8 @@
 
 Most intervals are in a static tree, stored in arrays sorted by lower bound. Each node has the
 highest upper bound of its subtree, so a lookup visits O(log n + hits) nodes. New intervals are kept
-in a short list that each lookup scans. The tree is rebuilt when that list, or the number of removed
-intervals, exceeds about the square root of all intervals.
+in a short list that each lookup scans. The tree is rebuilt when that list exceeds about the
+square root of all intervals, or when an eighth of them have been removed.
 
 Each interval has a group, an ordered set of values. Empty groups count as removed.
 """
@@ -49,6 +49,9 @@ class IntervalMap(Generic[T]):
         self._unbounded: list[Group[T]] = []
         """Groups of the intervals without an upper bound, sorted by lower bound (`_starts`)."""
 
+    def __len__(self) -> int:
+        return len(self._groups) - self._emptied
+
     def add(self, interval: Interval, thing: T) -> None:
         """Add a value to the interval's group."""
         group = self._groups.get(interval)
@@ -66,7 +69,7 @@ class IntervalMap(Generic[T]):
         del group[thing]
         if not group:
             self._emptied += 1
-            if self._emptied > self._rebuild_threshold():
+            if self._emptied > _SLACK + len(self._groups) // 8:
                 self._build()
 
     def at(self, key: bytes) -> Iterator[T]:

@@ -13,6 +13,8 @@ from conclave.node.watch.interval_map import Group, IntervalMap
 _NOPUT = rpc.WatchCreateRequest.NOPUT
 _NODELETE = rpc.WatchCreateRequest.NODELETE
 _FIRST_KEY = b"\x00"
+TREE_INTERVALS_MAX = 10_000
+"""Intervals in one tree, which is rebuilt in one step."""
 
 
 class Watcher:
@@ -64,14 +66,15 @@ class Watcher:
 
 
 class WatcherIndex:
-    """Watchers by interval: single keys in a dict, longer intervals in a tree."""
+    """Watchers by interval: single keys in a dict, longer intervals in trees."""
 
-    __slots__ = ("_intervals", "_keys", "_size")
+    __slots__ = ("_keys", "_size", "_tree_of", "_trees")
 
     def __init__(self) -> None:
         """Start empty."""
         self._keys: dict[bytes, Group[Watcher]] = {}
-        self._intervals: IntervalMap[Watcher] = IntervalMap()
+        self._trees: list[IntervalMap[Watcher]] = []
+        self._tree_of: dict[Watcher, IntervalMap[Watcher]] = {}
         self._size = 0
 
     def __len__(self) -> int:
@@ -83,8 +86,12 @@ class WatcherIndex:
         lo, hi = watcher.interval
         if hi == lo + b"\x00":
             self._keys.setdefault(lo, {})[watcher] = None
-        else:
-            self._intervals.add(watcher.interval, watcher)
+            return
+        tree = next((tree for tree in self._trees if len(tree) < TREE_INTERVALS_MAX), None)
+        if tree is None:
+            self._trees.append(tree := IntervalMap())
+        tree.add(watcher.interval, watcher)
+        self._tree_of[watcher] = tree
 
     def discard(self, watcher: Watcher) -> None:
         """Remove a watcher, which must be present."""
@@ -96,11 +103,17 @@ class WatcherIndex:
             if not group:
                 del self._keys[lo]
         else:
-            self._intervals.discard(watcher.interval, watcher)
+            tree = self._tree_of.pop(watcher)
+            tree.discard(watcher.interval, watcher)
+            if not tree:
+                self._trees.remove(tree)
 
     def at(self, key: bytes) -> Iterator[Watcher]:
         """All watchers whose interval contains `key`."""
-        return chain(self._keys.get(key, ()), self._intervals.at(key))
+        found = iter(self._keys.get(key, ()))
+        for tree in self._trees:
+            found = chain(found, tree.at(key))
+        return found
 
 
 def watched_interval(request: rpc.WatchCreateRequest) -> Interval:

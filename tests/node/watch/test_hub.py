@@ -13,7 +13,7 @@ from hypothesis.stateful import RuleBasedStateMachine, precondition, rule
 from conclave.node.machine.interval import contains, interval
 from conclave.node.machine.validate import check_txn
 from conclave.node.proto import kv, rpc
-from conclave.node.watch.hub import PUBLISH_BYTES_MAX
+from conclave.node.watch.hub import PUBLISH_BYTES_MAX, REMOVED_WATCHERS_MAX
 from conclave.node.watch.replay import OUTPUT_BYTES_MAX, STEP_BYTES_MAX
 from conclave.node.watch.stream import TURN_BYTES_MAX
 from tests.node.watch.scenario import header, new_hub
@@ -352,3 +352,35 @@ def test_output_of_a_closed_stream_is_dropped() -> None:
 
     assert [to for to, _ in hub.take_output()] == [other]
     assert (hub.watchers, hub.watchers_behind) == (1, 0)
+
+
+def test_closed_stream_loses_its_many_watchers_in_steps_and_gets_no_events() -> None:
+    replica = Replica()
+    hub = new_hub(replica)
+    stream = hub.open_stream()
+    for _ in range(2 * REMOVED_WATCHERS_MAX):
+        hub.handle(stream, create(b"k"))
+
+    hub.close_stream(stream)
+    hub.publish(replica.put(b"k").events)
+
+    assert (hub.streams, hub.watchers, hub.take_output()) == (0, REMOVED_WATCHERS_MAX, [])
+    hub.tick(hub.ticks_left(100))
+    assert (hub.watchers, hub.watchers_unsynced) == (0, 0)
+
+
+def test_watchers_in_several_trees_get_an_event(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("conclave.node.watch.watcher.TREE_INTERVALS_MAX", 2)
+    replica = Replica()
+    hub = new_hub(replica)
+    streams = [hub.open_stream() for _ in range(7)]
+    for stream in streams:
+        keys = rpc.WatchCreateRequest(key=b"a", range_end=b"z%d" % stream)
+        hub.handle(stream, rpc.WatchRequest(create_request=keys))
+    for stream in streams[:3]:
+        hub.close_stream(stream)
+    hub.take_output()
+
+    hub.publish(replica.put(b"k").events)
+
+    assert [to for to, _ in hub.take_output()] == streams[3:]
