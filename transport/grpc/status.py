@@ -50,11 +50,13 @@ def status_of_http(http_status: int) -> Status:
 
 
 _PLAIN = frozenset(range(0x20, 0x7F)) - {ord("%")}
+TEXT_CHARS_MAX = 4_096
+"""A longer status text is cut. It may quote a request, and clients refuse large trailers."""
 
 
 def encode_text(text: str) -> bytes:
     """Percent-encode a status text. Printable ASCII except `%` stays unchanged."""
-    raw = text.encode("utf-8", "replace")
+    raw = text[:TEXT_CHARS_MAX].encode("utf-8", "replace")
     if _PLAIN.issuperset(raw):
         return raw
     return b"".join(bytes((octet,)) if octet in _PLAIN else b"%%%02X" % octet for octet in raw)

@@ -14,6 +14,7 @@ Source: RFC 7541; RFC 9113 §8.2, §8.3 for malformed header lists.
 from __future__ import annotations
 
 import re
+from collections.abc import Iterator, Mapping
 from functools import lru_cache
 from typing import Final
 
@@ -23,16 +24,20 @@ from hpack.table import HeaderTable
 
 from conclave.transport.http2.errors import ConnectionViolation, ErrorCode
 from conclave.transport.http2.event import Headers
+from conclave.transport.http2.huffman import decode_ahead, read_integer
 
 _TABLE_BYTES: Final = 4096
 """Size of the dynamic tables in both directions. The default, so SETTINGS need not announce it."""
 _CACHED_BLOCKS_MAX: Final = 64
 _CACHED_BLOCK_BYTES_MAX: Final = 1024
-_INTEGER_SHIFT_MAX: Final = 28
-"""Five continuation bytes of 7 bits each, which is enough for any 32-bit integer."""
+_RESIZE_BYTES_MAX: Final = 256
+"""New table sizes at the start of a block. An encoder needs at most two (RFC 7541 §4.2)."""
 _BOMB_FACTOR: Final = 8
 """A header list that exceeds its limit by this factor ends the connection."""
 _FIELD_OVERHEAD_BYTES: Final = 32
+_FIELDS_MAX: Final = 4_096
+"""Fields of one block, which are decoded and checked in one step."""
+_INVALID: Final = "invalid HPACK encoding"
 
 _INDEXED_NAMES: Final = frozenset(
     b":method :scheme :path :authority :status te user-agent content-type grpc-accept-encoding"
@@ -47,7 +52,8 @@ _CONNECTION_FIELDS: Final = frozenset(
     (b"connection", b"keep-alive", b"proxy-connection", b"transfer-encoding", b"upgrade")
 )
 _REMEMBERED_FIELDS_MAX: Final = 1024
-_REMEMBERED_BYTES_MAX: Final = 256
+_REMEMBERED_BYTES_MAX: Final = _TABLE_BYTES
+"""A field of the table costs its sender one byte, so checking it again has to be cheap."""
 _REQUEST_PSEUDO: Final = frozenset((b":method", b":scheme", b":path", b":authority"))
 
 
@@ -59,7 +65,8 @@ class HeaderDecoder:
         self._table.maxsize = _TABLE_BYTES
         self._list_bytes_max = list_bytes_max
         self._bomb_bytes = _BOMB_FACTOR * list_bytes_max
-        self._string_bytes_max = max(list_bytes_max, 4 * _TABLE_BYTES)
+        self.string_bytes_max = max(list_bytes_max, 4 * _TABLE_BYTES)
+        self._strings: Mapping[int, bytes] | None = None
         self._table_changed = False
         self._cache: dict[bytes, Headers] = {}
         self.heads: dict[bytes, Headers] = {}
@@ -68,8 +75,10 @@ class HeaderDecoder:
         self.tails: dict[bytes, Headers] = {}
         """Blocks that are well-formed as trailers."""
 
-    def decode(self, block: bytes) -> Headers | None:
+    def decode(self, block: bytes, strings: Mapping[int, bytes] | None = None) -> Headers | None:
         """Decompress one block; None = the list is too large, but the connection can continue.
+
+        `strings` are those of `Block`.
 
         Raises:
             ConnectionViolation: the block is not HPACK (COMPRESSION_ERROR), or far too large to be
@@ -79,12 +88,12 @@ class HeaderDecoder:
         if headers is not None:
             return headers
         self._table_changed = False
+        self._strings = strings
         try:
             headers = self._decode_fields(block)
         except (HPACKError, IndexError) as error:
-            raise ConnectionViolation(
-                ErrorCode.COMPRESSION_ERROR, "invalid HPACK encoding"
-            ) from error
+            raise ConnectionViolation(ErrorCode.COMPRESSION_ERROR, _INVALID) from error
+        self._strings = None
         self._update_cache(block, headers)
         return headers
 
@@ -109,7 +118,7 @@ class HeaderDecoder:
     def _decode_fields(self, block: bytes) -> Headers | None:
         fields: list[tuple[bytes, bytes]] = []
         position, size, end = 0, 0, len(block)
-        left = self._list_bytes_max // _FIELD_OVERHEAD_BYTES  # fields that the list may still have
+        left = min(self._list_bytes_max // _FIELD_OVERHEAD_BYTES, _FIELDS_MAX)
         table = self._table
         while position < end:
             octet = block[position]
@@ -117,7 +126,7 @@ class HeaderDecoder:
                 field = table.get_by_index(octet & 0x7F)
                 position += 1
             elif octet & 0x80:
-                index, position = _integer(block, position, 0x7F)
+                index, position = read_integer(block, position, 0x7F)
                 field = table.get_by_index(index)
             elif octet & 0x40:
                 field, position = self._literal(block, position, 0x3F)
@@ -137,7 +146,7 @@ class HeaderDecoder:
         return tuple(fields) if size <= self._list_bytes_max else None
 
     def _literal(self, block: bytes, position: int, mask: int) -> tuple[tuple[bytes, bytes], int]:
-        index, position = _integer(block, position, mask)
+        index, position = read_integer(block, position, mask)
         if index:
             name = self._table.get_by_index(index)[0]
         else:
@@ -152,40 +161,22 @@ class HeaderDecoder:
         neither the list nor the table has space for it.
         """
         huffman = block[position] & 0x80
-        length, position = _integer(block, position, 0x7F)
+        length, position = read_integer(block, position, 0x7F)
         end = position + length
         if end > len(block):
             raise HPACKError
         raw = block[position:end]
-        if huffman and length <= self._string_bytes_max:
-            raw = decode_huffman(raw)
+        if huffman and length <= self.string_bytes_max:
+            raw = self._strings[position] if self._strings else decode_huffman(raw)
         return raw, end
 
     def _resize(self, block: bytes, position: int, late: bool) -> int:
-        size, position = _integer(block, position, 0x1F)
-        if late or size > _TABLE_BYTES:
+        size, position = read_integer(block, position, 0x1F)
+        if late or position > _RESIZE_BYTES_MAX or size > _TABLE_BYTES:
             raise HPACKError
         self._table.maxsize = size
         self._table_changed = True
         return position
-
-
-def _integer(block: bytes, position: int, mask: int) -> tuple[int, int]:
-    """Read a prefixed integer (RFC 7541 §5.1). Returns it and the position after it."""
-    number = block[position] & mask
-    position += 1
-    if number != mask:
-        return number, position
-    shift = 0
-    while True:
-        octet = block[position]
-        position += 1
-        number += (octet & 0x7F) << shift
-        if octet < 0x80:
-            return number, position
-        shift += 7
-        if shift > _INTEGER_SHIFT_MAX:
-            raise HPACKError
 
 
 class HeaderEncoder:
@@ -276,27 +267,35 @@ def _fields_error(headers: Headers, pseudo_allowed: frozenset[bytes]) -> str:
 class Block:
     """A header block whose CONTINUATION frames are still arriving."""
 
-    __slots__ = ("_frames", "_pieces", "_size", "end_stream", "stream_id")
+    __slots__ = ("_bytes", "_decoding", "_frames", "end_stream", "stream_id", "strings")
 
     def __init__(self, stream_id: int, end_stream: bool) -> None:
         self.stream_id = stream_id
         self.end_stream = end_stream
-        self._pieces: list[bytes] = []
-        self._size = 0
+        self.strings: dict[int, bytes] = {}
+        """The decoded Huffman strings of a block with several frames, by position."""
+        self._bytes = bytearray()
+        self._decoding: Iterator[None] | None = None
         self._frames = 0
 
-    def add(self, piece: bytes, bytes_max: int, frames_max: int) -> None:
+    def add(self, piece: bytes, bytes_max: int, frames_max: int, string_bytes_max: int) -> None:
         """Add the fragment of one frame.
 
         Raises:
-            ConnectionViolation: the block is too large or has too many frames.
+            ConnectionViolation: the block is too large, has too many frames, or is not HPACK.
         """
-        self._pieces.append(piece)
-        self._size += len(piece)
+        self._bytes += piece
         self._frames += 1
-        if self._size > bytes_max or self._frames > frames_max:
+        if len(self._bytes) > bytes_max or self._frames > frames_max:
             raise ConnectionViolation(ErrorCode.ENHANCE_YOUR_CALM, "header block too large")
+        if self._frames == 2:
+            self._decoding = decode_ahead(self._bytes, self.strings, string_bytes_max)
+        if self._decoding is not None:
+            try:
+                next(self._decoding)
+            except HPACKError as error:
+                raise ConnectionViolation(ErrorCode.COMPRESSION_ERROR, _INVALID) from error
 
     def whole(self) -> bytes:
         """Return the complete block after its last frame."""
-        return self._pieces[0] if len(self._pieces) == 1 else b"".join(self._pieces)
+        return bytes(self._bytes)

@@ -232,7 +232,12 @@ class Receiver:
 
     def _add_to_block(self, block: Block, flags: int, piece: bytes) -> None:
         limits = self._limits
-        block.add(piece, limits.header_block_bytes_max, limits.header_frames_max)
+        block.add(
+            piece,
+            limits.header_block_bytes_max,
+            limits.header_frames_max,
+            self._decoder.string_bytes_max,
+        )
         if flags & END_HEADERS:
             self._block = None
             self._end_block(block, block.whole())
@@ -240,7 +245,7 @@ class Receiver:
     def _end_block(self, block: Block, compressed: bytes) -> None:
         """Decode a complete block, then check it. Every block is decoded, to keep the table
         correct."""
-        headers = self._decoder.decode(compressed)
+        headers = self._decoder.decode(compressed, block.strings)
         stream = self._streams.open.get(block.stream_id)
         if stream is None:
             stream = self._streams.add_by_peer(block.stream_id)

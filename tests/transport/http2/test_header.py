@@ -10,6 +10,7 @@ from hypothesis import strategies as st
 from conclave.transport.http2.errors import ConnectionViolation
 from conclave.transport.http2.event import Headers
 from conclave.transport.http2.header import (
+    Block,
     HeaderDecoder,
     HeaderEncoder,
     request_error,
@@ -159,3 +160,16 @@ def test_response_error(headers: Headers, malformed: bool) -> None:
 def test_trailers_error() -> None:
     assert trailers_error(((b"grpc-status", b"0"),)) == ""
     assert trailers_error(((b":status", b"200"),)) != ""
+
+
+@given(lists=st.lists(LISTS, max_size=3), size=st.integers(1, 50))
+@settings(deadline=None, max_examples=40)
+def test_block_may_be_cut_into_frames_anywhere(lists: list[Headers], size: int) -> None:
+    encoder, decoder = Encoder(), HeaderDecoder(1 << 20)
+    encoder.header_table_size = 1_000
+    for headers in lists:
+        encoded, block = encoder.encode(headers), Block(1, end_stream=False)
+        for at in range(0, len(encoded), size):
+            block.add(encoded[at : at + size], 1 << 20, 1 << 20, decoder.string_bytes_max)
+
+        assert decoder.decode(block.whole(), block.strings) == headers
