@@ -27,12 +27,14 @@ from conclave.node.api.errors import (
     error_of,
     too_large_to_send,
 )
+from conclave.node.api.intake import Intake
 from conclave.node.api.member import Member, Outcome
 from conclave.node.api.steps import Scheduler
 from conclave.node.machine.answer import Answer
 from conclave.node.machine.body import Part, size_of
 from conclave.node.machine.envelope import Credential
 from conclave.node.machine.errors import Refusal
+from conclave.node.machine.steps import Steps
 from conclave.node.metrics.counters import Histogram
 from conclave.transport.grpc import Metadata
 
@@ -166,6 +168,7 @@ class ClientConnection(Scheduler, Protocol):
     def transport(self) -> asyncio.Transport | None:
         """The connection to the client; None = it has disconnected."""
 
+    intake: Intake
     common_name: str
     """Name in the client's verified certificate. With required client certificates, it names the
     user of calls without a token. "" = no certificate, none required, or a call through the JSON
@@ -294,8 +297,11 @@ class Stream:
         """Whether so many messages wait that the client has to be slowed down."""
         return False
 
-    def received(self, message: bytes) -> None:
-        """Handle a message of the client. Raises DecodeError if it is malformed."""
+    def received(self, message: bytes) -> Steps[None] | None:
+        """Handle a message of the client. Raises DecodeError if it is malformed.
+
+        A bidirectional stream may return the work as steps. They run before its next message.
+        """
         raise NotImplementedError
 
     def half_closed(self) -> None:

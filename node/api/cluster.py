@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import random
 from collections.abc import Callable, Iterable
+from itertools import islice
 from urllib.parse import urlsplit
 
 from google.protobuf.message import Message
@@ -21,6 +22,10 @@ from conclave.node.api.member import Member, Outcome
 from conclave.node.machine.envelope import RequestKind
 from conclave.node.machine.errors import MemberNotFound, Refusal
 from conclave.node.proto import rpc
+
+URLS_MAX = 128
+URL_CHARS_MAX = 1_024
+"""Limits of one member's URLs, which every member list and status report copies."""
 
 
 class Cluster:
@@ -124,8 +129,10 @@ class Cluster:
 def are_valid_urls(urls: Iterable[str]) -> bool:
     """Whether etcd accepts these as URLs of a member: at least one, each with a known scheme, host
     and port, and no path. Source: etcd client/pkg/types/urls.go (NewURLs)."""
-    given = list(urls)
-    return bool(given) and all(_is_valid_url(url.strip()) for url in given)
+    given = list(islice(urls, URLS_MAX + 1))
+    return 0 < len(given) <= URLS_MAX and all(
+        len(url) <= URL_CHARS_MAX and _is_valid_url(url.strip()) for url in given
+    )
 
 
 def _is_valid_url(url: str) -> bool:

@@ -14,6 +14,8 @@ A paused watch produces nothing. Its watchers catch up from history once the cli
 A client that sends faster than a stream can answer is not read until that stream has caught up.
 A read that may have a large answer is deferred until neither limit applies and this pass of the
 event loop has time for it (`when_writable`).
+
+Input is handled within the time of the `Intake`. The socket is not read while input waits for it.
 """
 
 from __future__ import annotations
@@ -28,8 +30,10 @@ from conclave.node.api.call import Call, Kind, StreamCall, availability_error
 from conclave.node.api.dispatch import receive, run_handler
 from conclave.node.api.errors import NO_REQUEST, GrpcError
 from conclave.node.api.identity import admit
+from conclave.node.api.intake import SMALL_INPUT_BYTES
 from conclave.node.api.port import Port
 from conclave.node.machine.body import Part, flat
+from conclave.node.machine.steps import Steps
 from conclave.transport.grpc import (
     CallCancelled,
     CallStarted,
@@ -45,12 +49,13 @@ from conclave.transport.grpc import (
 from conclave.transport.http2.limits import Limits as Http2Limits
 
 HEADERS_BYTES_MAX = 512 * 1024
-"""Headers of one call. etcd accepts 16 MiB, but decompressing blocks the event loop for a quarter
-of a second per MiB."""
+"""Headers of one call. etcd accepts 16 MiB, but their fields are checked in one step."""
 HEADER_FRAMES_MAX = 256
 STREAM_BACKLOG_SHARE = 8
 """One stream is paused when it holds 1/8 of the connection's backlog limit."""
 
+SLICE_BYTES = 16 * 1024
+"""Received bytes that are parsed in one step."""
 PART_BYTES = 512 * 1024
 """Bytes of large answers that one flush sends, and that may wait for a client's flow control."""
 DEFERRED_PER_FLUSH = 256
@@ -94,6 +99,7 @@ class GrpcConnection(asyncio.Protocol):
         `common_name` is the verified name in the client's certificate; "" = none.
         """
         self.member = port.member
+        self.intake = port.intake
         self.common_name = common_name
         limits = self.member.limits
         self.grpc = GrpcServer(
@@ -125,6 +131,10 @@ class GrpcConnection(asyncio.Protocol):
         self._streams: dict[int, StreamCall] = {}
         self._congested: set[StreamCall] = set()
         """Streams with too many unhandled messages. The socket is not read while there is one."""
+        self._input: deque[Steps[None]] = deque()
+        """Unfinished work on received bytes, in order. The intake runs the first one."""
+        self._input_paused = False
+        """The socket is not read because of that work."""
         self._received_at = self._now()
         self._pinged_at = 0.0
         """When the last keep-alive ping was sent; 0.0 = never."""
@@ -135,15 +145,61 @@ class GrpcConnection(asyncio.Protocol):
     def data_received(self, data: bytes) -> None:
         """Parse the bytes and start every call in them."""
         now = self._received_at = self._now()
-        for event in self.grpc.receive(data, now):
-            if type(event) is UnaryCall:
-                self._start_unary(event, now)
-            else:
-                self._handle_event(event, now)
+        if self._input or len(data) > SMALL_INPUT_BYTES:
+            self._queue_input(self._parse(data))
+        else:
+            for event in self.grpc.receive(data, now):
+                if self._input or len(getattr(event, "message", b"")) > SMALL_INPUT_BYTES:
+                    self._queue_input(self._handle_in_steps([event]))
+                elif type(event) is UnaryCall:
+                    self._start_unary(event, now)
+                elif steps := self._handle_event(event, now):
+                    self._queue_input(steps)
         # The codec may have frames of its own to send: settings, window updates, ping answers.
         self.request_flush()
         # Many clients may send at the same moment; heartbeats must not wait for all of them.
         self.member.beat()
+
+    def _queue_input(self, steps: Steps[None]) -> None:
+        self._input.append(steps)
+        if len(self._input) == 1:
+            self.intake.run(self._work_off_input())
+        if self._input:
+            self._input_paused = True
+            self.transport.pause_reading()
+
+    def _work_off_input(self) -> Steps[None]:
+        while self._input and not self.transport.is_closing():
+            if next(self._input[0], True):
+                self._input.popleft()
+            else:
+                yield
+        self._input.clear()
+        if self._input_paused:
+            self._input_paused = False
+            self._resume_reading()
+
+    def _parse(self, data: bytes) -> Steps[None]:
+        for start in range(0, len(data), SLICE_BYTES):
+            now = self._received_at = self._now()
+            events = self.grpc.receive(data[start : start + SLICE_BYTES], now)
+            self.request_flush()
+            yield
+            yield from self._handle_in_steps(events)
+
+    def _handle_in_steps(self, events: list[ServerEvent]) -> Steps[None]:
+        for event in events:
+            if type(event) is UnaryCall:
+                self._start_unary(event, self._received_at)
+            elif steps := self._handle_event(event, self._received_at):
+                yield from steps
+            yield
+        self.request_flush()
+
+    def _resume_reading(self) -> None:
+        paused = self._input_paused or self._congested or self._socket_full
+        if not (paused or self.transport.is_closing()):
+            self.transport.resume_reading()
 
     def _start_unary(self, event: UnaryCall, now: float) -> None:
         method, handler = self._unary[event.path]
@@ -162,10 +218,11 @@ class GrpcConnection(asyncio.Protocol):
         else:
             run_handler(handler, call, event.message)
 
-    def _handle_event(self, event: ServerEvent, now: float) -> None:
+    def _handle_event(self, event: ServerEvent, now: float) -> Steps[None] | None:
+        """Returns the remaining work, which has to run before the next event."""
         match event:
             case MessageReceived(call_id, message):
-                self._receive_message(call_id, message)
+                return self._receive_message(call_id, message)
             case CallStarted():
                 self._start_stream(event, now)
             case HalfClosed(call_id):
@@ -190,6 +247,7 @@ class GrpcConnection(asyncio.Protocol):
                     self.apply_backpressure(call)
             case ConnectionClosed() | UnaryCall():
                 pass  # flush() writes GOAWAY and closes; unary calls are handled elsewhere
+        return None
 
     def _start_stream(self, event: CallStarted, now: float) -> None:
         entry = self._services.streams.get(event.path)
@@ -205,14 +263,15 @@ class GrpcConnection(asyncio.Protocol):
         self._streams[event.call_id] = call
         self._port.streams.open(call, handler)
 
-    def _receive_message(self, call_id: int, message: bytes) -> None:
+    def _receive_message(self, call_id: int, message: bytes) -> Steps[None] | None:
         call = self._streams.get(call_id)
         if call is None:
-            return  # the server has ended the call, or refused it
-        receive(call, message)
+            return None  # the server has ended the call, or refused it
+        steps = receive(call, message)
         if call not in self._congested and call.congested:
             self._congested.add(call)
             self.transport.pause_reading()
+        return steps
 
     # Bytes out.
 
@@ -232,8 +291,7 @@ class GrpcConnection(asyncio.Protocol):
             return  # resume_writing flushes again
         if self._congested:
             self._congested = {call for call in self._congested if call.congested}
-            if not self._congested:
-                self.transport.resume_reading()
+            self._resume_reading()
         if self._long_answers:
             self._send_long_answers()
         data = self.grpc.data_to_send()
@@ -342,8 +400,7 @@ class GrpcConnection(asyncio.Protocol):
     def resume_writing(self) -> None:
         """The socket buffer has room again."""
         self._socket_full = False
-        if not self._congested:
-            self.transport.resume_reading()
+        self._resume_reading()
         self._apply_backpressure_to_all()
         self.request_flush()
 

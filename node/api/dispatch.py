@@ -20,6 +20,7 @@ from conclave.node.api.call import (
 )
 from conclave.node.api.errors import CORRUPT, INTERNAL_ERROR, NO_LEADER, STOPPED, malformed_message
 from conclave.node.api.member import Member
+from conclave.node.machine.steps import Steps
 
 LEADERLESS_ELECTIONS = 3
 """Election timeouts without a leader after which streams that require a leader end, as in etcd."""
@@ -72,15 +73,27 @@ def run_handler(handler: UnaryHandler, call: Call, message: bytes) -> None:
         _fail(call, error)
 
 
-def receive(call: StreamCall, message: bytes) -> None:
-    """Pass a client's message to the handler of its stream, unless the call is over."""
+def receive(call: StreamCall, message: bytes) -> Steps[None] | None:
+    """Pass a client's message to the handler of its stream, unless the call is over. Returns the
+    remaining work; see `Stream.received`."""
     if call.stream is None:
-        return
+        return None
     call.asked = True
     call.method.received += 1
     call.method.bytes_received += len(message)
     try:
-        call.stream.received(message)
+        steps = call.stream.received(message)
+    except Exception as error:
+        _fail(call, error)
+        return None
+    return None if steps is None else guarded(call, steps)
+
+
+def guarded(call: Call | StreamCall, steps: Steps[None]) -> Steps[None]:
+    """The steps of a handler. They end with the call, and an exception fails the call."""
+    try:
+        while not call.over and not next(steps, True):
+            yield
     except Exception as error:
         _fail(call, error)
 

@@ -16,6 +16,7 @@ from google.protobuf.message_factory import GetMessageClass
 
 from conclave.node.api.json_message import converter_of
 from conclave.node.machine.body import Nested, Part
+from conclave.node.machine.wire import read_varint
 
 SLICE_BYTES: Final = 4 << 10
 """Encoded bytes that are converted at once. The shortest keys take about a millisecond."""
@@ -74,8 +75,8 @@ def _split(descriptor: Any, encoded: memoryview) -> Iterator[bytes | _Inner]:
     """Split a message between its fields. A long value of bytes stays whole: base64 is fast."""
     start = at = 0
     while at < len(encoded):
-        key, after_key = _varint(encoded, at)
-        length, end = _varint(encoded, after_key)
+        key, after_key = read_varint(encoded, at)
+        length, end = read_varint(encoded, after_key)
         if key & 7 != _VARINT:
             end += length
             if length > SLICE_BYTES and descriptor.fields_by_number[key >> 3].message_type:
@@ -87,13 +88,3 @@ def _split(descriptor: Any, encoded: memoryview) -> Iterator[bytes | _Inner]:
             yield bytes(encoded[start:at])
             start = at
     yield bytes(encoded[start:])
-
-
-def _varint(encoded: memoryview, at: int) -> tuple[int, int]:
-    """The number that begins at an offset, and the offset after it."""
-    number = shift = 0
-    while (byte := encoded[at]) > 127:
-        number |= (byte & 127) << shift
-        shift += 7
-        at += 1
-    return number | byte << shift, at + 1

@@ -10,21 +10,28 @@ from __future__ import annotations
 
 from conclave.node.api.call import Call
 from conclave.node.api.errors import NOT_SUPPORTED_FOR_LEARNER
+from conclave.node.api.intake import SMALL_INPUT_BYTES
 from conclave.node.api.member import Member, Outcome
 from conclave.node.api.reading import answer_in_steps
 from conclave.node.api.steps import WAIT_SECONDS
+from conclave.node.api.txn_checks import TxnChecks
 from conclave.node.machine.answer import Answer
+from conclave.node.machine.cost import cost_of_txn
+from conclave.node.machine.decoding import decode
 from conclave.node.machine.envelope import RequestKind
 from conclave.node.machine.errors import Refusal
+from conclave.node.machine.steps import Pace, Steps
 from conclave.node.machine.validate import (
     check_delete_range,
     check_put,
     check_range,
-    check_txn,
-    is_read_only,
-    is_serializable,
+    check_txn_in_steps,
+    classify,
 )
 from conclave.node.proto import rpc
+
+COST_BYTES = 64 << 10
+"""For a larger txn, the cost for the quota is computed here, in steps."""
 
 
 class Kv:
@@ -32,6 +39,7 @@ class Kv:
 
     def __init__(self, member: Member) -> None:
         self._member = member
+        self._txn_checks = TxnChecks(member.limits.pending_bytes_max)
         # Physical compactions in progress: (compacted revision, call, answer).
         self._compacting: list[tuple[int, Call, Answer]] = []
 
@@ -66,13 +74,24 @@ class Kv:
 
     def txn(self, call: Call, message: bytes) -> None:
         """Evaluate comparisons and execute one of two lists of operations, all at one revision."""
-        request = rpc.TxnRequest.FromString(message)
-        refusal = check_txn(request, self._member.limits.max_txn_ops)
+        if len(message) > SMALL_INPUT_BYTES:
+            self._txn_checks.start(call, len(message), self._check_txn(call, message))
+        else:
+            for _ in self._check_txn(call, message):
+                pass
+
+    def _check_txn(self, call: Call, message: bytes) -> Steps[None]:
+        """Validate a txn, then propose it or begin to read."""
+        request = yield from decode(rpc.TxnRequest, message)
+        refusal = yield from check_txn_in_steps(request, self._member.limits.max_txn_ops)
         if refusal is not None:
             call.refuse(refusal)
-        elif not is_read_only(request):
-            self._member.propose(RequestKind.TXN, message, call.done, call)
-        elif is_serializable(request):
+            return
+        read_only, serializable = yield from classify(request)
+        if not read_only:
+            cost = (yield from cost_of_txn(request, Pace())) if len(message) > COST_BYTES else None
+            self._member.propose(RequestKind.TXN, message, call.done, call, cost)
+        elif serializable:
             self._on_read_index(call, request, None)
         else:
             self._member.read(lambda read_error: self._on_read_index(call, request, read_error))
@@ -115,7 +134,7 @@ class Kv:
             return
         machine = self._member.machine
         if isinstance(request, rpc.TxnRequest):
-            begun = machine.access.txn(call.credential, request) or machine.begin_txn(request)
+            begun = machine.begin_txn(request, call.credential)
         elif refused := machine.access.range(call.credential, request):
             begun = refused
         elif request.range_end:

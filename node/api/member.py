@@ -106,9 +106,16 @@ class Member(Protocol):
 
     @abstractmethod
     def propose(
-        self, kind: RequestKind, request: bytes, done: OnOutcome, caller: WaitingCall | None = None
+        self,
+        kind: RequestKind,
+        request: bytes,
+        done: OnOutcome,
+        caller: WaitingCall | None = None,
+        cost: int | None = None,
     ) -> None:
         """Propose a request. `done` receives the outcome after it is applied.
+
+        `cost` is the request's size for the quota, if computing that would be a long step.
 
         If the leader dies, the request is proposed again, unless its caller has stopped waiting.
 

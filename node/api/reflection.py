@@ -20,6 +20,7 @@ from conclave.node.api.errors import GrpcError
 from conclave.node.proto import reflection
 from conclave.node.proto.pool import POOL
 from conclave.transport.grpc import Status
+from conclave.transport.grpc.status import TEXT_CHARS_MAX
 
 WAITING_MAX = 64
 """Requests that may wait while the client does not read. One more ends the stream."""
@@ -95,6 +96,7 @@ class ReflectionStream(Stream):
             case "all_extension_numbers_of_type":
                 add_extensions(response, request.all_extension_numbers_of_type)
             case _:
+                request = Request(host=request.host[:TEXT_CHARS_MAX])  # printing is slow
                 self._call.fail(
                     GrpcError(Status.INVALID_ARGUMENT, f"invalid MessageRequest: {request}")
                 )

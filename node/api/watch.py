@@ -6,13 +6,20 @@ half-closes its call still receives events; only cancelling ends the stream.
 
 from __future__ import annotations
 
+from typing import Any
+
 from conclave.node.api.call import Stream, StreamCall
 from conclave.node.api.errors import GrpcError, error_of
 from conclave.node.api.identity import authenticate
+from conclave.node.api.intake import SMALL_INPUT_BYTES
 from conclave.node.api.member import Member
+from conclave.node.machine.decoding import STEP_FIELDS, decode
 from conclave.node.machine.envelope import Credential
 from conclave.node.machine.errors import Refusal
+from conclave.node.machine.steps import Steps
 from conclave.node.proto import rpc
+
+_FILTERS = frozenset(rpc.WatchCreateRequest.FilterType.values())
 
 
 class WatchStream(Stream):
@@ -23,9 +30,26 @@ class WatchStream(Stream):
         self._call = call
         self._id = member.open_watch(call.send)
 
-    def received(self, message: bytes) -> None:
+    def received(self, message: bytes) -> Steps[None] | None:
         """Create or cancel a watcher, or request progress."""
-        request = rpc.WatchRequest.FromString(message)
+        if len(message) > SMALL_INPUT_BYTES:
+            return self._receive_large(message)
+        self._handle(rpc.WatchRequest.FromString(message))
+        return None
+
+    def _receive_large(self, message: bytes) -> Steps[None]:
+        """A request may have millions of filters. The hub gets each known one once."""
+        request = yield from decode(rpc.WatchRequest, message)
+        if filters := request.create_request.filters:
+            found: set[Any] = set()
+            for start in range(0, len(filters), STEP_FIELDS):
+                found |= _FILTERS.intersection(filters[start : start + STEP_FIELDS])
+                yield
+            request.create_request.ClearField("filters")
+            request.create_request.filters.extend(found)
+        self._handle(request)
+
+    def _handle(self, request: rpc.WatchRequest) -> None:
         if self._member.machine.auth.enabled and request.HasField("create_request"):
             authenticate(self._call, lambda found: self._authorize(request, found))
         else:

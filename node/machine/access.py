@@ -13,13 +13,13 @@ answers them. Source: etcd server/etcdserver/apply/apply_auth.go, v3_server.go.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-
 from conclave.node.machine import lease
 from conclave.node.machine.auth import Auth
 from conclave.node.machine.envelope import Credential
 from conclave.node.machine.errors import Refusal
 from conclave.node.machine.interval import interval
+from conclave.node.machine.steps import Pace, Steps
+from conclave.node.machine.txn import walk
 from conclave.node.machine.view import View
 from conclave.node.proto import rpc
 
@@ -77,22 +77,25 @@ class Access:
             refusal = auth.check_read(by, *keys)
         return refusal
 
-    def txn(
-        self, by: By, request: rpc.TxnRequest, checked_leases: set[int] | None = None
-    ) -> Refusal | None:
+    def txn(self, by: By, request: rpc.TxnRequest) -> Steps[Refusal | None]:
         """Check a Txn: read permission on the compared keys, and all permissions for both
         branches."""
         if not self._auth.enabled:
             return None
-        checked_leases = set() if checked_leases is None else checked_leases
-        for compare in request.compare:
-            refusal = self._auth.check_read(by, *interval(compare.key, compare.range_end))
+        checked_leases: set[int] = set()
+        pace = Pace()
+        for element in walk(request):
+            refusal = None
+            if isinstance(element, rpc.PutRequest):
+                refusal = self.put(by, element, checked_leases)
+            elif isinstance(element, rpc.DeleteRangeRequest):
+                refusal = self.delete_range(by, element)
+            elif not isinstance(element, rpc.TxnRequest):
+                refusal = self._auth.check_read(by, *interval(element.key, element.range_end))
             if refusal is not None:
                 return refusal
-        for branch in (request.success, request.failure):
-            refusal = self._operations(by, branch, checked_leases)
-            if refusal is not None:
-                return refusal
+            if pace.due():
+                yield
         return None
 
     def watch(self, by: By, request: rpc.WatchCreateRequest) -> Refusal | None:
@@ -112,27 +115,3 @@ class Access:
         return self._auth.check_keys(
             by, lambda key: next(lease.keys(self._view, lease_id, key), None), write=write
         )
-
-    def _operations(
-        self, by: By, operations: Iterable[rpc.RequestOp], checked_leases: set[int]
-    ) -> Refusal | None:
-        for operation in operations:
-            refusal = self._operation(by, operation, checked_leases)
-            if refusal is not None:
-                return refusal
-        return None
-
-    def _operation(
-        self, by: By, operation: rpc.RequestOp, checked_leases: set[int]
-    ) -> Refusal | None:
-        match operation.WhichOneof("request"):
-            case "request_range":
-                return self.range(by, operation.request_range)
-            case "request_put":
-                return self.put(by, operation.request_put, checked_leases)
-            case "request_delete_range":
-                return self.delete_range(by, operation.request_delete_range)
-            case "request_txn":
-                return self.txn(by, operation.request_txn, checked_leases)
-            case _:
-                return None

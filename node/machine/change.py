@@ -5,7 +5,7 @@ A change only collects *effects* (records to write, see `node.machine.record`) a
 it can be dropped without a trace. `Machine` drops it, or *adopts* it: makes it the current state.
 It uses up a revision only if it has events.
 
-A change that deletes thousands of keys is *long*. It moves its effects into segments
+A change that puts or deletes thousands of keys is *long*. It moves its effects into segments
 (`node.machine.long_effects`), and keeps no events: watchers read them from the history.
 """
 
@@ -13,11 +13,14 @@ from __future__ import annotations
 
 from bisect import bisect_left, insort
 from collections.abc import Iterator
+from heapq import merge
 from itertools import chain, islice
+from operator import itemgetter
 
 from conclave.node.machine import long_effects
 from conclave.node.machine.answer import Event, Operation
 from conclave.node.machine.errors import Refusal
+from conclave.node.machine.interval import IntervalSet
 from conclave.node.machine.key_count import KeyCountCache
 from conclave.node.machine.keyspace import Keyspace, check_stored
 from conclave.node.machine.long_effects import LongEffects
@@ -54,6 +57,7 @@ class Change:
         "_mod",
         "_order",
         "_ordered",
+        "_put_names",
         "_tombstone_revision",
         "_view",
         "base",
@@ -81,11 +85,12 @@ class Change:
         """Records to write after those of `long`, by key. None deletes the record."""
         self.long: LongEffects | None = None
         self._order: list[bytes] = []
-        """Sorted record keys for `scan`: the first `_ordered` keys of `effects`, and the current
-        keys that `long` puts."""
+        """Sorted record keys for `scan`: the first `_ordered` keys of `effects`."""
         self._ordered = 0
-        self._cleared: list[tuple[bytes, bytes]] = []
-        """Intervals of records that were deleted as a whole."""
+        self._put_names: list[list[bytes]] = []
+        """For each segment of `long`, the sorted names of the current keys that it puts."""
+        self._cleared: IntervalSet | None = None
+        """Intervals of records that were deleted as a whole; None = there are none."""
         self.events: list[Event] = []
         self.event_count = 0
         self.put_bytes = 0
@@ -112,10 +117,10 @@ class Change:
 
     def scan(self, lo: bytes, hi: bytes, *, reverse: bool = False) -> Iterator[tuple[bytes, bytes]]:
         """See `View.scan`. A long change shows its effects only in the table of current keys."""
-        if self.long is None:
+        if self.long is None or self._cleared is None:
             below = self._view.scan(lo, hi, reverse=reverse)
         else:  # skip cleared intervals: passing their records one by one could take too long
-            gaps = _gaps(lo, hi, self._cleared)[:: -1 if reverse else 1]
+            gaps = self._cleared.gaps(lo, hi)[:: -1 if reverse else 1]
             below = chain.from_iterable(self._view.scan(*gap, reverse=reverse) for gap in gaps)
         effects, order = self.effects, self._order
         # A txn may have thousands of deletions and ranges, so a scan does not go through all
@@ -123,8 +128,15 @@ class Change:
         for name in islice(reversed(effects), len(effects) - self._ordered):
             insort(order, name)
         self._ordered = len(effects)
-        names = order[bisect_left(order, lo) : bisect_left(order, hi)]
-        return _merged(below, {name: self.get(name) for name in names}, reverse) if names else below
+        runs = [
+            names[::-1] if reverse else names
+            for run in (order, *self._put_names)
+            if (names := run[bisect_left(run, lo) : bisect_left(run, hi)])
+        ]
+        if not runs:
+            return below
+        changed = ((name, self.get(name)) for name in merge(*runs, reverse=reverse))
+        return _merged(below, changed, reverse)
 
     def before(self) -> Change:
         """Return a view of the keyspace without this change."""
@@ -179,18 +191,26 @@ class Change:
             effects[TOMBSTONE_REVISION] = number(revision)
         self.events.append(Event(revision, self.event_count, key, True, key_value, record, old))
         self.event_count += 1
-        if len(effects) >= long_effects.SEGMENT_RECORDS:
-            self._end_segment()
+        self.end_full_segment()
+
+    def end_full_segment(self) -> None:
+        """Move the effects into a segment if there are enough. A txn calls this after each put."""
+        if len(self.effects) >= long_effects.SEGMENT_RECORDS:
+            self.end_segment()
 
     def note_cleared(self, lo: bytes, hi: bytes | None) -> None:
         """All keys of this interval were deleted."""
-        self._cleared.append(bounds(CURRENT, lo, hi))
+        start, end = bounds(CURRENT, lo, hi)
+        self._cleared = self._cleared or IntervalSet()
+        self._cleared.add(start, end)
+        for run in self._put_names:
+            del run[bisect_left(run, start) : bisect_left(run, end)]
 
     def finish_long(self) -> LongEffects | None:
         """Return all effects of a long change; None if it is short. Nothing may change
         afterwards."""
         if self.long is not None and self.effects:
-            self._end_segment()
+            self.end_segment()
         return self.long
 
     def adopt_into(self, keyspace: Keyspace) -> list[Operation] | LongEffects:
@@ -203,11 +223,12 @@ class Change:
         keyspace.key_counts.update(self.events)
         return list(self.effects.items())
 
-    def _end_segment(self) -> None:
+    def end_segment(self) -> None:
+        """Move the effects into a segment, which makes the change long."""
         segment = self.effects
-        kept = [name for name in self._order if name not in segment]
-        kept += [CURRENT + event.key for event in self.events if not event.deleted]
-        self._order, self._ordered = sorted(kept), 0
+        if names := sorted(CURRENT + event.key for event in self.events if not event.deleted):
+            self._put_names.append(names)
+        self._order, self._ordered = [], 0
         if self.long is None:
             self.long = LongEffects()
         self.long.add(segment)
@@ -229,32 +250,12 @@ class Change:
         return tombstone
 
 
-def _gaps(lo: bytes, hi: bytes, holes: list[tuple[bytes, bytes]]) -> list[tuple[bytes, bytes]]:
-    """Return the parts of `[lo, hi)` outside of `holes`, in order."""
-    gaps = []
-    for start, end in sorted(holes):
-        if start < end:
-            gaps.append((lo, min(start, hi)))
-            lo = max(lo, end)
-    return [(start, end) for start, end in (*gaps, (lo, hi)) if start < end]
-
-
 def _merged(
-    below: Iterator[tuple[bytes, bytes]], above: dict[bytes, bytes | None], reverse: bool
+    below: Iterator[tuple[bytes, bytes]], changed: Iterator[Operation], reverse: bool
 ) -> Iterator[tuple[bytes, bytes]]:
-    """Merge sorted records with the changed ones."""
-    rest = sorted(above.items(), reverse=not reverse)  # a stack: the next key is the last element
-    for key, value in below:
-        while rest and (rest[-1][0] > key if reverse else rest[-1][0] < key):
-            yield from _live(*rest.pop())
-        if rest and rest[-1][0] == key:
-            yield from _live(*rest.pop())
-        else:
+    """Merge sorted records with the changed ones, which take precedence."""
+    last = None
+    for key, value in merge(changed, below, key=itemgetter(0), reverse=reverse):
+        if key != last and value is not None:
             yield key, value
-    while rest:
-        yield from _live(*rest.pop())
-
-
-def _live(key: bytes, value: bytes | None) -> Iterator[tuple[bytes, bytes]]:
-    if value is not None:
-        yield key, value
+        last = key

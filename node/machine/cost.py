@@ -5,9 +5,8 @@ Source: etcd server/storage/quota.go.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-
 from conclave.node.machine.envelope import RequestKind
+from conclave.node.machine.steps import Pace, Steps, finish
 from conclave.node.proto import rpc
 
 KEY_OVERHEAD_BYTES = 256
@@ -23,26 +22,28 @@ def cost_of(kind: int, request: bytes) -> int:
         case RequestKind.PUT:
             return _put(rpc.PutRequest.FromString(request))
         case RequestKind.TXN:
-            txn = rpc.TxnRequest.FromString(request)
-            return max(_branch(txn.success), _branch(txn.failure))
+            return finish(cost_of_txn(rpc.TxnRequest.FromString(request), Pace()))
         case RequestKind.LEASE_GRANT:
             return LEASE_BYTES
         case _:
             return 0
 
 
+def cost_of_txn(request: rpc.TxnRequest, pace: Pace) -> Steps[int]:
+    """The size of all puts in the larger branch. Unlike etcd, it includes nested txns."""
+    largest = 0
+    for branch in (request.success, request.failure):
+        size = 0
+        for operation in branch:
+            if operation.HasField("request_put"):
+                size += _put(operation.request_put)
+            elif operation.HasField("request_txn"):
+                size += yield from cost_of_txn(operation.request_txn, pace)
+            if pace.due():
+                yield
+        largest = max(largest, size)
+    return largest
+
+
 def _put(request: rpc.PutRequest) -> int:
     return KEY_OVERHEAD_BYTES + len(request.key) + len(request.value)
-
-
-def _branch(operations: Iterable[rpc.RequestOp]) -> int:
-    """The size of all puts in a branch. Unlike etcd, it includes the larger branch of nested
-    txns."""
-    size = 0
-    for operation in operations:
-        if operation.HasField("request_put"):
-            size += _put(operation.request_put)
-        elif operation.HasField("request_txn"):
-            nested = operation.request_txn
-            size += max(_branch(nested.success), _branch(nested.failure))
-    return size

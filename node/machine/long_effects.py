@@ -12,6 +12,8 @@ from itertools import chain
 
 SEGMENT_RECORDS = 4_096
 """A change with more records is long. It must be the same on all members."""
+LONG_BYTES = 16 << 20
+"""A change with larger values or a larger response is long too, because both are hashed."""
 
 Segment = dict[bytes, bytes | None]
 

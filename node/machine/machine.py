@@ -37,9 +37,10 @@ from conclave.node.machine.answer import (
     Operation,
 )
 from conclave.node.machine.auth import Auth
-from conclave.node.machine.body import Part
+from conclave.node.machine.body import Part, size_of
 from conclave.node.machine.change import Change
 from conclave.node.machine.compaction import Compaction
+from conclave.node.machine.decoding import decode
 from conclave.node.machine.digest import KeyspaceHash
 from conclave.node.machine.downgrade import Downgrade
 from conclave.node.machine.envelope import Credential, RequestKind
@@ -54,7 +55,7 @@ from conclave.node.machine.errors import (
 from conclave.node.machine.key_count import KeyCount
 from conclave.node.machine.keyspace import Keyspace
 from conclave.node.machine.lease import Lease
-from conclave.node.machine.long_effects import LongEffects
+from conclave.node.machine.long_effects import LONG_BYTES, LongEffects
 from conclave.node.machine.moment import Moment, Reading, answer_of
 from conclave.node.machine.paging import Page, Paging
 from conclave.node.machine.puts import Logged, Puts, apply_puts
@@ -62,7 +63,7 @@ from conclave.node.machine.range import range_body, read
 from conclave.node.machine.record import COMPACT_REVISION, CURRENT, bounds, number
 from conclave.node.machine.roster import Roster
 from conclave.node.machine.state_hash import StateHash
-from conclave.node.machine.steps import Steps, finish
+from conclave.node.machine.steps import Pace, Steps, finish
 from conclave.node.machine.view import LiveView
 from conclave.node.machine.wire import varint
 from conclave.node.metrics.counters import OperationCounters
@@ -203,6 +204,8 @@ class Machine:
         if not isinstance(self._prepared, tuple):
             return None
         change, parts = self._prepared
+        if change.put_bytes > LONG_BYTES or (len(parts) > 1 and size_of(parts) > LONG_BYTES):
+            change.end_segment()
         effects = change.finish_long()
         return None if effects is None else (answer_of(change.now, parts), effects)
 
@@ -326,20 +329,28 @@ class Machine:
         self.tally.ranges += 1
         return Corrupt() if self.corrupt else paging.count(self._keyspace, keys_max)
 
-    def begin_txn(self, request: rpc.TxnRequest) -> Reading | Refusal:
-        """Begin to answer a txn for which `validate.is_read_only` is true. Refuses like `range`."""
+    def begin_txn(self, request: rpc.TxnRequest, by: Credential | None = None) -> Reading | Refusal:
+        """Begin to answer a txn for which `validate.is_read_only` is true. Refuses like `range`.
+
+        The first steps check the permissions of `by`.
+        """
         if self.corrupt:
             return Corrupt()
         moment = self._moment()
         return Reading(
-            moment, self.revision, self._read_txn(Change(self._keyspace, moment), request)
+            moment, self.revision, self._read_txn(Change(self._keyspace, moment), request, by)
         )
 
-    def _read_txn(self, change: Change, request: rpc.TxnRequest) -> Steps[list[Part] | Refusal]:
-        chosen = yield from txn.plan(change, request)
-        self.tally.operations(chosen.compares + len(chosen.steps), 0, 0)
-        refusal = txn.check(change, chosen)
-        return refusal or (yield from txn.run(change, chosen))
+    def _read_txn(
+        self, change: Change, request: rpc.TxnRequest, by: Credential | None
+    ) -> Steps[list[Part] | Refusal]:
+        refusal = yield from self.access.txn(by, request)
+        if refusal is not None:
+            return refusal
+        chosen, pace = txn.Plan(), Pace()
+        yield from txn.plan(change, request, chosen, pace)
+        self.tally.operations(chosen.initial_reads + chosen.ranges, 0, 0)
+        return chosen.refusal or (yield from txn.run(change, request, iter(chosen.succeeded), pace))
 
     def leases(self) -> list[Lease]:
         """All leases, sorted by ID."""
@@ -462,20 +473,20 @@ class Machine:
         return self._finish(self._txn_steps, encoded, by)
 
     def _txn_steps(self, encoded: bytes, by: Credential | None) -> Steps[Prepared]:
-        request = rpc.TxnRequest.FromString(encoded)
-        if self._alarms.no_space and txn.has_put(request):
+        request = yield from decode(rpc.TxnRequest, encoded)
+        if self._alarms.no_space and (yield from txn.has_put(request)):
             return NoSpace()
-        refusal = self.access.txn(by, request)
+        refusal = yield from self.access.txn(by, request)
         if refusal is not None:
             return refusal
         change = Change(self._keyspace)
-        chosen = yield from txn.plan(change, request)
-        self.tally.operations(txn.initial_reads(chosen), 0, 0)
-        refusal = txn.check(change, chosen)
-        if refusal is not None:
-            return refusal
-        self.tally.operations(*txn.operations(chosen))
-        parts = yield from txn.run(change, chosen)
+        chosen, pace = txn.Plan(), Pace()
+        yield from txn.plan(change, request, chosen, pace)
+        self.tally.operations(chosen.initial_reads, 0, 0)
+        if chosen.refusal is not None:
+            return chosen.refusal
+        self.tally.operations(chosen.ranges, chosen.puts, chosen.deletes)
+        parts = yield from txn.run(change, request, iter(chosen.succeeded), pace)
         return change, parts
 
     def _finish(

@@ -20,6 +20,24 @@ STEP_KEYS = 256
 STEP_BYTES = 256 << 10
 
 
+class Pace:
+    """Counts the work of a recursive function, so that its steps have the same size at any
+    depth."""
+
+    __slots__ = ("_left",)
+
+    def __init__(self) -> None:
+        self._left = STEP_BYTES
+
+    def due(self, size: int = 0) -> bool:
+        """Count one key, and `size` bytes. Returns True if the step has to end."""
+        self._left -= size + STEP_BYTES // STEP_KEYS
+        if self._left > 0:
+            return False
+        self._left = STEP_BYTES
+        return True
+
+
 def finish(steps: Steps[T]) -> T:
     """Do all steps at once and return the result."""
     while True:

@@ -1,6 +1,6 @@
 """Transactions: choose a branch, check all operations on it, then execute them.
 
-    plan ──► check ──► run
+    plan (compares and checks) ──► run
 
 All compares, including those of nested txns, see the store as it was before the txn. The operations
 run in order, and each sees the effects of the earlier ones. A txn is refused as a whole, before any
@@ -14,21 +14,21 @@ Source: etcd server/etcdserver/txn/txn.go.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
-from itertools import islice, repeat
+from collections.abc import Callable, Iterator, Sequence
+from itertools import chain, islice, repeat
 from operator import eq, gt, lt, ne
 
 from msgspec import Struct
 
 from conclave.node.machine import history, kv
-from conclave.node.machine.body import Body, Part, nested
+from conclave.node.machine.body import Body, Part, nested, size_of
 from conclave.node.machine.change import Change
 from conclave.node.machine.errors import Refusal
 from conclave.node.machine.interval import interval
 from conclave.node.machine.moment import Moment
 from conclave.node.machine.range import range_body, read
 from conclave.node.machine.record import CURRENT, create_of, lease_of, main_of, version_of
-from conclave.node.machine.steps import STEP_KEYS, Steps
+from conclave.node.machine.steps import STEP_BYTES, Pace, Steps
 from conclave.node.machine.view import View
 from conclave.node.machine.wire import field, revision_header
 from conclave.node.proto import rpc
@@ -36,6 +36,10 @@ from conclave.node.proto import rpc
 _EMPTY_HEADER = field(1, b"")
 COMPARED_KEYS = 64
 """Keys that a compare checks in one step. It may read their values."""
+SCAN_BYTES = 3 << 10
+"""The work that is counted for a deletion of one key, and for a nested txn."""
+VALUE_BYTES = 16 << 10
+"""The work that is counted for the compare of a stored value, whose size is not known here."""
 
 _RESULTS: dict[int, Callable[[int | bytes, int | bytes], bool]] = {
     rpc.Compare.EQUAL: eq,
@@ -56,127 +60,124 @@ from a key's stored record."""
 Operation = rpc.PutRequest | rpc.RangeRequest | rpc.DeleteRangeRequest
 
 
-class Plan(Struct, frozen=True):
-    """The branches that a txn takes."""
+class Plan(Struct):
+    """The branches that a txn takes, and what lies on them. It holds no operations, because freeing
+    a million objects would be one long step."""
 
-    succeeded: bool
-    steps: list[Operation | Plan]
-    """In order. A nested txn is a plan of its own."""
-    operations: list[Operation]
-    """All operations in order, including those of nested txns."""
-    compares: int
-    """Number of evaluated compares, including those of nested txns."""
+    succeeded: list[bool] = []
+    """For the txn and each nested one that runs, in the order in which they begin."""
+    refusal: Refusal | None = None
+    """That of the first operation which the store refuses."""
+    initial_reads: int = 0
+    """For the metric of ranges: one for each compare, and one for each put with `ignore_value` or
+    `ignore_lease`."""
+    ranges: int = 0
+    puts: int = 0
+    deletes: int = 0
 
 
-def plan(view: View, request: rpc.TxnRequest) -> Steps[Plan]:
-    """Evaluate the compares of a txn and of the nested txns on its branch."""
-    compares = 0
+def plan(change: Change, request: rpc.TxnRequest, chosen: Plan, pace: Pace) -> Steps[None]:
+    """Evaluate the compares of a txn, check the operations on its branch, and add both to
+    `chosen`."""
     succeeded = True
     for compare in request.compare:
-        compares += 1
+        chosen.initial_reads += 1
         if compare.range_end:
-            holds = yield from _all_hold(view, compare)
+            succeeded = yield from _all_hold(change, compare)
             yield
         else:
-            record = view.get(CURRENT + compare.key)
-            holds = _holds(view, compare, () if record is None else (record,))
-        if not holds:
-            succeeded = False
+            record = change.get(CURRENT + compare.key)
+            succeeded = _holds(change, compare, () if record is None else (record,))
+            if pace.due(VALUE_BYTES if compare.target == _VALUE else 0):
+                yield
+        if not succeeded:
             break
-    steps: list[Operation | Plan] = []
-    operations: list[Operation] = []
-    for chosen in request.success if succeeded else request.failure:
-        operation = _operation(chosen)
+    chosen.succeeded.append(succeeded)
+    for operation in map(_operation, request.success if succeeded else request.failure):
         if isinstance(operation, rpc.TxnRequest):
-            nested = yield from plan(view, operation)
-            steps.append(nested)
-            operations += nested.operations
-            compares += nested.compares
+            yield from plan(change, operation, chosen, pace)
         else:
-            steps.append(operation)
-            operations.append(operation)
-    return Plan(succeeded, steps, operations, compares)
+            _add_to_plan(change, operation, chosen)
+        if pace.due():
+            yield
 
 
-def initial_reads(chosen: Plan) -> int:
-    """Number of reads before the first operation, for the metric of ranges: one for each compare,
-    and one for each put with `ignore_value` or `ignore_lease`."""
-    reads = chosen.compares
-    for operation in chosen.operations:
-        reads += isinstance(operation, rpc.PutRequest) and kv.keeps(operation)
-    return reads
+def _add_to_plan(change: Change, operation: Operation, chosen: Plan) -> None:
+    if isinstance(operation, rpc.PutRequest):
+        keeps = kv.keeps(operation)
+        chosen.puts += 1
+        chosen.initial_reads += keeps
+        chosen.ranges += operation.prev_kv or keeps
+        chosen.refusal = (
+            chosen.refusal or kv.check_kept(change, operation) or kv.check_lease(change, operation)
+        )
+    elif isinstance(operation, rpc.RangeRequest):
+        chosen.ranges += 1
+        chosen.refusal = chosen.refusal or change.check_revision(operation.revision)
+    else:
+        chosen.deletes += 1
+        chosen.ranges += operation.prev_kv
 
 
-def operations(chosen: Plan) -> tuple[int, int, int]:
-    """Number of ranges, puts and deletes of a plan."""
-    ranges = puts = deletes = 0
-    for operation in chosen.operations:
-        if isinstance(operation, rpc.PutRequest):
-            puts += 1
-            ranges += operation.prev_kv or kv.keeps(operation)
-        elif isinstance(operation, rpc.RangeRequest):
-            ranges += 1
-        else:
-            deletes += 1
-            ranges += operation.prev_kv
-    return ranges, puts, deletes
+def run(
+    change: Change, request: rpc.TxnRequest, branches: Iterator[bool], pace: Pace
+) -> Steps[list[Part]]:
+    """Execute a txn whose plan has no refusal. Returns the TxnResponse without its header.
 
-
-def check(change: Change, chosen: Plan) -> Refusal | None:
-    """Check all operations against the store before the change. Returns the first refusal."""
-    for operation in chosen.operations:
-        refusal = None
-        if isinstance(operation, rpc.PutRequest):
-            refusal = kv.check_kept(change, operation) or kv.check_lease(change, operation)
-        elif isinstance(operation, rpc.RangeRequest):
-            refusal = change.check_revision(operation.revision)
-        if refusal is not None:
-            return refusal
-    return None
-
-
-def run(change: Change, chosen: Plan) -> Steps[list[Part]]:
-    """Execute a checked plan. Returns the TxnResponse without its header."""
+    `branches` yields `Plan.succeeded`.
+    """
     # TxnResponse: 2 = succeeded, 3 = responses. ResponseOp: 1 = range, 2 = put, 3 = delete,
     # 4 = txn.
-    fields = [b"\x10\x01"] if chosen.succeeded else []
+    succeeded = next(branches)
+    fields = [b"\x10\x01"] if succeeded else []
     body: Body | None = None
-    for place, step in enumerate(chosen.steps):
-        if place and (place % STEP_KEYS == 0 or _may_be_long(step)):
-            yield
+    for step in map(_operation, request.success if succeeded else request.failure):
         if isinstance(step, rpc.PutRequest):
+            before = change.put_bytes
             found = kv.put(change, step)
+            change.end_full_segment()
             fields.append(field(3, field(2, revision_header(change.now) + found)))
+            size = len(found) + change.put_bytes - before
         elif isinstance(step, rpc.RangeRequest) and not step.range_end:
             found = range_body(change, step, change.now)
             fields.append(field(3, field(1, revision_header(change.now) + found)))
+            size = len(found)
         else:
-            tag, parts = yield from _execute(change, step)
+            tag, parts = yield from _execute(change, step, branches, pace)
             body = body or Body()
             body.add(fields)
             body.nest(3, nested(tag, parts))
             fields = []
+            size = STEP_BYTES if getattr(step, "range_end", b"") else size_of(parts) + SCAN_BYTES
+        if pace.due(size):
+            body = body or Body()
+            body.add(fields)
+            fields = []
+            yield
     if body is None:
         return [b"".join(fields)]
     body.add(fields)
     return body.end()
 
 
-def _may_be_long(step: Operation | Plan) -> bool:
-    return isinstance(step, Plan) or bool(getattr(step, "range_end", b""))
+def walk(request: rpc.TxnRequest) -> Iterator[rpc.Compare | Operation | rpc.TxnRequest]:
+    """All compares and operations on both branches, including nested ones."""
+    yield from request.compare
+    for operation in map(_operation, chain(request.success, request.failure)):
+        yield operation
+        if isinstance(operation, rpc.TxnRequest):
+            yield from walk(operation)
 
 
-def has_put(request: rpc.TxnRequest) -> bool:
+def has_put(request: rpc.TxnRequest) -> Steps[bool]:
     """Whether any branch has a put. The NOSPACE alarm forbids such a txn."""
-    return any(
-        operation.HasField("request_put") or (_is_txn(operation) and has_put(operation.request_txn))
-        for branch in (request.success, request.failure)
-        for operation in branch
-    )
-
-
-def _is_txn(operation: rpc.RequestOp) -> bool:
-    return operation.HasField("request_txn")
+    pace = Pace()
+    for element in walk(request):
+        if isinstance(element, rpc.PutRequest):
+            return True
+        if pace.due():
+            yield
+    return False
 
 
 def _operation(chosen: rpc.RequestOp) -> Operation | rpc.TxnRequest:
@@ -187,7 +188,10 @@ def _operation(chosen: rpc.RequestOp) -> Operation | rpc.TxnRequest:
 
 
 def _execute(
-    change: Change, step: rpc.RangeRequest | rpc.DeleteRangeRequest | Plan
+    change: Change,
+    step: rpc.RangeRequest | rpc.DeleteRangeRequest | rpc.TxnRequest,
+    branches: Iterator[bool],
+    pace: Pace,
 ) -> Steps[tuple[int, list[Part]]]:
     """Execute one operation. Returns its field number in ResponseOp, and its response."""
     if isinstance(step, rpc.RangeRequest):
@@ -197,7 +201,7 @@ def _execute(
     if isinstance(step, rpc.DeleteRangeRequest):
         parts = yield from kv.delete_range(change, step)
         return 3, [revision_header(change.now), *parts]
-    parts = yield from run(change, step)
+    parts = yield from run(change, step, branches, pace)
     return 4, [_EMPTY_HEADER, *parts]
 
 

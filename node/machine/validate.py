@@ -6,10 +6,10 @@ applied. Source: etcd server/etcdserver/api/v3rpc/key.go.
 
 from __future__ import annotations
 
-from bisect import bisect_left, bisect_right
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Container, Iterable, Sequence
 from itertools import chain
-from operator import attrgetter, methodcaller
+from operator import methodcaller
+from typing import Any
 
 from conclave.node.machine.errors import (
     DuplicateKey,
@@ -21,13 +21,13 @@ from conclave.node.machine.errors import (
     TooManyOperations,
     ValueProvided,
 )
-from conclave.node.machine.interval import interval
+from conclave.node.machine.interval import IntervalSet, interval
+from conclave.node.machine.steps import STEP_KEYS, Pace, Steps, finish
 from conclave.node.proto import rpc
 
 _SORT_ORDERS = frozenset(rpc.RangeRequest.SortOrder.values())
 _SORT_TARGETS = frozenset(rpc.RangeRequest.SortTarget.values())
 _is_range = methodcaller("HasField", "request_range")
-_key_of = attrgetter("key")
 
 
 def check_range(request: rpc.RangeRequest) -> Refusal | None:
@@ -56,14 +56,20 @@ def check_delete_range(request: rpc.DeleteRangeRequest) -> Refusal | None:
 
 
 def check_txn(request: rpc.TxnRequest, operations_max: int) -> Refusal | None:
+    """Do `check_txn_in_steps` at once."""
+    return finish(check_txn_in_steps(request, operations_max))
+
+
+def check_txn_in_steps(request: rpc.TxnRequest, operations_max: int) -> Steps[Refusal | None]:
     """Check all operations, their number on each level, and that no key changes twice.
 
     A nested txn may have `operations_max` minus the length of its parent's longest list.
     """
-    refusal = _check_lists(request, operations_max)
+    pace = Pace()
+    refusal = yield from _check_lists(request, operations_max, pace)
     if refusal is None:
         for branch in (request.success, request.failure):
-            if _may_conflict(branch) and _Changes().add_branch(branch):
+            if _may_conflict(branch) and (yield from _Changes(pace).add_branch(branch)):
                 return DuplicateKey()
     return refusal
 
@@ -81,6 +87,18 @@ def is_serializable(request: rpc.TxnRequest) -> bool:
     return all(operation.request_range.serializable for operation in _operations(request))
 
 
+def classify(request: rpc.TxnRequest) -> Steps[tuple[bool, bool]]:
+    """Compute `is_read_only` and `is_serializable` in steps."""
+    serializable = True
+    for count, operation in enumerate(_operations(request), 1):
+        if not _is_range(operation):
+            return False, False
+        serializable = serializable and operation.request_range.serializable
+        if count % STEP_KEYS == 0:
+            yield
+    return True, serializable
+
+
 def _may_conflict(branch: Sequence[rpc.RequestOp]) -> bool:
     """Whether a branch has more than one operation, including nested ones."""
     return len(branch) > 1 or (len(branch) == 1 and branch[0].HasField("request_txn"))
@@ -90,58 +108,36 @@ def _operations(request: rpc.TxnRequest) -> Iterable[rpc.RequestOp]:
     return chain(request.success, request.failure)
 
 
-def _check_lists(request: rpc.TxnRequest, operations_max: int) -> Refusal | None:
-    longest = max(len(request.compare), len(request.success), len(request.failure))
+def _check_lists(request: rpc.TxnRequest, operations_max: int, pace: Pace) -> Steps[Refusal | None]:
+    compares, success, failure = request.compare, request.success, request.failure
+    longest = max(len(compares), len(success), len(failure))
     if longest > operations_max:
         return TooManyOperations()
-    if not all(map(_key_of, request.compare)):
-        return EmptyKey()
-    for operation in _operations(request):
-        refusal = _check_operation(operation, operations_max - longest)
+    for compare in compares:
+        if not compare.key:
+            return EmptyKey()
+        if pace.due():
+            yield
+    for operation in chain(success, failure):
+        kind = operation.WhichOneof("request")
+        if kind is None:
+            return KeyNotFound()  # etcd's own error for an operation without a type
+        if kind == "request_txn":
+            refusal = yield from _check_lists(operation.request_txn, operations_max - longest, pace)
+        else:
+            refusal = _CHECKS[kind](getattr(operation, kind))
         if refusal is not None:
             return refusal
+        if pace.due():
+            yield
     return None
 
 
-def _check_operation(operation: rpc.RequestOp, operations_left: int) -> Refusal | None:
-    match operation.WhichOneof("request"):
-        case "request_range":
-            return check_range(operation.request_range)
-        case "request_put":
-            return check_put(operation.request_put)
-        case "request_delete_range":
-            return check_delete_range(operation.request_delete_range)
-        case "request_txn":
-            return _check_lists(operation.request_txn, operations_left)
-        case _:
-            return KeyNotFound()  # etcd's own error for an operation without a type
-
-
-class _Union:
-    """A union of half-open intervals, merged so that a binary search finds a key."""
-
-    __slots__ = ("_his", "_los")
-
-    def __init__(self) -> None:
-        self._los: list[bytes] = []
-        self._his: list[bytes] = []
-
-    def __contains__(self, key: bytes) -> bool:
-        place = bisect_right(self._los, key) - 1
-        return place >= 0 and key < self._his[place]
-
-    def add(self, lo: bytes, hi: bytes) -> None:
-        if lo >= hi:
-            return
-        first, last = bisect_left(self._his, lo), bisect_right(self._los, hi)
-        if first < last:  # these intervals overlap or touch the new one
-            lo, hi = min(lo, self._los[first]), max(hi, self._his[last - 1])
-        self._los[first:last] = [lo]
-        self._his[first:last] = [hi]
-
-    def merge(self, other: _Union) -> None:
-        for lo, hi in zip(other._los, other._his, strict=True):
-            self.add(lo, hi)
+_CHECKS: dict[str, Callable[[Any], Refusal | None]] = {
+    "request_range": check_range,
+    "request_put": check_put,
+    "request_delete_range": check_delete_range,
+}
 
 
 class _Changes:
@@ -158,40 +154,58 @@ class _Changes:
       earlier deletes
     """
 
-    __slots__ = ("deletes", "puts")
+    __slots__ = ("_pace", "deletes", "puts")
 
-    def __init__(self) -> None:
-        self.puts: set[bytes] = set()
-        self.deletes = _Union()
+    def __init__(self, pace: Pace) -> None:
+        self._pace = pace
+        self.puts: dict[bytes, None] = {}
+        """A dict grows and is freed in order, which is several times faster than for a set."""
+        self.deletes = IntervalSet()
 
-    def add_branch(self, operations: Sequence[rpc.RequestOp]) -> bool:
+    def add_branch(self, operations: Sequence[rpc.RequestOp]) -> Steps[bool]:
         """Add the operations of one branch. Returns True if a key would change twice."""
+        nested, puts = [], []
         for operation in operations:
-            if operation.HasField("request_delete_range"):
+            kind = operation.WhichOneof("request")
+            if kind == "request_put":
+                puts.append(operation.request_put.key)
+            elif kind == "request_txn":
+                nested.append(operation.request_txn)
+            elif kind == "request_delete_range":
                 request = operation.request_delete_range
                 lo, hi = interval(request.key, request.range_end)
                 if hi is not None:
                     self.deletes.add(lo, hi)
-        nested = (op.request_txn for op in operations if op.HasField("request_txn"))
-        if any(self._add_nested(request) for request in nested):
-            return True
-        puts = (op.request_put.key for op in operations if op.HasField("request_put"))
-        return any(self._add_put(key) for key in puts)
+            if self._pace.due():
+                yield
+        for txn in nested:
+            if (yield from self._add_nested(txn)):
+                return True
+        return (yield from self._add_puts(puts))
 
-    def _add_nested(self, request: rpc.TxnRequest) -> bool:
-        success, failure = _Changes(), _Changes()
-        if success.add_branch(request.success) or failure.add_branch(request.failure):
+    def _add_nested(self, request: rpc.TxnRequest) -> Steps[bool]:
+        if self._pace.due():
+            yield
+        success, failure = _Changes(self._pace), _Changes(self._pace)
+        if (
+            (yield from success.add_branch(request.success))
+            or (yield from failure.add_branch(request.failure))
+            or (yield from self._add_puts(success.puts))
+            or (yield from self._add_puts(failure.puts, success.puts))
+        ):
             return True
-        if any(self._add_put(key) for key in success.puts):
-            return True
-        if any(self._add_put(key) for key in failure.puts - success.puts):
-            return True
-        self.deletes.merge(success.deletes)
-        self.deletes.merge(failure.deletes)
+        for lo, hi in chain(success.deletes, failure.deletes):
+            self.deletes.add(lo, hi)
+            if self._pace.due():
+                yield
         return False
 
-    def _add_put(self, key: bytes) -> bool:
-        if key in self.puts or key in self.deletes:
-            return True
-        self.puts.add(key)
+    def _add_puts(self, keys: Iterable[bytes], ignored: Container[bytes] = ()) -> Steps[bool]:
+        for key in keys:
+            if key not in ignored:
+                if key in self.puts or key in self.deletes:
+                    return True
+                self.puts[key] = None
+            if self._pace.due():
+                yield
         return False

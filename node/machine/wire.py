@@ -31,6 +31,22 @@ def varint(number: int) -> bytes:
     return bytes(encoded)
 
 
+def read_varint(encoded: memoryview, at: int) -> tuple[int, int]:
+    """The number that begins at an offset, and the offset after it.
+
+    Raises: ValueError, if the number is cut off or has more than ten bytes.
+    """
+    number = shift = 0
+    while at < len(encoded) and shift < 64:
+        byte = encoded[at]
+        at += 1
+        if byte < 128:
+            return number | byte << shift, at
+        number |= (byte & 127) << shift
+        shift += 7
+    raise ValueError("malformed varint")
+
+
 def field(tag: int, payload: bytes) -> bytes:
     """Encode a length-delimited field. `tag` must be below 16."""
     return _SMALL[tag << 3 | 2] + varint(len(payload)) + payload

@@ -262,7 +262,8 @@ class Applier:
         kind, origin, sequence, request, by = unpack(entry.data)
         applied = self._machine.apply(entry.index, kind, request, by)
         self._chain.absorb_precomputed(entry.index, digest)
-        self._watchers.publish_long(answer.revision)
+        if answer.revision > self._watchers.revision:
+            self._watchers.publish_long(answer.revision)
         self._leases(applied.leases)
         answer_client = partial(self._complete, origin, sequence, applied.outcome)
         self._purge.after_long_change(deletions, answer_client)

@@ -124,12 +124,17 @@ class MemberFacade(Member):
         return b"\x0a" + bytes((len(body),)) + body
 
     def propose(
-        self, kind: RequestKind, request: bytes, done: OnOutcome, caller: WaitingCall | None = None
+        self,
+        kind: RequestKind,
+        request: bytes,
+        done: OnOutcome,
+        caller: WaitingCall | None = None,
+        cost: int | None = None,
     ) -> None:
         if self._loop.apply_lag > self.limits.apply_lag_entries_max:
             done(TooManyRequests())
             return
-        if self._parts.quota.admits(kind, request):
+        if self._parts.quota.admits(kind, request, cost):
             now = self.now()
             if caller is not None and not self.write_times.measuring:
                 done = self._timed(done, now)

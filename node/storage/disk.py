@@ -353,7 +353,13 @@ class Disk:
         _, queued_bytes = self._writer.depth()
         self._writes.append(
             Write(
-                sequence, token, messages, self.applied, self._conf, queued_bytes, long=bool(long)
+                sequence,
+                token,
+                messages,
+                self.applied,
+                self._conf,
+                queued_bytes,
+                long=long is not None,
             )
         )
 

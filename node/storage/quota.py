@@ -60,17 +60,18 @@ class Quota:
         if bytes_max >= 0:
             self._measure_left()
 
-    def admits(self, kind: RequestKind, request: bytes) -> bool:
+    def admits(self, kind: RequestKind, request: bytes, cost: int | None = None) -> bool:
         """Whether there is room for a request. If so, its size is subtracted.
 
         At first every request counts with its own size. Its real cost is computed only when the
-        space has run out.
+        space has run out, unless the caller has passed it.
         """
         size = len(request) + KEY_OVERHEAD_BYTES
         if size < self._bytes_left:
             self._bytes_left -= size
             return True
-        cost = cost_of(kind, request)
+        if cost is None:
+            cost = cost_of(kind, request)
         self._measure_left()  # space may have been freed
         if cost and cost >= self._bytes_left:
             return False

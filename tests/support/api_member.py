@@ -209,7 +209,12 @@ class ApiMember:
         return rpc.PutResponse(header=header).SerializeToString()
 
     def propose(
-        self, kind: RequestKind, request: bytes, done: OnOutcome, caller: WaitingCall | None = None
+        self,
+        kind: RequestKind,
+        request: bytes,
+        done: OnOutcome,
+        caller: WaitingCall | None = None,
+        cost: int | None = None,
     ) -> None:
         self._proposals.add(kind, request, done, self.now(), caller)
         self.wake()

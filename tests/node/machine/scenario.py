@@ -76,7 +76,7 @@ class Scenario:
         request = txn_request(words)
         outcome: Answer | Refusal | None = validate.check_txn(request, OPERATIONS_MAX)
         if outcome is None and validate.is_read_only(request):
-            outcome = read_whole(self.replica.machine.begin_txn(request))
+            outcome = read_whole(self.replica.machine.begin_txn(request, self.by))
         return describe(outcome or self._apply(RequestKind.TXN, request), rpc.TxnResponse)
 
     def _compact(self, words: list[str]) -> str:

@@ -150,6 +150,7 @@ def test_long_txn_has_the_same_answer_state_and_digest_as_a_short_one(
             )
         ),
         rpc.RequestOp(request_put=rpc.PutRequest(key=b"k00295", value=b"new")),
+        *(rpc.RequestOp(request_put=rpc.PutRequest(key=b"k003%d" % (n * 7))) for n in range(20)),
         rpc.RequestOp(request_range=rpc.RangeRequest(key=b"a", range_end=b"z")),
         rpc.RequestOp(request_range=rpc.RangeRequest(**EVERY, sort_order="DESCEND", limit=15)),
         rpc.RequestOp(request_range=rpc.RangeRequest(**EVERY, revision=3)),
@@ -295,3 +296,20 @@ def test_new_leader_loads_leases_in_slices_and_misses_no_change(
 
     assert loading
     assert [call.answer for call in renewals] == [600, 0]
+
+
+def test_txn_with_a_large_response_and_no_effect_repeats_no_event() -> None:
+    cluster = filled(keys=0)
+    node = cluster.elect()
+    watching: Watching = node.watch()
+    put = rpc.PutRequest(key=b"k", value=bytes(1_000_000)).SerializeToString()
+    reads = rpc.TxnRequest(success=[rpc.RequestOp(request_range=rpc.RangeRequest(key=b"k"))] * 20)
+    txn = rpc.TxnRequest(success=[rpc.RequestOp(request_txn=reads)])
+
+    node.propose(RequestKind.PUT, put)
+    done = node.propose(RequestKind.TXN, txn.SerializeToString())
+    node.propose(RequestKind.PUT, put)
+    cluster.converge()
+
+    assert len(done.answer.whole()) > long_effects.LONG_BYTES
+    assert watching.revisions == [2, 3]
