@@ -19,8 +19,11 @@ from google.protobuf.message import Message
 from conclave.node.api.call import Call
 from conclave.node.api.errors import MEMBER_BAD_URLS, error_of
 from conclave.node.api.member import Member, Outcome
+from conclave.node.api.request_checks import RequestChecks
+from conclave.node.machine.decoding import decode
 from conclave.node.machine.envelope import RequestKind
 from conclave.node.machine.errors import MemberNotFound, Refusal
+from conclave.node.machine.steps import Steps
 from conclave.node.proto import rpc
 
 URLS_MAX = 128
@@ -31,10 +34,11 @@ URL_CHARS_MAX = 1_024
 class Cluster:
     """Handlers for all methods of the service."""
 
-    def __init__(self, member: Member, rng: random.Random) -> None:
+    def __init__(self, member: Member, rng: random.Random, checks: RequestChecks) -> None:
         """`rng` generates the IDs of new members."""
         self._member = member
         self._rng = rng
+        self._checks = checks
 
     def member_list(self, call: Call, message: bytes) -> None:
         """List the members. `linearizable` requests an up-to-date list."""
@@ -52,7 +56,10 @@ class Cluster:
 
     def member_add(self, call: Call, message: bytes) -> None:
         """Add a voter or learner to the configuration. Its process is started separately."""
-        request = rpc.MemberAddRequest.FromString(message)
+        self._checks.start(call, len(message), self._add(call, message))
+
+    def _add(self, call: Call, message: bytes) -> Steps[None]:
+        request = yield from decode(rpc.MemberAddRequest, message)
         if not are_valid_urls(request.peerURLs):
             call.fail(MEMBER_BAD_URLS)
             return
@@ -77,7 +84,10 @@ class Cluster:
 
     def member_update(self, call: Call, message: bytes) -> None:
         """Change the peer URLs of a member."""
-        request = rpc.MemberUpdateRequest.FromString(message)
+        self._checks.start(call, len(message), self._update(call, message))
+
+    def _update(self, call: Call, message: bytes) -> Steps[None]:
+        request = yield from decode(rpc.MemberUpdateRequest, message)
         if not are_valid_urls(request.peerURLs):
             # etcd accepts any URL here, but reports unknown members first.
             known = any(record.id == request.ID for record in self._member.members())

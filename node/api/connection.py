@@ -25,6 +25,8 @@ from collections import OrderedDict, deque
 from collections.abc import Callable, Sequence
 from functools import partial
 
+from msgspec.structs import replace
+
 from conclave.failpoint import armed, failpoint
 from conclave.node.api.call import Call, Kind, StreamCall, availability_error
 from conclave.node.api.dispatch import receive, run_handler
@@ -32,7 +34,9 @@ from conclave.node.api.errors import NO_REQUEST, GrpcError
 from conclave.node.api.identity import admit
 from conclave.node.api.intake import SMALL_INPUT_BYTES
 from conclave.node.api.port import Port
+from conclave.node.api.service import messages_of
 from conclave.node.machine.body import Part, flat
+from conclave.node.machine.decoding import condense
 from conclave.node.machine.steps import Steps
 from conclave.transport.grpc import (
     CallCancelled,
@@ -56,6 +60,9 @@ STREAM_BACKLOG_SHARE = 8
 
 SLICE_BYTES = 16 * 1024
 """Received bytes that are parsed in one step."""
+CONDENSED_BYTES = 2 << 20
+"""A larger message may have too many fields for its handler, which decodes it in one step. Only a
+raised --max-request-bytes allows such a message."""
 PART_BYTES = 512 * 1024
 """Bytes of large answers that one flush sends, and that may wait for a client's flow control."""
 DEFERRED_PER_FLUSH = 256
@@ -188,13 +195,28 @@ class GrpcConnection(asyncio.Protocol):
             yield from self._handle_in_steps(events)
 
     def _handle_in_steps(self, events: list[ServerEvent]) -> Steps[None]:
-        for event in events:
+        for received in events:
+            event = received
+            if len(getattr(event, "message", b"")) > CONDENSED_BYTES:
+                event = yield from self._condensed(event)
             if type(event) is UnaryCall:
                 self._start_unary(event, self._received_at)
             elif steps := self._handle_event(event, self._received_at):
                 yield from steps
             yield
         self.request_flush()
+
+    def _condensed(self, event: ServerEvent) -> Steps[ServerEvent]:
+        if isinstance(event, UnaryCall):
+            method, _ = self._unary[event.path]
+        elif isinstance(event, MessageReceived) and event.call_id in self._streams:
+            method = self._streams[event.call_id].method
+        else:
+            return event
+        request_type, _ = messages_of(method.service, method.name)
+        message = yield from condense(request_type, event.message)
+        yield
+        return replace(event, message=message)
 
     def _resume_reading(self) -> None:
         paused = self._input_paused or self._congested or self._socket_full

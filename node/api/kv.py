@@ -10,11 +10,10 @@ from __future__ import annotations
 
 from conclave.node.api.call import Call
 from conclave.node.api.errors import NOT_SUPPORTED_FOR_LEARNER
-from conclave.node.api.intake import SMALL_INPUT_BYTES
 from conclave.node.api.member import Member, Outcome
 from conclave.node.api.reading import answer_in_steps
+from conclave.node.api.request_checks import RequestChecks
 from conclave.node.api.steps import WAIT_SECONDS
-from conclave.node.api.txn_checks import TxnChecks
 from conclave.node.machine.answer import Answer
 from conclave.node.machine.cost import cost_of_txn
 from conclave.node.machine.decoding import decode
@@ -37,9 +36,9 @@ COST_BYTES = 64 << 10
 class Kv:
     """Range, Put, DeleteRange, Txn, Compact."""
 
-    def __init__(self, member: Member) -> None:
+    def __init__(self, member: Member, checks: RequestChecks) -> None:
         self._member = member
-        self._txn_checks = TxnChecks(member.limits.pending_bytes_max)
+        self._checks = checks
         # Physical compactions in progress: (compacted revision, call, answer).
         self._compacting: list[tuple[int, Call, Answer]] = []
 
@@ -74,11 +73,7 @@ class Kv:
 
     def txn(self, call: Call, message: bytes) -> None:
         """Evaluate comparisons and execute one of two lists of operations, all at one revision."""
-        if len(message) > SMALL_INPUT_BYTES:
-            self._txn_checks.start(call, len(message), self._check_txn(call, message))
-        else:
-            for _ in self._check_txn(call, message):
-                pass
+        self._checks.start(call, len(message), self._check_txn(call, message))
 
     def _check_txn(self, call: Call, message: bytes) -> Steps[None]:
         """Validate a txn, then propose it or begin to read."""

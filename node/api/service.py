@@ -34,6 +34,7 @@ from conclave.node.api.maintenance import Maintenance, SnapshotStream
 from conclave.node.api.member import Member
 from conclave.node.api.range_stream import RangeStream
 from conclave.node.api.reflection import ReflectionStream
+from conclave.node.api.request_checks import RequestChecks
 from conclave.node.api.timed_call import TimedCall, TimedStreamCall
 from conclave.node.api.watch import WatchStream
 from conclave.node.machine.envelope import RequestKind
@@ -69,7 +70,8 @@ class Services:
         self.unary: dict[str, tuple[Method, UnaryHandler]] = {}
         self.streams: dict[str, tuple[Method, StreamHandler]] = {}
         self._member = member
-        self._kv = Kv(member)
+        self.checks = RequestChecks(member.limits.pending_bytes_max)
+        self._kv = Kv(member, self.checks)
         self._health = Health(member)
         lease = Lease(member, rng)
         maintenance = Maintenance(member)
@@ -85,7 +87,7 @@ class Services:
         self._add_stream(LEASE, "LeaseKeepAlive", Kind.BIDI_STREAM, partial(KeepAlive, member))
         self._add_unary(LEASE, "LeaseTimeToLive", lease.time_to_live, Right.USER)
         self._add_unary(LEASE, "LeaseLeases", lease.leases)
-        cluster = Cluster(member, rng)
+        cluster = Cluster(member, rng, self.checks)
         self._add_unary(CLUSTER, "MemberList", cluster.member_list, Right.USER)
         self._add_unary(CLUSTER, "MemberAdd", cluster.member_add, Right.ROOT)
         self._add_unary(CLUSTER, "MemberRemove", cluster.member_remove, Right.ROOT)

@@ -19,7 +19,9 @@ from conclave.node.api.service import ELECTION, KV, LOCK, Services
 from conclave.node.faults.client_links import ClientLinks
 from conclave.node.faults.schema import FaultSet, LinkFault
 from conclave.node.faults.tickets import TicketBook
-from conclave.node.machine.validate import is_read_only
+from conclave.node.machine.decoding import decode
+from conclave.node.machine.steps import Steps
+from conclave.node.machine.validate import classify
 from conclave.node.proto import rpc
 
 ERRORS: Final[Mapping[str, GrpcError]] = {
@@ -44,6 +46,7 @@ class WrongAnswers:
         """`hit` counts a hit of the fault with this ID."""
         self._links = ClientLinks(member, hit, answers=True)
         self._hit = hit
+        self._checks = services.checks
         self._table = services.unary
         self._original_handlers = {path: services.unary[path] for path in WRITES}
         self._tickets = TicketBook()
@@ -56,7 +59,10 @@ class WrongAnswers:
             self._table[path] = method, partial(self._handle, handler) if impaired else handler
 
     def _handle(self, handler: UnaryHandler, call: Call, message: bytes) -> None:
-        fault = self._fault_of(call, message)
+        self._checks.start(call, len(message), self._inject(handler, call, message))
+
+    def _inject(self, handler: UnaryHandler, call: Call, message: bytes) -> Steps[None]:
+        fault = yield from self._fault_of(call, message)
         if fault is not None and fault.answer is not None:
             self._hit(fault.id)
             if fault.answer != "lost":
@@ -65,11 +71,13 @@ class WrongAnswers:
             call.connection = cast(ClientConnection, _AnswerDroppingConnection(call.connection))
         handler(call, message)
 
-    def _fault_of(self, call: Call, message: bytes) -> LinkFault | None:
+    def _fault_of(self, call: Call, message: bytes) -> Steps[LinkFault | None]:
         transport = call.connection.transport
         faults = [] if transport is None else self._links.concerning(transport)
-        if faults and call.method.path == TXN and is_read_only(rpc.TxnRequest.FromString(message)):
-            return None
+        if faults and call.method.path == TXN:
+            read_only, _ = yield from classify((yield from decode(rpc.TxnRequest, message)))
+            if read_only:
+                return None
         return next((fault for fault in faults if self._tickets.take(fault)), None)
 
 

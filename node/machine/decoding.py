@@ -13,7 +13,7 @@ from typing import Any, TypeVar
 from google.protobuf.message import DecodeError, Message
 
 from conclave.node.machine.steps import STEP_BYTES, Steps
-from conclave.node.machine.wire import read_varint
+from conclave.node.machine.wire import read_varint, varint
 
 M = TypeVar("M", bound=Message)
 
@@ -25,6 +25,9 @@ DEPTH_MAX = 100
 # Wire types.
 _VARINT, _LENGTH, _GROUP, _GROUP_END = 0, 2, 3, 4
 _FIXED_BYTES = {1: 8, 5: 4}
+
+_UNKNOWN_KEY = varint(1_000 << 3 | _LENGTH)
+_MALFORMED = b"\xff"
 
 
 def decode(kind: type[M], encoded: bytes) -> Steps[M]:
@@ -43,6 +46,28 @@ def decode(kind: type[M], encoded: bytes) -> Steps[M]:
     return message
 
 
+def condense(kind: type[Message], encoded: bytes) -> Steps[bytes]:
+    """Return bytes with the same meaning that can be decoded in one short step.
+
+    Unknown and overwritten fields become one unknown field, so the size limits still apply. A kind
+    of message that has a list stays unchanged, and needs `decode`.
+    """
+    if _has_list(kind.DESCRIPTOR):
+        return encoded
+    try:
+        message = yield from decode(kind, encoded)
+    except DecodeError:
+        return _MALFORMED
+    message.DiscardUnknownFields()
+    known = message.SerializeToString()
+    yield
+    unused = len(encoded) - len(known)
+    if unused <= STEP_BYTES:
+        return encoded
+    unused -= len(_UNKNOWN_KEY + varint(unused))
+    return b"".join((known, _UNKNOWN_KEY, varint(unused), bytes(unused)))
+
+
 def _merge(message: Message, encoded: memoryview, depth: int) -> Steps[None]:
     if depth > DEPTH_MAX:
         raise ValueError("nested too deeply")
@@ -52,10 +77,15 @@ def _merge(message: Message, encoded: memoryview, depth: int) -> Steps[None]:
         open_groups += (key & 7 == _GROUP) - (key & 7 == _GROUP_END)
         if end - content > STEP_BYTES and not open_groups:
             field = message.DESCRIPTOR.fields_by_number.get(key >> 3)
-            if field is not None and field.message_type is not None:
+            if field is not None and (
+                field.message_type or (field.is_repeated and field.enum_type)
+            ):
                 message.MergeFromString(bytes(encoded[merged:at]))
                 yield
-                yield from _merge(_inner(message, field), encoded[content:end], depth + 1)
+                if field.message_type:
+                    yield from _merge(_inner(message, field), encoded[content:end], depth + 1)
+                else:
+                    yield from _merge_packed(message, key, encoded[content:end])
                 merged = end
         short = _short_fields().match(encoded, end, end + SLICE_BYTES)
         at = short.end() if short else end
@@ -68,6 +98,19 @@ def _merge(message: Message, encoded: memoryview, depth: int) -> Steps[None]:
             yield
     message.MergeFromString(bytes(encoded[merged:]))
     yield
+
+
+def _merge_packed(message: Message, key: int, numbers: memoryview) -> Steps[None]:
+    while numbers:
+        _, end = read_varint(numbers, min(STEP_BYTES, len(numbers) - 1))
+        message.MergeFromString(varint(key) + varint(end) + numbers[:end])
+        numbers = numbers[end:]
+        yield
+
+
+def _has_list(descriptor: Any) -> bool:
+    fields = descriptor.fields
+    return any(f.is_repeated or (f.message_type and _has_list(f.message_type)) for f in fields)
 
 
 @cache

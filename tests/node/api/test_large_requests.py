@@ -44,7 +44,7 @@ REQUEST_BYTES = LIMITS.max_request_bytes - 1_000
 JSON_BYTES = 2 * LIMITS.message_bytes_max - 1_000
 SHORTER = 1 if EVERY else 4
 """Divides the size of requests that take seconds."""
-DEADLINE_S = 600
+DEADLINE_S = 600 if EVERY else 60
 WAIT_S = 2.0 if EVERY else 0.3
 """The deadline of calls that wait for other clients."""
 METHODS = Services(ApiMember(), Random(0)).methods()

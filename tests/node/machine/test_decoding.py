@@ -42,3 +42,20 @@ def test_nesting_is_limited() -> None:
 
     with pytest.raises(DecodeError):
         finish(decoding.decode(rpc.TxnRequest, txn))
+
+
+def test_long_list_of_numbers_is_cut_between_them() -> None:
+    request = rpc.WatchCreateRequest(filters=[1, 300, -1] * 70_000)
+
+    assert finish(decoding.decode(type(request), request.SerializeToString())) == request
+
+
+def test_condensed_request_keeps_its_meaning_and_size() -> None:
+    encoded = (field(1, b"old") + b"\x78\x00") * 50_000 + field(1, b"new")
+
+    condensed = finish(decoding.condense(rpc.PutRequest, encoded))
+
+    assert (rpc.PutRequest.FromString(condensed).key, len(condensed)) == (b"new", len(encoded))
+    assert b"old" not in condensed
+    with pytest.raises(DecodeError):
+        rpc.PutRequest.FromString(finish(decoding.condense(rpc.PutRequest, encoded[:-1])))

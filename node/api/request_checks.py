@@ -1,7 +1,7 @@
-"""Decodes and validates large transactions, within the time of the `Intake`.
+"""Decodes and validates requests that may have long lists, within the time of the `Intake`.
 
-A decoded txn can take thirty times the memory of its request. So each txn gets a few steps at once,
-which is enough for nearly all of them. The others continue one after the other.
+A decoded request can take thirty times the memory of its bytes. So each check gets a few steps at
+once, which is enough for nearly all of them. The others continue one after the other.
 """
 
 from __future__ import annotations
@@ -10,13 +10,14 @@ from collections import deque
 
 from conclave.node.api.call import Call
 from conclave.node.api.dispatch import guarded
+from conclave.node.api.intake import SMALL_INPUT_BYTES
 from conclave.node.machine.errors import TooManyRequests
 from conclave.node.machine.steps import Steps
 
 FIRST_STEPS = 32
 
 
-class TxnChecks:
+class RequestChecks:
     """The unfinished checks of one member."""
 
     def __init__(self, bytes_max: int) -> None:
@@ -27,7 +28,10 @@ class TxnChecks:
 
     def start(self, call: Call, size: int, check: Steps[None]) -> None:
         """Run the check of a request with `size` bytes, or refuse the call if too many wait."""
-        if size > self._bytes_left:
+        if size <= SMALL_INPUT_BYTES:
+            for _ in check:
+                pass
+        elif size > self._bytes_left:
             call.refuse(TooManyRequests())
         else:
             self._bytes_left -= size
