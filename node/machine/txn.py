@@ -36,8 +36,8 @@ from conclave.node.proto import rpc
 _EMPTY_HEADER = field(1, b"")
 COMPARED_KEYS = 64
 """Keys that a compare checks in one step. It may read their values."""
-SCAN_BYTES = 3 << 10
-"""The work that is counted for a deletion of one key, and for a nested txn."""
+OPERATION_BYTES = 2 << 10
+"""The work that is counted for executing an operation, in addition to its bytes."""
 VALUE_BYTES = 16 << 10
 """The work that is counted for the compare of a stored value, whose size is not known here."""
 
@@ -148,8 +148,8 @@ def run(
             body.add(fields)
             body.nest(3, nested(tag, parts))
             fields = []
-            size = STEP_BYTES if getattr(step, "range_end", b"") else size_of(parts) + SCAN_BYTES
-        if pace.due(size):
+            size = STEP_BYTES if getattr(step, "range_end", b"") else size_of(parts)
+        if pace.due(size + OPERATION_BYTES):
             body = body or Body()
             body.add(fields)
             fields = []

@@ -1,7 +1,7 @@
 """No request blocks the event loop of a real member, whatever its route, size or shape.
 
 `LARGE_REQUESTS=BYTES` tries more shapes, all at full size, with that `--max-request-bytes`. That
-takes minutes, and `-s` prints the longest passes.
+takes minutes, and `-s` prints the longest passes. The bound is meant for the default size.
 """
 
 from __future__ import annotations
