@@ -23,7 +23,7 @@ from tests.simulator.summary import Summary
 from tests.simulator.world import World
 from tests.support.member_cluster import Node
 
-SEEDS, STEPS, PART = 60, 5_000, 10
+SEEDS, STEPS, PART = 70, 5_000, 10
 
 
 def assert_holds(result: Result) -> None:
