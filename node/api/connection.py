@@ -60,6 +60,8 @@ STREAM_BACKLOG_SHARE = 8
 
 SLICE_BYTES = 16 * 1024
 """Received bytes that are parsed in one step."""
+CALLS_PER_STEP = 16
+"""Small unary calls that are started in one step."""
 CONDENSED_BYTES = 2 << 20
 """A larger message may have too many fields for its handler, which decodes it in one step. Only a
 raised --max-request-bytes allows such a message."""
@@ -117,6 +119,7 @@ class GrpcConnection(asyncio.Protocol):
                 header_list_bytes_max=HEADERS_BYTES_MAX,
                 header_block_bytes_max=4 * HEADERS_BYTES_MAX,
                 header_frames_max=HEADER_FRAMES_MAX,
+                slice_bytes=SLICE_BYTES,
             ),
             ping_seconds_min=limits.grpc_keepalive_min_time_ms / 1000,
         )
@@ -162,6 +165,8 @@ class GrpcConnection(asyncio.Protocol):
                     self._start_unary(event, now)
                 elif steps := self._handle_event(event, now):
                     self._queue_input(steps)
+            if self.grpc.has_input:
+                self._queue_input(self._parse(b""))
         # The codec may have frames of its own to send: settings, window updates, ping answers.
         self.request_flush()
         # Many clients may send at the same moment; heartbeats must not wait for all of them.
@@ -187,22 +192,23 @@ class GrpcConnection(asyncio.Protocol):
             self._resume_reading()
 
     def _parse(self, data: bytes) -> Steps[None]:
-        for start in range(0, len(data), SLICE_BYTES):
+        while data or self.grpc.has_input:
             now = self._received_at = self._now()
-            events = self.grpc.receive(data[start : start + SLICE_BYTES], now)
-            self.request_flush()
+            events, data = self.grpc.receive(data, now), b""
             yield
             yield from self._handle_in_steps(events)
 
     def _handle_in_steps(self, events: list[ServerEvent]) -> Steps[None]:
-        for received in events:
-            event = received
-            if len(getattr(event, "message", b"")) > CONDENSED_BYTES:
-                event = yield from self._condensed(event)
-            if type(event) is UnaryCall:
+        for count, event in enumerate(events, 1):
+            if type(event) is UnaryCall and len(event.message) <= SMALL_INPUT_BYTES:
                 self._start_unary(event, self._received_at)
-            elif steps := self._handle_event(event, self._received_at):
-                yield from steps
+                if count % CALLS_PER_STEP:
+                    continue
+            elif len(getattr(event, "message", b"")) <= CONDENSED_BYTES:
+                yield from self._handle_event(event, self._received_at) or ()
+            else:
+                condensed = yield from self._condensed(event)
+                yield from self._handle_event(condensed, self._received_at) or ()
             yield
         self.request_flush()
 
@@ -243,18 +249,14 @@ class GrpcConnection(asyncio.Protocol):
     def _handle_event(self, event: ServerEvent, now: float) -> Steps[None] | None:
         """Returns the remaining work, which has to run before the next event."""
         match event:
+            case UnaryCall():
+                self._start_unary(event, now)
             case MessageReceived(call_id, message):
                 return self._receive_message(call_id, message)
             case CallStarted():
                 self._start_stream(event, now)
             case HalfClosed(call_id):
-                call = self._streams.get(call_id)
-                if call is None or call.stream is None:
-                    pass
-                elif call.method.kind is Kind.SERVER_STREAM and not call.asked:
-                    call.fail(NO_REQUEST)
-                else:
-                    call.stream.half_closed()
+                self._half_close(call_id)
             case CallCancelled(call_id):
                 call = self._streams.pop(call_id, None)
                 if call is not None:
@@ -267,9 +269,18 @@ class GrpcConnection(asyncio.Protocol):
                 call = self._streams.get(call_id)
                 if call is not None:
                     self.apply_backpressure(call)
-            case ConnectionClosed() | UnaryCall():
-                pass  # flush() writes GOAWAY and closes; unary calls are handled elsewhere
+            case ConnectionClosed():
+                pass  # flush() writes GOAWAY and closes
         return None
+
+    def _half_close(self, call_id: int) -> None:
+        call = self._streams.get(call_id)
+        if call is None or call.stream is None:
+            return
+        if call.method.kind is Kind.SERVER_STREAM and not call.asked:
+            call.fail(NO_REQUEST)
+        else:
+            call.stream.half_closed()
 
     def _start_stream(self, event: CallStarted, now: float) -> None:
         entry = self._services.streams.get(event.path)

@@ -7,6 +7,7 @@ is complete. The limits on size and memory apply to one message, not to the body
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import cached_property
 from typing import Final
 
 from google.protobuf.message import Message
@@ -43,12 +44,15 @@ class JsonBody:
         self._request_type = request_type
         self._refuse = refuse
         self._bytes_max = port.member.limits.message_bytes_max
-        self._reader = JsonReader()
         self._steps: Steps[None] | None = None
         self._congested: Callable[[], bool] = lambda: False
         self._received = 0
         self._message_at: int | None = None
         """About where the current message begins in the body; None = between two messages."""
+
+    @cached_property
+    def _reader(self) -> JsonReader:
+        return JsonReader()  # a small unary request needs none
 
     def read_first(self, body: bytes, take: Callable[[bytes], None]) -> None:
         """Pass on the first message of a complete body; an empty message if there is none."""

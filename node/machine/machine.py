@@ -476,8 +476,7 @@ class Machine:
         request = yield from decode(rpc.TxnRequest, encoded)
         if self._alarms.no_space and (yield from txn.has_put(request)):
             return NoSpace()
-        refusal = yield from self.access.txn(by, request)
-        if refusal is not None:
+        if self.auth.enabled and (refusal := (yield from self.access.txn(by, request))):
             return refusal
         change = Change(self._keyspace)
         chosen, pace = txn.Plan(), Pace()

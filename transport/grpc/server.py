@@ -133,6 +133,11 @@ class GrpcServer:
                 self._on_event(event, now)
         return events
 
+    @property
+    def has_input(self) -> bool:
+        """Whether `receive` has stopped at `Limits.slice_bytes`. Call it again, with b""."""
+        return self._connection.has_input
+
     def expire(self, now: float) -> bool:
         """End the connection if the client stopped in the middle of a call's headers. Returns
         whether it did. Call this periodically."""

@@ -107,6 +107,11 @@ class Http2Connection:
                 self._terminate(violation.code, violation.reason)
         return self._receiver.take_events()
 
+    @property
+    def has_input(self) -> bool:
+        """Whether `receive` has stopped at `Limits.slice_bytes`. Call it again, with b""."""
+        return bool(self._receiver.stopped_at) and not self.closed
+
     def expire(self, now: float) -> bool:
         """End the connection if a header block has been incomplete for too long. Returns whether it
         was. Call this periodically."""

@@ -6,6 +6,7 @@ the stream or the connection.
 
 from __future__ import annotations
 
+import sys
 from typing import Final
 
 import msgspec
@@ -19,6 +20,8 @@ class Limits(msgspec.Struct, frozen=True, kw_only=True):
 
     frame_bytes_max: int = 16_384
     """Largest accepted frame payload. The smallest value that RFC 9113 allows."""
+    slice_bytes: int = sys.maxsize
+    """One `receive` stops at the first frame after this many bytes; see `has_input`."""
     header_list_bytes_max: int = 64 * 1024
     """Largest decoded header list. A larger one ends its stream."""
     header_block_bytes_max: int = 64 * 1024

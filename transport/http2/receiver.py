@@ -78,6 +78,8 @@ class Receiver:
         self._streams = streams
         self._decoder = HeaderDecoder(limits.header_list_bytes_max)
         self._buffer = b""
+        self.stopped_at = 0
+        """Where the last slice ended in the buffer; 0 = all complete frames are processed."""
         self._events: list[Event] = []
         self._block: Block | None = None
         self._block_since = 0.0
@@ -109,10 +111,14 @@ class Receiver:
         buffer = self._buffer + data if self._buffer else data
         if self._preface_left:
             buffer = self._take_preface(buffer)
-        position, end = 0, len(buffer)
+        position, end, self.stopped_at = self.stopped_at, len(buffer), 0
+        slice_end = position + self._limits.slice_bytes
         frame_bytes_max = self._limits.frame_bytes_max
         unpack = HEADER.unpack_from
         while end - position >= HEADER_BYTES:
+            if position >= slice_end:
+                self._buffer, self.stopped_at = buffer, position
+                return
             word, flags, stream_id = unpack(buffer, position)
             size = word >> 8
             if size > frame_bytes_max:

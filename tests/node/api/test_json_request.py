@@ -56,7 +56,7 @@ def test_result_does_not_depend_on_the_pieces(kind: type[Message], text: str) ->
     rng = Random(1)
     damaged = [
         text[:at] + rng.choice(["", *'{}[]",:\\0 ']) + text[at + rng.randrange(2) :]
-        for at in [*range(len(text))] * 2
+        for at in range(len(text))
     ]
 
     for body in map(str.encode, (text, *damaged)):

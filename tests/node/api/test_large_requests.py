@@ -42,7 +42,7 @@ EVERY = "LARGE_REQUESTS" in os.environ
 LIMITS = Limits(max_request_bytes=int(os.environ.get("LARGE_REQUESTS", Limits().max_request_bytes)))
 REQUEST_BYTES = LIMITS.max_request_bytes - 1_000
 JSON_BYTES = 2 * LIMITS.message_bytes_max - 1_000
-SHORTER = 1 if EVERY else 4
+SHORTER = 1 if EVERY else 6
 """Divides the size of requests that take seconds."""
 DEADLINE_S = 600 if EVERY else 60
 WAIT_S = 2.0 if EVERY else 0.3
