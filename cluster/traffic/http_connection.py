@@ -19,6 +19,8 @@ OF_CONNECTION: Final = frozenset(
 """Headers that the proxy does not pass on."""
 OF_RESPONSE: Final = OF_CONNECTION | {"date"}
 """The proxy writes its own date."""
+PASS_BYTES_MAX: Final = 32 << 10
+"""After a larger read, other connections have their turn. uvloop reads up to 8 MB in a row."""
 UNSENT_BYTES_MAX: Final = 1 << 20
 """An open body pauses while more than this waits for the member."""
 
@@ -58,6 +60,8 @@ class HttpConnection(Http1Protocol):
         self.line = line
         self._client = self._new_client()
         self._call: Receiver | None = None
+        self._read_bytes = 0
+        """The size of the last read, until other connections have had their turn."""
         self._tunnel = False
         """The connection is upgraded."""
 
@@ -79,7 +83,15 @@ class HttpConnection(Http1Protocol):
         if self._tunnel:
             _write(self._member, data)
         else:
+            self._read_bytes = len(data)
             super().data_received(data)
+
+    def has_time(self, events: int) -> bool:
+        """A large body must not stall other services."""
+        if self._read_bytes > PASS_BYTES_MAX:
+            self._read_bytes = 0
+            return False
+        return super().has_time(events)
 
     def eof_received(self) -> bool:
         """An upgraded connection ends with either direction."""
