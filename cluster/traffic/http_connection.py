@@ -141,10 +141,8 @@ class HttpConnection(Http1Protocol):
         Two headers of the connection pass too. Only with one of them does Go's server respond
         before the body has ended (net/http, chunkWriter.writeHeader).
         """
-        lines = [
-            *headers,
-            *(row for row in request.headers.items() if row[0] in ("expect", "connection")),
-        ]
+        lines = list(headers)
+        lines += [row for row in request.headers.items() if row[0] in ("expect", "connection")]
         if "content-length" not in dict(lines) or "transfer-encoding" in request.headers:
             lines.append(("transfer-encoding", "chunked"))
         self._call = call
@@ -213,7 +211,8 @@ class HttpConnection(Http1Protocol):
     def _close_after_response(self) -> None:
         """The member takes no further request. If it has responded early, the service first sends
         the rest of its body: many clients read nothing before that."""
-        self.line.check_member()
+        if self._parser.their_state is not h11.MUST_CLOSE:  # else the service has asked for it
+            self.line.check_member()
         if self._responder is None or self._parser.their_state is not h11.SEND_BODY:
             self.finish()
         else:
