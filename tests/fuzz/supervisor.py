@@ -281,7 +281,7 @@ class DaemonPort:
             fork_service,
             dict,
             lambda _: EtcdClient([]),
-            Taps(supervisor, OwnEngine(), paths, "", None, LOCAL, fork_service),
+            Taps(supervisor, OwnEngine(), paths, "", None, LOCAL, fork_service, "containers"),
         )
         self._verbs = Commands(supervisor, services, Random(1))
         ClusterCommands(self._verbs, self)

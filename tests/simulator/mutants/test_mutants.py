@@ -1,6 +1,6 @@
 """The search finds planted bugs, and reports no others.
 
-All mutants take hours (`make sim-mutants`), so these tests use a few that are found soon.
+All mutants take minutes (`make sim-mutants`), so these tests use a few that are found soon.
 """
 
 from __future__ import annotations
