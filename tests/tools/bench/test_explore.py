@@ -8,7 +8,7 @@ import sys
 
 import pytest
 
-from conclave.tools.bench.explore import TRIALS
+from conclave.tools.bench.explore import RUNS
 from conclave.tools.bench.explore_timing import Timed, result_of
 from tests.support.conclave_process import ConclaveHome
 from tests.support.control_plane import NEEDS_ALL, SEARCH_PATH
@@ -38,5 +38,5 @@ def test_each_kind_of_run_is_measured(tmp_path):
 
     assert done.returncode == 0, done.stderr
     rows = [row for row in json.loads(done.stdout)["rows"] if row["target_ms"]]
-    titles = [*TRIALS, "Kubernetes: clean run"]
+    titles = [*RUNS, "Kubernetes: clean run"]
     assert [(row["title"], row["runs"]) for row in rows] == [(title, 1) for title in titles]
