@@ -13,6 +13,8 @@ of a target. The *relay* sees only bytes, and applies link faults for real etcds
     etcd_grpc, etcd_json     turn bytes into calls, and back
     json_body                splits an open request of etcd_json into messages
     kube_api, kubernetes/    the same for Kubernetes' API
+    kube_ends                the two ends of its calls
+    kube_websocket           those of a watch over a WebSocket
     http_connection          the part of HTTP/1.1 that etcd_json and kube_api share
     call, chain/             a call is the same in all protocols; the stages that it passes
     kube_call                what the stages know about a call to Kubernetes

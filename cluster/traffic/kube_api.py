@@ -9,27 +9,18 @@ from __future__ import annotations
 import asyncio
 from typing import Final
 
-from conclave.cluster.model.trace import HTTP, KUBERNETES, WATCH
-from conclave.cluster.traffic.call import BROKEN, Line, Message, Method, Origin, Stage
-from conclave.cluster.traffic.chain.kube_describe import describe_error
+import h11
+
+from conclave.cluster.model.trace import KUBERNETES
+from conclave.cluster.traffic.call import BROKEN, Line, Message, Method, Origin
 from conclave.cluster.traffic.chain.stages import Chain
-from conclave.cluster.traffic.http_connection import OF_CONNECTION, HttpConnection, Receiver
-from conclave.cluster.traffic.kube_call import SUCCESS, SWITCHING_PROTOCOLS, UNREAD, KubeCall
-from conclave.cluster.traffic.kubernetes.frames import Frames
-from conclave.cluster.traffic.kubernetes.objects import (
-    CHANGES,
-    ERROR,
-    READ_BYTES_MAX,
-    Event,
-    Summary,
-    encoding_of,
-    read_body,
-    read_event,
-)
+from conclave.cluster.traffic.http_connection import HttpConnection, Receiver
+from conclave.cluster.traffic.kube_call import KubeCall
+from conclave.cluster.traffic.kube_ends import ServerEnd, ServiceEnd
+from conclave.cluster.traffic.kube_websocket import SocketServerEnd, SocketServiceEnd
 from conclave.cluster.traffic.kubernetes.request import understand
-from conclave.cluster.traffic.kubernetes.status import Response
-from conclave.cluster.traffic.writes.versions import Versions
-from conclave.transport.http1 import Headers, Limits, Request, Responder
+from conclave.cluster.traffic.kubernetes.status import SWITCHING_PROTOCOLS
+from conclave.transport.http1 import REASONS, Headers, Limits, Request, Responder
 
 LIMITS: Final = Limits(body_bytes_max=64 << 20, head_bytes_max=1 << 20, query_fields_max=10_000)
 """Each argument of `kubectl exec` is a field of the query."""
@@ -45,6 +36,54 @@ class KubeConnection(HttpConnection):
         super().__init__(self._on_request, LIMITS, member, host, line)
         self._origin = origin
         self._chain = chain
+        self._watch: SocketServerEnd | None = None
+        """Set when the API server has upgraded a watch to a WebSocket."""
+
+    def data_received(self, data: bytes) -> None:
+        """The frames of a WebSocket pass unchanged, and may end its watch."""
+        super().data_received(data)
+        if self._watch is not None:
+            self._watch.service.take_frames(data)
+
+    def member_sent(self, data: bytes) -> None:
+        """Read the response, or the frames of a WebSocket."""
+        if self._watch is None:
+            super().member_sent(data)
+        else:
+            self._watch.take_frames(data)
+
+    def member_lost(self, reason: str) -> None:
+        """After a close frame, the service's socket stays open for the events that are held."""
+        if self._watch is None:
+            super().member_lost(reason)
+        else:
+            self._watch.end(BROKEN, reason)
+
+    def _on_event(self, call: Receiver, event: object) -> None:
+        if (
+            isinstance(call, SocketServerEnd)
+            and isinstance(event, h11.InformationalResponse)
+            and event.status_code == SWITCHING_PROTOCOLS
+        ):
+            self._call, self._watch = None, call
+            raw = event.headers.raw_items()
+            call.take_handshake([(name.decode(), text.decode("latin-1")) for name, text in raw])
+            call.take_frames(self._client.trailing_data[0])
+        else:
+            super()._on_event(call, event)
+
+    def _switch(self, headers: Headers) -> None:
+        """Upgrade the service's connection, and read the frames that it has sent too early."""
+        status, pairs = (
+            SWITCHING_PROTOCOLS,
+            [(name.encode(), it.encode("latin-1")) for name, it in headers],
+        )
+        head = h11.InformationalResponse(status_code=status, headers=pairs, reason=REASONS[status])
+        if not self._transport.is_closing():
+            self._transport.write(self._parser.send(head))
+        self._tunnel = self._watch is not None
+        if self._tunnel and (early := self._parser.trailing_data[0]):
+            self.data_received(early)
 
     def _drop_member(self) -> None:
         """The API server keeps a connection open after it has ended a watch, and so does the proxy.
@@ -55,143 +94,14 @@ class KubeConnection(HttpConnection):
     def _on_request(self, request: Request, responder: Responder) -> None:
         pause = self.line.pause_member
         call = KubeCall(self._origin, METHOD, request=understand(request), pause=pause)
-        service = ServiceEnd(call, responder)
-        self._chain.begin(call, service, ServerEnd(call, self, self._chain.versions))
+        service: ServiceEnd
+        server: ServerEnd
+        if call.request.is_socket_watch:
+            service = SocketServiceEnd(call, responder, self._switch)
+            server = SocketServerEnd(call, self, self._chain.versions, service)
+        else:
+            service = ServiceEnd(call, responder)
+            server = ServerEnd(call, self, self._chain.versions)
+        self._chain.begin(call, service, server)
         responder.on_disconnect, responder.may_wait = service.cancel, True
         service.request(Message(request.body))
-
-
-class ServiceEnd(Stage):
-    """The first stage of a call: writes the response to the service."""
-
-    def __init__(self, call: KubeCall, responder: Responder) -> None:
-        self._call = call
-        self._responder = responder
-        self._started = False
-        self._body = b""
-
-    def response(self, message: Message) -> None:
-        """Write a piece. A whole body leaves with its status."""
-        if not self._call.in_pieces:
-            self._body = message.encoded()
-            return
-        if not self._started:
-            self._started = True
-            self._responder.start(self._call.response.status, self._call.response.headers)
-        if message.wire:
-            self._responder.write(message.wire)
-
-    def end(self, status: int, text: str) -> None:
-        """Complete the response."""
-        response = self._call.response
-        if status == BROKEN or response.status == SWITCHING_PROTOCOLS:
-            self._responder.on_disconnect = None
-        elif self._started:
-            self._responder.end()
-        else:
-            headers = [row for row in response.headers if row[0].lower() != "content-length"]
-            self._responder.respond(
-                response.status, headers, response.body if status else self._body
-            )
-
-    def flush(self) -> None:
-        """All is written at once."""
-
-
-class ServerEnd(Receiver):
-    """The last stage of a call: sends the request, and splits the response into messages."""
-
-    def __init__(self, call: KubeCall, connection: KubeConnection, versions: Versions) -> None:
-        self._call = call
-        self._request = request = call.request
-        self._connection = connection
-        self._versions = versions
-        self._scope = call.origin.tap.source
-        """A tap that is opened again has another source, so a run inherits no versions."""
-        self._encoding = ""
-        self._body = bytearray()
-        self._frames: Frames | None = None
-        self._initial = request.has("sendInitialEvents") and request.has("allowWatchBookmarks")
-        """The watch still delivers the present state. A bookmark ends that."""
-
-    def request(self, message: Message) -> None:
-        """Send the request. A watch is not compressed, so that the proxy can end it at an event."""
-        self._call.known = self._versions.before(self._scope, self._request)
-        http = self._request.http
-        left_out = OF_CONNECTION | ({"accept-encoding"} if self._request.verb == WATCH else set())
-        lines = ((name.decode(), text.decode("latin-1")) for name, text in http.header_lines)
-        self._connection.send(
-            self, http, [row for row in lines if row[0] not in left_out], http.body
-        )
-
-    def cancel(self) -> None:
-        """Cancel the call at the API server."""
-        self._connection.abandon(self)
-
-    def take_upgrade(self) -> None:
-        """The call is complete, and the connection goes on."""
-        self._call.response = Response(SWITCHING_PROTOCOLS)
-        self.outer.end(SUCCESS, "")
-
-    def take_head(self, status: int, headers: Headers) -> None:
-        """Pass the head on at once, unless the body is an object or an error."""
-        request, response = self._request, Response(status, headers)
-        self._call.response = response
-        self._encoding = encoding_of(response.header("content-type"))
-        if status >= 400:
-            return
-        if request.verb == WATCH and self._encoding:
-            self._frames = Frames(self._encoding)
-        is_object = self._encoding and request.verb != HTTP and request.http.method != "HEAD"
-        if request.is_stream or not is_object:
-            self._pass_piece(b"")
-
-    def take_data(self, data: bytes) -> None:
-        """Pass on the events that are complete, or a piece."""
-        if self._frames is not None:
-            for wire, is_whole in self._frames.feed(data):
-                event = self._event_in(wire) if is_whole else UNREAD
-                self.outer.response(Message.of(event, wire))
-        elif self._call.in_pieces and self._request.verb == WATCH:
-            self.outer.response(Message.of(UNREAD, data))
-        elif self._call.in_pieces:
-            self._pass_piece(data)
-        else:
-            self._body += data
-            if len(self._body) > READ_BYTES_MAX:
-                body, self._body = bytes(self._body), bytearray()
-                self._pass_piece(body)
-
-    def take_end(self) -> None:
-        """End the call."""
-        call, body = self._call, bytes(self._body)
-        if call.response.status >= 400:
-            call.response = call.response._replace(body=body)
-            self.outer.end(call.response.status, describe_error(self._request, call.response))
-            return
-        if not call.in_pieces:
-            self.outer.response(Message(body, self._read))
-        elif self._frames is not None and self._frames.rest:
-            self.outer.response(Message.of(UNREAD, bytes(self._frames.rest)))
-        self.outer.end(SUCCESS, "")
-
-    def _read(self, body: bytes) -> Summary | None:
-        gzipped = self._call.response.header("content-encoding") == "gzip"
-        found = read_body(self._encoding, body, is_list=self._request.is_for_list, gzipped=gzipped)
-        if found is not None:
-            self._versions.note(self._scope, self._request, found)
-        return found
-
-    def _pass_piece(self, piece: bytes) -> None:
-        self._call.in_pieces = True
-        self.outer.response(Message(piece))
-
-    def _event_in(self, frame: bytes) -> Event | None:
-        """Return the change or the error in a frame. Other events only pass."""
-        event = read_event(self._encoding, frame)
-        if event is None:
-            return UNREAD
-        self._versions.note(self._scope, self._request, event.object)
-        self._initial &= event.type == "ADDED"
-        is_change = event.type in CHANGES and not self._initial
-        return event if is_change or event.type == ERROR else None

@@ -24,7 +24,6 @@ from conclave.cluster.traffic.writes.kube import Content, content_of
 from conclave.cluster.traffic.writes.versions import Known, is_unchanged
 
 SUCCESS: Final = 0
-SWITCHING_PROTOCOLS: Final = 101
 UNREAD: Final = Event("", Summary())
 
 
@@ -39,6 +38,8 @@ class KubeCall(Call):
     """Set before the first message of the response, and before an error."""
     in_pieces: bool = False
     """The messages are parts of the body, and leave as they arrive."""
+    encoding: str = ""
+    """That of the response; "" = it is unknown, or the proxy cannot read it."""
     known: Known = field(default_factory=Known)
     _content: Content | None = None
 

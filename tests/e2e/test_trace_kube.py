@@ -13,6 +13,7 @@ from urllib.parse import urlsplit
 
 import pytest
 import yaml
+from wsproto.events import CloseConnection, Ping
 
 from conclave.cluster.host.trace_file import read_trace
 from conclave.cluster.model.trace import CONNECT, DISCONNECT, FROM_NOW, HTTP
@@ -22,6 +23,7 @@ from conclave.tools.kube.control_plane.programs import find
 from tests.support.control_plane import DEADLINE_S, PLACES, SEARCH_PATH, ControlPlane, needs
 from tests.support.live_cluster import running_cluster
 from tests.support.ports import free_block
+from tests.support.websocket_watch import SocketWatch
 
 pytestmark = [pytest.mark.e2e, needs("kubectl", APISERVER.program, SCHEDULER.program)]
 LONG_MS = 600_000.0
@@ -99,6 +101,12 @@ class App:
 
     def watch(self, version="", query="", **more):
         return self.send("GET", f"{self.maps}?watch=1&resourceVersion={version}{query}", **more)
+
+    def socket_watch(self, version, query="", **headers):
+        target = f"{self.maps}?watch=1&resourceVersion={version}{query}"
+        return SocketWatch(
+            self.connect().sock, target, Authorization=f"Bearer {self.token}", **headers
+        )
 
     def make(self, name, **content):
         """Create a ConfigMap without the proxy, and return its version."""
@@ -230,6 +238,7 @@ def test_large_and_compressed_lists_pass(app):
     large, compressed, both = app.records("list")
     assert both.response == f"({len(packed)} bytes compressed, not decoded)"
     assert "not decoded" in large.response
+    assert (large.undecoded, compressed.undecoded) == (True, False)
     assert compressed.response == f"2 items, more follow, version {compressed.revision}"
 
 
@@ -254,6 +263,7 @@ def test_logs_and_upgraded_connections_pass(app):
     assert app.until("get", f"pods/{app.name}/web/log").outcome == "ok"
     assert "fake nodes run no containers" in ran.stderr
     assert "101 Switching Protocols" in [each.response for each in app.records(HTTP)]
+    assert all(it.undecoded == it.response.startswith("101") for it in app.records(HTTP))
 
 
 def test_service_gets_its_own_kubeconfig_and_its_check_the_direct_one(app, plane, tmp_path):
@@ -274,7 +284,135 @@ def test_service_gets_its_own_kubeconfig_and_its_check_the_direct_one(app, plane
     assert kubeconfigs("chosen", "--env", "KUBECONFIG=/mine")[0] == Path("/mine")
 
 
+@pytest.mark.parametrize(
+    "accept",
+    [
+        JSON,
+        PROTOBUF,
+        f"{JSON};as=Table;v=v1;g=meta.k8s.io",
+        f"{PROTOBUF};as=PartialObjectMetadata;v=v1;g=meta.k8s.io",
+    ],
+    ids=["json", "protobuf", "table", "metadata"],
+)
+def test_only_a_patch_without_effect_is_unchanged(app, accept):
+    def patch(*finalizers):
+        document, merge = {"metadata": {"finalizers": finalizers}}, "application/merge-patch+json"
+        app.send("PATCH", f"{app.maps}/a", document, Content_Type=merge, Accept=accept).read()
+
+    app.create("a")
+    patch("example.com/disk")
+    patch("example.com/disk")
+    app.ask("DELETE", f"{app.maps}/a")
+    patch("example.com/disk")
+    patch()
+
+    assert app.direct.names(app.maps) == []
+    assert [each.unchanged for each in app.records("patch")] == [False, True, True, False]
+    assert len({each.content for each in app.records("patch")}) == 2
+
+
+def test_finalizing_a_namespace_is_a_change(app):
+    path = f"/api/v1/namespaces/{app.name}"
+    _, namespace = app.ask("DELETE", path)
+
+    app.ask("PUT", f"{path}/finalize", namespace | {"spec": {}})
+
+    assert (app.ask("GET", path)[0], app.until("update").unchanged) == (404, False)
+
+
+def test_objects_that_differ_only_in_their_names_have_one_digest(app):
+    for name, image in (("web", "v1"), ("other", "v1"), ("third", "v2")):
+        app.kubectl("create", "deployment", name, f"--image={image}")
+
+    first, second, third = app.records("create")
+
+    assert first.content == second.content != third.content
+    assert (first.group, first.undecoded) == ("apps", False)
+
+
+# Watches over a WebSocket.
+
+
+def test_socket_watch_has_the_records_of_a_watch(app):
+    watch = app.socket_watch(app.listed())
+    app.make("a", data={"large": "ä" * 200_000})
+    assert watch.take(2) == [101, ("ADDED", "a")]
+
+    watch.send(CloseConnection(1000))
+
+    assert (watch.next(), app.until("end").outcome) == (1000, "cancelled")
+    assert [each.verb for each in app.records()] == ["list", "watch", "event", "end"]
+
+
+@pytest.mark.parametrize(("fault", "status"), [("reject", 429), ("delay", 101), ("crash", 101)])
+def test_socket_watch_is_held_at_its_handshake(app, fault, status):
+    app.trap(fault, "watch")
+    watch = app.socket_watch(app.listed())
+    app.held()
+    assert app.records("watch")[0].outcome == "pending"
+    app.release()
+
+    assert watch.next() == status
+
+
+def test_pong_overtakes_a_held_event(app):
+    app.trap("delay", "event", "a")
+    watch = app.socket_watch(app.listed())
+    assert watch.next() == 101
+    app.make("a")
+    app.held()
+
+    watch.send(Ping())
+
+    assert watch.next() == "pong"
+    app.release()
+    assert watch.next() == ("ADDED", "a")
+
+
+def test_close_frame_waits_behind_a_held_event(app):
+    start = app.listed()
+    app.make("a")
+    app.trap("delay", "event", "a")
+    watch = app.socket_watch(start, "&timeoutSeconds=2")
+    app.held()
+    app.until(DISCONNECT)
+    app.release()
+
+    assert watch.take(3) == [101, ("ADDED", "a"), 1000]
+    assert app.until("end").outcome == "ok"
+
+
+@pytest.mark.parametrize("accept", [JSON, PROTOBUF])
+def test_gap_ends_a_socket_watch_and_expires_its_version(app, accept):
+    start = app.listed()
+    app.trap("gap", "event", "a")
+    watch = app.socket_watch(start, Accept=accept)
+    app.make("first")
+    assert (watch.take(2), watch.encoding) == ([101, ("ADDED", "first")], accept)
+    app.make("a")
+    app.held()
+    app.release()
+
+    resumed = app.socket_watch(start, Accept=accept)
+    assert resumed.next() == 101
+    for each in (watch, resumed):
+        assert each.take(2) == [("ERROR", 410), 1000]
+        assert each.encoding == accept
+    assert [each.injected for each in app.records("end")] == ["gap", "gap"]
+
+
 # Traps.
+
+
+def test_trap_for_changes_lets_a_dry_run_and_an_error_pass(app):
+    app.make("a")
+    app.trap("lost", "create", "*", changes=True, unlike=[])
+    assert app.create("a")[0] == 409
+    assert app.ask("POST", f"{app.maps}?dryRun=All", {"metadata": {"name": "b"}})[0] == 201
+
+    app.later(app.create, "c")
+
+    assert app.held() == f"configmaps/{app.name}/c"
 
 
 @pytest.mark.parametrize(("fault", "applied"), [("crash", ["a"]), ("delay", [])])
@@ -433,6 +571,8 @@ def test_tap_follows_the_api_server_to_another_port(app, plane, only_api_server)
         return False
 
     app.exits.enter_context(app.watch(app.listed()))
+    socket_watch = app.socket_watch("0")
+    assert socket_watch.next() == 101
     app.cluster.client.kill([APISERVER.name])
     end = app.until("end")
     plane.run("down")
@@ -442,6 +582,7 @@ def test_tap_follows_the_api_server_to_another_port(app, plane, only_api_server)
         plane.run("up", *only_api_server, "--fake-nodes", "0", "--port", str(free_block(1)))
 
     assert end.outcome == "broken"
+    assert [each.outcome for each in app.records("end")] == ["broken", "broken"]
     app.cluster.await_true(lambda: not is_refused(), "the tap listens")
     assert app.kubectl("create", "configmap", "a").returncode == 0
     assert app.until("create").outcome == "ok"

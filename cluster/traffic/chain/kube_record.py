@@ -25,6 +25,7 @@ from conclave.cluster.traffic.chain.record import NOT_SENT, WAS_LOST, Recorder
 from conclave.cluster.traffic.chain.traces import Exchange, Traces, now_ms
 from conclave.cluster.traffic.kube_call import SUCCESS, UNREAD, KubeCall
 from conclave.cluster.traffic.kubernetes.objects import ERROR, Event, Summary
+from conclave.cluster.traffic.kubernetes.status import SWITCHING_PROTOCOLS
 from conclave.transport.http1 import REASONS
 
 
@@ -72,7 +73,7 @@ class KubeRecording(Recorder):
             self._found = content
             self._bytes += len(message.wire or b"")
         elif self._exchange is not None:
-            self._finish(at_ms, "ok", response="started")
+            self._finish(at_ms, "ok", response="started", undecoded=self._is_undecoded())
         elif content is UNREAD:
             self._on_unread(at_ms)
         elif isinstance(content, Event) and content.type == ERROR:
@@ -96,6 +97,8 @@ class KubeRecording(Recorder):
         """Whether a part of a call that has succeeded was not read. A page has nothing to read."""
         if self._request.verb == HTTP:
             return "upgrade" in self._request.http.headers
+        if self._request.verb == WATCH:
+            return not self._call.encoding and self._call.response.status != SWITCHING_PROTOCOLS
         return self._call.content.undecoded or (self._found is None and self._bytes > 0)
 
     def _on_end(self, at_ms: float, outcome: Outcome, error: str) -> None:

@@ -8,7 +8,6 @@ END_WATCH   the watch gets an ERROR event with 410 Expired, and ends. The versio
 from __future__ import annotations
 
 from collections.abc import Iterable
-from functools import partial
 from typing import Final
 from uuid import uuid4
 
@@ -18,10 +17,11 @@ from conclave.cluster.traffic.chain.expiry import Expiry
 from conclave.cluster.traffic.chain.kube_describe import describe_error, describe_key
 from conclave.cluster.traffic.chain.trap import Hold, Trapper
 from conclave.cluster.traffic.kube_call import SUCCESS, KubeCall
-from conclave.cluster.traffic.kubernetes.objects import CHANGES, Event, encoding_of, read_event
+from conclave.cluster.traffic.kubernetes.objects import CHANGES, Event, read_event
 from conclave.cluster.traffic.kubernetes.request import LIST
 from conclave.cluster.traffic.kubernetes.status import (
     COMPACTED,
+    SWITCHING_PROTOCOLS,
     Response,
     audited,
     expired_event,
@@ -30,6 +30,7 @@ from conclave.cluster.traffic.kubernetes.status import (
     too_old,
     watch_head,
 )
+from conclave.cluster.traffic.kubernetes.websocket import framed, handshake
 
 HELD_BYTES_MAX: Final = 1 << 20
 """While more of a response is held, the proxy does not read from the API server."""
@@ -119,11 +120,17 @@ class KubeHold(Hold):
         self._ended, call.injected = True, self._trapper.fault
         self.inner.cancel()
         if not self._responses:
-            head = watch_head(self._request.accepted)
-            call.response, call.in_pieces = audited(self._request, head, str(uuid4())), True
+            call.encoding = self._request.accepted
+            call.response, call.in_pieces = self._watch_head(), True
             self.outer.response(Message(b""))
-        encoding = encoding_of(call.response.header("content-type"))
         text = COMPACTED if self._responses else too_old(self._newest, expiry.oldest)
-        frame = expired_event(encoding, text)
-        self.outer.response(Message(frame, partial(read_event, encoding)))
+        wire = event = expired_event(call.encoding, text)
+        if call.response.status == SWITCHING_PROTOCOLS:
+            wire = framed(call.encoding, event)
+        self.outer.response(Message.of(read_event(call.encoding, event), wire))
         self.outer.end(SUCCESS, "")
+
+    def _watch_head(self) -> Response:
+        if self._request.is_socket_watch:
+            return handshake(self._request.http)
+        return audited(self._request, watch_head(self._call.encoding), str(uuid4()))

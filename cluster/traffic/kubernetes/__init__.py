@@ -6,4 +6,5 @@ built_in   the groups that the API server itself stores
 frames     splits the response of a watch into its events
 request    the verb and the key of a request
 status     the errors that a trap injects
+websocket  the frames of a watch over a WebSocket
 """

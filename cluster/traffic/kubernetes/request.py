@@ -66,6 +66,11 @@ class ApiRequest:
         return self.verb == WATCH or self.subresource in STREAMS
 
     @property
+    def is_socket_watch(self) -> bool:
+        """Whether it is a watch that asks for a WebSocket."""
+        return self.verb == WATCH and self.http.headers.get("upgrade", "").lower() == "websocket"
+
+    @property
     def is_for_list(self) -> bool:
         """Whether the response is a list."""
         return self.verb in (LIST, "deletecollection")
@@ -130,7 +135,7 @@ def understand(http: Request) -> ApiRequest:
     parts = segments[start:]
     if watches := parts[:1] == [WATCH]:  # the deprecated form
         del parts[0]
-    if not parts or http.method not in VERBS or "upgrade" in http.headers:
+    if not parts or http.method not in VERBS:
         return request
     if len(parts) > 2 and parts[0] == "namespaces" and parts[2] not in OF_NAMESPACE:
         request.namespace, parts = parts[1], parts[2:]
@@ -142,7 +147,8 @@ def understand(http: Request) -> ApiRequest:
     elif request.verb == "create" and not request.name:
         sent = request.read_body()
         request.name = sent.name or sent.generate_name
-    return request
+    is_tunnel = "upgrade" in http.headers and not request.is_socket_watch
+    return ApiRequest(http, group=request.group) if is_tunnel else request
 
 
 def _joined(*parts: str) -> str:

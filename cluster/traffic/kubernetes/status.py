@@ -21,6 +21,7 @@ from conclave.cluster.traffic.kubernetes.objects import (
 from conclave.cluster.traffic.kubernetes.request import STREAMS, ApiRequest
 from conclave.transport.http1 import Headers
 
+SWITCHING_PROTOCOLS: Final = 101
 NO_CACHE: Final = ("Cache-Control", "no-cache, private")
 PLAIN_TEXT: Final = ("Content-Type", "text/plain; charset=utf-8")
 TIMEOUT: Final = Summary(

@@ -12,6 +12,8 @@ from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.host.trace_file import read_trace
 from conclave.cluster.model.errors import BadRequest, Conflict, NoSuchNode
 from conclave.cluster.model.service_settings import ServiceSettings
+from conclave.cluster.traffic.call import Message
+from conclave.cluster.traffic.writes.etcd import PUT, content_of
 from conclave.node.client.etcd_client import EtcdClient
 from conclave.node.proto import rpc
 from tests.cluster.traffic.test_connection import accepts, wait_until
@@ -122,6 +124,24 @@ def test_trap_needs_a_traced_service_and_a_possible_point(cluster, supervisor):
     for name in ("plain", "unknown", "n1", ""):
         with pytest.raises((NoSuchNode, BadRequest), match=r"service .* not found"):
             supervisor.set_trap(name, "put", "lost")
-    for wrong in ({"key": "k" * 5_000}, {"occurrence": 0}, {"reject_ms": -1}):
+    for wrong in (
+        {"key": "k" * 5_000},
+        {"occurrence": 0},
+        {"reject_ms": -1},
+        {"unlike": ["a"] * 1_001},
+    ):
         with pytest.raises(BadRequest):
             supervisor.set_trap("plain", "put", "lost", **wrong)
+
+
+def test_cluster_has_the_digest_key_of_its_launcher(supervisor):
+    opened, request = supervisor.open_trace("writer"), rpc.PutRequest(key=b"k", value=b"secret")
+    with EtcdClient(
+        opened["variables"]["CONCLAVE_ENDPOINTS"].split(","), timeout_s=DEADLINE_S
+    ) as client:
+        client.put(request)
+
+    supervisor.traces(["writer"])
+
+    (record,) = (each for each in read_trace(Path(opened["path"])) if each.verb == "put")
+    assert record.content == content_of(PUT, Message.of(request), b"k")
