@@ -22,7 +22,11 @@ class Watching(Check):
     def began(self, subject: Subject) -> None:
         subject.facts["cursors"] = {}
         subject.facts["published"] = subject.parts.hub.revision
-        subject.facts["history"] = subject.parts.machine
+        subject.facts["history"] = machine = subject.parts.machine
+        # A long change is written before it is published, and a crash can come between the two.
+        revision = machine.revision
+        if revision > 1 and revision not in self.ledger.events and not subject.on_disk.damaged:
+            self.ledger.events[revision] = list(machine.events(revision, revision + 1))
 
     def adopted(self, subject: Subject) -> None:
         subject.facts["published"] = subject.parts.hub.revision

@@ -83,7 +83,7 @@ def _record_row(row: Repeated, *, is_point: bool) -> Row:
     parts = (
         element("small", _text(record.service)),
         element("b", _text(f"{record.verb} {record.key}".rstrip())),
-        element("span", _text(summary(row)), class_="red" * (record.outcome != "ok")),
+        element("span", _text(summary(row)), class_="" if record.outcome == "ok" else "red"),
     )
     content = join(parts, " ")
     if is_point:
