@@ -86,6 +86,13 @@ def cluster_errors(what: str, *, writes: bool = False) -> Iterator[None]:
         raise _to_cluster_error(what, error, writes) from error
 
 
+def is_unanswered(error: BaseException | None) -> bool:
+    """Whether a request was sent, and its error does not say whether it had an effect."""
+    return isinstance(error, AnswerLost) or (
+        isinstance(error, CallFailed) and error.status in UNANSWERED
+    )
+
+
 def _to_cluster_error(what: str, error: ClientError, writes: bool) -> ClusterError:
     text = f"{what}: {error}"
     if isinstance(error, CallFailed) and error.status not in UNANSWERED:
@@ -95,7 +102,7 @@ def _to_cluster_error(what: str, error: ClientError, writes: bool) -> ClusterErr
             return ClusterError(text, hint=hint, data=data)
         kind = BadRequest if error.status == Status.INVALID_ARGUMENT else ClusterError
         return kind(text, data=data)
-    if writes and isinstance(error, CallFailed | AnswerLost):
+    if writes and is_unanswered(error):
         return OutcomeUnknown(
             f"{text}; it may or may not have been committed", hint="read the key to find out"
         )

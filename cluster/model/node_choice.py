@@ -18,21 +18,33 @@ def serving_first(status: StatusDocument, endpoints: Sequence[str]) -> list[str]
     return sorted(endpoints, key=lambda endpoint: obstacles.get(endpoint, ()))
 
 
+def is_electing(status: StatusDocument) -> bool:
+    """Whether a quorum is about to elect a leader. A write that a follower forwards to the old one
+    may be lost."""
+    able = {node["name"] for node in status["nodes"] if _reaches_quorum(status, node)}
+    return bool(able) and status["leader"] not in able and not status.get("external_members")
+
+
 def _obstacles(status: StatusDocument, node: NodeDocument) -> tuple[bool, ...]:
     """Return the reasons against a node, the strongest first."""
     cut = _cut_from(status, node["name"])
     names = {each["name"] for each in status["nodes"]}
-    voters = {each["name"] for each in status["nodes"] if each["role"] != "learner"}
     cut_from_clients = bool(cut - names)
-    in_minority = 2 * len(voters - cut) <= len(voters)
     return (
         node["state"] != "running",
         cut_from_clients,
-        in_minority,
+        not _reaches_quorum(status, node),
         node.get("health") == "unavailable",
         status["leader"] in cut,
         node.get("health") == "degraded",
     )
+
+
+def _reaches_quorum(status: StatusDocument, node: NodeDocument) -> bool:
+    voters = [each for each in status["nodes"] if each["role"] != "learner"]
+    running = {each["name"] for each in voters if each["state"] == "running"}
+    reached = running - _cut_from(status, node["name"])
+    return node["state"] == "running" and 2 * len(reached) > len(voters)
 
 
 def _cut_from(status: StatusDocument, name: str) -> set[str]:

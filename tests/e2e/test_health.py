@@ -320,3 +320,22 @@ def test_kv_avoids_a_node_that_cannot_serve(healthy: LiveCluster, fault: str) ->
 
     (pair,) = healthy.home.document("kv", "get", fault, "-c", healthy.name)["kvs"]
     assert pair["version"] == 1
+
+
+@on_every_engine
+def test_kv_put_waits_for_the_successor_of_a_leader_that_is_cut_off(healthy: LiveCluster) -> None:
+    healthy.client.partition([[healthy.leader]])
+
+    put = healthy.home("kv", "put", "a", "1", "--timeout", "20s", "-c", healthy.name)
+
+    assert (put.returncode, put.stderr) == (0, "")
+
+
+@on_own_engine
+def test_kv_put_without_a_response_says_that_its_outcome_is_unknown(healthy: LiveCluster) -> None:
+    healthy.client.pause(["all"])
+
+    put = healthy.home("kv", "put", "a", "1", "--timeout", "300ms", "-c", healthy.name)
+
+    assert put.returncode == 4
+    assert "may or may not have been committed" in put.stderr

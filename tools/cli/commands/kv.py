@@ -17,7 +17,12 @@ from conclave.tools.cli import kv_output
 from conclave.tools.cli.framework.command import Command, CommandGroup, option_group
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session, encode, pass_session, write_bytes
-from conclave.tools.cli.options.connection import argument_bytes, connected, connection_options
+from conclave.tools.cli.options.connection import (
+    argument_bytes,
+    connected,
+    connected_for_write,
+    connection_options,
+)
 from conclave.tools.terminal.view import kv_view
 
 if TYPE_CHECKING:
@@ -181,7 +186,7 @@ def put_command(session: Session, /, **options: Any) -> None:
         ignore_lease=options["ignore_lease"],
     )
     form = form_of(session, options)
-    with connected(session, options) as client:
+    with connected_for_write(session, options) as client:
         answer = client.put(request)
     if form not in ("", "simple"):
         write_bytes(kv_output.answer_bytes(answer, form, options["in_hex"]))
@@ -213,7 +218,7 @@ def del_command(session: Session, /, **options: Any) -> None:
     key, range_end = one_range(options)
     request = rpc.DeleteRangeRequest(key=key, range_end=range_end, prev_kv=options["prev_kv"])
     form = form_of(session, options)
-    with connected(session, options) as client:
+    with connected_for_write(session, options) as client:
         answer = client.delete_range(request)
     if form not in ("", "simple"):
         write_bytes(kv_output.answer_bytes(answer, form, options["in_hex"]))

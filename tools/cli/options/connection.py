@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from shlex import quote
@@ -10,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from conclave.cluster.model.errors import USER_NAME_EMPTY
-from conclave.cluster.model.node_choice import serving_first
+from conclave.cluster.model.node_choice import is_electing, serving_first
 from conclave.tools.cli.framework.chosen_cluster import connect
 from conclave.tools.cli.framework.command import option_group
 from conclave.tools.cli.framework.exit import Exit, Failure
@@ -27,6 +28,7 @@ DEADLINE_EXCEEDED = 4
 UNAVAILABLE = 14
 """gRPC status codes. They are defined here, because importing the codec would be slow."""
 LOGIN_MS = 5_000
+POLL_S = 0.05
 endpoints_option = click.option(
     "--endpoints",
     metavar="HOST:PORT,…",
@@ -71,6 +73,32 @@ def connected(session: Session, options: Mapping[str, Any]) -> Iterator[EtcdClie
             hint=status_command(options),
             data={"endpoints": endpoints},
         ) from error
+
+
+@contextmanager
+def connected_for_write(session: Session, options: Mapping[str, Any]) -> Iterator[EtcdClient]:
+    """As `connected`, after an election that is under way. A write is sent only once.
+
+    Raises:
+        Failure: a call failed. Its cause says if the write may have been applied.
+    """
+    from conclave.cluster.client.etcd_access import is_unanswered
+
+    end_s = time.monotonic() + options["timeout"] / 1_000
+    while (
+        not options["endpoints"]
+        and time.monotonic() < end_s
+        and is_electing(connect(session).status())
+    ):
+        time.sleep(POLL_S)
+    try:
+        with connected(session, options) as client:
+            yield client
+    except Failure as failure:
+        if is_unanswered(failure.__cause__):
+            unknown = "the write may or may not have been committed"
+            failure.cause = "; ".join(filter(None, (failure.cause, unknown)))
+        raise
 
 
 def status_command(options: Mapping[str, Any]) -> str:
