@@ -14,6 +14,7 @@ from typing import Annotated, Any, TypeVar
 
 import msgspec
 
+from conclave.cluster.model.digest import DIGEST_LENGTH_MAX
 from conclave.cluster.model.document import (
     DiskFailure,
     FailpointAction,
@@ -25,7 +26,6 @@ from conclave.cluster.model.errors import BadRequest
 from conclave.cluster.model.point import TrapFault
 from conclave.cluster.model.selector import SELECTORS_MAX
 from conclave.cluster.model.service_settings import ServiceSettings
-from conclave.cluster.model.trace import DIGEST_LENGTH
 from conclave.cluster.settings.config import NODES_MAX
 
 MILLISECONDS_MAX = 2**31 - 1
@@ -35,7 +35,7 @@ Period = Annotated[float, msgspec.Meta(ge=0, le=MILLISECONDS_MAX)]
 """Milliseconds, possibly fractional."""
 Share = Annotated[float, msgspec.Meta(ge=0, le=1)]
 Count = Annotated[int, msgspec.Meta(ge=0, le=2**53)]
-Digest = Annotated[str, msgspec.Meta(max_length=DIGEST_LENGTH, pattern="^[0-9a-f]*$")]
+Digest = Annotated[str, msgspec.Meta(max_length=DIGEST_LENGTH_MAX, pattern="^[0-9a-f*-]*$")]
 Group = Annotated[tuple[str, ...], msgspec.Meta(max_length=SELECTORS_MAX)]
 
 
@@ -351,7 +351,8 @@ class SetTrap(Params, frozen=True):
     reject_ms: Period = 0.0
     """With `reject`: identical requests from that replica fail for this long after the release."""
     content: Digest = ""
-    """Count only writes with this digest, which is the `content` of their records in a trace."""
+    """Count only writes with this digest, which is the `content` of their records in a trace.
+    `*` matches any part between dashes."""
     unlike: Annotated[tuple[Digest, ...], msgspec.Meta(max_length=1_000)] | None = None
     """Count only writes whose digest is not in this list, and was not counted before."""
     changes: bool = False

@@ -6,6 +6,7 @@ from msgspec.structs import replace
 
 from conclave.cluster.management.commands import Commands, Result
 from conclave.cluster.management.params import CloseTrace, OpenTrace, Params, SetTrap, Traces
+from conclave.cluster.model.digest import whole_hash
 from conclave.cluster.model.errors import BadRequest, Conflict, NoSuchNode
 from conclave.cluster.model.names import NAME, NODE_NAME
 from conclave.cluster.model.point import Point, Trap
@@ -76,7 +77,7 @@ class TraceCommands:
             fault=params.fault,
             reject_ms=params.reject_ms,
             content=params.content,
-            unlike=params.unlike,
+            unlike=params.unlike and tuple(map(whole_hash, params.unlike)),
             changes=params.changes,
         )
         await self._taps.set_trap(trap)

@@ -95,7 +95,7 @@ class Trap(msgspec.Struct, frozen=True, kw_only=True):
     """After the release of `reject`, equal requests are rejected for this long."""
     released: bool = False
     content: str = ""
-    """Only requests with this digest count; "" = any."""
+    """Only requests whose digest fits this pattern count; "" = any."""
     unlike: tuple[str, ...] | None = None
     """Only requests with other digests count, and each digest counts once."""
     changes: bool = False

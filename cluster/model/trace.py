@@ -47,8 +47,6 @@ FROM_NOW: Final = "from now"
 """In the request of a watch that has no start revision, or no resourceVersion to resume from."""
 CUT: Final = "…"
 """Follows a value or a key that is cut short."""
-DIGEST_LENGTH: Final = 12
-"""The hex digits of `Record.content`."""
 
 
 class Record(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False):

@@ -146,7 +146,7 @@ def test_crash_before_a_write_leaves_it_out(perform):
 
 
 def test_lost_write_is_applied_and_its_step_is_repeated(perform):
-    run = perform("lost at app put a", server(), {"exec": ask("put:a")})
+    run = perform("lost at app put a", server(), {"exec": ask("put:a")}, fail_on="exit code 2")
 
     lost, again = requests(run, "put")
     assert (run.symptom, [it.step for it in run.retries], lost.injected) == (None, [1], "lost")

@@ -15,6 +15,7 @@ from conclave.tools.explore.plan.choice import Choice
 from conclave.tools.explore.plan.coverage import requests_of
 from conclave.tools.explore.plan.planned_run import PlannedRun
 from conclave.tools.explore.plan.points import Points
+from conclave.tools.explore.records import unreadable_connections
 from conclave.tools.explore.result import Retry, RunResult
 from conclave.tools.explore.run.backend import Backend
 from conclave.tools.explore.view.text import LISTED_MAX, counted, first_few
@@ -83,9 +84,9 @@ class Notes:
 
     def take(self, planned: PlannedRun | None, run: RunResult) -> None:
         """Take any run. Of those with the same fault, the first one counts."""
-        for record in run.records:
-            if record.undecoded or record.verb == DROPPED:
-                self._unread.setdefault((record.service, record.verb), record)
+        unread = [each for each in run.records if each.undecoded or each.verb == DROPPED]
+        for record in unread if planned else (*unread, *unreadable_connections(run.records)):
+            self._unread.setdefault((record.service, record.verb), record)
         for name, length_ms in () if planned else run.two_leaders_ms.items():
             self._clean_two_leaders_ms[name] = max(self._clean_two_leaders_ms[name], length_ms)
         if run.injection is None or planned in self._taken:
@@ -130,7 +131,9 @@ class Notes:
             if verb == DROPPED:
                 yield f"the trace of {name} is incomplete, and may lack points: {record.response}"
             else:
-                example = " ".join(filter(None, (verb, record.key, record.request)))
+                example = " ".join(
+                    filter(None, (verb, record.key, record.request or record.response))
+                )
                 yield f"traffic of {name} could not be decoded, so it may lack points: {example}"
 
     def _of_leaders(self) -> Iterator[str]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections import defaultdict
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from typing import Final, TypeVar
 
 from conclave.cluster.model.trace import (
@@ -82,6 +82,19 @@ def is_routine(record: Record) -> bool:
         return record.verb in ROUTINE
     is_plain = record.verb == HTTP or (record.verb == END and record.outcome != "error")
     return is_plain or record.verb in ROUTINE or is_lease(record) or is_event_object(record)
+
+
+def unreadable_connections(records: Sequence[Record]) -> list[Record]:
+    """Return the connections to etcd that have sent bytes, but no request. The proxy takes each
+    unknown protocol for HTTP."""
+    used = {it.connection for it in records if it.verb not in (CONNECT, DISCONNECT)}
+    closed = {it.connection for it in records if it.verb == DISCONNECT or it.outcome == "error"}
+    unread = closed - used
+    return [
+        it
+        for it in records
+        if (it.verb, it.protocol) == (CONNECT, HTTP) and it.connection in unread
+    ]
 
 
 def grouped(

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from conclave.cluster.model.digest import digest_fits, whole_hash
 from conclave.cluster.model.point import Trap
 
 DIGESTS_MAX: Final = 100_000
@@ -16,7 +17,7 @@ class Count:
     def __init__(self, trap: Trap) -> None:
         self._trap = trap
         self._left = trap.point.occurrence
-        self._excluded = set(trap.unlike or ())
+        self._excluded = set(map(whole_hash, trap.unlike or ()))
 
     @property
     def is_complete(self) -> bool:
@@ -25,15 +26,19 @@ class Count:
 
     def add(self, content: str) -> bool:
         """Count a request with the point's verb and key. False = its digest does not count."""
-        if self.is_complete or content in self._excluded or self._trap.content not in ("", content):
+        if (
+            self.is_complete
+            or whole_hash(content) in self._excluded
+            or not digest_fits(content, self._trap.content)
+        ):
             return False
         self._left -= 1
         if self._trap.unlike is not None and len(self._excluded) < DIGESTS_MAX:
-            self._excluded.add(content)
+            self._excluded.add(whole_hash(content))
         return True
 
     def take_back(self, content: str) -> None:
         """Undo `add` for a request that has changed nothing."""
         if not self.is_complete:
             self._left += 1
-            self._excluded.discard(content)
+            self._excluded.discard(whole_hash(content))

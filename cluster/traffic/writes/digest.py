@@ -9,13 +9,15 @@ from __future__ import annotations
 
 import re
 import time
+from contextlib import suppress
+from datetime import UTC, date, datetime
 from hashlib import blake2b
 from typing import Any, Final
 
 import msgspec
 
 from conclave.cluster.host.digest_key import digest_key
-from conclave.cluster.model.trace import DIGEST_LENGTH
+from conclave.cluster.model.digest import GROUP_BYTES, GROUPS, SEPARATOR, WHOLE_BYTES
 
 STEPS_MAX: Final = 30_000
 """The work for one write. A step is one value or field, and takes a few microseconds."""
@@ -35,6 +37,9 @@ RFC_3339: Final = re.compile(
 EPOCH: Final = re.compile(rb"(?<!\d)(\d{10})(?:\d{3}){0,3}(?:\.\d+)?(?!\d)")
 """Seconds, milliseconds, microseconds or nanoseconds since 1970."""
 HEX_AS_ZERO: Final = bytes.maketrans(b"123456789abcdefABCDEF", b"0" * 21)
+WORDS_ONLY: Final = re.sub(rb"[^\w+/.-]", b" ", bytes(range(256)))
+"""Turns all other bytes into blanks. A number or a random token stays one word."""
+NEAR_DAYS: Final = 2
 
 _decode_json: Final = msgspec.json.Decoder(float_hook=msgspec.Raw).decode
 _encode_sorted: Final = msgspec.json.Encoder(order="sorted").encode
@@ -45,9 +50,12 @@ class TooComplex(Exception):
 
 
 def digest(*parts: object) -> str:
-    """Return the keyed hash of numbers, strings, bytes and lists of them."""
+    """Return the digest (`cluster.model.digest`) of numbers, strings, bytes and lists of them."""
     wire = msgspec.msgpack.encode(parts)
-    return blake2b(wire, key=digest_key(), digest_size=DIGEST_LENGTH // 2).hexdigest()
+    words, key = wire[:END_BYTES].translate(WORDS_ONLY).split(), digest_key()
+    groups = (b" ".join(words[first::GROUPS]) for first in range(min(len(words), GROUPS)))
+    hashes = [blake2b(each, key=key, digest_size=GROUP_BYTES).hexdigest() for each in groups]
+    return SEPARATOR.join([blake2b(wire, key=key, digest_size=WHOLE_BYTES).hexdigest(), *hashes])
 
 
 def is_recent(seconds: int) -> bool:
@@ -56,9 +64,14 @@ def is_recent(seconds: int) -> bool:
 
 
 class Normalizer:
-    """Replaces UUIDs, timestamps and `names` in one write. Each method may raise `TooComplex`."""
+    """Replaces UUIDs, timestamps and `names` in one write. Each method may raise `TooComplex`.
 
-    def __init__(self, *names: bytes) -> None:
+    Args:
+        server_adds_ids: False = UUIDs and times on other days are the program's data, and stay.
+    """
+
+    def __init__(self, *names: bytes, server_adds_ids: bool = True) -> None:
+        self._server_adds_ids = server_adds_ids
         self._names = names
         self._steps = 0
 
@@ -97,10 +110,12 @@ class Normalizer:
             )
             return head + text[END_BYTES:-END_BYTES] + tail
         self.spend(len(text) // STEP_BYTES)
-        normal = _without_generated(text)
+        normal = self._without_generated(text)
         for number, name in enumerate((*self._names, *more_names)):
             if 0 < len(name) <= NAME_BYTES_MAX and name in text:
-                normal = self._replace_word(normal, _without_generated(name), b"\0NAME%d" % number)
+                normal = self._replace_word(
+                    normal, self._without_generated(name), b"\0NAME%d" % number
+                )
         return normal
 
     def _replace_word(self, text: bytes, word: bytes, placeholder: bytes) -> bytes:
@@ -113,12 +128,21 @@ class Normalizer:
             parts += word if is_inside else placeholder, after
         return b"".join(parts)
 
+    def _without_generated(self, text: bytes) -> bytes:
+        shape = text.translate(HEX_AS_ZERO)  # much faster than the expressions
+        if b"0000-00" in shape and self._server_adds_ids:
+            text = RFC_3339.sub(b"\0TIME\0", UUID.sub(b"\0UUID\0", text))
+        elif b"0000-00" in shape:
+            text = RFC_3339.sub(_without_near_time, text)
+        return EPOCH.sub(_without_epoch, text) if b"0000000000" in shape else text
 
-def _without_generated(text: bytes) -> bytes:
-    shape = text.translate(HEX_AS_ZERO)  # much faster than the expressions
-    if b"0000-00" in shape:
-        text = RFC_3339.sub(b"\0TIME\0", UUID.sub(b"\0UUID\0", text))
-    return EPOCH.sub(_without_epoch, text) if b"0000000000" in shape else text
+
+def _without_near_time(found: re.Match[bytes]) -> bytes:
+    with suppress(ValueError):
+        day = date.fromisoformat(found[0][:10].decode())
+        if abs((day - datetime.now(UTC).date()).days) <= NEAR_DAYS:
+            return b"\0TIME\0"
+    return found[0]
 
 
 def _without_epoch(number: re.Match[bytes]) -> bytes:

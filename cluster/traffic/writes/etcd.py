@@ -21,7 +21,9 @@ def content_of(method: str, request: Message, key: bytes) -> str:
         return ""
     if request.content is not None:
         with suppress(TooComplex):
-            return digest(method, _fields(request.content, key, Normalizer(key)))
+            return digest(
+                method, _fields(request.content, key, Normalizer(key, server_adds_ids=False))
+            )
         return digest(method, request.content.SerializeToString())
     return digest(method, bytes(request.wire)) if request.wire else ""
 

@@ -38,6 +38,7 @@ def of_kube(*arguments):
 def test_different_writes_to_etcd_have_different_digests():
     values = ["v=1", "v=2", "1073741824", "1073741825", '{"generation":1}', '{"generation":2}']
     for digit in "12":
+        values += [f"201{digit}-01-01T00:00:00Z", str(uuid4())]
         values += ["x" * 500_000 + digit + "x" * 500_000, "[" * 20_000 + digit]
         values += [f"[0.1000000000000000000{digit}]", f"[{'0,' * 50_000}{digit}]"]
 
@@ -53,9 +54,9 @@ def test_write_to_etcd_has_the_same_digest_in_each_run():
             NOW + number,
             (NOW + number) * 1000,
             NOW + number / 7,
-            f"203{number}-01-01T00:00:00Z",
+            time.strftime("%FT%TZ", time.gmtime(NOW + number)),
         ]
-        fields = [("key", key), ("id", str(uuid4())), ("times", times), ("lease", f"{lease:x}")]
+        fields = [("key", key), ("times", times), ("lease", f"{lease:x}")]
         value = json.dumps(dict(fields[number:] + fields[:number]))
         return of_txn(value, key.encode(), lease, revision=number)
 

@@ -91,6 +91,17 @@ def test_interrupted_search_keeps_what_it_has_found(search_of, runs_max, first, 
         ({"two_leaders_ms": {"app": 800}}, "'budget: {two_leaders_max: 0ms}'"),
         ({"records": [record(6, "http", "/exec", undecoded=True)]}, "could not be decoded"),
         ({"clean": {"records": [PUT, record(6, "dropped")]}}, "the trace of app is incomplete"),
+        (
+            {
+                "clean": {
+                    "records": [
+                        PUT,
+                        record(6, "connect", protocol="http", connection=2, outcome="error"),
+                    ]
+                }
+            },
+            "could not be decoded",
+        ),
         ({"choice": Choice(faults=["lost", "gap"])}, "no run has the fault 'gap'"),
         (
             {"choice": Choice(faults=["lost"], only=[read_name("delay at app put a")])},

@@ -7,11 +7,12 @@ a reason (`coverage`).
 
 from __future__ import annotations
 
-from collections import Counter, defaultdict
+import re
+from collections import defaultdict
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from math import inf
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
@@ -38,6 +39,9 @@ from conclave.tools.explore.records import (
     without_numbers,
 )
 from conclave.tools.explore.result import RunResult
+
+DELETED: Final = re.compile(r"\bdeleted [1-9]")
+"""In the response of a transaction."""
 
 
 class SeenPoint(NamedTuple):
@@ -149,14 +153,15 @@ def _write_rows(
 ) -> dict[Point, Row]:
     """Name each write by its number if that is reliable, and else by its step. Both names are added
     to `points.writes`."""
-    writes, named, in_step = Writes(fitting, runs), set(own), Counter[int]()
+    writes, named = Writes(fitting, runs), set(own)
+    own_rows = [each for each in writes.rows() if each[0] in named]
+    places = writes.places(own_rows)
     numbers = {it: number for each in fitting for number, it in enumerate(each, 1)}
     first_idle = min((number for it, number in numbers.items() if is_idle(it)), default=inf)
     rows = dict[Point, Row]()
-    for row in (each for each in writes.rows() if each[0] in named):
-        step, number = runs[0].action_at(row[0].time_ms), numbers[row[0]]
-        in_step[step] += 1
-        name = replace(point, step=step, occurrence=in_step[step])
+    for row in own_rows:
+        (step, in_step), number = places[row], numbers[row[0]]
+        name = replace(point, step=step, occurrence=in_step)
         points.writes[name] = writes, row
         if all(numbers[each] == number for each in row):
             by_number = replace(point, occurrence=number)
@@ -209,9 +214,11 @@ def _new_writes(run: RunResult) -> Iterator[Record]:
     """Yield the changes that do not repeat the last change of their key. The API server stores no
     repetition, so each of its changes has something new, if only a timestamp."""
     last = dict[tuple[str, str], tuple[str, str]]()
-    for record in filter(is_change, run.records):
+    for record in (it for it in run.records if is_change(it) or it.verb == "revoke"):
+        if record.verb in ("delete", "revoke") or DELETED.search(record.response):
+            last.clear()  # it may have removed any key
         key, write = (record.group, record.key), (record.verb, record.content)
-        if last.get(key) != write or resource_of(record):
+        if is_change(record) and (last.get(key) != write or resource_of(record)):
             yield record
         last[key] = write
 

@@ -12,6 +12,7 @@ from threading import Event, Lock, Thread
 
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.client.contents import advance
+from conclave.cluster.model.digest import whole_hash
 from conclave.cluster.model.errors import ClusterError
 from conclave.tools.explore.faults.table import FAULTS
 from conclave.tools.explore.plan.planned_run import PlannedRun, is_heartbeat
@@ -129,7 +130,8 @@ class FaultInjector:
         """The contents that the point's keys have had in this run."""
         owners = self._backend.scenario.owners
         earlier = occurrences(self._planned.point, self._trace.records(), owners)
-        return list(dict.fromkeys(it.content for it in earlier if is_change(it)))[-CONTENTS_MAX:]
+        hashes = dict.fromkeys(whole_hash(it.content) for it in earlier if is_change(it))
+        return list(hashes)[-CONTENTS_MAX:]
 
     def _spawn(self, work: Callable[[], None]) -> None:
         def run() -> None:

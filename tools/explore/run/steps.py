@@ -6,6 +6,7 @@ step that fails before the fault is not, nor is one that hangs or prints a text 
 
 from __future__ import annotations
 
+import re
 import time
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -142,8 +143,9 @@ class Steps:
         )
 
     def _is_final(self, step: Step, error: ExecFailed) -> bool:
-        """Whether the user has declared this output a wrong result."""
-        return is_action(step) and any(it in error.message for it in self._scenario.drill.fail_on)
+        """Whether `fail_on` has this output. `code 3` does not match `code 30`."""
+        patterns = (rf"{re.escape(it)}(?!(?<=\d)\d)" for it in self._scenario.drill.fail_on)
+        return is_action(step) and any(re.search(it, error.message) for it in patterns)
 
     def _note_retry(self, retry: Retry) -> None:
         known = [it for it in self._result.retries if it.step == retry.step]

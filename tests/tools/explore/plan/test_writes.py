@@ -4,7 +4,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from conclave.cluster.model.digest import digest_fits
 from conclave.cluster.model.trace import KUBERNETES
+from conclave.cluster.traffic.writes.digest import digest
 from conclave.tools.explore.plan.coverage import CONTENTS_IN_STEP_MAX
 from conclave.tools.explore.plan.planned_run import read_name
 from conclave.tools.explore.plan.points import find_points
@@ -12,13 +14,14 @@ from conclave.tools.explore.plan.writes import WriteMatch
 from tests.tools.explore.recorded import record, run_of
 
 KINDS = {
+    "?": {"outcome": "error", "response": "404 NotFound"},
     "=": {"unchanged": True},
     "!": {"outcome": "error", "response": "409 Conflict: the object has been modified"},
 }
 
 
 def run(script):
-    """A word is the content of an update. `=` changes nothing, `!` conflicts, `|` begins a step."""
+    """A word is the content of an update. A sign before it is in `KINDS`. `|` begins a step."""
     words = list(enumerate(script.split()))
     updates = (
         record(
@@ -26,7 +29,7 @@ def run(script):
             "update",
             "pods/a",
             protocol=KUBERNETES,
-            content=word.lstrip("=!"),
+            content=word.lstrip("=!?"),
             **KINDS.get(word[0], {}),
         )
         for at, word in words
@@ -113,6 +116,34 @@ def test_put_is_a_repetition_only_if_its_key_has_that_value(contents, expected):
     clean = run_of(record(at, "put", "k", content=each) for at, each in enumerate(contents))
 
     assert left_out(find_points([clean], {"app": "app"}, str)) == expected
+
+
+def test_write_with_a_random_field_is_known_by_its_other_fields():
+    def content(phase, token):
+        return digest(f'{{"id":"{token}","phase":"{phase}"}}')
+
+    def script(waits):
+        return " ".join(
+            [*(content("wait", f"{waits}.{n}") for n in range(waits)), content("done", waits)]
+        )
+
+    found = match("in step 0 #2", script(2), script(3), script(4))
+
+    assert found.occurrence == 1
+    assert digest_fits(content("done", "new"), found.content)
+    assert not digest_fits(content("wait", "new"), found.content)
+
+
+@pytest.mark.parametrize("script", ["| a b", "| a a a b", "| ?b ?b a b"])
+def test_name_does_not_count_repeated_and_failed_writes(script):
+    assert match("in step 1 #2", script) == WriteMatch(1, content="b")
+
+
+def test_put_after_the_deletion_of_its_prefix_is_not_a_repetition():
+    requests = [("put", "q/a"), ("delete", "q/")] * 5
+    clean = run_of(record(at, *each, content=each[0]) for at, each in enumerate(requests))
+
+    assert len(find_points([clean], {"app": "app"}, str).seen) == len(requests)
 
 
 @pytest.mark.parametrize("resource", ["events", "leases"])
