@@ -201,7 +201,9 @@ class Connection(asyncio.Protocol):
         if origin.protocol == KUBERNETES:
             self._calls = KubeConnection(origin, chain, member, str(address), self)
         elif origin.protocol == "grpc":
-            client = GrpcClient(str(address), secure=address.secure, limits=FROM_MEMBER)
+            client = GrpcClient(
+                str(address), secure=address.secure, limits=FROM_MEMBER, reports_frames=True
+            )
             self._calls = GrpcConnection(origin, chain, member, client, self)
         else:
             api_only = chain.guard is not None or self._is_guest

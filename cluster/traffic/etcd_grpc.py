@@ -4,7 +4,8 @@ The service has to notice a paused or cut-off member as it would without the pro
 sends nothing before the member has greeted it, and the member acknowledges the service's pings.
 
 Flow control is per stream: while one side does not read a stream, the other gets no new window for
-it.
+it. The member gets the service's windows (`grpc_windows`). Clients size their windows by the bytes
+that arrive, so a response passes frame by frame unless a stage may hold or change it.
 """
 
 from __future__ import annotations
@@ -26,7 +27,9 @@ from conclave.cluster.traffic.call import (
     Stage,
     name_of,
 )
+from conclave.cluster.traffic.chain.record import Recorder
 from conclave.cluster.traffic.chain.stages import Chain
+from conclave.cluster.traffic.grpc_windows import Windows
 from conclave.node.api.call import requires_leader
 from conclave.node.api.connection import HEADER_FRAMES_MAX, HEADERS_BYTES_MAX
 from conclave.transport.errors import TransportError
@@ -49,7 +52,9 @@ from conclave.transport.grpc import (
     UnaryReply,
 )
 from conclave.transport.grpc.message import Compressed, inflate
+from conclave.transport.http2.event import DataReceived, StreamReset, WindowGrown
 from conclave.transport.http2.limits import ANY_STREAMS, Limits
+from conclave.transport.http2.sender import INITIAL_WINDOW
 
 REQUEST_BYTES_MAX: Final = 64 << 20
 """Far above etcd's usual limit, so that the member is the one to refuse a large request."""
@@ -62,10 +67,11 @@ FROM_SERVICE: Final = Limits(
     header_frames_max=HEADER_FRAMES_MAX,
     send_buffer_bytes_max=1 << 30,
 )
-FROM_MEMBER: Final = Limits(stream_window_bytes=16 << 20, connection_window_bytes=64 << 20)
-"""Link faults lie between the proxy and the member, so a window limits the bytes per round trip. It
-is also what a stream that the service does not read can cost, besides one message. The windows of
-grpc-go grow to the same size."""
+FROM_MEMBER: Final = Limits(
+    stream_window_bytes=INITIAL_WINDOW,
+    connection_window_bytes=INITIAL_WINDOW,
+    refills_windows=False,
+)
 
 
 class GrpcConnection(asyncio.Protocol):
@@ -90,7 +96,9 @@ class GrpcConnection(asyncio.Protocol):
             limits=FROM_SERVICE,
             acknowledges_pings=False,
             inflates_unary=chain.guard is not None,  # a target gets only what the stages have seen
+            reports_windows=True,
         )
+        self.windows = Windows(self.server.http2, client.http2)
         self.of_service: dict[int, ServiceEnd] = {}
         """The open calls, by their ID on the service's connection."""
         self.of_member: dict[int, MemberEnd] = {}
@@ -98,7 +106,7 @@ class GrpcConnection(asyncio.Protocol):
         self._service_has_sent = False
         """Until then, its TLS handshake may still go on."""
         self._member_has_sent = False
-        """The member has sent a message or a status since the last ping."""
+        """The member has sent data or a status since the last ping."""
         self._closing = False
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
@@ -120,7 +128,10 @@ class GrpcConnection(asyncio.Protocol):
     def member_sent(self, data: bytes) -> None:
         """Pass responses on."""
         for event in self.client.receive(data, time.monotonic()):
-            self._on_response(event)
+            if isinstance(event, (DataReceived, StreamReset)):
+                self._on_frame(event)
+            else:
+                self._on_response(event)
         if not self._greeted and self.client.streams_max is not None:
             self.server.announce_streams_max(self.client.streams_max)
         self._greeted = True
@@ -155,7 +166,9 @@ class GrpcConnection(asyncio.Protocol):
             case CallCancelled() if call:
                 call.cancel()
             case Drained() if call:
-                self.client.hold(call.other.id, held=False)
+                call.other.note_window()
+            case WindowGrown(stream_id) if stream_id in self.of_service:
+                self.of_service[stream_id].other.note_window()
             case PingReceived():
                 self._on_ping(event)
 
@@ -166,6 +179,7 @@ class GrpcConnection(asyncio.Protocol):
             self.server.acknowledge(ping.payload)
         else:
             self._member_has_sent = False
+            self.windows.update()  # the data that this releases counts towards the measurement
             self.client.ping(ping.payload)
 
     def _begin(self, head: UnaryCall | CallStarted) -> ServiceEnd:
@@ -175,9 +189,19 @@ class GrpcConnection(asyncio.Protocol):
         member = MemberEnd(self, method, head)
         service = self.of_service[head.call_id] = ServiceEnd(self, method, head.call_id, member)
         self._chain.begin(call, service, member)
+        member.buffers = not _only_records(service, member)
         if not method.unary:  # safe before the stages have seen a request: etcd acts on messages
             member.start()
         return service
+
+    def _on_frame(self, frame: DataReceived | StreamReset) -> None:
+        if (call := self.of_member.get(frame.stream_id)) is None:
+            return
+        if isinstance(frame, DataReceived):
+            self._member_has_sent = True
+            call.take_data(frame.data)
+        elif call.has_forwarded:  # a status must not follow a part of a message
+            self.server.reset(call.service_id, frame.error_code)
 
     def _on_response(self, event: ClientEvent) -> None:
         call = self.of_member.get(getattr(event, "call_id", 0))
@@ -187,7 +211,6 @@ class GrpcConnection(asyncio.Protocol):
                 call.take(event.message)
                 call.end(Status.OK, "")
             case MessageReceived() if call:
-                self._member_has_sent = True
                 call.take(event.message)
             case CallEnded() if call:
                 self._member_has_sent = True
@@ -204,6 +227,7 @@ class GrpcConnection(asyncio.Protocol):
 
     def flush(self) -> None:
         """Write what waits for either side."""
+        self.windows.update()
         if (data := self.client.data_to_send()) and not self._member.is_closing():
             self._member.write(data)
         ended = self.server.closed or self.client.closed
@@ -246,13 +270,12 @@ class ServiceEnd(Stage):
 
     def response(self, message: Message) -> None:
         """The response of a unary call leaves together with its status."""
+        if self.other.has_forwarded:
+            return
         if self._method.unary:
             self._reply = message.encoded()
-            return
-        server = self._connection.server
-        server.send(self._id, message.encoded())
-        if server.buffered(self._id):
-            self._connection.client.hold(self.other.id, held=True)
+        else:
+            self._connection.server.send(self._id, message.encoded())
 
     def end(self, status: int, text: str) -> None:
         """A broken call gets no status, because its connection ends."""
@@ -279,6 +302,10 @@ class MemberEnd(Stage):
         self.service_id = head.call_id
         self.id = 0
         """0 = the stream is not open."""
+        self.buffers = True
+        """A stage may hold or change a response, so only complete messages pass."""
+        self.has_forwarded = False
+        """The service has got the bytes of each response before the stages see it."""
 
     def start(self, request: bytes | None = None) -> None:
         """Open the stream. If the member accepts none now, the service's client tries again."""
@@ -294,6 +321,14 @@ class MemberEnd(Stage):
             self.outer.end(Status.UNAVAILABLE, "the member is not accepting new calls")
         else:
             self._connection.of_member[self.id] = self
+            self.note_window()  # it may have grown before the request was complete
+
+    def note_window(self) -> None:
+        """Have the stream's window updated at the next flush."""
+        connection = self._connection
+        if self.id in connection.of_member:
+            missing_bytes = connection.client.missing(self.id) if self.buffers else 0
+            connection.windows.note(self.id, self.service_id, missing_bytes)
 
     def request(self, message: Message) -> None:
         """Send a message."""
@@ -313,7 +348,15 @@ class MemberEnd(Stage):
     def cancel(self) -> None:
         """Cancel the call at the member."""
         self._connection.of_member.pop(self.id, None)
+        self._connection.windows.forget(self.id)
         self._connection.client.cancel(self.id)
+
+    def take_data(self, data: bytes) -> None:
+        """Pass on bytes of the member, unless the stages need the complete message first."""
+        if not self.buffers:
+            self.has_forwarded = True
+            self._connection.server.forward(self.service_id, data)
+        self.note_window()
 
     def take(self, wire: bytes) -> None:
         """Pass on a message of the member."""
@@ -322,8 +365,14 @@ class MemberEnd(Stage):
 
     def end(self, status: int, text: str) -> None:
         """A stage may have ended the call at its response."""
+        self._connection.windows.forget(self.id)
         if self._connection.of_member.pop(self.id, None) is not None:
             self.outer.end(status, text)
+
+
+def _only_records(service: ServiceEnd, member: MemberEnd) -> bool:
+    first = service.inner
+    return (first.inner if isinstance(first, Recorder) else first) is member
 
 
 def _decode_compressed(kind: Any, wire: bytes) -> Any:

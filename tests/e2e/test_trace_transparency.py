@@ -25,9 +25,11 @@ from conclave.node.api.json_message import encode
 from conclave.node.api.wrong_answers import ERRORS
 from conclave.node.client.connection import Address
 from conclave.node.proto import rpc
+from conclave.transport.grpc import CallEnded, GrpcClient, Status
+from conclave.transport.http2.limits import Limits
 from conclave.transport.tls import ClientFiles
 from conclave.transport.tls.context import client_context
-from tests.cluster.traffic.test_connection import accepts, wait_until
+from tests.cluster.traffic.test_connection import Peer, accepts, wait_until
 from tests.e2e.conftest import ENGINES, cluster_name
 from tests.support.api_client import ApiClient
 from tests.support.etcdctl import Etcdctl
@@ -256,6 +258,27 @@ def test_large_message_is_as_slow_under_delay(
     cluster.client.link(["client-n1"], delay_ms=50)
 
     assert outcome(ports_of(cluster), client, large) == OK
+
+
+@pytest.mark.parametrize("window", ["stream_window_bytes", "connection_window_bytes"])
+def test_small_window_limits_the_bytes_per_round_trip(cluster: LiveCluster, window: str) -> None:
+    """npm's etcd3 has such windows. Noise only adds time, so the lower bound is exact."""
+    window_bytes, delay_ms = 1 << 16, 20
+    least_s = len(ROW) // window_bytes * 2 * delay_ms / 1000
+    ports, row = ports_of(cluster), rpc.RangeRequest(key=b"row/0")
+
+    def read(request: Any, port: Port) -> str:
+        began = time.monotonic()
+        with Address.parse(port.endpoint).connect(DEADLINE_S) as connected:
+            service = Peer(GrpcClient("a", limits=Limits(**{window: window_bytes})), connected)
+            service.codec.unary("/etcdserverpb.KV/Range", request.SerializeToString())
+            assert service.until(CallEnded).status == Status.OK
+        return OK if time.monotonic() - began >= least_s else "too fast"
+
+    cluster.client.link(["client-n1"], delay_ms=delay_ms)
+    wait_until(lambda: read(row, ports[0]) == OK)  # the relay polls the faults
+
+    assert outcome(ports, read, row) == OK
 
 
 def test_faults_inside_members_have_the_same_effect(fresh: Callable[..., LiveCluster]) -> None:

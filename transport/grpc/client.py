@@ -50,6 +50,7 @@ from conclave.transport.http2.event import (
     ResponseReceived,
     StreamDrained,
     StreamReset,
+    WindowGrown,
 )
 from conclave.transport.http2.limits import Limits
 
@@ -86,8 +87,11 @@ class GrpcClient:
         limits: Limits | None = None,
         secure: bool = False,
         metadata: Headers = (),
+        reports_frames: bool = False,
     ) -> None:
-        """`metadata` is sent with every call."""
+        """`metadata` is sent with every call. With `reports_frames`, DataReceived and StreamReset
+        precede the events that they cause, except for a UnaryReply."""
+        self._reports_frames = reports_frames
         self._authority = authority
         self._metadata = metadata
         self._scheme = "https" if secure else "http"
@@ -160,6 +164,11 @@ class GrpcClient:
         return self._connection.data_to_send()
 
     @property
+    def http2(self) -> Http2Connection:
+        """The connection below, for a caller that passes flow control on."""
+        return self._connection
+
+    @property
     def open_calls(self) -> int:
         """Number of calls that have not ended."""
         return len(self._answers)
@@ -177,6 +186,11 @@ class GrpcClient:
     def buffered(self, call_id: int) -> int:
         """Bytes of this call that wait for the server's flow control."""
         return self._connection.pending_bytes(call_id)
+
+    def missing(self, call_id: int) -> int:
+        """Bytes that the server still has to send of this call's current message."""
+        answer = self._answers.get(call_id)
+        return 0 if answer is None else answer.reader.missing
 
     def _head(self, path: str, metadata: Headers, timeout: float | None) -> Headers:
         head = self._heads.get(path)
@@ -213,6 +227,8 @@ class GrpcClient:
             case DataReceived(stream_id, data, end_stream):
                 self._on_data(stream_id, data, end_stream)
             case StreamReset(stream_id, code, reason):
+                if self._reports_frames:
+                    self._events.append(event)
                 status = _STATUS_OF_RESET.get(code, Status.INTERNAL)
                 self._end(stream_id, status, reason, unprocessed=code == ErrorCode.REFUSED_STREAM)
             case StreamDrained(stream_id):
@@ -225,7 +241,13 @@ class GrpcClient:
             case ConnectionTerminated(_, reason):
                 self._answers.clear()
                 self._events.append(ConnectionClosed(reason))
-            case PingReceived() | PingAcknowledged() | RequestReceived() | ResponseReceived():
+            case (
+                PingReceived()
+                | PingAcknowledged()
+                | RequestReceived()
+                | ResponseReceived()
+                | WindowGrown()
+            ):
                 pass
 
     def _on_headers(self, call_id: int, headers: Headers, end_stream: bool) -> None:
@@ -258,12 +280,15 @@ class GrpcClient:
         if answer is None:
             return
         try:
-            for message in answer.reader.add(data):
-                self._events.append(MessageReceived(call_id, message))
+            messages = answer.reader.add(data)
         except MessageRefused as refused:
             self._end(call_id, refused.status, refused.text)
             self._connection.reset(call_id, ErrorCode.CANCEL)
             return
+        if self._reports_frames:
+            self._events.append(DataReceived(call_id, data, end_stream))
+        for message in messages:
+            self._events.append(MessageReceived(call_id, message))
         if end_stream:
             self._end(call_id, Status.INTERNAL, "the response ended without trailers")
 

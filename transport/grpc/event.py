@@ -9,7 +9,13 @@ from collections.abc import Mapping
 
 import msgspec
 
-from conclave.transport.http2.event import PingAcknowledged, PingReceived
+from conclave.transport.http2.event import (
+    DataReceived,
+    PingAcknowledged,
+    PingReceived,
+    StreamReset,
+    WindowGrown,
+)
 
 Metadata = Mapping[bytes, bytes]
 """Custom metadata by lower-case name. Values of a repeated name are joined by a comma."""
@@ -111,6 +117,7 @@ ServerEvent = (
     | CallCancelled
     | Drained
     | PingReceived
+    | WindowGrown
     | ConnectionClosed
 )
 ClientEvent = (
@@ -121,5 +128,7 @@ ClientEvent = (
     | Drained
     | Draining
     | PingAcknowledged
+    | DataReceived
+    | StreamReset
     | ConnectionClosed
 )

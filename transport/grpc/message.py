@@ -78,6 +78,14 @@ class MessageReader:
         """Bytes of the incomplete message at the end."""
         return len(self._pending)
 
+    @property
+    def missing(self) -> int:
+        """Bytes that the incomplete message still needs; 0 = its size is not known yet."""
+        if self.held < PREFIX_BYTES:
+            return 0
+        size: int = PREFIX.unpack_from(self._pending)[1]
+        return PREFIX_BYTES + size - self.held
+
     def add(self, data: bytes) -> list[bytes]:
         """Add received bytes and return the messages that are complete.
 

@@ -59,6 +59,7 @@ from conclave.transport.http2.event import (
     ResponseReceived,
     StreamDrained,
     StreamReset,
+    WindowGrown,
 )
 from conclave.transport.http2.limits import Limits
 
@@ -90,6 +91,7 @@ class GrpcServer:
         acknowledges_pings: False = each ping is an event, for a caller that passes it on. The
             caller then calls `acknowledge`, and `ping_seconds_min` does not apply.
         inflates_unary: False = the message of a UnaryCall may be `Compressed`, for the same caller.
+        reports_windows: WindowGrown is an event, for the same caller.
     """
 
     def __init__(
@@ -101,12 +103,16 @@ class GrpcServer:
         ping_seconds_min: float = SECONDS_MIN,
         acknowledges_pings: bool = True,
         inflates_unary: bool = True,
+        reports_windows: bool = False,
     ) -> None:
         self._limits = limits or Limits()
         self._unary = unary
         self._message_bytes_max = message_bytes_max
         self._connection = Http2Connection(
-            client=False, limits=self._limits, acknowledges_pings=acknowledges_pings
+            client=False,
+            limits=self._limits,
+            acknowledges_pings=acknowledges_pings,
+            reports_windows=reports_windows,
         )
         self._acknowledges_pings = acknowledges_pings
         self._inflates_unary = inflates_unary
@@ -149,6 +155,11 @@ class GrpcServer:
     def data_to_send(self) -> bytes:
         """Return and remove all bytes that can be sent now. Call it once per turn; b"" = none."""
         return self._connection.data_to_send()
+
+    @property
+    def http2(self) -> Http2Connection:
+        """The connection below, for a caller that passes flow control on."""
+        return self._connection
 
     @property
     def open_calls(self) -> int:
@@ -209,20 +220,29 @@ class GrpcServer:
             self._connection.send_headers(call_id, RESPONSE_HEADERS)
         self._connection.send_data(call_id, encode_message(message))
 
+    def forward(self, call_id: int, data: bytes) -> None:
+        """Send bytes of another server's response, with their prefixes. `finish` ends the call."""
+        if not self._connection.has_sent_headers(call_id):
+            self._connection.send_headers(call_id, RESPONSE_HEADERS)
+        self._connection.send_data(call_id, data)
+
     def finish(self, call_id: int, status: int = Status.OK, text: str = "") -> None:
         """End the call after the messages sent before."""
         trailers = status_trailers(status, text)
-        call = self._calls.get(call_id)
         self._forget(call_id)
-        if call is not None and call.answering:
+        if self._connection.has_sent_headers(call_id):
             self._connection.send_trailers(call_id, trailers)
         else:
             self._connection.send_headers(call_id, RESPONSE_HEADERS + trailers, end_stream=True)
 
     def refuse(self, call_id: int) -> None:
         """End a call that was not processed. Clients send it again, on any connection."""
+        self.reset(call_id, ErrorCode.REFUSED_STREAM)
+
+    def reset(self, call_id: int, code: int) -> None:
+        """End a call with an error code of HTTP/2 instead of a status."""
         self._forget(call_id)
-        self._connection.reset(call_id, ErrorCode.REFUSED_STREAM)
+        self._connection.reset(call_id, code)
 
     def hold(self, call_id: int, *, held: bool) -> None:
         """Stop giving the client room for more requests of a call, or go on."""
@@ -280,10 +300,10 @@ class GrpcServer:
                 self._events.append(CallCancelled(stream_id))
             case StreamDrained(stream_id):
                 self._events.append(Drained(stream_id))
-            case PingReceived() if not self._acknowledges_pings:
-                self._events.append(event)
-            case PingReceived(_, provoked):
+            case PingReceived(_, provoked) if self._acknowledges_pings:
                 self._check_ping(now, provoked)
+            case PingReceived() | WindowGrown():
+                self._events.append(event)
             case ConnectionTerminated(_, reason):
                 self._calls.clear()
                 self._events.append(ConnectionClosed(reason))

@@ -38,10 +38,16 @@ class Http2Connection:
         client: this side opens the streams.
         limits: the limits for the peer.
         acknowledges_pings: False = the caller does, by `ping`.
+        reports_windows: each WINDOW_UPDATE of an open stream is an event.
     """
 
     def __init__(
-        self, *, client: bool, limits: Limits | None = None, acknowledges_pings: bool = True
+        self,
+        *,
+        client: bool,
+        limits: Limits | None = None,
+        acknowledges_pings: bool = True,
+        reports_windows: bool = False,
     ) -> None:
         self._client = client
         self._limits = limits or Limits()
@@ -49,6 +55,7 @@ class Http2Connection:
         self._streams = StreamTable(client, self._limits, self._sender)
         self._receiver = Receiver(client, self._limits, self._sender, self._streams)
         self._receiver.acknowledges_pings = acknowledges_pings
+        self._receiver.reports_windows = reports_windows
         self._closed = False
         self._send_initial_settings()
 
@@ -65,8 +72,8 @@ class Http2Connection:
         elif limits.streams_max < ANY_STREAMS:
             values[Setting.MAX_CONCURRENT_STREAMS] = limits.streams_max
         self._sender.control(frame.encode_settings(values))
-        extra = limits.connection_window_bytes - INITIAL_WINDOW
-        self._sender.control(frame.encode_word(WINDOW_UPDATE, 0, extra))
+        if extra := limits.connection_window_bytes - INITIAL_WINDOW:
+            self._sender.control(frame.encode_word(WINDOW_UPDATE, 0, extra))
 
     @property
     def closed(self) -> bool:
@@ -87,6 +94,23 @@ class Http2Connection:
     def peer_streams_max(self) -> int | None:
         """Number of concurrent streams that the peer allows; None = it has set no limit."""
         return self._sender.streams_max
+
+    @property
+    def peer_initial_window(self) -> int:
+        """Bytes that the peer accepts on a new stream."""
+        return self._sender.stream_window
+
+    def peer_window(self, stream_id: int) -> int:
+        """Bytes that the peer still accepts on a stream, or on the connection for ID 0."""
+        if stream_id == 0:
+            return self._sender.window
+        stream = self._streams.open.get(stream_id)
+        return 0 if stream is None else stream.send_window
+
+    def has_sent_headers(self, stream_id: int) -> bool:
+        """Whether this side has sent the first header block of an open stream."""
+        stream = self._streams.open.get(stream_id)
+        return stream is not None and stream.answered
 
     def pending_bytes(self, stream_id: int) -> int:
         """Bytes of one stream that wait for the peer's flow control."""
@@ -193,7 +217,7 @@ class Http2Connection:
             self._sender.trailers(stream, trailers)
             self._end_if_sent(stream)
 
-    def reset(self, stream_id: int, code: ErrorCode = ErrorCode.CANCEL) -> None:
+    def reset(self, stream_id: int, code: int = ErrorCode.CANCEL) -> None:
         """Close a stream at once and drop its queued bytes. No event follows."""
         if stream_id in self._streams.open:
             self._streams.reset(stream_id, code)
@@ -204,6 +228,25 @@ class Http2Connection:
         if stream is not None:
             stream.held = held
             self._streams.use_window(stream, 0, refill=not stream.remote_closed)
+
+    def grant(self, stream_id: int, size: int) -> None:
+        """Raise the receive window of a stream, or of the connection for ID 0, to `size` bytes."""
+        increment = 0
+        if stream_id == 0:
+            increment = self._receiver.window.raise_to(size)
+        elif (stream := self._streams.open.get(stream_id)) is not None:
+            increment = max(size - stream.receive_window, 0)
+            stream.receive_window += increment
+        if increment:
+            self._sender.control(frame.encode_word(WINDOW_UPDATE, stream_id, increment))
+
+    def announce_initial_window(self, size: int) -> None:
+        """Set the receive window of new streams. Open streams gain or lose the difference."""
+        if change := size - self._streams.initial_window:
+            self._streams.initial_window = size
+            for stream in self._streams.open.values():
+                stream.receive_window += change
+            self._sender.control(frame.encode_settings({Setting.INITIAL_WINDOW_SIZE: size}))
 
     def announce_streams_max(self, streams_max: int) -> None:
         """Ask the peer for fewer concurrent streams than `Limits` allows. This is not enforced."""

@@ -61,6 +61,12 @@ class StreamDrained(msgspec.Struct, frozen=True, gc=False):
     stream_id: int
 
 
+class WindowGrown(msgspec.Struct, frozen=True, gc=False):
+    """The peer accepts more bytes on this stream. Reported only with `reports_windows`."""
+
+    stream_id: int
+
+
 class PingReceived(msgspec.Struct, frozen=True, gc=False):
     """The peer sent a PING. It is already acknowledged, unless the caller has chosen to do that."""
 
@@ -98,6 +104,7 @@ Event = (
     | DataReceived
     | StreamReset
     | StreamDrained
+    | WindowGrown
     | PingReceived
     | PingAcknowledged
     | GoAwayReceived

@@ -5,7 +5,7 @@
   them.
 - **Receiving:** a window is refilled as soon as half of it is used, even if the caller has not
   processed the bytes. To slow down the peer, the caller stops reading from the socket, or holds
-  one stream.
+  one stream. A proxy turns the refills off, and grants each window itself.
 
 Source: RFC 9113 §5.2, §6.9.
 """
@@ -52,9 +52,10 @@ class Outbox:
 class ReceiveWindow:
     """The number of bytes that the peer may still send on the connection."""
 
-    __slots__ = ("_full", "_left")
+    __slots__ = ("_full", "_left", "_refills")
 
-    def __init__(self, bytes_max: int) -> None:
+    def __init__(self, bytes_max: int, *, refills: bool = True) -> None:
+        self._refills = refills
         self._full = bytes_max
         self._left = bytes_max
 
@@ -65,13 +66,19 @@ class ReceiveWindow:
             ConnectionViolation: the peer sent more than allowed.
         """
         left = self._left - size
-        if left > self._full // 2:
+        if left > self._full // 2 or not self._refills:
             self._left = left
             return 0
         if left < 0:
             raise ConnectionViolation(ErrorCode.FLOW_CONTROL_ERROR, "connection window exceeded")
         self._left = self._full
         return self._full - left
+
+    def raise_to(self, size: int) -> int:
+        """Allow at least `size` more bytes. Returns the increment to announce, which may be 0."""
+        increment = max(size - self._left, 0)
+        self._left += increment
+        return increment
 
 
 class Stream:

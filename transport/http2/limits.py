@@ -36,6 +36,9 @@ class Limits(msgspec.Struct, frozen=True, kw_only=True):
     """Receive window of one stream. Large enough for a request of maximum size without
     WINDOW_UPDATE."""
     connection_window_bytes: int = 16 << 20
+    refills_windows: bool = True
+    """False = receive windows grow only by `Http2Connection.grant`. They are then not enforced,
+    because the caller may reduce them while data is in flight."""
     partial_bytes_max: int = 64 << 20
     """Bytes of incomplete messages. The stream that exceeds it is refused."""
     send_buffer_bytes_max: int = 256 << 20

@@ -26,6 +26,7 @@ from conclave.transport.http2.event import (
     ResponseReceived,
     StreamDrained,
     StreamReset,
+    WindowGrown,
 )
 from conclave.transport.http2.flow import ReceiveWindow, Stream
 from conclave.transport.http2.frame import (
@@ -72,6 +73,7 @@ class Receiver:
     def __init__(self, client: bool, limits: Limits, sender: Sender, streams: StreamTable) -> None:
         self.peer_goes_away = False
         self.acknowledges_pings = True
+        self.reports_windows = False
         self._client = client
         self._limits = limits
         self._sender = sender
@@ -85,7 +87,7 @@ class Receiver:
         self._block_since = 0.0
         self._preface_left = b"" if client else PREFACE
         self._settings_seen = False
-        self._window = ReceiveWindow(limits.connection_window_bytes)
+        self.window = ReceiveWindow(limits.connection_window_bytes, refills=limits.refills_windows)
         self._now = 0.0
         self._resets = TokenBucket(limits.resets_burst, limits.resets_per_second)
         self._settings = TokenBucket(limits.settings_burst, limits.settings_per_second)
@@ -320,7 +322,7 @@ class Receiver:
             self._streams.end_remote(stream)
 
     def _use_window(self, size: int) -> None:
-        increment = self._window.use(size)
+        increment = self.window.use(size)
         if increment:
             self._sender.control(frame.encode_word(WINDOW_UPDATE, 0, increment))
 
@@ -335,6 +337,8 @@ class Receiver:
             self._limit_rate(self._idle, "too many frames on closed streams")
         else:
             self._report_drained(self._sender.grow_stream_window(stream, increment))
+            if self.reports_windows:
+                self._events.append(WindowGrown(stream_id))
 
     def _report_drained(self, streams: list[Stream]) -> None:
         for stream in streams:

@@ -33,6 +33,8 @@ class StreamTable:
         """The highest stream ID that the client opened. All above are idle."""
         self.goes_away = False
         """GOAWAY was sent, so new streams of the peer are ignored."""
+        self.initial_window = limits.stream_window_bytes
+        """Receive window of a new stream."""
         self._client = client
         self._limits = limits
         self._sender = sender
@@ -42,8 +44,7 @@ class StreamTable:
     def add(self, stream_id: int) -> Stream:
         """Open a stream."""
         self.last_stream_id = stream_id
-        window = self._limits.stream_window_bytes
-        stream = Stream(stream_id, self._sender.stream_window, window)
+        stream = Stream(stream_id, self._sender.stream_window, self.initial_window)
         self.open[stream_id] = stream
         return stream
 
@@ -92,7 +93,10 @@ class StreamTable:
         Raises:
             StreamViolation: the peer sent more than allowed.
         """
-        full = self._limits.stream_window_bytes
+        if not self._limits.refills_windows:
+            stream.receive_window -= size
+            return
+        full = self.initial_window
         left = stream.receive_window - size
         if left < 0:
             code = ErrorCode.FLOW_CONTROL_ERROR
@@ -115,7 +119,7 @@ class StreamTable:
         elif not self._client:
             self.reset(stream.id, ErrorCode.NO_ERROR)
 
-    def reset(self, stream_id: int, code: ErrorCode) -> None:
+    def reset(self, stream_id: int, code: int) -> None:
         """Send RST_STREAM and remove the stream with its queued bytes."""
         stream = self.open.get(stream_id)
         if stream is not None:

@@ -24,8 +24,11 @@ from conclave.transport.grpc import (
     MessageReceived,
     PingAcknowledged,
     PingReceived,
+    ResponseStarted,
+    Status,
     UnaryReply,
 )
+from conclave.transport.http2.errors import ErrorCode
 from conclave.transport.http2.frame import SETTINGS
 from conclave.transport.http2.limits import Limits
 from conclave.transport.tcp_socket import bind_shared
@@ -296,7 +299,42 @@ def test_unusual_request_gets_the_response_of_the_member(member, proxy, method, 
     assert response_of(proxy.endpoint) == response_of(member.address)
 
 
-def test_unread_watch_blocks_no_other_call_and_loses_nothing(proxy):
+def test_reset_follows_the_first_bytes_of_a_response(tmp_path):
+    with grpc_peers(tmp_path) as (service, member, _):
+        service.codec.unary("/etcdserverpb.KV/Range", b"")
+        service.flush()
+        call_id = member.until(CallStarted).call_id
+        member.codec.begin_reply(call_id, 100)
+        member.flush()
+        service.until(ResponseStarted)
+
+        member.codec.reset(call_id, ErrorCode.CANCEL)
+        member.flush()
+
+        assert service.until(CallEnded).status == Status.CANCELLED
+
+
+@pytest.mark.parametrize("trapped", [False, True])
+def test_window_that_opens_before_the_request_reaches_the_member(member, proxy, trapped):
+    with ApiClient(member.address) as direct:
+        direct.put(b"k", bytes(500_000))
+    if trapped:
+        proxy.set_trap("reject", "delete")
+    limits = Limits(stream_window_bytes=0, connection_window_bytes=1 << 16)
+    with Address.parse(proxy.endpoint).connect(DEADLINE_S) as connected:
+        service = Peer(GrpcClient("a", limits=limits), connected)
+        call_id = service.codec.start("/etcdserverpb.KV/Range")
+        service.codec.http2.grant(call_id, 1 << 20)
+        service.codec.send(call_id, rpc.RangeRequest(key=b"k").SerializeToString())
+        service.codec.half_close(call_id)
+
+        assert len(service.until(MessageReceived).message) > 500_000
+
+
+@pytest.mark.parametrize("trapped", [False, True])
+def test_unread_watch_blocks_no_other_call_and_loses_nothing(proxy, trapped):
+    if trapped:
+        proxy.set_trap("reject", "delete")
     put, count = rpc.PutRequest(key=b"k", value=bytes(1_000_000)).SerializeToString(), 50
     create = rpc.WatchRequest(create_request=rpc.WatchCreateRequest(key=b"k", start_revision=2))
     with Address.parse(proxy.endpoint).connect(DEADLINE_S) as connected:
