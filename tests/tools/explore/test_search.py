@@ -59,6 +59,14 @@ def test_results_decide_the_exit_code(search_of, script, exit_code, reason):
     assert (report.exit_code, report.reason) == (exit_code, reason)
 
 
+@pytest.mark.parametrize("only", [[], ["lost at app put a"]])
+@pytest.mark.parametrize("symptom", [FAILS, Symptom("unknown", "the proxy exited", ())])
+def test_search_without_any_injected_fault_is_inconclusive(search_of, symptom, only):
+    choice = Choice(only=[read_name(it) for it in only])
+
+    assert search_of(choice=choice, injection=None, symptom=symptom).run().exit_code == 12
+
+
 def test_flaky_run_has_the_command_that_repeats_it(search_of):
     (row,) = search_of(injection=None, symptom=FAILS).run().runs
 
