@@ -27,8 +27,8 @@ def whole_hash(digest: str) -> str:
 
 def digest_fits(digest: str, pattern: str) -> bool:
     """Whether a digest fits a pattern. The empty pattern fits all."""
+    if not pattern:
+        return True
     parts, wanted = digest.split(SEPARATOR), pattern.split(SEPARATOR)
     pairs = zip(parts, wanted, strict=True)
-    return not pattern or (
-        len(parts) == len(wanted) and all(it in (ANY, part) for part, it in pairs)
-    )
+    return len(parts) == len(wanted) and all(it in (ANY, part) for part, it in pairs)

@@ -32,11 +32,10 @@ from conclave.cluster.traffic.chain.stages import Chain
 from conclave.cluster.traffic.http_connection import OF_CONNECTION, HttpConnection, Receiver
 from conclave.cluster.traffic.json_body import OpenBody
 from conclave.node.api.errors import GrpcError
-from conclave.node.api.gateway import NOT_FOUND, OLD_PREFIX, PREFIX
+from conclave.node.api.gateway import NOT_FOUND, route_of
 from conclave.node.api.http import HEAD_BYTES_MAX, LINGER_SECONDS
 from conclave.node.api.json_message import BadRequest, documents, encode, fill
 from conclave.node.api.json_response import error_line, refuse, refuse_stream
-from conclave.node.api.route import ROUTES
 from conclave.transport.grpc import Status
 from conclave.transport.http1 import Headers, Limits, Request, Responder
 
@@ -287,7 +286,7 @@ class OpenMemberEnd(MemberEnd):
 
 def _method_of(request: Request) -> Method | None:
     """Return the method of etcd's API that a request calls."""
-    route = ROUTES.get(request.path.removeprefix(PREFIX).removeprefix(OLD_PREFIX))
+    route = route_of(request)
     return METHODS["/{}/{}".format(*route)] if route and request.method == "POST" else None
 
 

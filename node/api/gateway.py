@@ -76,11 +76,11 @@ class Gateway:
 
     def has_open_body(self, request: Request) -> bool:
         """Whether the body of a request is a stream of messages."""
-        return request.method == "POST" and _route_of(request) in self._open_routes
+        return request.method == "POST" and route_of(request) in self._open_routes
 
     def handle(self, request: Request, responder: Responder) -> None:
         """Answer a request, now or when its call ends."""
-        route = _route_of(request)
+        route = route_of(request)
         if route is None:
             refuse(responder, NOT_FOUND)
         elif request.method != "POST":
@@ -271,7 +271,8 @@ class GatewayConnection:
             refuse(self._responder, GrpcError(Status(status), text))
 
 
-def _route_of(request: Request) -> tuple[str, str] | None:
+def route_of(request: Request) -> tuple[str, str] | None:
+    """Return the gRPC service and method at the path of a request."""
     return ROUTES.get(request.path.removeprefix(PREFIX).removeprefix(OLD_PREFIX))
 
 

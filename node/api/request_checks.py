@@ -12,7 +12,7 @@ from conclave.node.api.call import Call
 from conclave.node.api.dispatch import guarded
 from conclave.node.api.intake import SMALL_INPUT_BYTES
 from conclave.node.machine.errors import TooManyRequests
-from conclave.node.machine.steps import Steps
+from conclave.node.machine.steps import Steps, finish
 
 FIRST_STEPS = 32
 
@@ -29,8 +29,7 @@ class RequestChecks:
     def start(self, call: Call, size: int, check: Steps[None]) -> None:
         """Run the check of a request with `size` bytes, or refuse the call if too many wait."""
         if size <= SMALL_INPUT_BYTES:
-            for _ in check:
-                pass
+            finish(check)
         elif size > self._bytes_left:
             call.refuse(TooManyRequests())
         else:

@@ -9,6 +9,8 @@ from collections import defaultdict
 from collections.abc import Iterator
 from typing import Final, TypeAlias
 
+from conclave.node.machine.wire import read_varint
+
 MAGIC: Final = b"k8s\0"
 """Precedes the envelope (`runtime.Unknown`), which has the kind of an object and its message."""
 VARINT: Final = 0
@@ -64,15 +66,15 @@ def read_fields(view: memoryview) -> Iterator[Field]:
     """
     place = 0
     while place < len(view):
-        tag, place = _read_varint(view, place)
+        tag, place = read_varint(view, place)
         number, wire_type = divmod(tag, 8)
         if number >> 29:
             raise ValueError("a field number is too large")
         if wire_type == VARINT:
-            value, place = _read_varint(view, place)
+            value, place = read_varint(view, place)
             yield number, value
         elif wire_type == BYTES:
-            size, place = _read_varint(view, place)
+            size, place = read_varint(view, place)
             yield number, view[place : place + size]
             place += size
         elif size := FIXED_SIZES.get(wire_type, 0):
@@ -111,16 +113,6 @@ def encode(fields: dict[int, int | str | bytes]) -> bytes:
             content = value.encode() if isinstance(value, str) else value
             wire += _varint(8 * number + BYTES) + _varint(len(content)) + content
     return wire
-
-
-def _read_varint(view: memoryview, start: int) -> tuple[int, int]:
-    """Return a number, and the place after it."""
-    value = 0
-    for index, byte in enumerate(view[start : start + 10]):
-        value |= (byte & 0x7F) << 7 * index
-        if byte < 0x80:
-            return value, start + index + 1
-    raise ValueError("a number is incomplete")
 
 
 def _varint(value: int) -> bytes:

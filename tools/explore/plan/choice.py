@@ -30,7 +30,7 @@ class Choice:
     faults: Collection[FaultName] = ()
     """() = all."""
     only: Sequence[tuple[FaultName | None, Point]] = ()
-    """Trials, and points with all their faults; () = all."""
+    """Runs, and points with all their faults; () = all."""
     shard: tuple[int, int] = (1, 1)
     """A number from 1, and the count of shards."""
 

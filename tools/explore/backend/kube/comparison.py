@@ -23,6 +23,7 @@ from conclave.tools.explore.objects.snapshot import Snapshot
 from conclave.tools.explore.plan.scenario import Scenario
 from conclave.tools.explore.result import Failed, Mismatch
 from conclave.tools.explore.run.backend import RunParts, StateCheck
+from conclave.tools.explore.view.text import first_few
 from conclave.tools.explore.waits import (
     CLEAN_S,
     FAULT_QUIET_S,
@@ -184,9 +185,7 @@ class Comparison(StateCheck):
 
     def _failure(self, step: int, found: Sequence[Difference], waited_s: float) -> Failed:
         self._result.mismatch = Mismatch(step, tuple(found), waited_s)
-        first, lines = found[0], [str(each) for each in found[:DETAIL_LINES]]
-        if len(found) > DETAIL_LINES:
-            lines.append(f"and {len(found) - DETAIL_LINES} more")
+        first, lines = found[0], first_few([str(each) for each in found], DETAIL_LINES)
         state = f"has a wrong {first.field}" if first.field else f"is {first.kind}"
         when = self._scenario.comparison_title(step)
         return Failed(
