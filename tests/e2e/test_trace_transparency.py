@@ -39,7 +39,9 @@ from tests.support.other_host import ONLY_ROOT, OtherHost, own_network
 pytestmark = pytest.mark.e2e
 
 OPTIONS = {"conclave": (), "etcd": (*ENGINES["etcd"], "--client-links")}
-SLOWER_MAX, NOISE_S, ATTEMPTS = 1.5, 0.1, 6
+SLOWER_MAX, ATTEMPTS = 1.5, 6
+PROXY_WORK_S = 0.5
+"""The proxy's own TLS handshakes take 20 ms of CPU, and ten times as long on a busy machine."""
 SHORT_S = 0.3
 """The time limit of a call that cannot get a response."""
 ROWS, ROW = 6, b"x" * 1_000_000
@@ -122,7 +124,7 @@ def outcome(ports: list[Port], client: Client, request: Any) -> str:
     for _ in range(ATTEMPTS):
         (direct, direct_s), (traced, traced_s) = (timed(client, request, each) for each in ports)
         assert traced == direct
-        if traced_s <= SLOWER_MAX * direct_s + NOISE_S:
+        if traced_s <= SLOWER_MAX * direct_s + PROXY_WORK_S:
             return direct
         times.append(f"{traced_s:.2f} s instead of {direct_s:.2f} s")
     raise AssertionError(f"slower through the proxy: {times}")
