@@ -12,6 +12,7 @@ from typing import Any, Final
 import click
 import msgspec
 
+from conclave.cluster.model.service_settings import PORT
 from conclave.cluster.model.service_settings.command import shell_variables
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.drill.errors import BadDrill
@@ -21,13 +22,18 @@ from conclave.tools.drill.plan.file import load_drill
 from conclave.tools.drill.plan.service import ReadyPlan, ServicePlan
 from conclave.tools.drill.plan.step import Exec, Expect, Step
 from conclave.tools.drill.run.secret import naming_variables
-from conclave.tools.explore.plan.scenario import Scenario, from_drill, from_job, from_program
+from conclave.tools.explore.plan.scenario import (
+    Scenario,
+    from_drill,
+    from_job,
+    from_program,
+)
 from conclave.tools.explore.run.workspace import OF_CLUSTER, Workspace
 from conclave.tools.explore.waits import READY_MS
 from conclave.tools.settings.quantity import format_duration
 from conclave.tools.settings.service_declaration import check_keys
 
-OF_PROGRAM: Final = ("scenario", "setup", "expect", "ready", "step_timeout")
+OF_PROGRAM: Final = ("scenario", "setup", "expect", "ready", "ready_timeout", "step_timeout")
 """Options that stand for the keys of a file."""
 
 
@@ -111,17 +117,23 @@ def _of_program(
     plan = ServicePlan(run=shlex.join(program))
     kubernetes = KubernetesPlan() if options["kube"] else None
     if options["scenario"] is None:
-        if options["ready"]:
-            raise click.UsageError("--ready requires --scenario")
+        if options["ready"] or options["ready_timeout"]:
+            option = "--ready" if options["ready"] else "--ready-timeout"
+            raise click.UsageError(f"{option} requires --scenario")
         return from_job(
             plan, settings, setup=setup, check=check, timeout_ms=timeout_ms, kubernetes=kubernetes
         )
+    ready_ms = options["ready_timeout"] or READY_MS
     if options["ready"]:
-        ready = ReadyPlan(**check_keys(options["ready"]), timeout_ms=READY_MS)
+        ready = ReadyPlan(**check_keys(options["ready"]), timeout_ms=ready_ms)
         plan = msgspec.structs.replace(plan, ready=ready)
+    elif options["ready_timeout"] and PORT not in plan.run:
+        raise click.UsageError("--ready-timeout requires --ready, or {port} in PROGRAM")
     steps: dict[str, Step] = {"the scenario": Exec(command=options["scenario"], **limit)}
     steps |= {} if check is None else {"the expectation": check}
-    return from_program(plan, steps, settings, setup=setup, kubernetes=kubernetes)
+    return from_program(
+        plan, steps, settings, setup=setup, kubernetes=kubernetes, ready_ms=ready_ms
+    )
 
 
 def _require_program(word: str) -> None:

@@ -6,6 +6,8 @@ the API server of Kubernetes.
     search     the loop, which performs the runs that `plan/` and `confirm` ask for
     plan/      the scenario, its points, and the runs that follow from them. Pure
     faults/    one module for each fault: where it applies, what it does, and its words
+    start      tells when a program has started, and `doubt` when that is uncertain. Pure
+    baseline   repeats the first clean run until its steps wait for the start. Pure
     confirm    turns the results of runs into verdicts. Pure
     run/       one run: the services, the steps, and at most one fault. Its input is a `spec`, and
                its output a `result`

@@ -7,6 +7,8 @@ A failure becomes a *finding* after three more runs. If one of them disagrees, i
 3. A run without a fault passes, although it idles for as long as the fault has lasted. So time
    alone is not the cause.
 
+If the retries of a step fail, a clean run first shows whether that step can be repeated at all.
+
 Each rule is a generator: it yields the run that it needs, receives the result, and returns its
 decision. "Outcomes" in docs/guide/searches.md has the same rules in words.
 """
@@ -18,7 +20,7 @@ from dataclasses import replace
 from typing import Final, NamedTuple, TypeAlias, TypeVar
 
 from conclave.tools.explore.report import RunOutcome, SearchOutcome
-from conclave.tools.explore.result import Injection, Mismatch, RunResult, Symptom
+from conclave.tools.explore.result import Injection, Mismatch, Retry, RunResult, Symptom
 from conclave.tools.explore.spec import RunSpec
 from conclave.tools.explore.waits import SHORT_WAIT_S
 
@@ -78,6 +80,14 @@ class Inconclusive(Exception):
         self.reason, self.hint, self.detail = reason, hint, detail
 
 
+def run_without_fault(spec: RunSpec, suspect: Symptom | None = None) -> Rule[RunResult]:
+    """Ask for a clean run, and again if a revocation may have made it fail."""
+    run = yield Needed(spec, suspect)
+    if run.symptom and run.leases.revoked:
+        run = yield Needed(replace(spec, revokes=False), suspect)
+    return run
+
+
 class Rules:
     """The rules of one search, with what its earlier runs have shown.
 
@@ -91,28 +101,40 @@ class Rules:
         """Their numbers, by the identity of their symptom."""
         self._idled = set[int]()
         """The steps after which a clean run has shown what time alone does to the objects."""
+        self._repeated = set[int]()
+        """The steps that a clean run has performed twice."""
+        self._unrepeatable: tuple[Retry, ...] = ()
         self._without_fault: list[Symptom | None] = []
         self._with_fault: list[Symptom | None] = []
         """The runs of the present verdict whose fault was injected."""
 
-    def clean_run(self, spec: RunSpec, suspect: Symptom | None = None) -> Rule[RunResult]:
-        """Ask for a run without a fault, and again if a revocation may have made it fail."""
-        run = yield Needed(spec, suspect)
-        if run.symptom and run.leases.revoked:
-            run = yield Needed(replace(spec, revokes=False), suspect)
+    def count_clean(self, run: RunResult) -> None:
+        """Count a run without a fault as evidence."""
         self._without_fault.append(run.symptom)
-        return run
 
     def verdict(self, spec: RunSpec) -> Rule[RunVerdict]:
         """Decide the outcome of a run with a fault."""
-        self._with_fault = []
+        self._with_fault, spec = [], replace(spec, unrepeatable=self._unrepeatable)
         run = yield from self._fault_run(spec)
         symptom, injection = run.symptom, run.injection
         if injection is None or not _is_test(run):
             return _untested(run)
         if symptom is None:
             return RunVerdict("passed", passed=run)
+        if (yield from self._finds_unrepeatable(spec, run)):
+            return (yield from self.verdict(spec))
         return self._known(symptom) or (yield from self._confirm(spec, run, symptom, injection))
+
+    def _finds_unrepeatable(self, spec: RunSpec, run: RunResult) -> Rule[bool]:
+        """Return whether a step whose retries have failed turns out to fail without a fault too."""
+        step = run.failed_retries[-1].step if run.failed_retries else None
+        if step is None or step in self._repeated:
+            return False
+        self._repeated.add(step)
+        twice = yield Needed(RunSpec(clean=spec.clean, last_step=step, repeats=True), run.symptom)
+        failures = () if twice.symptom else tuple(twice.failed_retries)
+        self._unrepeatable += failures
+        return bool(failures)
 
     def _fault_run(self, spec: RunSpec, suspect: Symptom | None = None) -> Rule[RunResult]:
         """Ask for a run, and again if it has neither tested nor shown anything."""
@@ -159,7 +181,8 @@ class Rules:
             self._idle_spec(spec, second, second.injection, lasted_s),
             self._masked(second),
         )
-        idle = yield from self.clean_run(idle_spec, first)
+        idle = yield from run_without_fault(idle_spec, first)
+        self.count_clean(idle)
         if idle.symptom is not None:
             text = f"{first.text}, but in a clean run that idles as long, {idle.symptom.text}"
             return RunVerdict("flaky", text)

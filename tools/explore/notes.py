@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from conclave.cluster.model.trace import DROPPED, Record
 from conclave.tools.drill.run.secret import program_variables, trace_variables
+from conclave.tools.explore.objects.compare import Difference
 from conclave.tools.explore.plan.choice import Choice
 from conclave.tools.explore.plan.coverage import requests_of
 from conclave.tools.explore.plan.planned_run import PlannedRun
@@ -18,7 +19,9 @@ from conclave.tools.explore.plan.points import Points
 from conclave.tools.explore.records import unreadable_connections
 from conclave.tools.explore.result import Retry, RunResult
 from conclave.tools.explore.run.backend import Backend
+from conclave.tools.explore.spec import RunSpec
 from conclave.tools.explore.view.text import LISTED_MAX, counted, first_few
+from conclave.tools.explore.waits import SETTLE_S
 from conclave.tools.settings.quantity import format_measured
 
 RETRIES_MAX: Final = 20
@@ -39,6 +42,11 @@ class Notes:
         """An example of undecoded traffic for each replica and verb."""
         self._retries = defaultdict[object, list[tuple[str, Retry]]](list)
         """Equal failures of a step that then passed, each with its run."""
+        self._unrepeatable: list[Retry] = []
+        self._slow = set[str]()
+        """The replicas whose start was longer than the first clean run had waited."""
+        self._silent = defaultdict[str, list[str]](list)
+        self._deviations = defaultdict[Difference, list[str]](list)
         self._two_leaders = defaultdict[str, list[tuple[float, str]]](list)
         self._clean_two_leaders_ms = defaultdict[str, float](float)
         self._exits = defaultdict[str, list[str]](list)
@@ -77,13 +85,22 @@ class Notes:
 
     def take_passed(self, planned: PlannedRun, run: RunResult) -> None:
         """Take the run that has let a fault pass."""
-        for retry in run.retries:
+        for replica in run.silent:
+            self._silent[replica].append(str(planned))
+        for deviation in run.deviations:
+            self._deviations[deviation].append(str(planned))
+        failed = {each.step for each in run.failed_retries}
+        for retry in (each for each in run.retries if each.step not in failed):
             self._retries[retry.identity].append((str(planned), retry))
         for name, length_ms in run.two_leaders_ms.items():
             self._two_leaders[name].append((length_ms, str(planned)))
 
-    def take(self, planned: PlannedRun | None, run: RunResult) -> None:
+    def take(self, spec: RunSpec, run: RunResult) -> None:
         """Take any run. Of those with the same fault, the first one counts."""
+        planned = spec.planned
+        self._slow.update(run.longer_starts)
+        if spec.repeats and not run.symptom:
+            self._unrepeatable += run.failed_retries
         unread = [each for each in run.records if each.undecoded or each.verb == DROPPED]
         for record in unread if planned else (*unread, *unreadable_connections(run.records)):
             self._unread.setdefault((record.service, record.verb), record)
@@ -105,6 +122,8 @@ class Notes:
         texts = (
             *self._of_plan(clean),
             *self._added,
+            *self._of_starts(clean),
+            *self._of_unrepeatable(),
             *self._of_unread(),
             *of_backend,
             *self._of_runs(),
@@ -125,6 +144,26 @@ class Notes:
         if whole and ttl_s > self._choice.pause_ttl_s:
             named = "" if self._choice.faults else ", or pass --faults pause"
             yield f"pause is skipped for a lease of {ttl_s} s: use a shorter TTL{named}"
+
+    def _of_starts(self, clean: RunResult) -> Iterator[str]:
+        for replica, start in sorted(clean.usual_starts.items()):
+            if replica in self._slow and start.took_s > SETTLE_S:
+                took = format_measured(1e3 * start.took_s)
+                yield f"{replica} needs {took} for the requests of its start, and each run waits"
+        for replica, runs in self._silent.items():
+            yield (
+                f"{replica} sent no request after its restart in {counted(len(runs), 'run')}, such"
+                f" as '{runs[0]}'; add a step that needs it, or a 'ready' check"
+            )
+
+    def _of_unrepeatable(self) -> Iterator[str]:
+        hide = program_variables(self._scenario.drill)
+        for step, output in ((it.step, hide(it.output)) for it in self._unrepeatable):
+            yield (
+                f"{self._scenario.title_of(step)} cannot be repeated even without a fault"
+                f" ({output.splitlines()[-1]}), so its failed retries are not findings;"
+                f" to make it repeatable, {self._scenario.server.repeat_hint}"
+            )
 
     def _of_unread(self) -> Iterator[str]:
         for (name, verb), record in self._unread.items():
@@ -179,3 +218,10 @@ class Notes:
                 f"{title} ends up correct, but was created a different number of times in {count}:"
                 f" {found} instead of {usual} in '{planned}'"
             )
+        yield from first_few(
+            [
+                f"{deviation}; this is not a finding, and occurred in {counted(len(runs), 'run')},"
+                f" such as '{runs[0]}'"
+                for deviation, runs in self._deviations.items()
+            ]
+        )

@@ -10,6 +10,7 @@ from typing import Final, TypeVar
 from conclave.cluster.model.trace import (
     CONNECT,
     DISCONNECT,
+    DROPPED,
     END,
     HTTP,
     KEEP_ALIVE,
@@ -29,6 +30,8 @@ CHANGES: Final = frozenset({"put", "delete", "txn", *KUBERNETES_WRITES})
 """Writes of the user's data. The service may have changed a file or another system just before."""
 ROUTINE: Final = frozenset({CONNECT, DISCONNECT, KEEP_ALIVE, PROGRESS})
 """Verbs of records that come with time, and say little about what a program does."""
+NOT_REQUESTS: Final = frozenset({CONNECT, DISCONNECT, END, DROPPED})
+DISCOVERY: Final = frozenset({HTTP, "health", "status", "alarm", "member-list"})
 Key = TypeVar("Key")
 
 

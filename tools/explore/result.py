@@ -15,6 +15,7 @@ from conclave.cluster.model.trace import (
 )
 from conclave.tools.explore.objects.compare import Difference
 from conclave.tools.explore.records import count_requests, without_numbers
+from conclave.tools.explore.start import Start
 from conclave.tools.terminal.view.trace_marks import Mark
 
 SymptomKind: TypeAlias = Literal[
@@ -150,16 +151,28 @@ class RunResult:
     leases: LongLeases = field(default_factory=LongLeases)
     retries: list[Retry] = field(default_factory=list)
     """The first failure of each step that was retried, and later ones with another output."""
+    failed_retries: list[Retry] = field(default_factory=list)
+    """The last failure of each step whose retries have all failed."""
     two_leaders_ms: dict[str, float] = field(default_factory=dict)
     """By service: the longest time with two leaders, which its budget has allowed."""
     starts: list[tuple[float, str]] = field(default_factory=list)
     """When each process of a replica was started."""
+    ready_s: dict[str, float] = field(default_factory=dict)
+    """How long each replica took to become ready for the first time."""
+    usual_starts: dict[str, Start] = field(default_factory=dict)
+    """Of a clean run: the start of each replica that sends requests before the first step."""
+    longer_starts: dict[str, Start] = field(default_factory=dict)
+    """Of a run with doubts: the starts that are longer than was known."""
+    silent: list[str] = field(default_factory=list)
+    """The replicas that have sent no request after their restart."""
     exits: list[OwnExit] = field(default_factory=list)
     log: tuple[str, ...] = ()
     """After a failure: the end of the log of the replica that it concerns."""
     mismatch: Mismatch | None = None
     creations: list[tuple[str, int, int]] = field(default_factory=list)
     """Objects that were created more or less often than in the clean runs, with both numbers."""
+    deviations: list[Difference] = field(default_factory=list)
+    """Masked values that a step has changed or kept unlike in the clean runs, without damage."""
     other_records: list[Record] = field(default_factory=list)
     """Requests to a server that the search does not explore. They are not among `records`."""
 

@@ -19,12 +19,14 @@ from msgspec.structs import replace
 
 from conclave.cluster.host.event import rfc3339
 from conclave.tools.drill.run.secret import program_variables, trace_variables
+from conclave.tools.explore.baseline import first_runs
 from conclave.tools.explore.confirm import (
     Evidence,
     Inconclusive,
     Rule,
     Rules,
     RunVerdict,
+    run_without_fault,
     search_outcome,
 )
 from conclave.tools.explore.finding import Explanation, hidden_texts
@@ -44,10 +46,15 @@ from conclave.tools.explore.result import RunResult, Symptom
 from conclave.tools.explore.run.backend import Backend
 from conclave.tools.explore.run.run import perform_run
 from conclave.tools.explore.spec import RunSpec
+from conclave.tools.explore.start import common_starts
 
 CLEAN_RUNS: Final = 3
 CLEAN_HINT: Final = "make the scenario pass without a fault"
 TWICE_HINT: Final = "the program runs twice, even without a fault, so it must be idempotent"
+READY_HINT: Final = (
+    "check the service's 'ready'; for a slow start, raise its timeout: 'ready: {…, timeout: 2m}'"
+    " in a file, --ready-timeout, or ready_timeout in pytest"
+)
 Some = TypeVar("Some")
 
 
@@ -151,12 +158,19 @@ class Search:
     # The plan.
 
     def _plan(self) -> list[PlannedRun]:
-        self._clean = clean = self._clean_run(1, None)
+        runs, note = self._follow(first_runs(self._scenario), f"clean run 1 of {CLEAN_RUNS}")
+        if note:
+            self._notes.add(note)
+        self._clean = clean = self._accept(runs[0])
         unseen = f"no request to {self._scenario.server.subject} was seen"
         hint = self._backend.hint_for(clean.log) or self._scenario.server.hint
         if not requests_of(clean):
             raise Inconclusive(unseen, hint)
-        runs = [clean, *(self._clean_run(number, clean) for number in range(2, CLEAN_RUNS + 1))]
+        runs[1:] = map(self._accept, runs[1:])
+        while len(runs) < CLEAN_RUNS:
+            title = f"clean run {len(runs) + 1} of {CLEAN_RUNS}"
+            runs.append(self._accept(self._follow(run_without_fault(RunSpec(clean=clean)), title)))
+        clean.usual_starts = common_starts([run.usual_starts for run in runs])
         clean.final_checks = tuple(
             each for each in clean.final_checks if all(each in run.final_checks for run in runs)
         )
@@ -184,9 +198,10 @@ class Search:
             )
         return chosen
 
-    def _clean_run(self, number: int, first: RunResult | None) -> RunResult:
-        rule = self._rules.clean_run(RunSpec(clean=first))
-        run = self._follow(rule, f"clean run {number} of {CLEAN_RUNS}")
+    def _accept(self, run: RunResult) -> RunResult:
+        """Count the next clean run, which must have passed."""
+        number = self._head.clean_runs + 1
+        self._rules.count_clean(run)
         if (symptom := run.symptom) is not None:
             detail = dict.fromkeys([*"\n".join(symptom.detail).splitlines(), *run.log])
             hint = self._hint_for(symptom, run)
@@ -196,6 +211,8 @@ class Search:
 
     def _hint_for(self, symptom: Symptom, run: RunResult) -> str:
         """Return the likely cause of a clean run's failure."""
+        if symptom.kind == "not-ready":
+            return "; ".join(filter(None, (self._backend.hint_for(run.log), READY_HINT)))
         if hint := self._backend.hint_for([*symptom.detail, *run.log]):
             return hint
         if self._scenario.is_job:
@@ -248,7 +265,7 @@ class Search:
                 )
             self._listener.running(self._place, total, title)
             run = self._perform(self._backend, needed.spec)
-            self._notes.take(needed.spec.planned, run)
+            self._notes.take(needed.spec, run)
             try:
                 needed = rule.send(run)
             except StopIteration as end:

@@ -12,8 +12,11 @@ from conclave.tools.explore.waits import (
     CONTROLLER_LONG_WAIT_S,
     CONTROLLER_STOP_MS,
     LONG_WAIT_S,
+    START_S,
     STOP_MS,
 )
+
+SLOW_HINT: Final = f"a start of more than {START_S:g} s needs a 'ready' check with a 'timeout'"
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -25,6 +28,8 @@ class Server:
     """Its name as the subject of a sentence."""
     hint: str
     """How a program has to find it."""
+    repeat_hint: str
+    """How to write a step that can be repeated."""
     has_leases: bool
     """Whether the server ends the lease of a paused client."""
     compacts: bool
@@ -39,7 +44,8 @@ ETCD: Final = Server(
     name="etcd",
     subject="etcd",
     hint="the program must connect to $ETCDCTL_ENDPOINTS, and the scenario must wait for its"
-    " requests",
+    f" requests; {SLOW_HINT}",
+    repeat_hint="let it succeed if its work is already done",
     has_leases=True,
     compacts=True,
     has_controllers=False,
@@ -49,7 +55,8 @@ ETCD: Final = Server(
 API_SERVER: Final = Server(
     name="Kubernetes",
     subject="the API server",
-    hint="the program must read $KUBECONFIG, as it does outside a cluster",
+    hint=f"the program must read $KUBECONFIG, as it does outside a cluster; {SLOW_HINT}",
+    repeat_hint="use 'kubectl apply' instead of 'create', and 'delete --ignore-not-found'",
     has_leases=False,
     compacts=False,
     has_controllers=True,

@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from math import inf
 
+from conclave.tools.explore.doubt import Doubt
 from conclave.tools.explore.plan.planned_run import PlannedRun
 from conclave.tools.explore.plan.writes import WriteMatch
-from conclave.tools.explore.result import RunResult
+from conclave.tools.explore.result import Retry, RunResult
+from conclave.tools.explore.start import Start
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -28,3 +32,18 @@ class RunSpec:
     """Before the last checks, wait for these seconds."""
     resync: bool = False
     """On Kubernetes: before that wait, controllers get an event for each new object."""
+    starts: Mapping[str, Start] = field(default_factory=dict)
+    """Of the first clean run: what discarded runs have shown of the replicas' starts."""
+    doubts: Mapping[str, Doubt] = field(default_factory=dict)
+    """Test these before the first step. The run ends there if a start is longer."""
+    last_step: float = inf
+    """End after the step with this number, without any check."""
+    repeats: bool = False
+    """Perform the last step a second time, as a retry would."""
+    unrepeatable: Sequence[Retry] = ()
+    """How steps fail when they are repeated without a fault."""
+
+    @property
+    def usual_starts(self) -> Mapping[str, Start]:
+        """The starts for which the run waits, by replica."""
+        return self.clean.usual_starts if self.clean else self.starts

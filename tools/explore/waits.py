@@ -52,18 +52,40 @@ ADOPT_S: Final = 2.0
 LATE_EXPIRY_S: Final = 3.0
 """etcd rounds the remaining time down, and looks for expired leases twice a second."""
 
+# The start of a process.
+
+START_S: Final = 30.0
+"""The limit for a first request. A program may be compiled at its start, as by `go run`."""
+READY_MS: Final = 1e3 * START_S
+FIRST_REQUEST_S: Final = 2.0
+"""Most programs send a request within this time. A slower one costs more clean runs."""
+COMPUTING_S: Final = 5.0
+"""While its start is unknown, a silent process gets this much longer if it computes."""
+START_SLOWDOWN: Final = 2.0
+"""A pause of a start may be this many times as long as in the clean runs."""
+LATE_READ_S: Final = 1.0
+"""A read or a watch may be this much later still. Unlike a write, a restart rarely skips it."""
+REACTION_S: Final = 0.5
+"""A request that follows an event or an equal request within this time is not a pause's end."""
+DOUBT_SLOWDOWN: Final = 1.5
+DOUBT_MARGIN_S: Final = 0.3
+"""One clean run waits this much longer for a request that may belong to the start. The margins
+are small, because programs without a pause wait too."""
+SHORT_PAUSE_S: Final = 3.0
+"""It waits this long for a service that has sent nothing during the steps."""
+LONG_PAUSE_S: Final = 15.0
+"""Replaces that if a step has failed, or if the service is a controller, which has to react."""
+DOUBT_MAX_S: Final = 60.0
+"""Some programs never stop sending new requests."""
+
 # Services and steps.
 
-READY_MS: Final = 30_000.0
-"""A program without a scenario file may be compiled at its start, as by `go run`."""
 STEP_MS: Final = 60_000.0
 """A function, or a program that runs to completion, gets the time of an `exec`."""
 EXPECT_MS: Final = 10_000.0
 """A function that checks the result gets the time of an `expect`."""
 NEXT_REPLICA_S: Final = 5.0
 """The next replica starts after this time in any case: replicas may wait for each other."""
-FIRST_REQUEST_S: Final = 1.0
-"""A service may send its first request after it has passed its `ready` check."""
 STOP_MS: Final = 2_000
 """At the end of a run, a service may have to remove what it has outside of `TMPDIR`."""
 CONTROLLER_STOP_MS: Final = 50
@@ -90,7 +112,7 @@ FAULT_QUIET_S: Final = 1.2
 QUIET_TIMES_MAX: Final = 4
 """A service that keeps computing or sending is awaited for this many quiet times."""
 CLEAN_S: Final = 30.0
-"""Some objects never come to rest. This limits a wait in a clean run, and a controller's start."""
+"""Some objects never come to rest. This limits a wait in a clean run."""
 
 # Intervals of polls. Shorter ones would take the CPU from the program.
 

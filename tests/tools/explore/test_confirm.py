@@ -131,7 +131,7 @@ def test_later_run_with_the_same_symptom_joins_the_finding_without_repetitions()
 
 def test_evidence_is_counted_from_the_runs():
     rules = Rules(lambda _: 0)
-    play(rules.clean_run(RunSpec()), "no-fault")
+    rules.count_clean(RESULTS["no-fault"])
     verdict_of("fails fails fails no-fault-fails", rules)
 
     counts = verdict_of(f"no-fault {CONFIRMED}", rules).evidence.counts

@@ -177,6 +177,11 @@ def complete_faults(
     "[default: wait until PROGRAM listens on {port}]",
 )
 @click.option(
+    "--ready-timeout",
+    type=duration,
+    help="With --scenario: time for PROGRAM to become ready.  [default: 30s]",
+)
+@click.option(
     "--step-timeout",
     type=duration,
     help="Timeout for each of --scenario, --expect, and a PROGRAM that runs to completion.",

@@ -13,6 +13,10 @@ from conclave.tools.explore.objects.fields import Fields
 from conclave.tools.explore.objects.snapshot import Objects
 
 ABSENT: Final = "absent"
+CHANGED: Final = '"changed by the step"'
+KEPT: Final = '"kept by the step"'
+"""The values of a difference in a field's history."""
+UID: Final = "metadata.uid"
 SHOWN_MAX: Final = 80
 CONTEXT: Final = 24
 """A long value is shown from this many characters before the place where it differs."""
@@ -30,7 +34,8 @@ class Difference(msgspec.Struct, frozen=True, order=True):
     field: str
     """Such as `status.conditions[type=Ready].status`; "" = the whole object."""
     found: str | None
-    """The field's value as JSON, or else the number of such objects; null = there is no field."""
+    """The field's value as JSON, or else the number of such objects; null = there is no field.
+    For a masked value: `"changed by the step"` or `"kept by the step"`."""
     clean: str | None
     """The same in the first clean run, or `equal to` and the field whose value it had in each."""
 
@@ -40,7 +45,27 @@ class Difference(msgspec.Struct, frozen=True, order=True):
         what = self.object.partition(" ")[0] if self.kind == "extra" else self.object
         return f"{self.kind} {what} {self.field}".strip()
 
+    @property
+    def is_of_history(self) -> bool:
+        """Whether it concerns what a step has done to the field, and not its value."""
+        return {self.found, self.clean} == {CHANGED, KEPT}
+
+    @property
+    def summary(self) -> str:
+        """A clause without the values."""
+        if not self.is_of_history:
+            state = f"has a wrong {self.field}" if self.field else f"is {self.kind}"
+        elif self.found == KEPT:
+            state = f"keeps its old {self.field}"
+        else:
+            state = "is replaced" if self.field == UID else f"has a new {self.field}"
+        return f"{self.object} {state}"
+
     def __str__(self) -> str:
+        if self.is_of_history:
+            how = f" (it has a new {UID})" if (self.field, self.found) == (UID, CHANGED) else ""
+            usual = "change" if self.clean == CHANGED else "keep"
+            return f"{self.summary}{how}, but the clean runs {usual} it"
         found, clean = shown([self.found, self.clean])
         if self.field:
             return f"{self.object}: {self.field} is {found}, but {clean} in the clean runs"

@@ -7,6 +7,8 @@ Each further clean run teaches *learned masks*, for that step alone:
     values of Secrets        that are equal in each clean run still have to be equal
     a number of objects      may be any between those of the clean runs
     a name that differs      is random, as a generated one is
+
+A mask hides a value, but not whether a step changes it (`history`).
 """
 
 from __future__ import annotations
@@ -19,8 +21,9 @@ from typing import Final
 import msgspec
 
 from conclave.cluster.model.point import ANY
-from conclave.tools.explore.objects.compare import Difference, common_start, differences, shown
-from conclave.tools.explore.objects.fields import OLD_GENERATION
+from conclave.tools.explore.objects.compare import UID, Difference, common_start, differences, shown
+from conclave.tools.explore.objects.fields import CURRENT_GENERATION, OLD_GENERATION
+from conclave.tools.explore.objects.history import History, deviations, history_of
 from conclave.tools.explore.objects.ignore import rules_of
 from conclave.tools.explore.objects.kinds import SECRET, GroupKind, KindNames
 from conclave.tools.explore.objects.snapshot import Objects, RandomName, Snapshot
@@ -57,7 +60,8 @@ class Expected:
     def __init__(self, ignore: Sequence[str] = ()) -> None:
         self._rules = {entry: rules_of(entry) for entry in ignore}
         self._snapshots = defaultdict[int, list[Snapshot]](list)
-        """By step. Those after the first one have taught a mask."""
+        self._histories: dict[int, list[History]] = {}
+        """Both by step, with an item for each clean run."""
         self._random = defaultdict[RandomName, Values](dict)
         self._clean: dict[int, Objects] = {}
         self._varying: dict[tuple[int, str, str], Values] = {}
@@ -82,21 +86,38 @@ class Expected:
             clean,
             lambda it: not self.is_learned(step, it) and self._counts(it),
         )
-        return found or [it for group in self._shared[step] for it in _unequal(objects, group)]
+        found = found or [it for group in self._shared[step] for it in _unequal(objects, group)]
+        return found or [it for it, is_damage in self._deviations(step, snapshot) if is_damage]
+
+    def harmless_deviations(self, step: int, snapshot: Snapshot) -> list[Difference]:
+        """Return the other masked values whose history differs from that of the clean runs."""
+        return [it for it, is_damage in self._deviations(step, snapshot) if not is_damage]
+
+    def varying_histories(self) -> Iterator[tuple[int, str, str]]:
+        """Yield the step, the object and the field of damage that a search cannot detect, because
+        the clean runs disagree on it."""
+        for step, runs in sorted(self._histories.items()):
+            for place in sorted(runs[0]):
+                seen = {each[place] for each in runs if place in each}
+                varies = len({each.has_changed for each in seen}) > 1
+                if varies and any(it.is_damage for it in seen) and not self._is_ignored(*place):
+                    yield step, *place
 
     def learn(self, step: int, snapshot: Snapshot) -> None:
         """Take the objects of a clean run."""
         if not self.knows(step):
             # No title is reported before the first clean run ends, so titles may still change.
             self._names = KindNames(self._names.kinds | snapshot.kinds)
-        elif not self.differences(step, snapshot):
-            return
         self._snapshots[step].append(snapshot)
+        if self.knows(step) and not self.differences(step, snapshot):
+            self._histories[step].append(self._history(snapshot))
+            return
         self._learn_names(step, snapshot)
         self._varying = {}
         for number, snapshots in self._snapshots.items():
             runs = [self._objects(each) for each in snapshots]
             self._clean[number], self._shared[number] = runs[0], self._shared_in(runs)
+            self._histories[number] = list(map(self._history, snapshots))
             for other in snapshots[1:]:
                 for each in differences(*self._sides(number, other), self._counts):
                     place = number, each.object, each.field
@@ -158,12 +179,19 @@ class Expected:
         """Record the matches of `ignore` among objects and fields that have never differed."""
         for objects in self._clean.values():
             for title, group in objects.items():
-                for field in {"", *(path for fields in group for path in fields)}:
+                for field in {"", UID, *(path for fields in group for path in fields)}:
                     self._is_ignored(title, field)
 
     def _objects(self, snapshot: Snapshot, also: Collection[str] = ()) -> Objects:
         self._names.add(snapshot.kinds)
         return snapshot.objects(self._random, also, self._names)
+
+    def _history(self, snapshot: Snapshot) -> History:
+        return history_of(snapshot, snapshot.titles(self._random, self._names))
+
+    def _deviations(self, step: int, snapshot: Snapshot) -> Iterator[tuple[Difference, bool]]:
+        found = deviations(self._history(snapshot), self._histories[step])
+        return (each for each in found if self._counts(each[0]))
 
     def _sides(self, step: int, snapshot: Snapshot) -> tuple[Objects, Objects]:
         """Return the objects of a run and of the first clean one. An object that is compared in
@@ -178,7 +206,8 @@ class Expected:
     def _counts(self, difference: Difference) -> bool:
         """A controller may observe a generation that it has no reason to observe in a clean run."""
         is_ignored = self._is_ignored(difference.object, difference.field)
-        return not is_ignored and difference.clean != OLD_GENERATION
+        is_newer = difference.clean is None and difference.found == CURRENT_GENERATION
+        return not (is_ignored or is_newer or difference.clean == OLD_GENERATION)
 
     def _is_ignored(self, title: str, field: str) -> bool:
         """Also records the entries that match."""
@@ -193,6 +222,8 @@ class Expected:
 
     def is_learned(self, step: int, difference: Difference) -> bool:
         """Whether a learned mask covers a difference."""
+        if difference.is_of_history:
+            return (step, difference.object, difference.field) in self.varying_histories()
         seen = self._varying.get((step, difference.object, difference.field))
         if seen is None:
             return False

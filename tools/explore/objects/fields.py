@@ -33,10 +33,15 @@ Fields: TypeAlias = Mapping[str, str]
 """Values as JSON, by their path."""
 
 WORD: Final = re.compile(r"[A-Za-z0-9_-]+")
+NUMBER: Final = re.compile(r'"?([0-9]{1,20})"?')
 ITEM_KEYS: Final = ("name", "type")
 ORDERED: Final = (".command", ".args", ".initContainers")
 COUNTER: Final = re.compile(r"(?:resourceVersion|[gG]eneration)$")
-"""Keys, at any depth, whose values count writes."""
+"""Keys, at any depth, whose numbers count writes."""
+OBSERVED: Final = re.compile(r"(?i)(?:observed|reconciled|applied|processed|synced)_?generation$")
+"""Keys in a status that have the generation which the controller has seen."""
+LAST_APPLIED: Final = "metadata.annotations[kubectl.kubernetes.io/last-applied-configuration]"
+CURRENT_GENERATION: Final = '"the current one"'
 OLD_GENERATION: Final = '"an old one"'
 OF_WORKLOADS: Final = (
     "metadata.annotations[deployment.kubernetes.io/revision]",
@@ -66,26 +71,45 @@ RANDOM_PORTS: Final = frozenset({"nodePort", "healthCheckNodePort"})
 @lru_cache(maxsize=2_048)
 def fields_of(kind: GroupKind, text: str) -> Fields:
     """Return the fields of an object in JSON."""
+    found = _all_fields(kind, text)
+    random = (it for it in found if kind == SERVICE and it.rpartition(".")[2] in RANDOM_PORTS)
+    return found | dict.fromkeys(random, '"a port"')
+
+
+@lru_cache(maxsize=2_048)
+def stored_fields(kind: GroupKind, text: str) -> Fields:
+    """Return the fields whose changes within one run mean something: those outside the status."""
+    skipped = ("status.", "status[", "metadata.creationTimestamp", LAST_APPLIED)
+    return {
+        path: it for path, it in _all_fields(kind, text).items() if not path.startswith(skipped)
+    }
+
+
+def _all_fields(kind: GroupKind, text: str) -> dict[str, str]:
     document = json.loads(text)
     if kind.kind == SECRET.kind:  # in any group, because a custom Secret may hold passwords too
         document["data"] = _digests(document.get("data"))
     elif kind == DEFINITION:  # too large to show
         document["spec"] = _digests(document.get("spec"))
     masked = frozenset((*ALWAYS_MASKED, *MASKED.get(kind, ())))
-    found = dict(_flat("", document, masked))
-    if isinstance(status := document.get("status"), dict) and "observedGeneration" in status:
-        is_current = status["observedGeneration"] == document["metadata"].get("generation")
-        found["status.observedGeneration"] = '"the current one"' if is_current else OLD_GENERATION
-    random = (it for it in found if kind == SERVICE and it.rpartition(".")[2] in RANDOM_PORTS)
-    return found | dict.fromkeys(random, '"a port"')
+    found, generation = dict[str, str](), document["metadata"].get("generation", 0)
+    for path, value in _flat("", document, masked):
+        key, number = path.removesuffix("]"), NUMBER.fullmatch(value)
+        if number and path.startswith("status") and OBSERVED.search(key):
+            found[path] = OLD_GENERATION if int(number[1]) < generation else CURRENT_GENERATION
+        elif kind.kind == SECRET.kind and path == LAST_APPLIED:  # it repeats the data
+            found[path] = _json(_digest(value))
+        elif not (number and COUNTER.search(key)):
+            found[path] = value
+    return found
 
 
 def _flat(path: str, value: Any, masked: frozenset[str]) -> Iterator[tuple[str, str]]:
     if path in masked or value in (None, [], {}):
         return
     if isinstance(value, dict):
-        for key in (each for each in value if not COUNTER.search(each)):
-            yield from _flat(_path_to(path, key), value[key], masked)
+        for key, item in value.items():
+            yield from _flat(path_to(path, key), item, masked)
     elif not isinstance(value, list):
         yield path, _json(value)
     elif any(isinstance(each, dict | list) for each in value):
@@ -98,7 +122,8 @@ def _flat(path: str, value: Any, masked: frozenset[str]) -> Iterator[tuple[str, 
         yield path, _json(value if path.endswith(ORDERED) else sorted(value, key=_json))
 
 
-def _path_to(parent: str, key: str) -> str:
+def path_to(parent: str, key: str) -> str:
+    """Return the path of a key in a mapping."""
     if not WORD.fullmatch(key):
         return f"{parent}[{key}]"
     return f"{parent}.{key}" if parent else key

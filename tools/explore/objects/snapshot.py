@@ -53,6 +53,12 @@ class Snapshot(NamedTuple):
     """In this run, whether or not they are present."""
     days: Collection[str] = ()
     """Dates around now, such as `2026-01-31`. A time on another day may come from the user."""
+    before: Sequence[Stored] = ()
+    """The objects that were present before the current step."""
+    dropped: Sequence[Stored] = ()
+    """Those of `deleted` that the current step has deleted."""
+    revision: int = 0
+    """Of the last write in the current step; 0 = there is none."""
 
     @property
     def kinds(self) -> set[GroupKind]:
@@ -98,9 +104,13 @@ class Snapshot(NamedTuple):
     ) -> Counter[str]:
         """Return how often each compared object was created. `names` is as in `objects`."""
         names = names or KindNames(self.kinds)
+        title_of = self.titles(random, names)
+        return Counter(title_of(each) for each in self.created if each.is_compared)
+
+    def titles(self, random: Collection[RandomName], names: KindNames) -> Callable[[Stored], str]:
+        """Return the function that gives an object of this run the same title as in other runs."""
         rename = self._renamer(random)
-        titles = (_title(each, names, rename) for each in self.created if each.is_compared)
-        return Counter(UID_OR_ADDRESS.sub(ANY, each) for each in titles)
+        return lambda stored: UID_OR_ADDRESS.sub(ANY, _title(stored, names, rename))
 
     def _renamer(self, random: Collection[RandomName]) -> Callable[[str], str]:
         prefixes = dict(_prefixes((*self.deleted, *self.present), random))

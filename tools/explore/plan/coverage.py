@@ -10,8 +10,14 @@ from typing import Final, Literal, TypeAlias
 
 import msgspec
 
-from conclave.cluster.model.trace import CONNECT, DISCONNECT, DROPPED, END, HTTP, PROGRESS, Record
-from conclave.tools.explore.records import is_change, is_event_object, resource_of
+from conclave.cluster.model.trace import PROGRESS, Record
+from conclave.tools.explore.records import (
+    DISCOVERY,
+    NOT_REQUESTS,
+    is_change,
+    is_event_object,
+    resource_of,
+)
 from conclave.tools.explore.result import RunResult
 
 Reason: TypeAlias = Literal[
@@ -46,8 +52,6 @@ REASONS: Final[Mapping[Reason, str]] = {
     "too-many": f"writes after {CONTENTS_IN_STEP_MAX} different ones to one key in one step",
     "not-in-all-runs": "not in all clean runs",
 }
-NOT_REQUESTS: Final = frozenset({CONNECT, DISCONNECT, END, DROPPED})
-DISCOVERY: Final = frozenset({HTTP, "health", "status", "alarm", "member-list"})
 
 
 class LeftOut(msgspec.Struct, frozen=True):

@@ -125,6 +125,10 @@ class Scenario:
             for replica in replicas_of(name, plan)
         }
 
+    def plan_of(self, replica: str) -> ServicePlan:
+        """Return the plan of a replica's service."""
+        return self.drill.services[self.owners[replica]]
+
     def comparison_title(self, number: int) -> str:
         """Return the name of the step that a comparison follows; 0 = the services' start."""
         return self.title_of(number) if number else "the start"
@@ -196,17 +200,19 @@ def from_program(
     setup: Iterable[Step] = (),
     name: str = PROGRAM,
     kubernetes: KubernetesPlan | None = None,
+    ready_ms: float = READY_MS,
 ) -> Scenario:
     """Return the scenario of a service. One with `{port}` is ready when it listens there.
 
     Args:
         steps: by their titles.
+        ready_ms: the time in which it has to listen.
 
     Raises:
         BadDrill: the service or a command cannot work.
     """
     if plan.ready is None and PORT in plan.run:
-        plan = replace(plan, ready=ReadyPlan(tcp=f"127.0.0.1:{PORT}", timeout_ms=READY_MS))
+        plan = replace(plan, ready=ReadyPlan(tcp=f"127.0.0.1:{PORT}", timeout_ms=ready_ms))
     drill = Drill(
         name=name, services={name: plan}, steps=tuple(steps.values()), kubernetes=kubernetes
     )

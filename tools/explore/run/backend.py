@@ -22,7 +22,8 @@ from conclave.tools.explore.objects.expected import Mask
 from conclave.tools.explore.plan.scenario import ONE_NODE, Scenario
 from conclave.tools.explore.result import Mismatch, RunResult
 from conclave.tools.explore.run.limits import TimeLimits
-from conclave.tools.explore.run.services import service_settings
+from conclave.tools.explore.run.services import Services, service_settings
+from conclave.tools.explore.run.starts import Starts
 from conclave.tools.explore.run.trace import RunTrace
 from conclave.tools.explore.run.workspace import Workspace
 from conclave.tools.explore.spec import RunSpec
@@ -37,6 +38,8 @@ class RunParts(NamedTuple):
     client: ClusterClient
     trace: RunTrace
     limits: TimeLimits
+    services: Services
+    starts: Starts
     result: RunResult
     await_recovery: Callable[[], None]
     """Waits for the end of the fault, and for the services."""

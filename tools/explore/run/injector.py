@@ -24,6 +24,7 @@ from conclave.tools.explore.run.backend import Backend
 from conclave.tools.explore.run.leases import Lease, Leases
 from conclave.tools.explore.run.limits import TimeLimits
 from conclave.tools.explore.run.services import Services
+from conclave.tools.explore.run.starts import Starts
 from conclave.tools.explore.run.trace import RunTrace
 from conclave.tools.explore.waits import (
     FAULT_S,
@@ -51,6 +52,7 @@ class FaultInjector:
         clean: RunResult,
         client: ClusterClient,
         services: Services,
+        starts: Starts,
         leases: Leases,
         limits: TimeLimits,
         backend: Backend,
@@ -64,6 +66,7 @@ class FaultInjector:
         self._clean = clean
         self._client = client
         self._services = services
+        self._starts = starts
         self._leases = leases
         self._limits = limits
         self.injection: Injection | None = None
@@ -199,6 +202,8 @@ class FaultInjector:
         def recover() -> None:
             self._services.restart(replica)
             self._limits.sleep(election_s)
+            if left:  # the new process may take its old leases over
+                self._starts.wait_for(replica)
             self._leases.outlast(left, died_ms)
 
         return recover

@@ -31,6 +31,7 @@ from conclave.tools.explore.run.leaders import Leaders
 from conclave.tools.explore.run.leases import Leases
 from conclave.tools.explore.run.limits import TimeLimits, longest_ttl_s
 from conclave.tools.explore.run.services import Services
+from conclave.tools.explore.run.starts import Starts
 from conclave.tools.explore.run.steps import Steps
 from conclave.tools.explore.run.trace import RunTrace
 from conclave.tools.explore.spec import RunSpec
@@ -66,7 +67,8 @@ class Run:
         clean = spec.clean or RunResult()
         limits = TimeLimits(scenario, long_wait=spec.long_wait, ttl_s=longest_ttl_s(clean.records))
         self._limits = limits
-        self._services = Services(scenario, client, trace, limits)
+        self._services = Services(scenario, client, limits, clean.ready_s)
+        self._starts = Starts(scenario, spec, self._services, trace, limits)
         self._leases = Leases(
             client, trace, limits, data_keys=clean.leases.kept_keys, revokes=spec.revokes
         )
@@ -79,14 +81,26 @@ class Run:
             clean,
             client,
             self._services,
+            self._starts,
             self._leases,
             limits,
             backend,
             trace,
         )
-        self._result = RunResult(leases=self._leases.long, two_leaders_ms=self._leaders.longest_ms)
+        self._result = RunResult(
+            leases=self._leases.long,
+            two_leaders_ms=self._leaders.longest_ms,
+            ready_s=self._services.ready_s,
+        )
         self._steps = Steps(
-            scenario, clean, self._attempts, self._services, self._fault, limits, self._result
+            scenario,
+            spec,
+            self._attempts,
+            self._services,
+            self._starts,
+            self._fault,
+            limits,
+            self._result,
         )
 
     def perform(self) -> RunResult:
@@ -98,6 +112,8 @@ class Run:
                 self._fault.disarm()
                 result.injection = self._fault.injection
                 self._fault.verify(result)
+            if result.injection and result.symptom:  # the idle clean run has to last as long
+                result.injection.lasted_s += self._starts.starting_s(self._limits.waited_s(0.0))
             self._collect()
         finally:
             self._limits.ended.set()
@@ -109,7 +125,8 @@ class Run:
         try:
             try:
                 self._set_up()
-                self._perform_steps()
+                if self._start_services():
+                    self._perform_steps()
             except Failed:
                 # Two leaders, or an exit, are the cause of what fails after them.
                 self._leaders.check_two()
@@ -126,19 +143,37 @@ class Run:
         await_recovery = partial(self._steps.await_recovery, of_any_fault=True)
         self._state = self._backend.state_check(
             RunParts(
-                self._spec, self._client, self._trace, self._limits, self._result, await_recovery
+                self._spec,
+                self._client,
+                self._trace,
+                self._limits,
+                self._services,
+                self._starts,
+                self._result,
+                await_recovery,
             )
         )
+
+    def _start_services(self) -> bool:
+        """Returns whether the run goes on."""
+        spec, result = self._spec, self._result
         if self._fault:
             self._fault.arm(0)
-        self._services.start_all(self._spec.clean)
-        self._steps.await_recovery(of_any_fault=False)
-        self._await_leaders()
+        self._starts.start_all()
+        result.longer_starts = self._starts.test(spec.doubts) if spec.doubts else {}
+        if result.longer_starts or spec.last_step == 0:
+            return False
+        try:
+            self._steps.await_recovery(of_any_fault=False)
+            self._await_leaders()
+            self._end_step(0)
+        finally:
+            result.usual_starts = {} if self._fault else self._starts.learn()
+        return True
 
     def _perform_steps(self) -> None:
         result, fault = self._result, self._fault
         for number, step in enumerate(self._scenario.drill.steps, 1):
-            self._end_step(number - 1)
             self._steps.await_recovery(of_any_fault=False)
             if isinstance(step, Job) and step.is_second and not self._between_jobs(step):
                 return
@@ -154,7 +189,9 @@ class Run:
                 self._leaders.await_no_rivals()  # the step could end one of two leaders
             self._steps.perform(step, number)
             result.steps_s += time.time() - result.steps[-1].time_ms / 1e3
-        self._end_step(len(result.steps))
+            if number == self._spec.last_step:
+                return
+            self._end_step(number)
         if fault is None or self._is_injected(LINGER_S):
             self._check_end()
 
@@ -193,6 +230,7 @@ class Run:
         self._await_leaders()
         self._leaders.check_silence()
         self._services.check_exits()
+        result.silent = self._starts.silent()
         if any(each["type"] == "proxy.exited" for each in self._client.events()):
             raise Failed("unknown", "the proxy exited")
 
@@ -221,6 +259,7 @@ class Run:
 
     def _end_step(self, number: int) -> None:
         """Idle if this run has to, and check the server's state."""
+        self._starts.wait()
         if number == self._spec.idle[0]:
             self._state.before_idle(number)
             self._limits.sleep(self._spec.idle[1])

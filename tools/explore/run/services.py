@@ -1,17 +1,17 @@
 """Starts, kills and watches the services of a run.
 
-Replicas start one after the other, so that they take the same roles in each run. A service that
-exits after the fault is restarted, as an init system would do, unless its plan says otherwise.
+A service that exits after the fault is restarted, as an init system would do, unless its plan says
+otherwise.
 """
 
 from __future__ import annotations
 
 import time
-from collections.abc import Mapping
+from collections.abc import Container, Mapping
 from contextlib import suppress
 from math import inf
 from pathlib import Path
-from typing import Final, NoReturn, cast
+from typing import Final, NamedTuple, NoReturn, cast
 
 from msgspec.structs import replace
 
@@ -24,14 +24,26 @@ from conclave.cluster.model.service_settings import ServiceSettings
 from conclave.tools.drill.judge.service import is_death
 from conclave.tools.drill.plan.service import ReadyPlan, service_order, settings_of
 from conclave.tools.explore.plan.scenario import Scenario, given_timeout_ms, replicas_of
-from conclave.tools.explore.result import Failed, OwnExit, RunResult
+from conclave.tools.explore.result import Failed, OwnExit
 from conclave.tools.explore.run.limits import TimeLimits
-from conclave.tools.explore.run.trace import RunTrace
-from conclave.tools.explore.waits import FIRST_REQUEST_S, NEXT_REPLICA_S, SERVICE_POLL_MS
+from conclave.tools.explore.waits import (
+    SERVICE_POLL_MS,
+    START_S,
+    START_SLOWDOWN,
+)
 from conclave.tools.terminal.view.trace_marks import time_ms_of
 
 LOG_LINES: Final = 8
 RESTARTABLE: Final = frozenset({"exited", "backoff", "failed"})
+
+
+class End(NamedTuple):
+    """A process has ended."""
+
+    time_ms: float
+    replica: str
+    is_own: bool
+    """Neither the fault nor a step has ordered it."""
 
 
 def service_settings(scenario: Scenario, variables: Mapping[str, str]) -> list[ServiceSettings]:
@@ -58,17 +70,25 @@ def service_settings(scenario: Scenario, variables: Mapping[str, str]) -> list[S
 
 
 class Services:
-    """The services of one run. Methods raise `Failed` for the program's failures."""
+    """The services of one run. Methods raise `Failed` for the program's failures.
+
+    Args:
+        usual_ready_s: `ready_s` of a clean run.
+    """
 
     def __init__(
-        self, scenario: Scenario, client: ClusterClient, trace: RunTrace, limits: TimeLimits
+        self,
+        scenario: Scenario,
+        client: ClusterClient,
+        limits: TimeLimits,
+        usual_ready_s: Mapping[str, float],
     ) -> None:
         self._plans = scenario.drill.services
         self._owners = scenario.owners
         self._is_job = scenario.is_job
         self._stop_ms = scenario.server.stop_ms
         self._client = client
-        self._trace = trace
+        self._usual_ready_s = usual_ready_s
         self._limits = limits
         self._elected = {
             each
@@ -77,35 +97,31 @@ class Services:
             for each in plan.group or replicas_of(name, plan)
         }
         """Replicas whose roles depend on the order of their first requests."""
-        self._started: list[str] = []
+        self._launched_s: dict[str, float] = {}
+        self.ready_s: dict[str, float] = {}
+        """How long each replica took to become ready for the first time."""
 
-    def start_all(self, clean: RunResult | None) -> None:
-        """Start the declared services. Wait until they are ready, and have sent the requests of
-        their start. An earlier clean run tells which replicas send any."""
-        for name in [] if self._is_job else service_order(self._plans):
-            plan = self._plans[name]
-            for replica in replicas_of(name, plan):
-                self._started.append(replica)
-                self.start(replica)
-                self._await_ready(replica, NEXT_REPLICA_S if plan.replicas > 1 else inf)
-                if clean is None:
-                    is_unsure = plan.ready is None or replica in self._elected
-                    self._trace.await_start(
-                        replica, NEXT_REPLICA_S if is_unsure else FIRST_REQUEST_S
-                    )
-                elif usual := clean.sent_at_start(replica):
-                    self._trace.await_start(replica, NEXT_REPLICA_S, usual)
-            self.await_ready()
+    def launch(self, replica: str, most_s: float) -> None:
+        """Start a replica for the first time, and wait up to `most_s` until it is ready."""
+        self._launched_s[replica] = time.monotonic()
+        self.start(replica)
+        self._await_ready(replica, most_s)
 
     def await_ready(self) -> None:
         """Wait until all services are ready, but those that a step has stopped."""
-        for replica in self._started:
+        for replica, launched_s in self._launched_s.items():
             self._await_ready(replica, inf)
+            self.ready_s.setdefault(replica, time.monotonic() - launched_s)
 
     def running(self) -> frozenset[str]:
         """Return the replicas that are running."""
         rows = self._client.status()["services"]
         return frozenset(row["name"] for row in rows if row["state"] == "running") & {*self._owners}
+
+    def pids(self, replicas: Container[str]) -> list[int]:
+        """Return the processes of these replicas."""
+        rows = self._client.status()["services"]
+        return [row["pid"] for row in rows if row["name"] in replicas and row["pid"]]
 
     def row(self, name: str) -> ServiceDocument:
         """Return the status of a service or a replica."""
@@ -142,8 +158,13 @@ class Services:
 
     def starts(self) -> list[tuple[float, str]]:
         """Return the time and the replica of each start."""
-        events = (each for each in self._events() if each["type"] == "service.spawned")
+        events = (each for each in self._events() if each["type"] == "service.starting")
         return [(time_ms_of(each), each["node"]) for each in events]
+
+    def ends(self) -> list[End]:
+        """Return the end of each process."""
+        events = (each for each in self._events() if each["type"] == "service.exited")
+        return [End(time_ms_of(each), each["node"], is_death(each)) for each in events]
 
     def exits(self) -> list[OwnExit]:
         """Return the exits that neither the fault nor a step has ordered."""
@@ -169,7 +190,6 @@ class Services:
     def _await_ready(self, replica: str, most_s: float) -> None:
         """Wait for a replica, and give up without a failure after `most_s`."""
         limits, began_s = self._limits, time.monotonic()
-        given_ms = given_timeout_ms(self._plans[self._owners[replica]].ready or ReadyPlan())
         while not self.reaches(replica, "running") and time.monotonic() - began_s < most_s:
             row = self.row(replica)
             if (ended := row["exit"]) is not None and not ended["expected"]:
@@ -178,11 +198,20 @@ class Services:
                     return  # it has done its work
             if row["state"] == "stopped":
                 return
-            limit_s = limits.usual_s if given_ms is None else given_ms / 1e3
+            limit_s = self._ready_limit_s(replica)
             if limits.waited_s(began_s) > limit_s:
                 self._fail_to_start(replica, row, limit_s)
             if row["state"] == "failed" and limits.over.is_set():
                 self.start(replica)  # its restarts were used up during the fault
+
+    def _ready_limit_s(self, replica: str) -> float:
+        """After the fault, the usual time of a start is added to that for the recovery."""
+        given_ms = given_timeout_ms(self._plans[self._owners[replica]].ready or ReadyPlan())
+        if given_ms is not None:
+            return given_ms / 1e3
+        if not self._limits.injected.is_set():
+            return START_S
+        return self._limits.usual_s + START_SLOWDOWN * self._usual_ready_s.get(replica, 0.0)
 
     def _check_exit(self, replica: str, ended: Exit) -> None:
         policy = self._plans[self._owners[replica]].restart
@@ -202,6 +231,6 @@ class Services:
         raise Failed(
             "not-ready",
             f"{self._owners[replica]} does not become ready",
-            f"{replica} is {row['state']} after {limit_s:g} s",
+            f"{replica} is {row['state']} after {limit_s:.3g} s",
             *self.log_of(replica),
         )

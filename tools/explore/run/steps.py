@@ -2,6 +2,9 @@
 
 A step that fails after the fault is repeated when the fault is over, as a user would repeat it. A
 step that fails before the fault is not, nor is one that hangs or prints a text of `fail_on`.
+
+Some steps cannot be repeated even without a fault, as `kubectl create`. Their failed retry is no
+evidence, so the objects and the later steps decide.
 """
 
 from __future__ import annotations
@@ -10,6 +13,7 @@ import re
 import time
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from typing import Final
 
 from conclave.tools.drill.errors import ExecFailed, ExecKilled
@@ -27,6 +31,8 @@ from conclave.tools.explore.run.attempt import Attempts, text_of
 from conclave.tools.explore.run.injector import FaultInjector
 from conclave.tools.explore.run.limits import TimeLimits
 from conclave.tools.explore.run.services import Services
+from conclave.tools.explore.run.starts import Starts
+from conclave.tools.explore.spec import RunSpec
 from conclave.tools.explore.waits import NOTICE_S
 
 DETAIL_LINES: Final = 8
@@ -38,22 +44,23 @@ class Steps:
     """The steps of one run. Methods raise `Failed`.
 
     Args:
-        clean: a clean run. A step gets the time that it took there in addition.
         result: gets the repeated steps, and the time of the recovery.
     """
 
     def __init__(
         self,
         scenario: Scenario,
-        clean: RunResult,
+        spec: RunSpec,
         attempts: Attempts,
         services: Services,
+        starts: Starts,
         fault: FaultInjector | None,
         limits: TimeLimits,
         result: RunResult,
     ) -> None:
         self._scenario = scenario
-        self._clean = clean
+        self._spec = spec
+        self._starts = starts
         self._attempts = attempts
         self._services = services
         self._fault = fault
@@ -63,11 +70,13 @@ class Steps:
     def perform(self, step: Step, number: int) -> None:
         """Perform a step. Those of `setup` have the number 0."""
         if isinstance(step, Sleep):
-            self._limits.sleep(step.for_ms / 1e3)
+            self._sleep(step.for_ms / 1e3)
         elif isinstance(step, Parallel):
             self._perform_branches(step.branches, number)
         else:
             self._perform_until_it_succeeds(step, number)
+            if self._spec.repeats and number == self._spec.last_step and is_action(step):
+                self._repeat(step, number)
 
     def holds(self, step: Step) -> bool:
         """Run a check once, and return whether it has succeeded."""
@@ -83,12 +92,27 @@ class Steps:
             if of_any_fault or self._fault.blocks:
                 self._fault.await_end()
             self.timed(self._services.await_ready)
+            self._starts.wait()
 
     def timed(self, wait: Callable[[], None]) -> None:
         """Make a wait count as a recovery."""
         began_s = time.monotonic()
         wait()
         self._note_recovery(began_s)
+
+    def _sleep(self, seconds: float) -> None:
+        """A `sleep` gives the program time to act, so a restart extends it."""
+        began_s, left_s = time.monotonic(), seconds
+        while left_s > 0:
+            self._limits.sleep(left_s)
+            self._starts.wait()
+            slept_s = time.monotonic() - began_s
+            left_s = seconds + self._starts.starting_s(slept_s) - slept_s
+
+    def _repeat(self, step: Step, number: int) -> None:
+        """Retry a step that has succeeded. `failed_retries` shows whether that fails."""
+        with suppress(Failed):
+            self._perform_until_it_succeeds(step, number, is_repetition=True)
 
     def _perform_branches(self, branches: Sequence[Sequence[Step]], number: int) -> None:
         def follow(branch: Sequence[Step]) -> None:
@@ -102,12 +126,14 @@ class Steps:
                 self._limits.ended.set()
                 raise
 
-    def _perform_until_it_succeeds(self, step: Step, number: int) -> None:
+    def _perform_until_it_succeeds(
+        self, step: Step, number: int, *, is_repetition: bool = False
+    ) -> None:
         limits, pauses_s = self._limits, repeat_pauses()
         since_s, failure = time.monotonic(), None
         while True:
             was_over, began_s = limits.over.is_set(), time.monotonic()
-            limit_s = self._limit_s(step, number)
+            limit_s, is_retry = self._limit_s(step, number), failure is not None
             try:
                 if is_check(step):
                     self._attempt(step, since_s, limit_s)
@@ -123,23 +149,50 @@ class Steps:
                     raise self._failed("fails", step, number, error) from error
                 if self._may_fail(step):
                     return
-                if not self._is_repeated(step):
+                if not (is_repetition or self._is_repeated(step)):
                     raise self._failed("fails", step, number, error) from error
                 if not is_check(step):
                     self._note_retry(Retry(number, error.message))
                     since_s = time.monotonic() if failure is None else since_s
                 failure = error
-            if (was_over or not limits.injected.is_set()) and limits.waited_s(since_s) > limit_s:
-                raise self._failed("fails", step, number, failure, limit_s)
+            counts = was_over or not limits.injected.is_set()
+            if counts and self._gives_up(step, number, failure, since_s, is_retry=is_retry):
+                return
             self.await_recovery(of_any_fault=True)
             limits.sleep(next(pauses_s))
         if failure is not None or limits.over.is_set():
             self._note_recovery(since_s)
 
+    def _gives_up(
+        self, step: Step, number: int, error: ExecFailed, since_s: float, *, is_retry: bool
+    ) -> bool:
+        """Whether the run goes on without a step that cannot be repeated.
+
+        Raises:
+            Failed: the time for the step is over.
+        """
+        limit_s, retry = self._limit_s(step, number), Retry(number, error.message)
+        usual = [it.identity for it in self._spec.unrepeatable if it.step == number]
+        is_usual = is_retry and retry.identity in usual
+        if not (is_usual or self._starts.is_late(since_s, limit_s)):
+            return False
+        if not is_check(step):
+            self._result.failed_retries.append(retry)
+        compares = self._scenario.server.has_controllers
+        if is_check(step) or not (is_usual or (usual and compares)):
+            raise self._failed("fails", step, number, error, limit_s)
+        if not compares and all(
+            isinstance(it, Sleep) for it in self._scenario.drill.steps[number:]
+        ):
+            title = self._scenario.title_of(number)
+            raise Failed(
+                "unknown", f"{title} cannot be repeated", "no later step checks the result"
+            )
+        return True
+
     def _attempt(self, step: Step, since_s: float, limit_s: float) -> None:
-        limits = self._limits
         self._attempts.run(
-            step, lambda: limits.ended.is_set() or limits.waited_s(since_s) > limit_s
+            step, lambda: self._limits.ended.is_set() or self._starts.is_late(since_s, limit_s)
         )
 
     def _is_final(self, step: Step, error: ExecFailed) -> bool:
@@ -169,12 +222,14 @@ class Steps:
         return max(own_s, self._limits.usual_s) if given_timeout_ms(step) is None else own_s
 
     def _limit_s(self, step: Step, number: int) -> float:
-        """The time in which a step that is repeated has to succeed."""
+        """The time in which a step that is repeated has to succeed. It includes the time that the
+        step took in a clean run."""
         if (given_ms := given_timeout_ms(step)) is not None:
             return given_ms / 1e3
         # A command may need a leader, and so the expiry of the last leader's lease.
         lease_s = self._limits.ttl_s if isinstance(step, Command) else 0.0
-        return self._limits.usual_s + lease_s + self._clean.step_seconds(number)
+        usual_s = self._spec.clean.step_seconds(number) if self._spec.clean else 0.0
+        return self._limits.usual_s + lease_s + usual_s
 
     def _failed(
         self, kind: SymptomKind, step: Step, number: int, error: ExecFailed, limit_s: float = 0.0

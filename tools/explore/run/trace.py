@@ -13,8 +13,7 @@ from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.host.trace_file import TraceReader, settled
 from conclave.cluster.model.trace import Record
 from conclave.tools.explore.plan.scenario import Scenario
-from conclave.tools.explore.records import count_requests
-from conclave.tools.explore.waits import QUIET_S, SETTLE_S, TRACE_POLL_MAX_S, TRACE_POLL_S
+from conclave.tools.explore.waits import QUIET_S, SETTLE_S, TRACE_POLL_S
 
 RECORDS_MAX: Final = 500_000
 
@@ -52,24 +51,6 @@ class RunTrace:
                     (self._records if self._explores(record) else self.others).append(record)
             del self._records[RECORDS_MAX:], self.others[RECORDS_MAX:]
             return settled(self._records)
-
-    def await_start(self, replica: str, first_s: float, usual: int | None = None) -> None:
-        """Wait until a replica has sent the requests of its start.
-
-        Args:
-            first_s: the time limit for the first one.
-            usual: how many it has sent in a clean run; None = unknown.
-        """
-
-        def count(records: Sequence[Record]) -> int:
-            return count_requests(records, replica)
-
-        end_s = time.monotonic() + first_s
-        while time.monotonic() < end_s and not count(self.records()):
-            time.sleep(
-                min(TRACE_POLL_MAX_S, max(TRACE_POLL_S, (time.monotonic() - end_s + first_s) / 10))
-            )
-        self.settle(lambda records: usual is not None and count(records) >= usual)
 
     def settle(self, is_done: Callable[[Sequence[Record]], bool] = lambda _: False) -> None:
         """Wait until the services only repeat earlier requests, as polls and keep-alives do."""

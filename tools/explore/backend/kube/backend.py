@@ -83,6 +83,8 @@ class KubeBackend(Backend):
         """For a program that exits by itself, its second run decides instead."""
         if self.scenario.is_job:
             return super().state_check(run)
+        if run.spec.clean is None:  # an earlier first run has begun its steps too soon
+            self._clean_runs = CleanRuns(Expected(self.scenario.drill.ignore))
         return Comparison(self.scenario, self._clean_runs, self._plane.kube, run)
 
     def expire_history(self, client: ClusterClient) -> None:
@@ -115,6 +117,9 @@ class KubeBackend(Backend):
                 "an object or a field exists in only some clean runs, so its absence cannot be"
                 " detected; if it appears late, add an `expect` that waits for it"
             )
+        for step, title, field in list(self._clean_runs.objects.varying_histories())[:LISTED_MAX]:
+            when = self.scenario.comparison_title(step)
+            yield f"{when} changes {title} {field} in only some clean runs, so that is not compared"
         for step in sorted(self._clean_runs.restless):
             when = self.scenario.comparison_title(step)
             yield f"in a clean run, objects still change {CLEAN_S:g} s after {when}"

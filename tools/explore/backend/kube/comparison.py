@@ -15,10 +15,12 @@ from typing import Any, Final
 
 from conclave.tools.api.kube import KubeControlPlane
 from conclave.tools.explore.backend.kube.activity import Activity, Watch, Watches
+from conclave.tools.explore.backend.kube.step_writes import written_by_step
 from conclave.tools.explore.backend.kube.store import Store
 from conclave.tools.explore.backend.kube.wait import Wait
 from conclave.tools.explore.objects.compare import Difference
 from conclave.tools.explore.objects.expected import Expected
+from conclave.tools.explore.objects.history import has_template_with
 from conclave.tools.explore.objects.snapshot import Snapshot
 from conclave.tools.explore.plan.scenario import Scenario
 from conclave.tools.explore.result import Failed, Mismatch
@@ -47,6 +49,8 @@ class CleanRuns:
     """Until the last activity, in the slowest one."""
     restless: set[int] = field(default_factory=set)
     """The objects still changed after `CLEAN_S`."""
+    written: dict[int, set[str]] = field(default_factory=dict)
+    """The objects that the step itself has written in all of them."""
 
 
 class Comparison(StateCheck):
@@ -60,11 +64,14 @@ class Comparison(StateCheck):
         self._clean = clean
         self._kube = kube
         self._store = store = Store(run.client)
-        self._new_activity = partial(Activity, run.client, run.trace, scenario.owners)
+        self._new_activity = partial(Activity, run.services, run.trace, scenario.owners)
         self._spec = run.spec
         self._await_recovery = run.await_recovery
         self._limits = run.limits
+        self._starts = run.starts
         self._result = run.result
+        self._compared = -1
+        """The last step after which the objects were accepted, if the run went on."""
         self._is_after_fault = False
         """A comparison has begun after the fault's end."""
         self._definitions = _definitions_in(store.snapshot())
@@ -77,8 +84,13 @@ class Comparison(StateCheck):
 
     def after_step(self, step: int) -> None:
         """Compare the objects. A clean run learns them."""
-        if self._scenario.compares_after(step):
-            (self._check if self._spec.planned else self._learn)(step)
+        if not self._scenario.compares_after(step):
+            return
+        accepted = (self._check if self._spec.planned else self._learn)(step)
+        if step < len(self._scenario.drill.steps):
+            self._compared = step
+            self._store.begin_step(accepted)
+            self._await_new_second(accepted)
 
     def at_end(self) -> None:
         """Check again after a late fault, and compare how often the objects were created."""
@@ -94,7 +106,7 @@ class Comparison(StateCheck):
         """Stop following the objects."""
         self._store.close()
 
-    def _learn(self, step: int) -> None:
+    def _learn(self, step: int) -> Snapshot:
         """In a clean run: wait for rest, and take the objects as right."""
         clean, began_s = self._clean, time.monotonic()
         is_first = not clean.objects.knows(step)
@@ -102,9 +114,8 @@ class Comparison(StateCheck):
         while True:
             self._look(wait)
             waited_s = time.monotonic() - began_s
-            is_starting = not (step or wait.activity.has_requests)
             is_blind = clean.watches.get(step, frozenset()) - wait.activity.watches
-            if (is_starting or is_blind) and waited_s < CLEAN_S:
+            if is_blind and waited_s < CLEAN_S:
                 wait.disturb()
             quiet_s = LEARN_QUIET_S if wait.activity.watches else POLLING_QUIET_S
             if not (is_first or wait.differences):
@@ -118,45 +129,75 @@ class Comparison(StateCheck):
         clean.objects.learn(step, wait.snapshot)
         clean.watches[step] = clean.watches.get(step, wait.activity.watches) & wait.activity.watches
         clean.took_s[step] = max(clean.took_s.get(step, 0.0), wait.active_s - began_s)
+        written = self._written()
+        clean.written[step] = clean.written.get(step, written) & written
+        return wait.snapshot
 
-    def _check(self, step: int) -> None:
+    def _check(self, step: int) -> Snapshot:
         """In a run with a fault: wait for the right objects.
 
         Raises:
             Failed: they did not come in time.
         """
-        while not self._check_once(step):
+        while (accepted := self._check_once(step)) is None:
             self._await_recovery()
+        found = self._clean.objects.harmless_deviations(step, accepted)
+        self._result.deviations += [it for it in found if it not in self._result.deviations]
+        return accepted
 
-    def _check_once(self, step: int) -> bool:
-        """Return False if the fault was injected meanwhile."""
+    def _check_once(self, step: int) -> Snapshot | None:
+        """Return None if the fault was injected meanwhile, or a process is starting."""
         limits, clean, began_s = self._limits, self._clean, time.monotonic()
         is_over = limits.over.is_set()
         is_first = is_over and not self._is_after_fault
         self._is_after_fault = is_over
         limit_s = (self._scenario.recovery_s or limits.usual_s) if is_over else 2 * CLEAN_S
-        wait, since_s = Wait(self._store, self._new_activity(), self._differences(step)), began_s
+        wait = Wait(self._store, self._new_activity(), self._differences(step))
+        is_late = partial(self._starts.is_late, began_s)
         while is_over or not limits.injected.is_set():
             self._look(wait)
-            now_s = time.monotonic()
-            blind = {service for service, _, _ in clean.watches[step] - wait.activity.watches}
-            may_start = blind and is_first and now_s - began_s < CLEAN_S
-            if may_start and (wait.is_computing or wait.activity.is_starting(blind)):
-                since_s = now_s  # the time for a start does not count
+            waited_s = time.monotonic() - began_s
+            is_blind = clean.watches[step] - wait.activity.watches
             if wait.differences:
-                if now_s - since_s > limit_s + clean.took_s[step]:
-                    raise self._failure(step, wait.differences, now_s - began_s)
-            elif blind and now_s - since_s < (min(limit_s, SHORT_WAIT_S) if is_over else limit_s):
+                if is_late(limit_s + clean.took_s[step]):
+                    self._require_whole_step(step)
+                    raise self._failure(step, wait.differences, waited_s)
+            elif is_blind and not is_late(min(limit_s, SHORT_WAIT_S) if is_over else limit_s):
                 wait.disturb()
-            elif blind and is_over and (given_up := self._given_up(step, wait)):
-                if now_s - since_s > limit_s:
-                    raise _no_watch(*given_up[0][:2], now_s - began_s)
+            elif is_blind and is_over and (given_up := self._given_up(step, wait)):
+                if is_late(limit_s):
+                    raise _no_watch(*given_up[0][:2], waited_s)
                 wait.disturb()
             elif self._is_at_rest(wait, FAULT_QUIET_S) if is_first else wait.is_quiet(QUIET_S):
+                if is_over and self._starts.is_starting():
+                    self._is_after_fault = False
+                    return None
                 recovery_s = wait.disturbed_s - began_s if is_over else 0.0
                 self._result.recovery_s = max(self._result.recovery_s, recovery_s)
-                return is_over or not limits.injected.is_set()
-        return False
+                return wait.snapshot if is_over or not limits.injected.is_set() else None
+        return None
+
+    def _require_whole_step(self, step: int) -> None:
+        """The retry of `kubectl create a && kubectl create b` never reaches `b`. The objects then
+        say nothing about the controller."""
+        usual = {each.identity for each in self._spec.unrepeatable}
+        missing = self._clean.written[step] - self._written()
+        for retry in self._result.failed_retries:
+            if missing and retry.step > self._compared and retry.identity in usual:
+                title = self._scenario.title_of(retry.step)
+                raise Failed(
+                    "unknown", f"{title} cannot be repeated", f"it has not written {min(missing)}"
+                )
+
+    def _written(self) -> set[str]:
+        return written_by_step(self._store.writes(), self._trace.records())
+
+    def _await_new_second(self, snapshot: Snapshot) -> None:
+        """A timestamp has whole seconds. A second rollout within one would change no template."""
+        now_s = time.time()
+        stamps = str(int(now_s)), time.strftime(":%S", time.gmtime(now_s))
+        if any(has_template_with(each, stamps) for each in snapshot.present if each.is_compared):
+            self._limits.sleep(1 - now_s % 1)
 
     def _given_up(self, step: int, wait: Wait) -> list[Watch]:
         """Return the lost watches among those that a clean run has all the time. They count only
@@ -186,11 +227,10 @@ class Comparison(StateCheck):
     def _failure(self, step: int, found: Sequence[Difference], waited_s: float) -> Failed:
         self._result.mismatch = Mismatch(step, tuple(found), waited_s)
         first, lines = found[0], first_few([str(each) for each in found], DETAIL_LINES)
-        state = f"has a wrong {first.field}" if first.field else f"is {first.kind}"
         when = self._scenario.comparison_title(step)
         return Failed(
             "objects",
-            f"{first.object} {state} after {when}",
+            f"{first.summary} after {when}",
             *lines,
             f"waited {waited_s:.0f} s for the objects to match the clean runs",
             output="\n".join(dict.fromkeys(each.identity for each in found)),

@@ -11,13 +11,14 @@ from typing import Final
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.model.errors import ClusterError, WaitTimeout
 from conclave.tools.api.kv import KeyValues
+from conclave.tools.explore.backend.kube.step_writes import Write
 from conclave.tools.explore.objects.snapshot import Snapshot
 from conclave.tools.explore.objects.stored import Stored, read_stored
 from conclave.tools.kube.rest.access import OBJECTS
 
 NEAR_DAYS: Final = 2
 HISTORY_MAX: Final = 20_000
-"""Creations and deletions that are kept."""
+"""Creations, deletions and writes that are kept."""
 
 
 class Store:
@@ -31,6 +32,9 @@ class Store:
         self._present = {key: stored for key, stored in read if stored}
         self._created = deque[Stored](maxlen=HISTORY_MAX)
         self._deleted = deque[Stored](maxlen=HISTORY_MAX)
+        self._before = tuple(self._present.values())
+        self._writes = deque[Write](maxlen=HISTORY_MAX)
+        """Since the beginning of the current step."""
         self._snapshot: Snapshot | None = None
         self._error: ClusterError | None = None
         self._lock = Lock()
@@ -50,9 +54,28 @@ class Store:
             if self._error is not None:
                 raise self._error
             if self._snapshot is None:
-                present, deleted = tuple(self._present.values()), tuple(self._deleted)
-                self._snapshot = Snapshot(present, deleted, tuple(self._created), _near_days())
+                self._snapshot = Snapshot(
+                    present=tuple(self._present.values()),
+                    deleted=tuple(self._deleted),
+                    created=tuple(self._created),
+                    days=_near_days(),
+                    before=self._before,
+                    dropped=[it.before for it in self._writes if it.before and not it.after],
+                    revision=self._writes[-1].revision if self._writes else 0,
+                )
             return self._snapshot
+
+    def begin_step(self, before: Snapshot) -> None:
+        """Let the history of later snapshots begin at this one."""
+        with self._lock:
+            self._before, self._snapshot = tuple(before.present), None
+            while self._writes and self._writes[0].revision <= before.revision:
+                self._writes.popleft()
+
+    def writes(self) -> list[Write]:
+        """Return the writes since the beginning of the current step."""
+        with self._lock:
+            return list(self._writes)
 
     def resync(self) -> None:
         """Write the objects that this run has created again, unchanged. Controllers get an event
@@ -76,12 +99,12 @@ class Store:
             while True:
                 with suppress(WaitTimeout):
                     for change in self._watcher:
-                        self._apply(change.key, change.value)
+                        self._apply(change.key, change.value, change.revision)
                     return
         except ClusterError as error:
             self._error = error
 
-    def _apply(self, key: bytes, value: bytes | None) -> None:
+    def _apply(self, key: bytes, value: bytes | None, revision: int) -> None:
         stored = _object_in(value) if value else None
         with self._lock:
             before = self._present.pop(key, None)
@@ -92,6 +115,7 @@ class Store:
             elif before is not None:
                 self._deleted.append(before)
             if stored or before:
+                self._writes.append(Write(revision, before, stored))
                 self._snapshot = None
 
 

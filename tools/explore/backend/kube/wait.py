@@ -32,7 +32,7 @@ class Wait:
         self.differences: Sequence[Difference] | None = None
         self._unequal: Objects | None = None
         """The objects, unless they are as expected: a masked field may change at any time."""
-        self.active_s = self.disturbed_s = self._cpu_read_s = time.monotonic()
+        self.active_s = self.disturbed_s = time.monotonic()
         """The last activity of any kind; the last one that was not a request."""
         self._began_s = self.active_s
         self.is_computing = True
@@ -54,8 +54,8 @@ class Wait:
             if unequal != self._unequal:
                 self._unequal = unequal
                 self.disturb()
-        if time.monotonic() - self._cpu_read_s > CPU_POLL_S:
-            self.is_computing, self._cpu_read_s = self.activity.was_computing(), time.monotonic()
+        if time.monotonic() - self._began_s > CPU_POLL_S:  # most waits end sooner
+            self.is_computing = self.activity.cpu.is_busy()
 
     def disturb(self) -> None:
         """Let the quiet time begin again."""

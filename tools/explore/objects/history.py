@@ -1,0 +1,138 @@
+"""Compares what a step does to the values that masks hide.
+
+A password or a timestamp differs between the clean runs, but they agree on whether a step changes
+it. A run that deviates from this has a difference in four cases, and otherwise gets a note:
+
+    a pod template keeps all its values    its pods are not restarted
+    a value of a Secret changes            its users are locked out. A certificate may be renewed
+    a value of a Secret stays              its rotation is lost
+    an object that holds data is replaced  the data is lost
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from base64 import b64decode
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from typing import Final, NamedTuple
+
+from conclave.tools.explore.objects.compare import CHANGED, KEPT, UID, Difference
+from conclave.tools.explore.objects.fields import path_to, stored_fields
+from conclave.tools.explore.objects.kinds import CLAIM, CORE, DEFINITION, SECRET, GroupKind
+from conclave.tools.explore.objects.snapshot import Snapshot
+from conclave.tools.explore.objects.stored import Stored
+
+HOLDS_DATA: Final = frozenset(
+    {
+        CLAIM,
+        DEFINITION,
+        GroupKind(CORE, "Namespace"),
+        GroupKind(CORE, "PersistentVolume"),
+        GroupKind("snapshot.storage.k8s.io", "VolumeSnapshot"),
+        GroupKind("snapshot.storage.k8s.io", "VolumeSnapshotContent"),
+    }
+)
+"""Deleting a namespace or a definition deletes all objects in it."""
+POD_TEMPLATE: Final = re.compile(r"(.+\.)spec\.containers\[")
+KEY_STORES: Final = (".p12", ".pfx", ".jks")
+
+
+class Change(NamedTuple):
+    """What a step has done to a field that has a value before and after it."""
+
+    has_changed: bool
+    is_damage: bool
+    """Whether this is a difference if all clean runs do the opposite."""
+
+
+History = Mapping[tuple[str, str], Change]
+"""By object and field."""
+
+
+def history_of(snapshot: Snapshot, title_of: Callable[[Stored], str]) -> History:
+    """Return the history of the step that has led to a snapshot. A status has none."""
+    before, after, dropped = (
+        _by_title(each, title_of) for each in (snapshot.before, snapshot.present, snapshot.dropped)
+    )
+    found = dict[tuple[str, str], Change]()
+    for title, present in after.items():
+        found |= {(title, path): it for path, it in _changes(before[title], present)}
+        if present[0].kind in HOLDS_DATA:
+            old = {each.uid for each in before[title]}
+            is_replaced = any(each.uid in old or _is_bound(each) for each in dropped[title])
+            found[title, UID] = Change(is_replaced, is_damage=is_replaced)
+    return found
+
+
+def deviations(found: History, clean: Sequence[History]) -> Iterator[tuple[Difference, bool]]:
+    """Yield where a run does the opposite of all clean runs, and whether that is damage."""
+    for place, change in sorted(found.items()):
+        if all(place in it and it[place].has_changed != change.has_changed for it in clean):
+            values = (CHANGED, KEPT) if change.has_changed else (KEPT, CHANGED)
+            yield Difference("wrong", *place, *values), change.is_damage
+
+
+def has_template_with(stored: Stored, texts: Sequence[str]) -> bool:
+    """Whether a value in one of an object's pod templates contains one of these texts."""
+    fields = stored_fields(stored.kind, stored.text)
+    templates = _templates(fields)
+    return any(text in fields[it] for it in fields if it.startswith(templates) for text in texts)
+
+
+def _changes(before: Sequence[Stored], after: Sequence[Stored]) -> Iterator[tuple[str, Change]]:
+    old, new = _values(before), _values(after)
+    changed = {path for path in old.keys() | new.keys() if old.get(path) != new.get(path)}
+    stale = tuple(it for it in _templates(new) if not any(p.startswith(it) for p in changed))
+    is_secret = after[0].kind == SECRET
+    renewed = {it for each in after for it in _renewed(each, changed)} if is_secret else ()
+    for path in old.keys() & new.keys():
+        is_secret_value = is_secret and path.startswith("data") and path not in renewed
+        yield path, Change(not old[path] <= new[path], is_secret_value or path.startswith(stale))
+
+
+def _values(objects: Iterable[Stored]) -> Mapping[str, set[str]]:
+    """Objects with generated names share a title, so a field may have several values."""
+    found = dict[str, set[str]]()
+    for each in objects:
+        for path, value in stored_fields(each.kind, each.text).items():
+            found.setdefault(path, set()).add(value)
+    return found
+
+
+def _templates(paths: Iterable[str]) -> tuple[str, ...]:
+    return tuple({found[1] for found in map(POD_TEMPLATE.match, paths) if found})
+
+
+def _renewed(secret: Stored, changed: set[str]) -> list[str]:
+    """Return the changed certificates of a Secret, with their keys."""
+    data = json.loads(secret.text).get("data") or {}
+    new = {key: _decoded(value) for key, value in data.items() if path_to("data", key) in changed}
+    certificates = [it for it in new if it.endswith(".crt") or b"BEGIN CERTIFICATE-" in new[it]]
+    named = {f"{each.removesuffix('.crt')}.key" for each in certificates}
+    keys = [
+        it for it in new if it in named or it.endswith(KEY_STORES) or b"PRIVATE KEY-" in new[it]
+    ]
+    return [path_to("data", each) for each in (*certificates, *keys)] if certificates else []
+
+
+def _decoded(value: str) -> bytes:
+    with suppress(ValueError, TypeError):
+        return b64decode(value)
+    return b""
+
+
+def _is_bound(stored: Stored) -> bool:
+    return "spec.volumeName" in stored_fields(stored.kind, stored.text)
+
+
+def _by_title(
+    objects: Iterable[Stored], title_of: Callable[[Stored], str]
+) -> defaultdict[str, list[Stored]]:
+    found = defaultdict[str, list[Stored]](list)
+    for each in objects:
+        if each.is_compared:
+            found[title_of(each)].append(each)
+    return found
