@@ -25,6 +25,7 @@ pytestmark = [
 
 CREATE = "kubectl create configmap mine --from-literal size=1"
 CRASH = "crash at app patch configmaps/default/mine-copy"
+DOWN = "down at app step 1"
 LONG = "2m"
 
 
@@ -118,6 +119,55 @@ def test_change_that_a_resync_brings_too_is_a_mask_and_not_a_finding(kube):
 
     assert [row.outcome for row in report.runs] == ["passed"]
     assert [(it.field, it.values) for it in report.masks] == [("data.phase", ('"early"', '"late"'))]
+
+
+def test_masks_do_not_hide_a_missed_rollout_a_new_password_or_a_replaced_claim(kube):
+    template = '{"spec":{"template":{"metadata":{"annotations":{"restartedAt":"%FT%TZ"}}}}}'
+    setup = [
+        "kubectl create secret generic login",
+        "kubectl create deployment web --image=web --replicas=0",
+        f"kubectl patch deployment web -p \"$(date -u +'{template}')\"",
+    ]
+
+    with pytest.raises(AssertionError) as caught:
+        kube.explore(
+            controller("login", "claim", "rollout"), CREATE, setup=setup, only=DOWN, recovery="5s"
+        )
+
+    (finding,) = caught.value.report.findings
+    assert [each.summary for each in finding.differences] == [
+        "Deployment default/web keeps its old spec.template.metadata.annotations.restartedAt",
+        "PersistentVolumeClaim default/data is replaced",
+        "Secret default/login has a new data.password",
+    ]
+
+
+def test_slow_restart_does_not_count_against_recovery(kube):
+    report = kube.explore(controller("slow"), CREATE, only=DOWN, recovery="3s")
+
+    assert [row.outcome for row in report.runs] == ["passed"]
+
+
+@pytest.mark.parametrize(
+    ("rest", "outcome", "note"),
+    [
+        ("true", "passed", ""),
+        ("kubectl create secret generic rest", "flaky", "it has not written Secret rest"),
+    ],
+    ids=["whole", "half"],
+)
+def test_failed_retry_of_a_step_that_cannot_be_repeated_is_not_a_finding(kube, rest, outcome, note):
+    is_up = "kill -0 $(cat $TMPDIR/pid)"  # as a webhook would
+    app = f"echo $$ > $TMPDIR/pid; exec {controller()}"
+
+    try:
+        report = kube.explore(app, f"{CREATE} && {is_up} && {rest}", only=DOWN, recovery="3s")
+    except AssertionError as failure:
+        report = failure.report
+
+    (row,) = report.runs
+    assert (row.outcome, note in row.note) == (outcome, True)
+    assert "step 1 cannot be repeated even without a fault" in "\n".join(report.notes)
 
 
 def test_pause_is_rejected(kube):

@@ -10,12 +10,17 @@ Each word on its command line adds a habit:
     pair     it creates two Secrets with the same new password, unless they exist
     once     it exits at each start but the first
     invalid  it tries to create an object with an invalid name
+    slow     it sleeps before its first request, and before its second
+    login    at a start, it gives the Secret `login` a new password
+    claim    at a start, it deletes the claim `data` and creates it again
+    rollout  after a change, but not at a start, it restarts the Deployment `web` by a timestamp
 """
 
 import asyncio
 import os
 import secrets
 import sys
+import time
 from contextlib import suppress
 from pathlib import Path
 
@@ -26,6 +31,10 @@ from conclave.tools.kube.kubeconfig import load_kubeconfig
 
 MAPS = "/api/v1/namespaces/default/configmaps"
 SECRETS = "/api/v1/namespaces/default/secrets?fieldManager=copier"
+LOGIN = "/api/v1/namespaces/default/secrets/login?fieldManager=copier"
+CLAIMS = "/api/v1/namespaces/default/persistentvolumeclaims"
+WEB = "/apis/apps/v1/namespaces/default/deployments/web?fieldManager=copier"
+MERGE = "application/merge-patch+json"
 LEASES = "/apis/coordination.k8s.io/v1/namespaces/default/leases"
 
 
@@ -40,17 +49,34 @@ async def copy(client, name, data):
     await client.patch(target, content, "application/apply-patch+yaml")
 
 
-async def lead(client):
-    lease = {"metadata": {"name": "copier"}, "spec": {"leaseDurationSeconds": 100}}
+async def create_when_gone(client, path, content):
     while True:
         with suppress(KubeError):
-            return await client.create(LEASES, lease)
+            return await client.create(path, content)
         await asyncio.sleep(0.1)
 
 
-async def main(habits):
-    client = KubeClient(load_kubeconfig(Path(os.environ["KUBECONFIG"])))
+async def replace_claim(client):
+    spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
+    with suppress(KubeError):
+        await client.delete(f"{CLAIMS}/data")
+    await create_when_gone(client, CLAIMS, {"metadata": {"name": "data"}, "spec": spec})
+
+
+async def restart_pods(client):
+    annotations = {"restartedAt": time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())}
+    await client.patch(
+        WEB, {"spec": {"template": {"metadata": {"annotations": annotations}}}}, MERGE
+    )
+
+
+async def start(client, habits):
+    """Return more fields for the copies."""
     more = {}
+    if "slow" in habits:
+        await asyncio.sleep(3)
+        await client.get("/api/v1/namespaces/default")
+        await asyncio.sleep(4)
     if "starts" in habits:
         path = Path(os.environ["TMPDIR"], "starts")
         path.write_text(path.read_text() + "\n")
@@ -64,10 +90,21 @@ async def main(habits):
     if "once" in habits:
         await client.create(MAPS, {"metadata": {"name": "started"}})
     if "lease" in habits:
-        await lead(client)
+        lease = {"metadata": {"name": "copier"}, "spec": {"leaseDurationSeconds": 100}}
+        await create_when_gone(client, LEASES, lease)
+    if "login" in habits:
+        await client.patch(LOGIN, {"stringData": password}, MERGE)
+    if "claim" in habits:
+        await replace_claim(client)
     if "invalid" in habits:
         with suppress(KubeError):
             await client.create(MAPS, {"metadata": {"name": "Not_Valid"}})
+    return more
+
+
+async def main(habits):
+    client = KubeClient(load_kubeconfig(Path(os.environ["KUBECONFIG"])))
+    more = await start(client, habits)
     async for change in follow(client, MAPS):
         is_start = isinstance(change, Listed)
         changed = [change.object] if isinstance(change, Changed) else []
@@ -79,6 +116,8 @@ async def main(habits):
             if "phase" in habits:
                 more["phase"] = "late" if is_start or "phase" in more else "early"
             await copy(client, name, {"copied": thing["data"]["size"], **more})
+            if "rollout" in habits and not is_start:
+                await restart_pods(client)
 
 
 if __name__ == "__main__":

@@ -53,7 +53,9 @@ class Symptom(NamedTuple):
         """Whether another run of the same name has failed in this way."""
         if self.kind == other.kind == "objects":
             return self.output.splitlines()[0] == other.output.splitlines()[0]
-        return self.text == other.text
+        # A scenario may have the same check twice, and a race decides which one fails.
+        is_same_check = self.kind == other.kind == "fails" and self.detail[:1] == other.detail[:1]
+        return self.text == other.text or (is_same_check and bool(self.detail))
 
 
 class Failed(Exception):

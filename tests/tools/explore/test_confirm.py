@@ -7,7 +7,7 @@ import pytest
 from conclave.tools.explore.confirm import Inconclusive, Rules, RunCounts, search_outcome
 from conclave.tools.explore.objects.compare import Difference
 from conclave.tools.explore.plan.planned_run import PlannedRun, read_name
-from conclave.tools.explore.result import Injection, LongLeases, Mismatch, Symptom
+from conclave.tools.explore.result import Injection, LongLeases, Mismatch, Retry, Symptom
 from conclave.tools.explore.spec import RunSpec
 from tests.tools.explore.recorded import run_of
 
@@ -16,6 +16,7 @@ FAILS = Symptom("fails", "step 1 fails", output="total 90")
 HANGS = Symptom("hangs", "step 1 hangs", output="killed")
 UNKNOWN = Symptom("unknown", "two leaders of app cannot be ruled out", ("a check timed out",))
 INJECTED = Injection("app", 5.0, lasted_s=2.0)
+EXISTS = Retry(1, "exit code 1: already exists")
 REVOKED = LongLeases(revoked=["conclave revoked the lease of a"])
 
 
@@ -30,6 +31,10 @@ RESULTS = {
     "recovers-late": run_of([], injection=INJECTED, recovery_s=25),
     "fails": run_of([], injection=INJECTED, symptom=FAILS),
     "fails-revoked": run_of([], injection=INJECTED, symptom=FAILS, leases=REVOKED),
+    "retries-fail": run_of([], injection=INJECTED, symptom=FAILS, failed_retries=[EXISTS]),
+    "unrepeatable": run_of([], failed_retries=[EXISTS]),
+    "expect-2": run_of([], injection=INJECTED, symptom=Symptom("fails", "2", ("expect: a",))),
+    "expect-4": run_of([], injection=INJECTED, symptom=Symptom("fails", "4", ("expect: a",))),
     "hangs": run_of([], injection=INJECTED, symptom=HANGS),
     "unknown": run_of([], injection=INJECTED, symptom=UNKNOWN),
     "other-write": run_of([], injection=replace(INJECTED, missed="it hit another write")),
@@ -67,6 +72,14 @@ def asked_in(script):
         ("unknown passes", "passed", ""),
         ("other-write passes", "passed", ""),
         ("fails recovers-late", "passed", "the recovery took 25 s"),
+        ("retries-fail unrepeatable passes", "passed", ""),
+        ("retries-fail no-fault retries-fail retries-fail no-fault", "failed", "step 1 fails"),
+        (
+            "retries-fail unrepeatable wrong-a wrong-a wrong-a no-fault",
+            "failed",
+            "Secret a has a wrong a",
+        ),
+        ("expect-2 expect-4 expect-2 no-fault", "failed", "4"),
         (CONFIRMED, "failed", "step 1 fails"),
         ("fails no-fault fails unknown fails no-fault", "failed", "step 1 fails"),
         ("fails fails fails no-fault-revoked no-fault", "failed", "step 1 fails"),
@@ -99,6 +112,13 @@ def test_confirmation_waits_long_once_and_idles_as_long_as_the_fault():
     idle = RunSpec(clean=SPEC.clean, idle=(1, INJECTED.lasted_s))
 
     assert asked_in(CONFIRMED) == [SPEC, replace(SPEC, long_wait=True), SPEC, idle]
+
+
+def test_clean_run_repeats_a_step_whose_retries_fail_and_later_runs_know_the_result():
+    assert asked_in("retries-fail unrepeatable passes")[1:] == [
+        RunSpec(clean=SPEC.clean, last_step=1, repeats=True),
+        replace(SPEC, unrepeatable=(EXISTS,)),
+    ]
 
 
 def test_failure_after_a_revocation_has_to_recur_without_one():

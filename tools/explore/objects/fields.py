@@ -71,7 +71,7 @@ RANDOM_PORTS: Final = frozenset({"nodePort", "healthCheckNodePort"})
 @lru_cache(maxsize=2_048)
 def fields_of(kind: GroupKind, text: str) -> Fields:
     """Return the fields of an object in JSON."""
-    found = _all_fields(kind, text)
+    found = {path: it for path, it in _all_fields(kind, text).items() if not _is_counter(path, it)}
     random = (it for it in found if kind == SERVICE and it.rpartition(".")[2] in RANDOM_PORTS)
     return found | dict.fromkeys(random, '"a port"')
 
@@ -79,10 +79,20 @@ def fields_of(kind: GroupKind, text: str) -> Fields:
 @lru_cache(maxsize=2_048)
 def stored_fields(kind: GroupKind, text: str) -> Fields:
     """Return the fields whose changes within one run mean something: those outside the status."""
-    skipped = ("status.", "status[", "metadata.creationTimestamp", LAST_APPLIED)
+    skipped = (
+        "status.",
+        "status[",
+        "metadata.creationTimestamp",
+        "metadata.generation",
+        LAST_APPLIED,
+    )
     return {
         path: it for path, it in _all_fields(kind, text).items() if not path.startswith(skipped)
     }
+
+
+def _is_counter(path: str, value: str) -> bool:
+    return bool(NUMBER.fullmatch(value) and COUNTER.search(path.removesuffix("]")))
 
 
 def _all_fields(kind: GroupKind, text: str) -> dict[str, str]:
@@ -99,7 +109,7 @@ def _all_fields(kind: GroupKind, text: str) -> dict[str, str]:
             found[path] = OLD_GENERATION if int(number[1]) < generation else CURRENT_GENERATION
         elif kind.kind == SECRET.kind and path == LAST_APPLIED:  # it repeats the data
             found[path] = _json(_digest(value))
-        elif not (number and COUNTER.search(key)):
+        else:
             found[path] = value
     return found
 
