@@ -34,7 +34,9 @@ def caller_variables() -> dict[str, str]:
     }
 
 
-CLUSTER_VARIABLES = ("ETCDCTL_ENDPOINTS", "CONCLAVE_CLUSTER", "CONCLAVE_SOCKET")
+ENDPOINT_URLS = "CONCLAVE_ENDPOINT_URLS"
+"""For clients that reject `host:port`, such as jetcd."""
+CLUSTER_VARIABLES = ("ETCDCTL_ENDPOINTS", ENDPOINT_URLS, "CONCLAVE_CLUSTER", "CONCLAVE_SOCKET")
 """Set for every cluster."""
 
 
@@ -42,7 +44,7 @@ def cluster_variables(status: StatusDocument) -> dict[str, str]:
     """All variables of a cluster. The socket is for `curl --unix-socket`."""
     name = status["cluster"]
     own = {"CONCLAVE_CLUSTER": name, "CONCLAVE_SOCKET": socket_name(describe(name))}
-    return etcdctl_variables(status["endpoints"], status["tls"]) | own
+    return client_variables(status["endpoints"], status["tls"]) | own
 
 
 def program_variables(status: StatusDocument) -> dict[str, str]:
@@ -101,7 +103,7 @@ def elsewhere_variables(status: StatusDocument, host: str = "") -> dict[str, str
     if host:
         scheme = "https://" if status["tls"] else ""
         endpoints = [f"{scheme}{host}:{each.rpartition(':')[2]}" for each in endpoints]
-    return etcdctl_variables(endpoints, status["tls"])
+    return client_variables(endpoints, status["tls"])
 
 
 def socket_name(known: KnownCluster) -> str:
@@ -137,6 +139,13 @@ def port_variables(services: Iterable[tuple[str, int, Mapping[str, NamedPort]]])
                 f"{name}_announce_{key}": each["announce"],
             }
     return {name.replace("-", "_").upper(): str(port) for name, port in found.items()}
+
+
+def client_variables(endpoints: Sequence[str], tls: TlsDocument | None) -> dict[str, str]:
+    """The variables with which any client of etcd finds these endpoints."""
+    scheme = "https://" if tls else "http://"
+    urls = (each if "://" in each else scheme + each for each in endpoints)
+    return etcdctl_variables(endpoints, tls) | {ENDPOINT_URLS: ",".join(urls)}
 
 
 def etcdctl_variables(endpoints: Sequence[str], tls: TlsDocument | None) -> dict[str, str]:

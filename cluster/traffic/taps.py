@@ -39,7 +39,7 @@ from conclave.cluster.resources.ports import Reservation, reserve
 from conclave.cluster.settings.config import ClusterPaths
 from conclave.cluster.settings.reach import Reach, host_and_port
 from conclave.cluster.settings.tls import ClusterTls, Credentials, prepare
-from conclave.cluster.settings.variables import etcdctl_variables
+from conclave.cluster.settings.variables import client_variables
 from conclave.cluster.supervisor.supervisor import Supervisor
 from conclave.cluster.supervisor.table import Node
 from conclave.cluster.traffic.control_plane import ControlPlane
@@ -226,8 +226,8 @@ class Taps:
 
     def variables(self, name: str = SHARED, *, in_container: bool = False) -> dict[str, str]:
         """The environment variables with which a service, or any program, finds the members."""
-        endpoints = ",".join(self._endpoints(name, in_container=in_container).values())
-        found = {**etcdctl_variables([endpoints], self._tls), "CONCLAVE_ENDPOINTS": endpoints}
+        endpoints = list(self._endpoints(name, in_container=in_container).values())
+        found = client_variables(endpoints, self._tls) | {"CONCLAVE_ENDPOINTS": ",".join(endpoints)}
         if (tap := self._taps.get(name)) and tap.kubeconfig:
             found["KUBECONFIG"] = str(tap.kubeconfig)
         return found

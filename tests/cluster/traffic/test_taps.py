@@ -72,6 +72,13 @@ def test_proxy_runs_only_for_a_trace_and_comes_back_at_the_same_ports(cluster, s
     assert keys_put(supervisor) == [("n1", "before"), ("n1", "after")]
 
 
+def test_endpoint_urls_of_a_tap_lead_to_the_proxy(cluster, supervisor):
+    urls = supervisor.open_trace("app")["variables"]["CONCLAVE_ENDPOINT_URLS"]
+
+    assert urls == f"http://{open_tap(supervisor)[0]}"
+    assert cluster.env()["CONCLAVE_ENDPOINT_URLS"] == f"http://{cluster.endpoints[0]}"
+
+
 def test_ports_follow_the_nodes_until_the_tap_is_closed(cluster, supervisor):
     open_tap(supervisor)
     cluster.add(timeout=DEADLINE_S)

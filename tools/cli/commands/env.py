@@ -10,7 +10,9 @@ from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.model.document import StatusDocument
 from conclave.cluster.settings.variables import (
     CLUSTER_VARIABLES,
+    ENDPOINT_URLS,
     TLS_VARIABLES,
+    client_variables,
     cluster_variables,
     elsewhere_variables,
 )
@@ -30,7 +32,11 @@ from conclave.transport.tcp_socket import ANY_ADDRESS
 
 PLACES = ("host", "container", "network")
 """Values of `--for`: this machine, a container on it, or another machine."""
-NOWHERE = {"ETCDCTL_ENDPOINTS": "127.0.0.1:0", "CONCLAVE_SOCKET": "/dev/null/no-cluster"}
+NOWHERE = {
+    "ETCDCTL_ENDPOINTS": "127.0.0.1:0",
+    ENDPOINT_URLS: "http://127.0.0.1:0",
+    "CONCLAVE_SOCKET": "/dev/null/no-cluster",
+}
 """The variables that are printed after a failure. Nothing can listen at these addresses. Without
 endpoints, etcdctl would use port 2379 of this machine."""
 
@@ -107,8 +113,8 @@ def _tap_variables(
     if containers and (host := _engine_host(status)):
         scheme = "https://" if status["tls"] else ""
         ports = (each.rpartition(":")[2] for each in variables[ENDPOINTS].split(","))
-        endpoints = ",".join(f"{scheme}{host}:{port}" for port in ports)
-        variables |= {"ETCDCTL_ENDPOINTS": endpoints, ENDPOINTS: endpoints}
+        endpoints = [f"{scheme}{host}:{port}" for port in ports]
+        variables |= client_variables(endpoints, None) | {ENDPOINTS: ",".join(endpoints)}
     return variables
 
 

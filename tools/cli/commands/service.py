@@ -158,7 +158,8 @@ def add(
 
     In COMMAND and CHECK, {port} expands to the service's port and {replica} to the replica number.
     A CHECK is http://HOST:PORT/PATH, tcp://HOST:PORT or a command. The program receives the
-    cluster's endpoints in ETCDCTL_ENDPOINTS and CONCLAVE_ENDPOINTS.
+    cluster's endpoints in ETCDCTL_ENDPOINTS and CONCLAVE_ENDPOINTS, and as URLs in
+    CONCLAVE_ENDPOINT_URLS.
 
     A container keeps running when the service is removed or the cluster stops.
     """

@@ -146,6 +146,7 @@ def test_env_for_a_container_has_the_addresses_that_work_there(
     lines = run("env", "--for", "container").stdout.splitlines()
 
     assert lines[0] == "export ETCDCTL_ENDPOINTS=172.17.0.1:2379,172.17.0.1:22379"
+    assert "export CONCLAVE_ENDPOINT_URLS=http://172.17.0.1:2379,http://172.17.0.1:22379" in lines
 
 
 def test_env_for_a_container_without_a_way_there_leads_nowhere(
@@ -163,3 +164,4 @@ def test_env_unset_needs_no_cluster(run: RunConclave) -> None:
 
     assert result.exit_code == Exit.DONE
     assert "unset ETCDCTL_ENDPOINTS" in result.stdout.splitlines()
+    assert "unset CONCLAVE_ENDPOINT_URLS" in result.stdout.splitlines()
