@@ -96,6 +96,9 @@ class Record(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, gc=F
     """The write has succeeded, and has certainly changed nothing."""
     undecoded: bool = False
     """The proxy could not decode the request, its response, or the event."""
+    changes: str = ""
+    """The fields that a write to Kubernetes changes, in words. They depend on what the service has
+    received before, so they do not identify a request."""
 
     @property
     def ended_ms(self) -> float:

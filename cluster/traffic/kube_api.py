@@ -93,7 +93,9 @@ class KubeConnection(HttpConnection):
 
     def _on_request(self, request: Request, responder: Responder) -> None:
         pause = self.line.pause_member
-        call = KubeCall(self._origin, METHOD, request=understand(request), pause=pause)
+        call = KubeCall(
+            self._origin, METHOD, request=understand(request), pause=pause, seen=self._chain.seen
+        )
         service: ServiceEnd
         server: ServerEnd
         if call.request.is_socket_watch:

@@ -21,6 +21,7 @@ from conclave.cluster.traffic.kubernetes.objects import Event, Summary
 from conclave.cluster.traffic.kubernetes.request import ApiRequest
 from conclave.cluster.traffic.kubernetes.status import Response
 from conclave.cluster.traffic.writes.kube import Content, content_of
+from conclave.cluster.traffic.writes.seen import SeenObjects
 from conclave.cluster.traffic.writes.versions import Known, is_unchanged
 
 SUCCESS: Final = 0
@@ -34,6 +35,8 @@ class KubeCall(Call):
     request: ApiRequest
     pause: Callable[[bool], None]
     """Stops or resumes reading from the API server."""
+    seen: SeenObjects
+    """Shared by all calls."""
     response: Response = field(default_factory=Response)
     """Set before the first message of the response, and before an error."""
     in_pieces: bool = False

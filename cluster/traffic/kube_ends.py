@@ -17,8 +17,10 @@ from conclave.cluster.traffic.kubernetes.objects import (
     Event,
     Summary,
     encoding_of,
+    object_of,
     read_body,
     read_event,
+    unzipped,
 )
 from conclave.cluster.traffic.kubernetes.status import SWITCHING_PROTOCOLS, Response
 from conclave.cluster.traffic.writes.versions import Versions
@@ -142,12 +144,12 @@ class ServerEnd(Receiver):
         self.outer.end(SUCCESS, "")
 
     def _read(self, body: bytes) -> Summary | None:
-        gzipped = self._call.response.header("content-encoding") == "gzip"
-        found = read_body(
-            self._call.encoding, body, is_list=self._request.is_for_list, gzipped=gzipped
-        )
+        call = self._call
+        body = unzipped(body) if call.response.header("content-encoding") == "gzip" else body
+        found = read_body(call.encoding, body, is_list=self._request.is_for_list)
         if found is not None:
             self._versions.note(self._scope, self._request, found)
+            call.seen.note_response(self._scope, self._request, found, call.encoding, body)
         return found
 
     def _pass_piece(self, piece: bytes) -> None:
@@ -160,6 +162,9 @@ class ServerEnd(Receiver):
         if event is None:
             return UNREAD
         self._versions.note(self._scope, self._request, event.object)
+        if event.type in CHANGES:
+            wire = b"" if event.type == "DELETED" else object_of(self._call.encoding, frame)
+            self._call.seen.note(self._scope, self._request, event.object, wire)
         self._initial &= event.type == "ADDED"
         is_change = event.type in CHANGES and not self._initial
         return event if is_change or event.type == ERROR else None

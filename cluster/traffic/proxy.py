@@ -119,6 +119,9 @@ class Proxy:
 
     async def _flush(self, number: int) -> None:
         await self._chain.traces.flush(everything=True)
+        for tap in self._chain.plan.taps:
+            if not os.path.exists(tap.trace_path):  # a search deletes it before each run
+                self._chain.seen.forget(tap.source)
         self._report("flushed", number=number)
 
     async def _find_listening_members(self) -> bool:

@@ -13,13 +13,22 @@ from urllib.parse import urlsplit
 
 import pytest
 import yaml
+from msgspec.structs import replace
 from wsproto.events import CloseConnection, Ping
 
 from conclave.cluster.host.trace_file import read_trace
 from conclave.cluster.model.trace import CONNECT, DISCONNECT, FROM_NOW, HTTP
-from conclave.cluster.traffic.kubernetes.objects import JSON, PROTOBUF, READ_BYTES_MAX
+from conclave.cluster.traffic.kubernetes.frames import Frames
+from conclave.cluster.traffic.kubernetes.objects import (
+    JSON,
+    PROTOBUF,
+    READ_BYTES_MAX,
+    items_of,
+    object_of,
+)
 from conclave.tools.kube.control_plane.part import APISERVER, SCHEDULER
 from conclave.tools.kube.control_plane.programs import find
+from conclave.tools.terminal.view.trace_view import folded
 from tests.support.control_plane import DEADLINE_S, PLACES, SEARCH_PATH, ControlPlane, needs
 from tests.support.live_cluster import running_cluster
 from tests.support.ports import free_block
@@ -27,6 +36,7 @@ from tests.support.websocket_watch import SocketWatch
 
 pytestmark = [pytest.mark.e2e, needs("kubectl", APISERVER.program, SCHEDULER.program)]
 LONG_MS = 600_000.0
+IMAGE = "spec.template.spec.containers[name=web].image"
 numbers = count(1)
 
 
@@ -190,7 +200,7 @@ def test_requests_of_kubectl_are_recorded_without_secrets(app):
     assert (found.key, found.response[:7]) == (f"secrets/{app.name}", "1 item,")
     assert (again.request, again.response[:18]) == ("dry run", "409 AlreadyExists:")
     assert not [each for each in ("hunter2", secret, app.token) if each in app.path.read_text()]
-    assert f"{key}  → created db" in app.cluster.home.done("trace", app.name)
+    assert f"{key}  data.a=(hidden) → created db" in app.cluster.home.done("trace", app.name)
 
 
 @pytest.mark.parametrize(
@@ -220,6 +230,68 @@ def test_watch_has_a_record_for_each_change(app, accept):
     assert (added.key, added.response) == (f"{watch.key}/a", f"added, version {version}")
     assert (deleted.key, deleted.response[:7]) == (added.key, "deleted")
     assert (end.key, end.connection, end.outcome) == (watch.key, watch.connection, "cancelled")
+
+
+def test_applies_show_the_field_in_which_they_differ(app, tmp_path):
+    file = tmp_path / "web.yaml"
+    for image in ("web:1", "web:2", "web:2"):
+        made = app.kubectl(
+            "create", "deploy", "web", "--image", image, "--dry-run=client", "-oyaml"
+        )
+        file.write_text(made.stdout)
+        app.kubectl("apply", "--server-side", "--validate=false", "-f", file)
+
+    first, second, third = (each.changes for each in app.records("patch"))
+    assert f'{IMAGE}="web:1"' in first
+    assert (second, third) == (f'{IMAGE}="web:2"', "(no change)")
+    assert f"apply {second} → version" in app.cluster.home.done("trace", app.name)
+
+
+def test_new_trace_is_not_compared_with_the_objects_of_a_deleted_one(app):
+    app.ask("POST", app.maps, {"metadata": {"name": "a"}, "data": {"x": "1"}})
+    app.until("create")
+    app.path.unlink()
+    assert not app.records()
+
+    app.ask("PUT", f"{app.maps}/a", {"metadata": {"name": "a"}, "data": {"y": "2"}})
+
+    assert app.until("update").changes == 'data.y="2"'
+
+
+@pytest.mark.parametrize("encoding", [JSON, PROTOBUF])
+@pytest.mark.parametrize("source", ["get", "list", "watch"])
+def test_update_shows_how_it_differs_from_the_received_object(app, encoding, source):
+    path = f"/apis/apps/v1/namespaces/{app.name}/deployments"
+    labels, pod = {"app": "web"}, {"containers": [{"name": "web", "image": "web:1"}]}
+    template = {"metadata": {"labels": labels}, "spec": pod}
+    app.direct.create(path, "web", spec={"selector": {"matchLabels": labels}, "template": template})
+    query = {"get": "/web", "list": "", "watch": "?watch=1"}[source]
+    response = app.send("GET", path + query, http=app.connect(), Accept=encoding)
+    if source == "watch":
+        frames = Frames(encoding)
+        frame, _ = next(it for data in iter(response.read1, b"") for it in frames.feed(data))
+        body = object_of(encoding, frame)
+    else:
+        body = response.read() if source == "get" else next(items_of(encoding, response.read()))
+    headers = {"Authorization": f"Bearer {app.token}", "Content-Type": encoding}
+
+    app.http.request("PUT", f"{path}/web", body.replace(b"web:1", b"web:2"), headers)
+
+    update = app.until("update")
+    assert (update.outcome, update.changes) == ("ok", f'{IMAGE}="web:2"')
+
+
+@pytest.mark.parametrize("command", ["apply", "apply --server-side", "replace"])
+def test_renewals_of_a_lease_fold_with_each_verb(app, tmp_path, command):
+    file, head = tmp_path / "lease.json", {"apiVersion": "coordination.k8s.io/v1", "kind": "Lease"}
+    app.direct.create(f"/apis/{head['apiVersion']}/namespaces/{app.name}/leases", "lead")
+    for second, holder in enumerate("aaab"):
+        spec = {"holderIdentity": holder, "renewTime": f"2030-01-01T00:00:0{second}.000000Z"}
+        file.write_text(json.dumps(head | {"metadata": {"name": "lead"}, "spec": spec}))
+        app.kubectl(*command.split(), "--validate=false", "-f", file)
+
+    punctual = (replace(it, time_ms=0, took_ms=1) for it in app.records("patch", "update"))
+    assert [row.count for row in folded(punctual)] == [3, 1]
 
 
 def test_large_and_compressed_lists_pass(app):

@@ -76,7 +76,7 @@ def describe_error(request: ApiRequest, response: Response, *, injected: bool = 
 def describe_status(request: ApiRequest, status: Summary, *, injected: bool = False) -> str:
     """Return the words of a Status. One without a reason gets that of its code."""
     reason = status.reason or REASONS.get(status.code, "Unknown").replace(" ", "")
-    may_quote = _is_confidential(request) and not injected and status.reason not in NEVER_QUOTE
+    may_quote = is_confidential(request) and not injected and status.reason not in NEVER_QUOTE
     return short_text(f"{status.code} {reason}: {HIDDEN if may_quote else status.message}".strip())
 
 
@@ -104,12 +104,13 @@ def _request_words(request: ApiRequest) -> Iterator[str]:
 def _patch_words(request: ApiRequest) -> str:
     kind, body = PATCH_TYPES.get(request.media_type, ""), request.http.body
     text = " ".join(body[:PATCH_BYTES_MAX].decode(errors="ignore").split())
-    if _is_confidential(request) or not text.isprintable():
+    if is_confidential(request) or not text.isprintable():
         return f"{kind} ({len(body)} bytes)".strip()
     return f"{kind} {text}{CUT * (len(body) > PATCH_BYTES_MAX)}".strip()
 
 
-def _is_confidential(request: ApiRequest) -> bool:
+def is_confidential(request: ApiRequest) -> bool:
+    """Whether the values in a request must not appear in a trace."""
     return not CONFIDENTIAL.isdisjoint((request.resource, request.subresource))
 
 

@@ -14,6 +14,7 @@ from typing import Any
 from conclave.cluster.model.trace import DROPPED, END, EVENT, HTTP, WATCH, Outcome
 from conclave.cluster.traffic.call import BROKEN, Message
 from conclave.cluster.traffic.chain.describe import undecoded
+from conclave.cluster.traffic.chain.kube_changes import NO_CHANGE, describe_changes
 from conclave.cluster.traffic.chain.kube_describe import (
     describe_event,
     describe_key,
@@ -26,6 +27,7 @@ from conclave.cluster.traffic.chain.traces import Exchange, Traces, now_ms
 from conclave.cluster.traffic.kube_call import SUCCESS, UNREAD, KubeCall
 from conclave.cluster.traffic.kubernetes.objects import ERROR, Event, Summary
 from conclave.cluster.traffic.kubernetes.status import SWITCHING_PROTOCOLS
+from conclave.cluster.traffic.writes.seen import Seen
 from conclave.transport.http1 import REASONS
 
 
@@ -39,6 +41,7 @@ class KubeRecording(Recorder):
         self._exchange: Exchange | None = None
         """The request, until it is recorded."""
         self._found: Summary | None = None
+        self._seen = call.seen.before(call.origin.tap.source, call.request)
         self._bytes = 0
         self._has_unread = False
         self._watch_error = ""
@@ -62,10 +65,17 @@ class KubeRecording(Recorder):
             "verb": request.verb,
             "key": key,
             "request": describe_request(request),
+            "changes": self._changes(),
             "group": request.group,
             "content": self._call.content.digest,
             "undecoded": self._call.content.undecoded,
         }
+
+    def _changes(self) -> str:
+        if self._call.is_unchanged(self._found) and not self._request.is_dry_run:
+            return NO_CHANGE
+        has_created = self._call.response.status == 201
+        return describe_changes(self._request, Seen() if has_created else self._seen)
 
     def _on_response(self, at_ms: float, message: Message) -> None:
         content = message.content

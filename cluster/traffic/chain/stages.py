@@ -17,6 +17,7 @@ from conclave.cluster.traffic.chain.traces import Traces
 from conclave.cluster.traffic.chain.trap import Trapper
 from conclave.cluster.traffic.kube_call import KubeCall
 from conclave.cluster.traffic.plan import Plan
+from conclave.cluster.traffic.writes.seen import SeenObjects
 from conclave.cluster.traffic.writes.versions import Versions
 
 
@@ -35,6 +36,7 @@ class Chain:
         self.trapper = trapper
         self.plan = Plan()
         self.versions = Versions()
+        self.seen = SeenObjects()
         self._injector = injector
         self._scheme = scheme
 

@@ -1,6 +1,6 @@
 """Reads names and versions from objects, lists, tables and watch events, in JSON and protobuf.
 
-Nothing else of an object is read, so the content of a Secret cannot reach a trace from here.
+Nothing else of an object is decoded, so the content of a Secret cannot reach a trace from here.
 
 Source of the field numbers: k8s.io/apimachinery, pkg/apis/meta/v1/generated.proto.
 """
@@ -8,12 +8,13 @@ Source of the field numbers: k8s.io/apimachinery, pkg/apis/meta/v1/generated.pro
 from __future__ import annotations
 
 import zlib
+from collections.abc import Iterator
 from contextlib import suppress
 from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from conclave.cluster.traffic.kubernetes.protobuf import Fields, unwrap
+from conclave.cluster.traffic.kubernetes.protobuf import Fields, unwrap, wrap
 
 JSON: Final = "application/json"
 PROTOBUF: Final = "application/vnd.kubernetes.protobuf"
@@ -25,7 +26,7 @@ STATUS: Final = "Status"
 CHANGES: Final = frozenset({"ADDED", "MODIFIED", "DELETED"})
 ERROR: Final = "ERROR"
 VERSION_DIGITS_MAX: Final = 18
-UNREADABLE: Final = (ValueError, RecursionError, zlib.error)
+UNREADABLE: Final = (ValueError, RecursionError)
 
 
 class Summary(NamedTuple):
@@ -87,6 +88,11 @@ class _Event(msgspec.Struct):
     object: _Object
 
 
+class _RawEvent(msgspec.Struct):
+    object: msgspec.Raw
+
+
+_decode_raw_event: Final = msgspec.json.Decoder(_RawEvent).decode
 _decode_object: Final = msgspec.json.Decoder(_Object).decode
 _decode_event: Final = msgspec.json.Decoder(_Event).decode
 _decode_items: Final = msgspec.json.Decoder(list[msgspec.Raw] | None).decode
@@ -114,12 +120,35 @@ def read_body(
         is_list: the request was for a collection. A kind does not show that reliably.
     """
     with suppress(*UNREADABLE):
-        if gzipped:
-            body = zlib.decompressobj(16 + zlib.MAX_WBITS).decompress(body, READ_BYTES_MAX)
+        body = unzipped(body) if gzipped else body
         if encoding == PROTOBUF:
             return _from_protobuf(body, is_list=is_list)
         return _from_json(_decode_object(body), is_list=is_list)
     return None
+
+
+def unzipped(body: bytes) -> bytes:
+    """Return at most `READ_BYTES_MAX` of a body in gzip; b"" = it is unreadable."""
+    with suppress(zlib.error):
+        return zlib.decompressobj(16 + zlib.MAX_WBITS).decompress(body, READ_BYTES_MAX)
+    return b""
+
+
+def items_of(encoding: str, body: bytes) -> Iterator[bytes]:
+    """Yield the objects of a list, each as a body of its own."""
+    with suppress(*UNREADABLE):
+        if encoding == PROTOBUF:
+            kind, fields = unwrap(body)
+            yield from (wrap("", kind.removesuffix("List"), bytes(it)) for it in fields.items(2))
+        else:
+            yield from map(bytes, _decode_items(_decode_object(body).items) or ())
+
+
+def object_of(encoding: str, frame: bytes) -> bytes:
+    """Return the object of an event that `read_event` can read."""
+    if encoding == PROTOBUF:
+        return bytes(Fields(memoryview(frame)[LENGTH_BYTES:]).message(2).raw(1))
+    return bytes(_decode_raw_event(frame).object)
 
 
 def asks_for_dry_run(encoding: str, body: bytes) -> bool:

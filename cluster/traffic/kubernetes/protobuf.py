@@ -45,6 +45,10 @@ class Fields:
         """Return the length of a list of messages."""
         return len(self._parts[field])
 
+    def items(self, field: int) -> list[memoryview]:
+        """Return a list of messages."""
+        return self._parts[field]
+
     def raw(self, field: int) -> memoryview:
         """Return bytes."""
         return self._parts[field][-1] if self._parts[field] else memoryview(b"")

@@ -83,6 +83,11 @@ class ApiRequest:
         return "dryRun" in self.http.query
 
     @property
+    def is_apply(self) -> bool:
+        """Whether it is a server-side apply."""
+        return self.verb == "patch" and self.media_type.startswith("application/apply-patch")
+
+    @property
     def media_type(self) -> str:
         """The Content-Type without its parameters."""
         return self.http.headers.get("content-type", "").partition(";")[0].strip().lower()

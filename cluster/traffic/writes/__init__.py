@@ -4,4 +4,7 @@ digest     removes the values that differ between runs, and hashes the rest
 etcd       the content and the effect of a put, a delete or a transaction
 kube       the content of a write to Kubernetes
 versions   its effect, from the resourceVersions that were known before
+seen       the objects that a service has received
+documents  reads those objects, and the body of a write
+changes    the fields in which the two differ
 """

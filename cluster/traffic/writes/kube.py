@@ -25,6 +25,7 @@ from conclave.cluster.traffic.writes.digest import (
 )
 
 APPLY_YAML: Final = "application/apply-patch+yaml"
+YAML_TYPES: Final = (APPLY_YAML, "application/yaml")
 YAML_STEPS: Final = 6
 """The cost of one value in YAML."""
 IGNORED_OPTIONS: Final = frozenset({"pretty", "resourceVersion", "timeout", "timeoutSeconds"})
@@ -75,18 +76,25 @@ def _body(request: ApiRequest, normalizer: Normalizer) -> object:
         raise TooComplex
     if request.media_type == PROTOBUF:
         return _protobuf_object(request, normalizer)
-    try:
-        document = normalizer.parse_json(body)
-    except ValueError:
-        if request.media_type != APPLY_YAML:
-            raise
-        document = _parse_yaml(body, normalizer)
+    document = parse_text(body, request.media_type, normalizer)
     if isinstance(document, dict):
-        document = {name: it for name, it in document.items() if _counts(request, name == "status")}
+        document = {
+            name: it for name, it in document.items() if is_content(request, name == "status")
+        }
     return normalizer.document(_without_versions(document, "", normalizer, 0))
 
 
-def _counts(request: ApiRequest, is_status: bool) -> bool:
+def parse_text(body: bytes, media_type: str, normalizer: Normalizer) -> Any:
+    """Return a document in JSON or YAML. Raises `ValueError` or `TooComplex`."""
+    try:
+        return normalizer.parse_json(body)
+    except ValueError:
+        if media_type not in YAML_TYPES:
+            raise
+        return _parse_yaml(body, normalizer)
+
+
+def is_content(request: ApiRequest, is_status: bool) -> bool:
     """Whether a top-level field is content. An update also sends parts that it cannot change."""
     if request.verb != "update" or request.subresource == "approval":
         return True
@@ -137,17 +145,19 @@ def _parse_yaml(body: bytes, normalizer: Normalizer) -> object:
 
 
 def _protobuf_object(request: ApiRequest, normalizer: Normalizer) -> object:
-    envelope = dict(_read(memoryview(request.http.body)[len(MAGIC) :], normalizer))
+    envelope = dict(read_message(memoryview(request.http.body)[len(MAGIC) :], normalizer))
     if not request.http.body.startswith(MAGIC) or ENVELOPE_OBJECT not in envelope:
         raise ValueError("the envelope is missing")
     is_options, found = request.http.method == "DELETE", list[object]()
-    for number, value in _read(envelope[ENVELOPE_OBJECT], normalizer):
-        if not _counts(request, number == STATUS):
+    for number, value in read_message(envelope[ENVELOPE_OBJECT], normalizer):
+        if not is_content(request, number == STATUS):
             continue
         if is_options and number == PRECONDITIONS:
             found += number, None
         elif not is_options and number == METADATA:
-            own = [it for it in _read(value, normalizer) if it[0] not in SET_BY_SERVER.values()]
+            own = [
+                it for it in read_message(value, normalizer) if it[0] not in SET_BY_SERVER.values()
+            ]
             found += number, _protobuf_message(own, normalizer, 1)
         else:
             found += number, _protobuf_value(value, normalizer, 1)
@@ -160,7 +170,7 @@ def _protobuf_value(value: int | memoryview, normalizer: Normalizer, depth: int)
         return str(value)  # it may have more than 64 bits
     if BINARY.match(value):
         with suppress(ValueError):
-            return _protobuf_message(_read(value, normalizer), normalizer, depth + 1)
+            return _protobuf_message(read_message(value, normalizer), normalizer, depth + 1)
     return normalizer.text(bytes(value))
 
 
@@ -183,7 +193,8 @@ def _is_time(fields: list[Field]) -> bool:
     return False
 
 
-def _read(wire: int | memoryview, normalizer: Normalizer) -> list[Field]:
+def read_message(wire: int | memoryview, normalizer: Normalizer) -> list[Field]:
+    """Return the fields of a protobuf message. Raises `ValueError` or `TooComplex`."""
     if isinstance(wire, int):
         raise ValueError("a number is not a message")
     fields = []

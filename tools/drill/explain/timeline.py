@@ -20,7 +20,7 @@ from conclave.tools.drill.explain.finding import Recorded
 from conclave.tools.drill.judge.excerpt import NUMBER
 from conclave.tools.drill.report.document import RowKind, TraceRow
 from conclave.tools.terminal.view.table import ESCAPE
-from conclave.tools.terminal.view.trace_view import Repeated, folded, summary
+from conclave.tools.terminal.view.trace_view import Repeated, folded, request_text, summary
 
 TEXT_MAX: Final = 200
 """Characters of a key, a request, a response or a line."""
@@ -120,7 +120,9 @@ def mark(at_ms: float, kind: RowKind, text: str, replica: str = "") -> Entry:
 
 def _request(run: Repeated) -> Entry:
     first = run.first
-    shown = replace(first, request=_cut(first.request), response=_cut(first.response))
+    shown = replace(
+        first, request=_cut(request_text(first)), changes="", response=_cut(first.response)
+    )
     row = TraceRow(
         at_ms=round(first.time_ms, 3),
         kind="request",

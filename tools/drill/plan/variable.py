@@ -142,8 +142,8 @@ def disguise(variables: Mapping[str, str]) -> Callable[[str], str]:
 
 
 def disguise_cut(variables: Mapping[str, str], sign: str) -> Callable[[str], str]:
-    """Return a function like `disguise` that also replaces the beginning of a value if `sign`
-    follows it, which marks a text that was cut short."""
+    """Return a function like `disguise` that also replaces a part of a value next to `sign`,
+    which marks where a text was cut. A text without its beginning has a quote before `sign`."""
     hide = disguise(variables)
     names = {form.lower(): name for name, value in variables.items() for form in _forms(value)}
 
@@ -155,8 +155,17 @@ def disguise_cut(variables: Mapping[str, str], sign: str) -> Callable[[str], str
                 return f"{text[:-length]}${{{name}}}"
         return text
 
+    def without_end(text: str) -> str:
+        piece = text.partition(sign)[0].lower()
+        for length in range(min(len(piece), max(map(len, names))), CHARACTERS_MIN - 1, -1):
+            has = str.__contains__ if length == len(piece) else str.endswith
+            if name := next((names[form] for form in names if has(form, piece[:length])), ""):
+                return f"${{{name}}}{text[length:]}"
+        return text
+
     def hide_all(text: str) -> str:
-        *cut, rest = text.split(sign)
+        first, *others = text.split(f'"{sign}')
+        *cut, rest = f'"{sign}'.join([first, *map(without_end, others)]).split(sign)
         return hide(sign.join([*map(without_beginning, cut), rest]))
 
     return hide_all if names else hide

@@ -91,7 +91,11 @@ class TraceCopy:
 def hidden(record: Record, hide: Callable[[str], str]) -> Record:
     """Return a record without secrets. Pure."""
     return replace(
-        record, key=hide(record.key), request=hide(record.request), response=hide(record.response)
+        record,
+        key=hide(record.key),
+        request=hide(record.request),
+        response=hide(record.response),
+        changes=hide(record.changes),
     )
 
 

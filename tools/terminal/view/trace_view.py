@@ -16,8 +16,10 @@ from typing import Final, NamedTuple
 
 from conclave.cluster.model.trace import (
     CONNECT,
+    CUT,
     DISCONNECT,
     DROPPED,
+    EVENT,
     HTTP,
     KEEP_ALIVE,
     KUBERNETES,
@@ -37,6 +39,9 @@ READS: Final = frozenset(
 )
 HEADER_REVISION: Final = re.compile(r", (rev|version) \d+$")
 """Writes to other keys change this part of a response."""
+PATCH_BODY: Final = re.compile(r"\b(json|merge|strategic|apply) (.*)")
+LEASE_GROUPS: Final = ("coordination.k8s.io", "")
+"""Records of earlier releases have no group."""
 UNANSWERED: Final = {
     "pending": "no response yet",
     "cancelled": "cancelled by the service",
@@ -70,8 +75,8 @@ def folded(
     """Return the rows of records that are ordered by time.
 
     Successful quick keep-alives of one service, member and lease fold, and so does the progress of
-    a watch, and the reads and renewals of a Lease of Kubernetes. A failed or slow one ends the run,
-    and so does a gap. Routine connections of HTTP are left out.
+    a watch, and the reads, renewals and events of a Lease of Kubernetes. A failed or slow one ends
+    the run, and so does a gap or a new holder. Routine connections of HTTP are left out.
 
     Args:
         breaks_ms: times that end all runs, such as those of faults.
@@ -105,7 +110,7 @@ def is_routine(record: Record) -> bool:
 
 def subject_of(record: Record) -> tuple[str, ...]:
     """Return what all records of a run have in common."""
-    request = "" if _tends_lease(record) else record.request
+    request = "" if _tends_lease(record) else request_text(record)
     return record.service, record.member, record.verb, record.key, request
 
 
@@ -117,6 +122,7 @@ def continues(row: Repeated, record: Record, *, polls: bool = False) -> bool:
         and may_repeat(first, polls=polls)
         and may_repeat(record, polls=polls)
         and (record.verb == PROGRESS or _result(first) == _result(record))
+        and not (record.outcome == "ok" and "spec.holderIdentity" in record.changes)
         and record.time_ms <= run_ends_ms(row)
     )
 
@@ -147,21 +153,33 @@ def summary(row: Repeated) -> str:
     if record.verb == DROPPED:
         return f"missing from the trace: {record.response}"
     result = ": ".join(filter(None, (UNANSWERED.get(record.outcome), record.response)))
+    request = request_text(record)
     # An event has no request, so it has no arrow.
-    arrow = "→" if result and (record.request or record.took_ms is not None) else ""
+    arrow = "→" if result and (request or record.took_ms is not None) else ""
     later = format_measured(row.last_ms - record.time_ms)
     times = f"({row.count} times, the last {later} later)" if row.count > 1 else ""
-    return " ".join(filter(None, (record.request, arrow, result, times)))
+    return " ".join(filter(None, (request, arrow, result, times)))
+
+
+def request_text(record: Record) -> str:
+    """Return a request with the fields that it changes. A short patch shows them itself."""
+    if not record.changes:
+        return record.request
+    if patch := PATCH_BODY.search(record.request):
+        is_whole = patch[1] != "apply" and not patch[2].endswith((CUT, " bytes)"))
+        return record.request if is_whole else record.request[: patch.start(2)] + record.changes
+    return ": ".join(filter(None, (record.request, record.changes)))
 
 
 def _tends_lease(record: Record) -> bool:
-    """Whether a leader election of Kubernetes has read or renewed its Lease. The version differs
-    each time."""
+    """Whether a leader election of Kubernetes has read, renewed or watched its Lease. The version
+    differs each time."""
     is_lease = record.protocol == KUBERNETES and record.key.startswith("leases/")
-    return is_lease and record.verb in ("get", "update")
+    is_upkeep = record.verb in ("get", "update", "patch", EVENT)
+    return is_lease and is_upkeep and record.group in LEASE_GROUPS
 
 
 def _result(record: Record) -> str:
-    if record.outcome == "ok" and _tends_lease(record):
+    if record.outcome == "ok" and record.verb != EVENT and _tends_lease(record):
         return ""
     return HEADER_REVISION.sub("", record.response)

@@ -67,3 +67,11 @@ def test_value_that_is_cut_short_is_hidden_too(text, shown):
     hide = disguise_cut({"TOKEN": "correct-horse-battery-staple"}, "…")
 
     assert hide(text) == shown
+
+
+@pytest.mark.parametrize(
+    ("text", "shown"),
+    [('a="…battery-staple b"', 'a="…${TOKEN} b"'), ('a="…horse-battery…"', 'a="…${TOKEN}…"')],
+)
+def test_value_without_its_beginning_is_hidden(text, shown):
+    assert disguise_cut({"TOKEN": "correct-horse-battery-staple"}, "…")(text) == shown

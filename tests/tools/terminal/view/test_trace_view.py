@@ -119,3 +119,39 @@ def test_only_the_updates_of_a_kubernetes_lease_fold(key: str, rows: list[int]) 
 def test_equal_lists_of_kubernetes_are_polls() -> None:
     lists = [of_kubernetes(n, "list", "pods", response=f"1 item, version {n}") for n in range(3)]
     assert counts(folded(lists, polls=True)) == [3]
+
+
+def test_patches_of_a_lease_fold_with_their_reads_and_events() -> None:
+    key = "leases/a/lead"
+    records = [
+        each
+        for n in range(3)
+        for each in (
+            of_kubernetes(n, "get", key, response=f"version {n}"),
+            of_kubernetes(n, "patch", key, request=f"json [{n}]", response=f"version {n + 1}"),
+            of_kubernetes(n, "event", key, response=f"modified, version {n + 1}"),
+        )
+    ]
+    deleted = of_kubernetes(3, "event", key, response="deleted, version 4")
+    assert counts(folded([*records, deleted])) == [3, 3, 3, 1]
+
+
+def test_writes_of_a_custom_resource_named_lease_do_not_fold() -> None:
+    records = [of_kubernetes(n, "patch", "leases/a/car", group="cars.io") for n in range(2)]
+    assert counts(folded(records)) == [1, 1]
+
+
+@pytest.mark.parametrize(
+    ("words", "changes", "text"),
+    [
+        ('dry run, apply {"kind…', "a=1", "dry run, apply a=1"),
+        ('apply {"kind…', "", 'apply {"kind…'),
+        ('merge {"a":1}', "a=1", 'merge {"a":1}'),
+        ("merge (9 bytes)", "a=(hidden)", "merge a=(hidden)"),
+        ("if version 7", "a=1", "if version 7: a=1"),
+        ("", "a=1", "a=1"),
+    ],
+)
+def test_write_shows_its_changes(words: str, changes: str, text: str) -> None:
+    write = of_kubernetes(0, "patch", "pods/a/b", request=words, changes=changes)
+    assert summary(Repeated.once(write)) == text

@@ -1,0 +1,94 @@
+"""Puts the changes of a write to Kubernetes into words (`Record.changes`). Pure.
+
+spec.replicas=3, spec.containers[name=web].image="web:2", metadata.labels.tier removed
+"""
+
+from __future__ import annotations
+
+import re
+from bisect import bisect_left
+from typing import Final
+
+import msgspec
+
+from conclave.cluster.model.trace import CUT
+from conclave.cluster.traffic.chain.describe import VALUE_BYTES_MAX, short_text, value_text
+from conclave.cluster.traffic.chain.kube_describe import describe_key, is_confidential
+from conclave.cluster.traffic.kubernetes.request import ApiRequest
+from conclave.cluster.traffic.writes.changes import Change, Item, Path, changes_of
+from conclave.cluster.traffic.writes.seen import Seen
+
+LENGTH_MAX: Final = 240
+"""After this many characters, further fields are only counted."""
+CONTEXT_BYTES: Final = 20
+"""A long value begins this far before its first difference."""
+WORD: Final = re.compile(r"[\w$-]+")
+HIDDEN: Final = "(hidden)"
+NO_CHANGE: Final = "(no change)"
+MINOR: Final = frozenset(
+    {"metadata", "selector", "ownerReferences", "lastTransitionTime", "lastUpdateTime"}
+)
+"""Fields that say least about a write."""
+
+
+def describe_changes(request: ApiRequest, seen: Seen) -> str:
+    """Return the fields that a request changes; "" = it is not a write with a readable object."""
+    if request.verb not in ("create", "update", "patch") or request.is_stream:
+        return ""
+    changes = sorted(changes_of(request, seen), key=_rank)
+    words = dict[str, None]()
+    for place, change in enumerate(changes):
+        if sum(map(len, words)) > LENGTH_MAX:
+            return ", ".join([*words, f"and {len(changes) - place} more"])
+        words[_hidden_words(change) if is_confidential(request) else _words(change)] = None
+    return ", ".join(words)
+
+
+def _rank(change: Change) -> tuple[bool, bool, int]:
+    """Changed fields precede new ones. Removed ones are last: the server restores its defaults."""
+    return change.new is None, change.old is None, len(MINOR.intersection(change.path))
+
+
+def _hidden_words(change: Change) -> str:
+    """Only a path such as `data.password` appears. A longer one may contain a value."""
+    path = tuple(each for each in change.path[:2] if not isinstance(each, Item))
+    is_removed = change.new is None and path == change.path
+    return _path_text(path) + (" removed" if is_removed else f"={HIDDEN}")
+
+
+def _words(change: Change) -> str:
+    path, new = _path_text(change.path), change.new
+    if new is None:
+        return f"{path} removed"
+    if isinstance(new, str):
+        return f"{path}={_text(change.old if isinstance(change.old, str) else '', new)}"
+    if new and isinstance(new, dict | list):
+        return f"{path}={HIDDEN}"
+    try:
+        return f"{path}={short_text(msgspec.json.encode(new).decode())}"
+    except ValueError:  # YAML has numbers of any length
+        return f"{path}={CUT}"
+
+
+def _text(old: str, new: str) -> str:
+    before, after = (each.encode(errors="surrogatepass") for each in (old, new))
+    equal = bisect_left(range(len(after)), True, key=lambda at: before[: at + 1] != after[: at + 1])
+    if len(after) <= VALUE_BYTES_MAX or equal <= CONTEXT_BYTES:
+        return value_text(after)
+    rest = after[equal - CONTEXT_BYTES :].lstrip(bytes(range(0x80, 0xC0)))  # a part of a character
+    text = value_text(rest)
+    return f'"{CUT}{text[1:]}' if text.startswith('"') else f"({len(after)} bytes)"
+
+
+def _path_text(path: Path) -> str:
+    return describe_key("".join(map(_step_text, path)).removeprefix("."))
+
+
+def _step_text(step: object) -> str:
+    match step:
+        case Item(field, value):
+            return f"[{field}={value}]" if field else f"[{value}]"
+        case int():
+            return f".#{step}"
+        case _:
+            return f".{step}" if WORD.fullmatch(str(step)) else f"[{step}]"

@@ -1,0 +1,158 @@
+"""Finds the fields that a write to Kubernetes changes. Pure.
+
+    a server-side apply   differs from the last apply, or else from the object
+    an update, a patch    differs from the object, as the service has last received it
+
+If the object is unknown or nothing differs, all fields of the write count.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import suppress
+from typing import Any, Final, NamedTuple, TypeAlias
+
+from conclave.cluster.traffic.kubernetes.request import ApiRequest
+from conclave.cluster.traffic.writes.digest import DEPTH_MAX, Normalizer, TooComplex
+from conclave.cluster.traffic.writes.documents import read_document
+from conclave.cluster.traffic.writes.kube import SET_BY_SERVER, is_content
+from conclave.cluster.traffic.writes.seen import Seen
+
+MERGE_PATCH: Final = "application/merge-patch+json"
+ITEM_KEYS: Final = ("name", "type")
+LEFT_OUT: Final = frozenset(
+    {
+        ("apiVersion",),
+        ("kind",),
+        *(("metadata", name) for name in ("name", "generateName", "namespace", *SET_BY_SERVER)),
+        ("metadata", "annotations", "kubectl.kubernetes.io/last-applied-configuration"),
+    }
+)
+"""The key of a record, the server's fields, and kubectl's copy of the other fields."""
+
+
+class Item(NamedTuple):
+    """Selects an item of a list by a field such as its name, or without a field by its index."""
+
+    field: str
+    value: str
+
+
+Path: TypeAlias = tuple[str | int | Item, ...]
+
+
+class Change(NamedTuple):
+    """One field with its values; None = it is absent. Only a Secret within another object is
+    a new value with fields."""
+
+    path: Path
+    old: Any
+    new: Any
+
+
+def changes_of(request: ApiRequest, seen: Seen) -> list[Change]:
+    """Return the changes of a create, an update or a patch; [] = they are unknown."""
+    sent = read_document(request, request.http.body)
+    baselines = [(seen.applied, True)] if request.is_apply and seen.applied else []
+    baselines += (seen.object, request.verb == "update"), (b"", False)
+    with suppress(TooComplex, RecursionError, ValueError):
+        for wire, replaces in baselines if isinstance(sent, dict | list) else ():
+            found = _Comparison(request).of_body(read_document(request, wire), sent, replaces)
+            if changes := [each for each in found if _has_effect(request, each.path)]:
+                return changes
+    return []
+
+
+class _Comparison:
+    """Compares a write with one baseline. With `replaces`, a field that it lacks is removed."""
+
+    def __init__(self, request: ApiRequest) -> None:
+        self._null_removes = request.verb == "patch" and not request.is_apply
+        self._replaces_lists = request.media_type == MERGE_PATCH
+        self._budget = Normalizer()
+
+    def of_body(self, old: Any, sent: Any, replaces: bool) -> Iterator[Change]:
+        if isinstance(sent, list):
+            return (each for operation in sent for each in self._of_operation(old, operation))
+        return self._of_value((), old, sent, replaces)
+
+    def _of_operation(self, document: Any, operation: Any) -> Iterator[Change]:
+        """Source: RFC 6902, JSON patch."""
+        match operation:
+            case {"op": "add" | "replace" | "copy" | "move" as verb, "path": str(pointer)}:
+                path, old = _resolve(document, pointer)
+                source, copied = _resolve(document, str(operation.get("from", "")))
+                self._budget.spend(len(path))
+                if verb == "move":
+                    yield Change(source, copied, None)
+                if verb != "replace" and path and isinstance(path[-1], Item):
+                    old = None  # it inserts an item
+                new = copied if verb in ("copy", "move") else operation.get("value")
+                yield from self._of_value(path, old, new, replaces=True)
+            case {"op": "remove", "path": str(pointer)}:
+                yield Change(*_resolve(document, pointer), None)
+
+    def _of_value(self, path: Path, old: Any, new: Any, replaces: bool) -> Iterator[Change]:
+        if old == new or (path and str(path[-1]).startswith("$setElementOrder/")):
+            return
+        before, after = _children(old, new)
+        self._budget.spend(max(len(before), len(after)), len(path))
+        if not (after or (before and new == {})) or (path and any(map(_is_secret, (old, new)))):
+            is_unset = new in ({}, []) or (new == 0 and path and isinstance(path[-1], int))
+            if old is not None or not is_unset:
+                yield Change(path, old, new)
+            return
+        replaces |= self._replaces_lists and isinstance(new, list)
+        for key in after | before if replaces else after:
+            value = after.get(key)
+            if value is None and old is None and self._null_removes and not replaces:
+                yield Change((*path, key), None, None)
+            elif len(after) == 1 or path[-1:] != ((key, value),):  # the path has an item's name
+                yield from self._of_value((*path, key), before.get(key), value, replaces)
+
+
+def _has_effect(request: ApiRequest, path: Path) -> bool:
+    if not path or not LEFT_OUT.isdisjoint((path[:1], path[:2], path[:3])):
+        return False
+    is_status = path[0] == "status"
+    return is_status if request.subresource == "status" else is_content(request, is_status)
+
+
+def _children(old: Any, new: Any) -> tuple[dict[Any, Any], dict[Any, Any]]:
+    """Return the parts of both values by their keys."""
+    if isinstance(new, dict):
+        return old if isinstance(old, dict) else {}, new
+    if not isinstance(new, list):
+        return {}, {}
+    lists = old if isinstance(old, list) else [], new
+    for field in ITEM_KEYS:
+        before, after = (_by_field(each, field) for each in lists)
+        # Only indexes show a new order.
+        if (len(before), len(after)) == tuple(map(len, lists)) and before != after:
+            return before, after
+    before, after = ({Item("", str(at)): it for at, it in enumerate(each)} for each in lists)
+    return before, after
+
+
+def _by_field(items: list[Any], field: str) -> dict[Item, Any]:
+    named = (each for each in items if isinstance(each, dict) and isinstance(each.get(field), str))
+    return {Item(field, each[field]): each for each in named}
+
+
+def _is_secret(value: Any) -> bool:
+    is_named = isinstance(value, dict) and value.get("kind") == "Secret"
+    return is_named and ("data" in value or "stringData" in value)
+
+
+def _resolve(value: Any, pointer: str) -> tuple[Path, Any]:
+    """Return the path of a JSON pointer, and the value there."""
+    path: Path = ()
+    for word in pointer.split("/", DEPTH_MAX)[1:]:
+        key = word.replace("~1", "/").replace("~0", "~")
+        is_index = key.isdecimal() and len(key) < 10
+        if isinstance(value, dict) or not (is_index or key == "-"):
+            path, value = (*path, key), value.get(key) if isinstance(value, dict) else None
+        else:
+            exists = is_index and isinstance(value, list) and int(key) < len(value)
+            path, value = (*path, Item("", key)), value[int(key)] if exists else None
+    return path, value
