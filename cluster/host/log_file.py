@@ -10,7 +10,10 @@ import os
 import re
 from pathlib import Path
 
+from conclave.cluster.host.stack_trace import log_excerpt
+
 TAIL_BYTES_MAX = 64 << 10
+SEARCHED_BYTES_MAX = 16 << 20
 TO_FIRST_COLUMN = re.compile(r"\x1b\[[01]?G")
 COMMAND = re.compile(
     r"\x1b\[[0-?]*[ -/]*[@-~]"  # colours, cursor movements
@@ -27,10 +30,21 @@ def last_lines(path: Path, count: int, after: int = 0) -> list[str]:
     Args:
         after: an offset in bytes. Text before it is left out, unless the file was begun again.
     """
+    lines = _tail(path, after, TAIL_BYTES_MAX)
+    return lines[max(0, len(lines) - count) :]
+
+
+def failure_lines(
+    path: Path, count: int, after: int = 0, searched_bytes: int = SEARCHED_BYTES_MAX
+) -> list[str]:
+    """As `last_lines`, with the panics and exceptions in the last `searched_bytes`."""
+    return [it[:TAIL_BYTES_MAX] for it in log_excerpt(_tail(path, after, searched_bytes), count)]
+
+
+def _tail(path: Path, after: int, bytes_max: int) -> list[str]:
     size = size_of(path)
     begin = after if after <= size else 0
-    lines = plain_lines(text_after(path, max(begin, size - TAIL_BYTES_MAX)))
-    return lines[max(0, len(lines) - count) :]
+    return plain_lines(text_after(path, max(begin, size - bytes_max)))
 
 
 def text_after(path: Path, offset: int) -> str:

@@ -24,7 +24,7 @@ import msgspec
 from conclave.cluster.faults.active import ActiveFaults
 from conclave.cluster.host.event import EventLog
 from conclave.cluster.host.installation import OWN
-from conclave.cluster.host.log_file import last_lines, size_of
+from conclave.cluster.host.log_file import TAIL_BYTES_MAX, failure_lines, size_of
 from conclave.cluster.host.ownership import inner_folder
 from conclave.cluster.model.document import Exit, ServiceDocument, exit_reason
 from conclave.cluster.model.errors import (
@@ -579,8 +579,8 @@ class Services(Processes[Service]):
         return name in self or (NAME.fullmatch(name) is not None and self.log(name).exists())
 
     def _log_end(self, service: Service) -> list[str]:
-        """The last lines that its current process has written."""
-        return last_lines(self.log(service.name), LOG_LINES, after=service.log_offset)
+        """The last lines that its current process has written. A longer search would block."""
+        return failure_lines(self.log(service.name), LOG_LINES, service.log_offset, TAIL_BYTES_MAX)
 
     async def _ask(self, check: Check, service: Service) -> None:
         environment = partial(self.environment, service)

@@ -411,6 +411,18 @@ def test_program_that_exits_has_to_succeed_in_its_second_run(home):
     assert "2 runs: 1 failed (1 finding), 1 passed, 0 flaky, 0 not reached" in out
 
 
+@pytest.mark.parametrize("is_step", [False, True])
+def test_failed_run_shows_an_exception_that_much_output_follows(home, is_step):
+    fails = f"{shlex.quote(sys.executable)} -c 1/0; seq 5000; exit 1"
+    as_step = "--scenario", fails, "--", *WORDS, "--serve", "{port}"
+
+    code, out, err = explore(home, *(as_step if is_step else ("--", "sh", "-c", fails)))
+
+    assert code == 12, out + err
+    assert "ZeroDivisionError: division by zero" in out
+    assert "  4999\n  5000\n" in out
+
+
 def test_server_that_reports_its_errors_passes_its_scenario(home):
     scenario = ask("put:a,get:a").replace("APP_PORT", "PORT")
 

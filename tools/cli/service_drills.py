@@ -13,6 +13,7 @@ from typing import Any
 import msgspec
 
 from conclave.cluster.client.client import ClusterClient
+from conclave.cluster.host.stack_trace import log_excerpt
 from conclave.tools.cli.drill_run import announcer, show_plans
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session
@@ -134,7 +135,7 @@ def evidence_lines(found: Mapping[str, Finding]) -> list[str]:
     for fault, each in found.items():
         if each.found or each.log or len(each.reason) > REASON_MAX:
             lines.append(f"  {fault}: {short(each.reason, 2 * LINE_MAX)}")
-            lines += [f"    | {short(line, LINE_MAX)}" for line in each.log[-LOG_LINES:]]
+            lines += [f"    | {short(line, LINE_MAX)}" for line in log_excerpt(each.log, LOG_LINES)]
     return lines
 
 

@@ -95,7 +95,7 @@ class Finding(msgspec.Struct, frozen=True, kw_only=True):
     """What was seen, such as a command and the end of its output."""
     excerpt: tuple[ExcerptLine, ...]
     log: tuple[str, ...]
-    """The last lines that the affected replica has printed."""
+    """The last lines that the affected replica has printed, and its panics and exceptions."""
     failed_runs: int
     """Those of `fault_runs` that have failed."""
     fault_runs: int = 0

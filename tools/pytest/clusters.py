@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Self
 
 from conclave.cluster.directories.known_clusters import describe
 from conclave.cluster.host.event import read_events
-from conclave.cluster.host.log_file import last_lines
+from conclave.cluster.host.log_file import failure_lines
 from conclave.cluster.model.document import Event
 from conclave.cluster.model.errors import ClusterError
 from conclave.cluster.settings.config import ClusterConfig
@@ -167,7 +167,7 @@ def evidence(cluster: Cluster) -> list[tuple[str, str]]:
     sections += [
         (f"log of service {path.parent.name} of {name}", "\n".join(map(log_text, last)))
         for path in sorted(directory.glob("services/*/log"))
-        if (last := last_lines(path, LOG_LINES))
+        if (last := failure_lines(path, LOG_LINES))
     ]
     return [section for section in sections if section[1]]
 

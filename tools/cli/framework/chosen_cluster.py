@@ -11,6 +11,7 @@ from collections.abc import Sequence
 
 from conclave.cluster.client.client import ClusterClient, KnownCluster, known_clusters
 from conclave.cluster.directories.known_clusters import is_target
+from conclave.cluster.host.stack_trace import log_excerpt
 from conclave.cluster.model.errors import ClusterError, NotRunning, Unreachable
 from conclave.cluster.model.names import NAME
 from conclave.tools.cli.framework.exit import Exit, Failure
@@ -103,5 +104,5 @@ def cause_of(error: ClusterError) -> str:
     """The cause that an error of the supervisor contains: a text, or the end of a log."""
     log = error.data.get("log")
     if isinstance(log, list) and log:
-        return "\n".join(["last log lines:", *map(str, log[-LOG_LINES_SHOWN:])])
+        return "\n".join(["last log lines:", *log_excerpt([*map(str, log)], LOG_LINES_SHOWN)])
     return str(error.data.get("cause", ""))

@@ -12,6 +12,7 @@ from itertools import repeat
 from typing import Final
 
 from conclave.cluster.host.log_file import plain_lines
+from conclave.cluster.host.stack_trace import log_excerpt
 from conclave.node.kernel import readable
 from conclave.tools.drill.errors import ExecFailed, ExecKilled
 from conclave.tools.drill.plan.step import Shell
@@ -23,7 +24,7 @@ POLL_S: Final = 0.1
 CHUNK_BYTES: Final = 1 << 20
 """The most that a pipe holds."""
 OUTPUT_BYTES: Final = 2_000
-"""Only the end of the output is kept."""
+"""Only the end of the output is kept, and the panics and exceptions in its last `CHUNK_BYTES`."""
 
 
 def execute_step(
@@ -65,9 +66,7 @@ def execute(
             output = _read(process, pipe, output, POLL_S)
         output = _read(process, pipe, output, 0)  # one read returns all that is left in the pipe
         code = process.poll()
-    if len(output) == OUTPUT_BYTES:  # the first line is cut, perhaps within a secret
-        output = output.partition(b"\n")[2] or output
-    text = "\n".join(plain_lines(output.decode(errors="replace"))).strip()
+    text = _excerpt(output)
     end = f": {text}" if text else ""
     if code is None:
         waited_s = min(timeout_s, round(time.monotonic() - began_s, 1))
@@ -75,6 +74,16 @@ def execute(
     if code:
         raise ExecFailed(f"exit code {code}{end}" if code > 0 else f"killed by signal {-code}{end}")
     return text.rpartition("\n")[2]
+
+
+def _excerpt(output: bytes) -> str:
+    end = output[-OUTPUT_BYTES:]
+    if len(end) == OUTPUT_BYTES:  # the first line is cut, perhaps within a secret
+        end = end.partition(b"\n")[2] or end
+    earlier, last = (
+        plain_lines(it.decode(errors="replace")) for it in (output.removesuffix(end), end)
+    )
+    return "\n".join(log_excerpt([*earlier, *last], len(last))).strip()
 
 
 def _start(command: Sequence[str], environment: Mapping[str, str]) -> subprocess.Popen[bytes]:
@@ -106,4 +115,4 @@ def _read(process: subprocess.Popen[bytes], pipe: int, output: bytes, wait_s: fl
     if ready and not more:  # it has closed its output
         with suppress(subprocess.TimeoutExpired):
             process.wait(wait_s)
-    return (output + more)[-OUTPUT_BYTES:]
+    return (output + more)[-CHUNK_BYTES:]

@@ -9,13 +9,14 @@ from pathlib import Path
 from typing import Final
 
 from conclave.cluster.host.log_file import plain_line, plain_lines
+from conclave.cluster.host.stack_trace import log_excerpt
 from conclave.cluster.process.service_log import LineTimes
 from conclave.tools.drill.judge.excerpt import LogLine, unusual
 
 LINES_BEFORE: Final = 6
 LINES_AFTER: Final = 6
 LINE_MAX: Final = 400
-LOG_BYTES: Final = 16_384
+LOG_BYTES: Final = 64 << 10
 """Read before and after the position in the log."""
 TIMED_BYTES: Final = 8 << 20
 """The end of a log that is searched for unusual lines."""
@@ -65,6 +66,6 @@ def lines_around(path: Path, offset: int, hide: Callable[[str], str] = str) -> t
     except OSError:
         return ()
     whole = before.rfind(b"\n") + 1  # the last line may go on after the offset
-    earlier = plain_lines(before[:whole].decode(errors="replace"))[-LINES_BEFORE:]
+    earlier = log_excerpt(plain_lines(before[:whole].decode(errors="replace")), LINES_BEFORE)
     later = plain_lines((before[whole:] + after).decode(errors="replace"))[:LINES_AFTER]
     return tuple(hide(line)[:LINE_MAX] for line in [*earlier, *later])

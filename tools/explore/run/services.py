@@ -16,7 +16,7 @@ from typing import Final, NoReturn, cast
 from msgspec.structs import replace
 
 from conclave.cluster.client.client import ClusterClient
-from conclave.cluster.host.log_file import last_lines
+from conclave.cluster.host.log_file import failure_lines
 from conclave.cluster.management.params import MILLISECONDS_MAX
 from conclave.cluster.model.document import Event, Exit, ServiceDocument, exit_reason, service_rows
 from conclave.cluster.model.errors import WaitTimeout
@@ -153,8 +153,8 @@ class Services:
         ]
 
     def log_of(self, replica: str) -> list[str]:
-        """Return the end of a replica's log."""
-        return last_lines(Path(self._client.logs([replica])[replica]), LOG_LINES)
+        """Return the end of a replica's log, with its panics and exceptions."""
+        return failure_lines(Path(self._client.logs([replica])[replica]), LOG_LINES)
 
     def stop_all(self) -> None:
         """Stop the services. They get a moment to remove what they have outside of `TMPDIR`."""

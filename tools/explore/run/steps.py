@@ -12,6 +12,7 @@ from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from typing import Final
 
+from conclave.cluster.host.stack_trace import log_excerpt
 from conclave.tools.drill.errors import ExecFailed, ExecKilled
 from conclave.tools.drill.plan.step import Command, Parallel, Sleep, Step
 from conclave.tools.drill.run.execute import repeat_pauses
@@ -180,7 +181,8 @@ class Steps:
         self, kind: SymptomKind, step: Step, number: int, error: ExecFailed, limit_s: float = 0.0
     ) -> Failed:
         first, *others = error.message.splitlines() or [""]
-        lines = [first, *others[-DETAIL_LINES:]]
+        lines = log_excerpt([first, *others], DETAIL_LINES)
+        lines = lines if lines[0] == first else [first, *lines]
         again = f"retried for {limit_s:.3g} s without success" if limit_s else ""
         detail = filter(None, (text_of(step), *lines, again))
         return Failed(kind, f"{self._scenario.title_of(number)} {kind}", *detail, output=lines[-1])

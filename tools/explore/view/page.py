@@ -105,7 +105,7 @@ def _finding(finding: Finding) -> list[Html]:
         element("p", evidence(finding), " To reproduce:"),
         element("pre", printable(finding.command), tabindex=0),
         traces_html(finding),
-        details("End of the program's log", _lines(finding.log)),
+        details("Excerpt of the program's log", _lines(finding.log)),
         details(others, _lines(finding.also)),
     ]
 

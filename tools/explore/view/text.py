@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Final
 
+from conclave.cluster.host.stack_trace import GAP, log_excerpt
 from conclave.tools.explore.finding import EXITS, STARTS
 from conclave.tools.explore.report import ExcerptLine, Finding, RunOutcome, SearchReport
 from conclave.tools.terminal.view.colour import PLAIN, Paint
@@ -44,8 +45,8 @@ def coverage_lines(report: SearchReport) -> Iterator[str]:
 def finding_lines(finding: Finding, paint: Paint = PLAIN) -> list[str]:
     """Return a finding with its requests, its evidence, and the command that repeats it."""
     detail = "\n".join(finding.detail).expandtabs(TAB).splitlines()
-    last = (line.expandtabs(TAB) for line in finding.log[-LOG_LINES:])
-    log = [line for line in last if line not in detail]
+    last = [line.expandtabs(TAB) for line in log_excerpt(finding.log, LOG_LINES)]
+    log = [] if {*last} <= {*detail, GAP, ""} else last
     replica = next(each.replica for each in finding.excerpt if each.role == "point")
     return [
         f"{paint('FOUND', 'bold', 'red')}  {paint(printable(finding.title), 'bold')}",
