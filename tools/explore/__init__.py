@@ -12,7 +12,7 @@ the API server of Kubernetes.
     backend/   provides the server of a run: etcd, or Kubernetes. `server` has their properties
     objects/   compares the objects of Kubernetes with those of clean runs. Pure
     waits      all time limits, with their reasons
-    finding    explains a confirmed failure by the requests around its fault
+    finding    explains a confirmed failure by the requests around its fault, and the `unsent` ones
     notes      what a search has not tested, and what else its user should know
     report     the result of a search, which `view/` shows as text, HTML and JUnit XML
 

@@ -22,10 +22,11 @@ from conclave.tools.explore.faults.table import FAULTS
 from conclave.tools.explore.plan.planned_run import PlannedRun
 from conclave.tools.explore.plan.points import occurrences
 from conclave.tools.explore.plan.scenario import Scenario
-from conclave.tools.explore.records import CHANGES, WRITES, is_routine, without_numbers
+from conclave.tools.explore.records import CHANGES, is_routine, without_numbers
 from conclave.tools.explore.report import ExcerptLine, Finding, Trace, TraceMark
 from conclave.tools.explore.result import Injection, RunResult, Symptom
-from conclave.tools.terminal.view.trace_view import Repeated, folded, summary
+from conclave.tools.explore.unsent import unsent_writes
+from conclave.tools.terminal.view.trace_view import Repeated, folded, request_text, summary
 
 LINES_BEFORE: Final = 3
 LINES_AFTER: Final = 5
@@ -141,7 +142,7 @@ class Explanation:
 
     def _point_line(self) -> ExcerptLine:
         point, injection = self._planned.point, self._injection
-        request = self._hide_cut(self._at_point.request) if self._at_point else ""
+        request = self._hide_cut(request_text(self._at_point)) if self._at_point else ""
         return ExcerptLine(
             role="point",
             replica=injection.replica,
@@ -181,20 +182,9 @@ class Explanation:
         return escaped(self._hide_cut(key))
 
     def _never(self) -> list[Record]:
-        """The writes that follow the point in the same step of a clean run."""
-        at_point, clean = self._in_clean, self._clean
-        if not FAULTS[self._planned.fault].kills or at_point is None:
+        if not FAULTS[self._planned.fault].kills or self._in_clean is None:
             return []
-        step = clean.step_at(at_point.time_ms)
-        return [
-            each
-            for each in clean.records
-            if each.service == at_point.service
-            and each.verb in WRITES
-            and not is_routine(each)
-            and at_point.time_ms < each.time_ms <= clean.ended_ms
-            and clean.step_at(each.time_ms) == step
-        ][:NEVER_MAX]
+        return [*unsent_writes(self._clean, self._in_clean, self._run, self._injection)][:NEVER_MAX]
 
     def _line(self, role: Literal["before", "after"], row: Repeated) -> ExcerptLine:
         record = hidden(row.first, self._hide_cut)

@@ -8,7 +8,7 @@ from conclave.tools.explore.confirm import RunCounts
 from conclave.tools.explore.finding import TRACE_AFTER, TRACE_BEFORE, Explanation
 from conclave.tools.explore.plan.planned_run import PlannedRun, read_name
 from conclave.tools.explore.report import RunRow, SearchReport
-from conclave.tools.explore.result import Injection, LongLeases, OwnExit, Retry, Symptom
+from conclave.tools.explore.result import Injection, LongLeases, OwnExit, Retry, StepBegin, Symptom
 from conclave.tools.explore.view.text import LISTED_MAX, finding_lines, summary_lines
 from conclave.tools.terminal.view.trace_marks import Mark
 from tests.tools.explore.recorded import SECRET, record, run_of, scenario_of
@@ -17,7 +17,7 @@ SCENARIO = scenario_of(
     "services: {app: {run: './app ${TOKEN}'}}\nsteps: [exec: move, expect: total]"
 )
 READ, FIRST = record(11, "range", "bank/", response="2 keys"), record(12, "put", "bank/a")
-CLEAN = [READ, FIRST, record(13, "put", "bank/b"), record(21, "put", "audit")]
+CLEAN = [READ, FIRST, record(13, "put", "bank/b")]
 FAILS = Symptom("fails", "step 2 fails", ("expect: total", "exit code 1"))
 
 
@@ -61,6 +61,52 @@ def test_crash_shows_the_writes_that_its_step_never_made():
         ("after", "range", "b"),
     ]
     assert (finding.trace.point, finding.clean_trace.point) == (1, 1)
+
+
+def never(clean, failed, *, waits=False, reached=2, ended_ms=1e9):
+    """The keys of "never" after a crash at FIRST. The restart is at 15, and step 2 begins at 20."""
+    steps = [StepBegin(10, frozenset()), StepBegin(20, frozenset(), waits)]
+    run = run_of([FIRST, *failed], starts=[(15, "app")])
+    usual = run_of([FIRST, *clean], ended_ms=ended_ms)
+    run.steps, usual.steps = steps[:reached], steps
+    planned = PlannedRun(*read_name("crash at app put bank/a"))
+    explained = Explanation(SCENARIO, planned, run, Injection("app", 12.2, "bank/a"), usual)
+    finding = explained.finding(1, FAILS, RunCounts(3, 3, 0, 4), "")
+    return [key for role, _, key in roles(finding) if role == "never"]
+
+
+@pytest.mark.parametrize("more", [{}, {"waits": True}, {"reached": 1}, {"ended_ms": 20.5}], ids=str)
+@pytest.mark.parametrize("at_ms", [19, 21])
+@pytest.mark.parametrize("after_restart", [[], [record(16, "put", "b")]], ids=len)
+def test_never_does_not_depend_on_where_a_step_begins(at_ms, after_restart, more):
+    assert never([record(at_ms, "put", "b")], after_restart, **more) == ["b"]
+
+
+def test_never_omits_a_write_that_was_sent_before_the_kill():
+    clean = [record(13, "put", "b"), record(14, "put", "c")]
+
+    assert never(clean, [record(12.1, "put", "b")]) == ["c"]
+
+
+def test_never_omits_writes_without_an_effect():
+    idle = record(13, "patch", "pods/a", protocol="kubernetes", unchanged=True)
+
+    assert never([idle, record(14, "put", "b", outcome="error")], []) == []
+
+
+def test_never_omits_the_own_writes_of_the_next_step():
+    clean = [record(21, "event", "wish", revision=7), record(22, "put", "lock/1f")]
+
+    assert never(clean, [record(22, "put", "lock/2e")]) == []
+    assert never(clean, [], reached=1) == []
+
+
+def test_text_has_a_panic_that_much_output_follows():
+    panic = ["panic: the reason", "", "goroutine 1 [running]:", "main.f()", "\tmain.go:7 +0x1"]
+
+    finding = finding_of("lost at app put bank/a", CLEAN, log=(*panic, *["waiting"] * 8))
+
+    assert {"  app | panic: the reason", "  app | main.f()"} <= {*finding_lines(finding)}
 
 
 def test_crash_before_a_write_says_that_it_was_not_applied():
@@ -121,7 +167,9 @@ def test_long_trace_is_cut_around_the_point():
 
 def test_finding_has_no_secret():
     key, cut = f"users/{SECRET}", f'"{SECRET[:10]}…"'
-    records = [record(at, "put", key, request=cut, response=SECRET) for at in (11, 12, 13)]
+    records = [
+        record(at, "put", key, request=cut, response=SECRET, changes=cut) for at in (11, 12, 13)
+    ]
     said = {"log": (SECRET,), "marks": [Mark(10, SECRET)], "retries": [Retry(1, SECRET)]}
     symptom = FAILS._replace(detail=(SECRET,), output=SECRET)
 
