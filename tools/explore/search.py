@@ -203,9 +203,10 @@ class Search:
         number = self._head.clean_runs + 1
         self._rules.count_clean(run)
         if (symptom := run.symptom) is not None:
-            detail = dict.fromkeys([*"\n".join(symptom.detail).splitlines(), *run.log])
+            detail = "\n".join(symptom.detail).splitlines()
+            detail += () if {*run.log} <= {*detail} else run.log
             hint = self._hint_for(symptom, run)
-            raise Inconclusive(f"clean run {number}: {symptom.text}", hint, list(detail))
+            raise Inconclusive(f"clean run {number}: {symptom.text}", hint, detail)
         self._head = replace(self._head, clean_runs=number)
         return run
 

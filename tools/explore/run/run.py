@@ -270,7 +270,7 @@ class Run:
         self._steps.timed(self._leaders.await_one)
 
     def _collect(self) -> None:
-        """Add the trace, and after a failure a log."""
+        """Add the trace. A failure gets the affected replica's log, and that of one that exited."""
         result, owners = self._result, self._scenario.owners
         result.records, result.other_records = self._trace.records(), settled(self._trace.others)
         result.starts, result.exits = self._services.starts(), self._services.exits()
@@ -288,6 +288,10 @@ class Run:
         if result.symptom is not None and not self._scenario.is_job:
             replica = result.injection.replica if result.injection else next(iter(owners))
             result.log = tuple(self._services.log_of(replica))
+            other = next((it.replica for it in result.exits if it.replica != replica), None)
+            if other and result.symptom.kind not in ("exits", "not-ready"):  # those have its log
+                lines = (f"{other} | {line}" for line in self._services.log_of(other))
+                result.symptom = result.symptom._replace(detail=(*result.symptom.detail, *lines))
 
     def _clean_up(self) -> None:
         """Run the commands of `always`, whether or not they fail, and stop the services."""
