@@ -26,6 +26,7 @@ from conclave.tools.explore.waits import (
     DOUBT_SLOWDOWN,
     LONG_PAUSE_S,
     REACTION_S,
+    SETTLE_S,
     SHORT_PAUSE_S,
     START_S,
 )
@@ -127,7 +128,7 @@ def _unseen_pause_s(scenario: Scenario, run: RunResult, process: Process) -> flo
     if not run.records:
         return SHORT_PAUSE_S if plan.ready and not scenario.server.has_controllers else START_S
     if plan.ready:
-        return 0.0
+        return 0.0 if process.requests else SETTLE_S
     if not process.requests:
         return START_S if run.symptom else SHORT_PAUSE_S
     if run.symptom or scenario.server.has_controllers:
