@@ -7,7 +7,7 @@ JOBS ?= 4
 # Otherwise each process of a test run would compile the tests again.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: up test test-rest test-all test-fast install-check compile check format base-image screenshots proto reference bench bench-proxy bench-explore differential differential-record drills fuzz sim sim-coverage sim-determinism sim-mutants clean
+.PHONY: up test test-rest test-all test-fast test-languages install-check compile check format base-image screenshots proto reference bench bench-proxy bench-explore differential differential-record drills fuzz sim sim-coverage sim-determinism sim-mutants clean
 # `up` needs no packages for tests. An environment that has them has the product too.
 # etcdctl is optional, must not hide the user's own, and is installed last so that it does not delay the cluster.
 up: $(or $(wildcard .venv/installed),.venv/product)
@@ -17,13 +17,16 @@ INSTALL_ETCDCTL = @$(BIN)/pip install --quiet --disable-pip-version-check --retr
 	|| echo "note: etcdctl could not be installed; use conclave kv, or see docs/install.md" >&2
 # Compiled beforehand: where the environment forbids it later, every start would compile again.
 compile: .venv/installed ; $(BIN)/python -m compileall -q conclave conclave/*/
-# Each test is in `test` or in `test-rest`. docs/test-suites.md explains the marks.
+# Each test is in `test`, `test-rest` or `test-languages`. docs/test-suites.md explains the marks.
 test: check compile ; $(PYTEST) -n 3 -m "smoke or not (e2e or slow)"
 test-rest: compile
 	$(PYTEST) -n $(JOBS) -m "(e2e or slow) and not (smoke or quiet)"; parallel=$$?; \
 	$(PYTEST) -n 2 --dist worksteal -m quiet && exit $$parallel
 test-all: test test-rest
 test-fast: compile ; $(PYTEST) -n 2 -m "not (e2e or slow)"
+test-languages: compile
+	$(MAKE) -C tests/languages
+	$(BIN)/pytest --verbose --timeout 1800 tests/languages/test_findings.py
 install-check: .venv/installed ; $(BIN)/python -m tests.install
 check: .venv/installed ; $(BIN)/ruff format --check . && $(BIN)/ruff check . && $(BIN)/mypy && $(BIN)/lint-imports
 format: .venv/installed ; $(BIN)/ruff format . && $(BIN)/ruff check --fix .

@@ -18,6 +18,8 @@ gc.set_threshold(50_000, 20, 100)
 
 pytest_plugins = ["tests.support.marks", "tests.support.skips", "tests.support.time_limit"]
 
+collect_ignore = ["languages"]  # `make test-languages` builds the programs for these tests
+
 settings.register_profile("suite", deadline=None)  # no test passes or fails by the clock
 settings.load_profile("suite")
 

@@ -1,0 +1,1 @@
+../support/explored/kube/crd.yaml

@@ -1,0 +1,9 @@
+kubernetes: true
+setup: [kubectl apply -f ../crd.yaml, kubectl wait --for=condition=Established -f ../crd.yaml]
+services:
+  operator:
+    run: java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -cp '../../../.cache/languages/java-operator-sdk/jars/*' DatabaseOperator
+steps:
+  - exec: kubectl create -f ../database.yaml
+  - exec: kubectl patch database mine --type merge -p '{"spec":{"size":2}}'
+  - expect: kubectl get database mine -o 'jsonpath={.status.size}' | grep -x 2
