@@ -42,7 +42,7 @@ BUGS = {
         "ConfigMap default/mine is missing",
     ),
 }
-PASSED_RUNS_MIN = {"controller-runtime": 50, "java-operator-sdk": 35, "jetcd": 25, "kube-rs": 35}
+PASSED_RUNS_MIN = {"controller-runtime": 65, "java-operator-sdk": 35, "jetcd": 25, "kube-rs": 35}
 """A little less than a whole search has, because some requests depend on timing."""
 
 

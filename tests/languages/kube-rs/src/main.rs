@@ -27,7 +27,7 @@ async fn reconcile(database: Arc<Database>, client: Arc<Client>) -> Result<Actio
     let settings = json!({
         "apiVersion": "v1",
         "kind": "ConfigMap",
-        "metadata": {"ownerReferences": [database.controller_owner_ref(&())]},
+        "metadata": {"name": name, "ownerReferences": [database.controller_owner_ref(&())]},
         "data": {"size": database.spec.size.to_string()},
     });
     Api::<ConfigMap>::namespaced(Client::clone(&client), &namespace)
