@@ -152,7 +152,7 @@ def test_slow_restart_does_not_count_against_recovery(kube):
     ("rest", "outcome", "note"),
     [
         ("true", "passed", ""),
-        ("kubectl create secret generic rest", "flaky", "it has not written Secret rest"),
+        ("kubectl create secret generic rest", "flaky", "it wrote 0 Secret objects instead of 1"),
     ],
     ids=["whole", "half"],
 )

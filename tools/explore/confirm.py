@@ -20,7 +20,7 @@ from dataclasses import replace
 from typing import Final, NamedTuple, TypeAlias, TypeVar
 
 from conclave.tools.explore.report import RunOutcome, SearchOutcome
-from conclave.tools.explore.result import Injection, Mismatch, Retry, RunResult, Symptom
+from conclave.tools.explore.result import FailedRetry, Injection, Mismatch, RunResult, Symptom
 from conclave.tools.explore.spec import RunSpec
 from conclave.tools.explore.waits import SHORT_WAIT_S
 
@@ -70,6 +70,8 @@ class RunVerdict(NamedTuple):
     """Whether the fault was injected, and conclave could check the result."""
     passed: RunResult | None = None
     """The run that has passed."""
+    hint: str = ""
+    """How to make an untested run a test."""
 
 
 class Inconclusive(Exception):
@@ -103,7 +105,7 @@ class Rules:
         """The steps after which a clean run has shown what time alone does to the objects."""
         self._repeated = set[int]()
         """The steps that a clean run has performed twice."""
-        self._unrepeatable: tuple[Retry, ...] = ()
+        self._unrepeatable: tuple[FailedRetry, ...] = ()
         self._without_fault: list[Symptom | None] = []
         self._with_fault: list[Symptom | None] = []
         """The runs of the present verdict whose fault was injected."""
@@ -238,7 +240,8 @@ def search_outcome(verdicts: Mapping[str, RunVerdict], *, is_selected: bool) -> 
         raise Inconclusive(f"the fault was not injected: {name}", "conclave explore --list")
     raise Inconclusive(
         f"the fault was not tested: {name}",
-        "make the runs independent: keep files in $TMPDIR, or reset them in 'always'",
+        verdicts[name].hint
+        or "make the runs independent: keep files in $TMPDIR, or reset them in 'always'",
         [verdicts[name].note],
     )
 
@@ -253,7 +256,8 @@ def _is_test(run: RunResult) -> bool:
 def _untested(run: RunResult) -> RunVerdict:
     if symptom := run.symptom:
         when = "" if run.injection else " before the fault"
-        return RunVerdict("flaky", f"{symptom.text}{when}: {_last_line(symptom)}", is_tested=False)
+        note = f"{symptom.text}{when}: {_last_line(symptom)}"
+        return RunVerdict("flaky", note, is_tested=False, hint=symptom.hint)
     note = (
         run.injection.missed if run.injection else f"the fault was not injected in {ATTEMPTS} runs"
     )

@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from conclave.cluster.model.trace import EVENT, KEEP_ALIVE, WATCH, Record
 from conclave.tools.explore.plan.scenario import Scenario
-from conclave.tools.explore.records import CHANGES, is_routine
+from conclave.tools.explore.records import CHANGES, DISCOVERY, WRITES, is_routine
 from conclave.tools.explore.result import RunResult
 from conclave.tools.explore.start import (
     Process,
@@ -86,7 +86,7 @@ def started_ms(process: Process, usual: Start | None) -> float:
     """Return when a process has sent the last request of its known start."""
     if usual is None:
         return process.began_ms
-    known = (record for it, record in process.new_requests().items() if it in usual.pauses_s)
+    known = (record for it, record in process.new_requests(usual).items() if it in usual.pauses_s)
     return max((it.time_ms for it in (*process.requests[:1], *known)), default=process.began_ms)
 
 
@@ -118,14 +118,11 @@ def _unseen_pause_s(scenario: Scenario, run: RunResult, process: Process) -> flo
     """A run may have ended within a pause if a service has sent nothing during its steps. Returns
     how long to wait for that; 0 = not at all."""
     plan, owners = scenario.plan_of(process.replica), scenario.owners
-    has_reacted = any(
-        owners[each.service] == owners[process.replica] and run.step_at(each.time_ms)
-        for each in run.records
-        if each.verb != EVENT and not is_routine(each)
-    )
-    if has_reacted or plan.trace is False:
+    sent = [it for it in run.records if it.verb not in {EVENT, *DISCOVERY} and not is_routine(it)]
+    own = (each for each in sent if owners[each.service] == owners[process.replica])
+    if any(run.step_at(each.time_ms) for each in own) or plan.trace is False:
         return 0.0
-    if not run.records:
+    if not sent:
         return SHORT_PAUSE_S if plan.ready and not scenario.server.has_controllers else START_S
     if plan.ready:
         return 0.0 if process.requests else SETTLE_S
@@ -133,5 +130,7 @@ def _unseen_pause_s(scenario: Scenario, run: RunResult, process: Process) -> flo
         return START_S if run.symptom else SHORT_PAUSE_S
     if run.symptom or scenario.server.has_controllers:
         return LONG_PAUSE_S
-    is_waiting = any(it.verb in (WATCH, KEEP_ALIVE) for it in process.records)
-    return 0.0 if is_waiting else SHORT_PAUSE_S
+    verbs = {each.verb for each in process.records}
+    if verbs & {WATCH, KEEP_ALIVE}:
+        return 0.0
+    return SHORT_PAUSE_S if verbs & WRITES else LONG_PAUSE_S

@@ -17,7 +17,7 @@ from conclave.tools.explore.plan.coverage import requests_of
 from conclave.tools.explore.plan.planned_run import PlannedRun
 from conclave.tools.explore.plan.points import Points
 from conclave.tools.explore.records import unreadable_connections
-from conclave.tools.explore.result import Retry, RunResult
+from conclave.tools.explore.result import FailedRetry, Retry, RunResult
 from conclave.tools.explore.run.backend import Backend
 from conclave.tools.explore.spec import RunSpec
 from conclave.tools.explore.view.text import LISTED_MAX, counted, first_few
@@ -42,7 +42,7 @@ class Notes:
         """An example of undecoded traffic for each replica and verb."""
         self._retries = defaultdict[object, list[tuple[str, Retry]]](list)
         """Equal failures of a step that then passed, each with its run."""
-        self._unrepeatable: list[Retry] = []
+        self._unrepeatable: list[FailedRetry] = []
         self._slow = set[str]()
         """The replicas whose start was longer than the first clean run had waited."""
         self._silent = defaultdict[str, list[str]](list)
@@ -161,7 +161,7 @@ class Notes:
         for step, output in ((it.step, hide(it.output)) for it in self._unrepeatable):
             yield (
                 f"{self._scenario.title_of(step)} cannot be repeated even without a fault"
-                f" ({output.splitlines()[-1]}), so its failed retries are not findings;"
+                f" ({output.splitlines()[-1]}), so that failure is not a finding;"
                 f" to make it repeatable, {self._scenario.server.repeat_hint}"
             )
 

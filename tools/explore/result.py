@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from bisect import bisect_right
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 from itertools import takewhile
 from typing import Literal, NamedTuple, TypeAlias
@@ -43,6 +44,8 @@ class Symptom(NamedTuple):
     """What was seen, such as the command and the end of its output."""
     output: str = ""
     """The last line that the step has printed, or a line for each difference of objects."""
+    hint: str = ""
+    """Of the kind `unknown`: how the user can make the run a test."""
 
     @property
     def identity(self) -> tuple[str, str]:
@@ -61,9 +64,11 @@ class Symptom(NamedTuple):
 class Failed(Exception):
     """Ends a run."""
 
-    def __init__(self, kind: SymptomKind, text: str, *detail: str, output: str = "") -> None:
+    def __init__(
+        self, kind: SymptomKind, text: str, *detail: str, output: str = "", hint: str = ""
+    ) -> None:
         super().__init__(text)
-        self.symptom = Symptom(kind, text, detail, output)
+        self.symptom = Symptom(kind, text, detail, output, hint)
 
 
 @dataclass(slots=True)
@@ -118,6 +123,20 @@ class Retry(msgspec.Struct, frozen=True):
         return self.step, re.sub(r"\d+(?:[.:]\d+)+|\d+ ?ms\b|[0-9a-f]{4,}", "0", self.output)
 
 
+class FailedRetry(NamedTuple):
+    """The last attempt of a step whose retries have all failed."""
+
+    step: int
+    output: str
+    signs: frozenset[str]
+    """Its output, each word of that, and the services' requests during the attempt. A clean run
+    keeps those that all its attempts have, so random words and polls do not count."""
+
+    def is_among(self, usual: Iterable[FailedRetry]) -> bool:
+        """Whether the step fails in this way without a fault too."""
+        return any(each.step == self.step and each.signs <= self.signs for each in usual)
+
+
 @dataclass(slots=True)
 class LongLeases:
     """What a run has done with the long leases of dead processes."""
@@ -153,8 +172,7 @@ class RunResult:
     leases: LongLeases = field(default_factory=LongLeases)
     retries: list[Retry] = field(default_factory=list)
     """The first failure of each step that was retried, and later ones with another output."""
-    failed_retries: list[Retry] = field(default_factory=list)
-    """The last failure of each step whose retries have all failed."""
+    failed_retries: list[FailedRetry] = field(default_factory=list)
     two_leaders_ms: dict[str, float] = field(default_factory=dict)
     """By service: the longest time with two leaders, which its budget has allowed."""
     starts: list[tuple[float, str]] = field(default_factory=list)

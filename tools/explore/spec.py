@@ -9,7 +9,7 @@ from math import inf
 from conclave.tools.explore.doubt import Doubt
 from conclave.tools.explore.plan.planned_run import PlannedRun
 from conclave.tools.explore.plan.writes import WriteMatch
-from conclave.tools.explore.result import Retry, RunResult
+from conclave.tools.explore.result import FailedRetry, RunResult
 from conclave.tools.explore.start import Start
 
 
@@ -40,7 +40,7 @@ class RunSpec:
     """End after the step with this number, without any check."""
     repeats: bool = False
     """Perform the last step a second time, as a retry would."""
-    unrepeatable: Sequence[Retry] = ()
+    unrepeatable: Sequence[FailedRetry] = ()
     """How steps fail when they are repeated without a fault."""
 
     @property

@@ -78,16 +78,16 @@ class Process(NamedTuple):
         others = {*NOT_REQUESTS, EVENT, PROGRESS, KEEP_ALIVE}
         return [each for each in self.records if each.verb not in others]
 
-    def new_requests(self) -> dict[Request, Record]:
+    def new_requests(self, usual: Start | None = None) -> dict[Request, Record]:
         """Return the first of all equal requests, in their order. The second one counts too if a
-        poll begins with it."""
+        poll begins with it, here or in the usual start."""
         found = dict[Request, Record]()
         own = (it for it in self.requests if not is_routine(it) and it.verb not in DISCOVERY)
         for request, equal in grouped(own, _request_of).items():
             found[request] = equal[0]
-            match [(b.time_ms - a.time_ms) / 1e3 for a, b in pairwise(equal[:3])]:
-                case [pause_s, poll_s] if pause_s > max(REACTION_S, LATE_POLL_INTERVALS * poll_s):
-                    found[request._replace(occurrence=2)] = equal[1]
+            second = request._replace(occurrence=2)
+            if len(equal) > 1 and (_is_late_poll(equal) or (usual and second in usual.pauses_s)):
+                found[second] = equal[1]
         return dict(sorted(found.items(), key=lambda it: it[1].time_ms))
 
     def starting_spans(
@@ -132,11 +132,11 @@ def first_processes(processes: Sequence[Process]) -> dict[str, Process]:
     return {each.replica: each for each in reversed(processes)}
 
 
-def starts_of(processes: Iterable[Process]) -> dict[str, Start]:
+def starts_of(processes: Iterable[Process], usual: Mapping[str, Start]) -> dict[str, Start]:
     """Take all requests of these processes as their starts. A silent replica has none."""
     found = dict[str, Start]()
     for process in (each for each in processes if each.requests):
-        first, new = process.requests[0], process.new_requests()
+        first, new = process.requests[0], process.new_requests(usual.get(process.replica))
         pauses_s = ((b.time_ms - a.time_ms) / 1e3 for a, b in pairwise([first, *new.values()]))
         first_s = (first.time_ms - process.began_ms) / 1e3
         found[process.replica] = Start(first_s, dict(zip(new, pauses_s, strict=True)))
@@ -156,6 +156,11 @@ def common_starts(runs: Sequence[Mapping[str, Start]]) -> dict[str, Start]:
 
 def _request_of(record: Record) -> Request:
     return Request(record.verb, record.group, without_numbers(record.key))
+
+
+def _is_late_poll(equal: Sequence[Record]) -> bool:
+    pause_s, *later_s = ((b.time_ms - a.time_ms) / 1e3 for a, b in pairwise(equal[:3]))
+    return any(pause_s > max(REACTION_S, LATE_POLL_INTERVALS * each) for each in later_s)
 
 
 def _silence_max_s(missing: Mapping[Request, float]) -> float:

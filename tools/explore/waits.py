@@ -74,7 +74,7 @@ are small, because programs without a pause wait too."""
 SHORT_PAUSE_S: Final = 3.0
 """It waits this long for a service that has sent nothing during the steps."""
 LONG_PAUSE_S: Final = 15.0
-"""Replaces that if a step has failed, or if the service is a controller, which has to react."""
+"""Replaces that if a step has failed, if the service is a controller, or if it has only read."""
 DOUBT_MAX_S: Final = 60.0
 """Some programs never stop sending new requests."""
 

@@ -7,7 +7,7 @@ import pytest
 from conclave.tools.explore.confirm import Inconclusive, Rules, RunCounts, search_outcome
 from conclave.tools.explore.objects.compare import Difference
 from conclave.tools.explore.plan.planned_run import PlannedRun, read_name
-from conclave.tools.explore.result import Injection, LongLeases, Mismatch, Retry, Symptom
+from conclave.tools.explore.result import FailedRetry, Injection, LongLeases, Mismatch, Symptom
 from conclave.tools.explore.spec import RunSpec
 from tests.tools.explore.recorded import run_of
 
@@ -16,7 +16,7 @@ FAILS = Symptom("fails", "step 1 fails", output="total 90")
 HANGS = Symptom("hangs", "step 1 hangs", output="killed")
 UNKNOWN = Symptom("unknown", "two leaders of app cannot be ruled out", ("a check timed out",))
 INJECTED = Injection("app", 5.0, lasted_s=2.0)
-EXISTS = Retry(1, "exit code 1: already exists")
+EXISTS = FailedRetry(1, "exit code 1: already exists", frozenset())
 REVOKED = LongLeases(revoked=["conclave revoked the lease of a"])
 
 

@@ -27,7 +27,7 @@ def records_of(text):
 
 
 def starts_in(records):
-    return starts_of([Process("app", 0, records)])
+    return starts_of([Process("app", 0, records)], {})
 
 
 def is_starting(usual, records, now_ms):
@@ -70,6 +70,13 @@ def test_start_ends_after_a_restart_with_other_requests(usual, sent, started_ms)
     assert [is_starting(records_of(usual), records_of(sent), it) for it in moments] == [True, False]
 
 
+def test_late_poll_stays_in_the_start_of_a_run_that_has_waited_only_for_it():
+    records = records_of("100 range a, 3100 range a, 3200 range a")
+    usual = starts_in(records)
+
+    assert starts_of([Process("app", 0, records[:2])], usual) == usual
+
+
 def test_request_of_only_one_clean_run_is_not_awaited():
     runs = ("100 range a, 600 put x, 1100 watch a", "300 range a, 400 watch a")
 
@@ -86,7 +93,9 @@ def test_request_of_only_one_clean_run_is_not_awaited():
         (PLAIN, "100 watch a, 1500 event a, 1510 put b, 4100 watch c", None, 6.3),
         (PLAIN, "100 grant, 2000 put result", None, None),
         (PLAIN, "100 watch a", None, None),
-        (PLAIN, "100 range a", None, SHORT_PAUSE_S),
+        (PLAIN, "100 put a", None, SHORT_PAUSE_S),
+        (PLAIN, "100 range a", None, LONG_PAUSE_S),
+        (PLAIN, "100 status", None, START_S),
         (PLAIN, "100 watch a", FAILS, LONG_PAUSE_S),
         (PLAIN, "", FAILS, START_S),
         (PLAIN, "", Symptom("exits", "app exits"), None),

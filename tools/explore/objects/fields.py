@@ -38,9 +38,13 @@ ITEM_KEYS: Final = ("name", "type")
 ORDERED: Final = (".command", ".args", ".initContainers")
 COUNTER: Final = re.compile(r"(?:resourceVersion|[gG]eneration)$")
 """Keys, at any depth, whose numbers count writes."""
-OBSERVED: Final = re.compile(r"(?i)(?:observed|reconciled|applied|processed|synced)_?generation$")
+OBSERVED: Final = re.compile(
+    r"(?i)(?:^status\.|observed|seen|reconciled|applied|handled|processed|synced|successful|ready"
+    r"|current)_?generation$"
+)
 """Keys in a status that have the generation which the controller has seen."""
-LAST_APPLIED: Final = "metadata.annotations[kubectl.kubernetes.io/last-applied-configuration]"
+ANNOTATIONS: Final = "metadata.annotations"
+LAST_APPLIED: Final = f"{ANNOTATIONS}[kubectl.kubernetes.io/last-applied-configuration]"
 CURRENT_GENERATION: Final = '"the current one"'
 OLD_GENERATION: Final = '"an old one"'
 OF_WORKLOADS: Final = (
@@ -107,7 +111,8 @@ def _all_fields(kind: GroupKind, text: str) -> dict[str, str]:
         key, number = path.removesuffix("]"), NUMBER.fullmatch(value)
         if number and path.startswith("status") and OBSERVED.search(key):
             found[path] = OLD_GENERATION if int(number[1]) < generation else CURRENT_GENERATION
-        elif kind.kind == SECRET.kind and path == LAST_APPLIED:  # it repeats the data
+        elif kind.kind == SECRET.kind and path.startswith(ANNOTATIONS) and "{" in value:
+            # kubectl and kopf keep a copy of the data there.
             found[path] = _json(_digest(value))
         else:
             found[path] = value

@@ -11,14 +11,12 @@ it. A run that deviates from this has a difference in four cases, and otherwise 
 
 from __future__ import annotations
 
-import json
 import re
-from base64 import b64decode
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import suppress
 from typing import Final, NamedTuple
 
+from conclave.tools.explore.objects.certificates import renewed_keys
 from conclave.tools.explore.objects.compare import CHANGED, KEPT, UID, Difference
 from conclave.tools.explore.objects.fields import path_to, stored_fields
 from conclave.tools.explore.objects.kinds import CLAIM, CORE, DEFINITION, SECRET, GroupKind
@@ -37,7 +35,6 @@ HOLDS_DATA: Final = frozenset(
 )
 """Deleting a namespace or a definition deletes all objects in it."""
 POD_TEMPLATE: Final = re.compile(r"(.+\.)spec\.containers\[")
-KEY_STORES: Final = (".p12", ".pfx", ".jks")
 
 
 class Change(NamedTuple):
@@ -87,7 +84,8 @@ def _changes(before: Sequence[Stored], after: Sequence[Stored]) -> Iterator[tupl
     changed = {path for path in old.keys() | new.keys() if old.get(path) != new.get(path)}
     stale = tuple(it for it in _templates(new) if not any(p.startswith(it) for p in changed))
     is_secret = after[0].kind == SECRET
-    renewed = {it for each in after for it in _renewed(each, changed)} if is_secret else ()
+    pairs = zip(before, after, strict=False) if is_secret and changed else ()
+    renewed = {path_to("data", key) for pair in pairs for key in renewed_keys(*pair)}
     for path in old.keys() & new.keys():
         is_secret_value = is_secret and path.startswith("data") and path not in renewed
         yield path, Change(not old[path] <= new[path], is_secret_value or path.startswith(stale))
@@ -104,24 +102,6 @@ def _values(objects: Iterable[Stored]) -> Mapping[str, set[str]]:
 
 def _templates(paths: Iterable[str]) -> tuple[str, ...]:
     return tuple({found[1] for found in map(POD_TEMPLATE.match, paths) if found})
-
-
-def _renewed(secret: Stored, changed: set[str]) -> list[str]:
-    """Return the changed certificates of a Secret, with their keys."""
-    data = json.loads(secret.text).get("data") or {}
-    new = {key: _decoded(value) for key, value in data.items() if path_to("data", key) in changed}
-    certificates = [it for it in new if it.endswith(".crt") or b"BEGIN CERTIFICATE-" in new[it]]
-    named = {f"{each.removesuffix('.crt')}.key" for each in certificates}
-    keys = [
-        it for it in new if it in named or it.endswith(KEY_STORES) or b"PRIVATE KEY-" in new[it]
-    ]
-    return [path_to("data", each) for each in (*certificates, *keys)] if certificates else []
-
-
-def _decoded(value: str) -> bytes:
-    with suppress(ValueError, TypeError):
-        return b64decode(value)
-    return b""
 
 
 def _is_bound(stored: Stored) -> bool:

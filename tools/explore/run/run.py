@@ -98,6 +98,7 @@ class Run:
             self._attempts,
             self._services,
             self._starts,
+            trace,
             self._fault,
             limits,
             self._result,

@@ -111,7 +111,7 @@ class Starts:
 
     def learn(self) -> dict[str, Start]:
         """Return all requests so far as the starts. The first clean run uses them from now on."""
-        found = starts_of(first_processes(self._processes()).values())
+        found = starts_of(first_processes(self._processes()).values(), self._usual)
         if self._clean is None:
             self._usual = found
         return found
@@ -129,7 +129,9 @@ class Starts:
                 start, wait_s = self._usual.get(replica), doubt.wait_s
                 if doubt.is_confirmed_by(late[replica]):
                     requests = {*late[replica], *(start.pauses_s if start else ())}
-                    start = longer[replica] = starts_of([process])[replica].only(requests)
+                    start = longer[replica] = starts_of([process], self._usual)[replica].only(
+                        requests
+                    )
                     wait_s = with_margin_s(max(start.pauses_s.values()))
                 since_ms = started_ms(process, start)
                 is_silent = all(each.time_ms <= since_ms for each in process.requests)

@@ -2,9 +2,6 @@
 
 A step that fails after the fault is repeated when the fault is over, as a user would repeat it. A
 step that fails before the fault is not, nor is one that hangs or prints a text of `fail_on`.
-
-Some steps cannot be repeated even without a fault, as `kubectl create`. Their failed retry is no
-evidence, so the objects and the later steps decide.
 """
 
 from __future__ import annotations
@@ -13,7 +10,6 @@ import re
 import time
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
 from typing import Final
 
 from conclave.cluster.host.stack_trace import log_excerpt
@@ -27,12 +23,14 @@ from conclave.tools.explore.plan.scenario import (
     is_action,
     is_check,
 )
-from conclave.tools.explore.result import Failed, Retry, RunResult, SymptomKind
+from conclave.tools.explore.result import Failed, FailedRetry, Retry, RunResult, SymptomKind
 from conclave.tools.explore.run.attempt import Attempts, text_of
 from conclave.tools.explore.run.injector import FaultInjector
 from conclave.tools.explore.run.limits import TimeLimits
+from conclave.tools.explore.run.retries import failed_retry, require_later_check
 from conclave.tools.explore.run.services import Services
 from conclave.tools.explore.run.starts import Starts
+from conclave.tools.explore.run.trace import RunTrace
 from conclave.tools.explore.spec import RunSpec
 from conclave.tools.explore.waits import NOTICE_S
 
@@ -55,6 +53,7 @@ class Steps:
         attempts: Attempts,
         services: Services,
         starts: Starts,
+        trace: RunTrace,
         fault: FaultInjector | None,
         limits: TimeLimits,
         result: RunResult,
@@ -64,6 +63,7 @@ class Steps:
         self._starts = starts
         self._attempts = attempts
         self._services = services
+        self._trace = trace
         self._fault = fault
         self._limits = limits
         self._result = result
@@ -111,9 +111,21 @@ class Steps:
             left_s = seconds + self._starts.starting_s(slept_s) - slept_s
 
     def _repeat(self, step: Step, number: int) -> None:
-        """Retry a step that has succeeded. `failed_retries` shows whether that fails."""
-        with suppress(Failed):
-            self._perform_until_it_succeeds(step, number, is_repetition=True)
+        """Retry a step that has succeeded. `failed_retries` shows whether that keeps failing."""
+        since_s, failures = time.monotonic(), list[FailedRetry]()
+        for pause_s in repeat_pauses():
+            began_s = time.monotonic()
+            try:
+                self._attempt(step, began_s, self._attempt_limit_s(step))
+            except ExecFailed as error:
+                failures.append(self._failed_retry(number, error, began_s))
+            else:
+                return
+            if self._starts.is_late(since_s, self._limit_s(step, number)):
+                break
+            self._limits.sleep(pause_s)
+        signs = frozenset.intersection(*(each.signs for each in failures))
+        self._result.failed_retries.append(failures[-1]._replace(signs=signs))
 
     def _perform_branches(self, branches: Sequence[Sequence[Step]], number: int) -> None:
         def follow(branch: Sequence[Step]) -> None:
@@ -127,14 +139,12 @@ class Steps:
                 self._limits.ended.set()
                 raise
 
-    def _perform_until_it_succeeds(
-        self, step: Step, number: int, *, is_repetition: bool = False
-    ) -> None:
+    def _perform_until_it_succeeds(self, step: Step, number: int) -> None:
         limits, pauses_s = self._limits, repeat_pauses()
         since_s, failure = time.monotonic(), None
         while True:
             was_over, began_s = limits.over.is_set(), time.monotonic()
-            limit_s, is_retry = self._limit_s(step, number), failure is not None
+            limit_s, is_retry = self._limit_s(step, number), failure is not None and is_action(step)
             try:
                 if is_check(step):
                     self._attempt(step, since_s, limit_s)
@@ -146,50 +156,41 @@ class Steps:
                     raise self._failed("fails", step, number, failure, limit_s) from error
                 raise self._failed("hangs", step, number, error) from error
             except ExecFailed as error:
-                if self._is_final(step, error):
-                    raise self._failed("fails", step, number, error) from error
-                if self._may_fail(step):
+                is_final = self._is_final(step, error)
+                if not is_final and self._may_fail(step):
                     return
-                if not (is_repetition or self._is_repeated(step)):
+                if is_final or not self._is_repeated(step):
                     raise self._failed("fails", step, number, error) from error
                 if not is_check(step):
                     self._note_retry(Retry(number, error.message))
                     since_s = time.monotonic() if failure is None else since_s
                 failure = error
             counts = was_over or not limits.injected.is_set()
-            if counts and self._gives_up(step, number, failure, since_s, is_retry=is_retry):
+            is_late = counts and self._starts.is_late(since_s, limit_s)
+            if counts and is_retry and self._gives_up(number, failure, began_s, is_late=is_late):
                 return
+            if is_late:
+                raise self._failed("fails", step, number, failure, limit_s)
             self.await_recovery(of_any_fault=True)
             limits.sleep(next(pauses_s))
         if failure is not None or limits.over.is_set():
             self._note_recovery(since_s)
 
-    def _gives_up(
-        self, step: Step, number: int, error: ExecFailed, since_s: float, *, is_retry: bool
-    ) -> bool:
-        """Whether the run goes on without a step that cannot be repeated.
-
-        Raises:
-            Failed: the time for the step is over.
-        """
-        limit_s, retry = self._limit_s(step, number), Retry(number, error.message)
-        usual = [it.identity for it in self._spec.unrepeatable if it.step == number]
-        is_usual = is_retry and retry.identity in usual
-        if not (is_usual or self._starts.is_late(since_s, limit_s)):
+    def _gives_up(self, number: int, error: ExecFailed, began_s: float, *, is_late: bool) -> bool:
+        """Whether the run goes on without a step that cannot be repeated (`retries`)."""
+        retry = self._failed_retry(number, error, began_s)
+        usual = [each for each in self._spec.unrepeatable if each.step == number]
+        if retry.is_among(usual):
+            require_later_check(self._scenario, number)
+        elif not is_late:
             return False
-        if not is_check(step):
-            self._result.failed_retries.append(retry)
-        compares = self._scenario.server.has_controllers
-        if is_check(step) or not (is_usual or (usual and compares)):
-            raise self._failed("fails", step, number, error, limit_s)
-        if not compares and all(
-            isinstance(it, Sleep) for it in self._scenario.drill.steps[number:]
-        ):
-            title = self._scenario.title_of(number)
-            raise Failed(
-                "unknown", f"{title} cannot be repeated", "no later step checks the result"
-            )
-        return True
+        self._result.failed_retries.append(retry)
+        return bool(usual) if self._scenario.server.has_controllers else retry.is_among(usual)
+
+    def _failed_retry(self, number: int, error: ExecFailed, began_s: float) -> FailedRetry:
+        began_ms = 1e3 * (time.time() - (time.monotonic() - began_s))
+        records = (each for each in self._trace.records() if each.time_ms >= began_ms)
+        return failed_retry(Retry(number, error.message), records)
 
     def _attempt(self, step: Step, since_s: float, limit_s: float) -> None:
         self._attempts.run(

@@ -19,7 +19,7 @@ def now():
 
 
 def random(start=""):
-    return b64encode(f"{start}{uuid4()}".encode()).decode()
+    return b64encode(f"{start}{uuid4().hex}".encode("latin-1")).decode()
 
 
 def workload(kind="Deployment", key="restartedAt", value=now):
@@ -133,6 +133,26 @@ def test_certificate_may_be_renewed_with_its_key(renewed, wrong):
     assert [each.field for each in found] == [f"data.{key}" for key in wrong.split()]
 
 
+@pytest.mark.parametrize(
+    ("starts", "is_renewal"),
+    [
+        ({"tls.crt": "", "tls.key": ""}, True),
+        ({"cert": "0\x82\x01\x100", "key": "0\x81\x87\x02\x01\x00"}, True),
+        ({"store": "0\x82\x01\x10\x02\x01\x03"}, True),
+        ({"kubeconfig": "data: " + b64encode(CERTIFICATE.encode()).decode()}, True),
+        ({"tls.crt": "", "encryption.key": ""}, False),
+        ({"db.conf": f"{CERTIFICATE}same-----END CERTIFICATE----- password="}, False),
+    ],
+)
+def test_renewal_is_recognised_in_each_encoding(starts, is_renewal):
+    def create():
+        return thing("Secret", "a", data={key: random(start) for key, start in starts.items()})
+
+    found = clean(keeps(create), keeps(create)).differences(1, changes(create))
+
+    assert len(found) == (0 if is_renewal else 1)
+
+
 @pytest.mark.parametrize(("spec", "count"), [({}, 0), ({"volumeName": "a"}, 1)])
 def test_claim_of_the_same_step_may_be_replaced_until_it_is_bound(spec, count):
     expected = clean(Snapshot([claim()], days=DAYS))
@@ -173,7 +193,10 @@ def test_field_that_is_only_named_like_a_counter_is_compared():
 
 def test_annotation_of_kubectl_apply_shows_no_secret_data():
     key = "kubectl.kubernetes.io/last-applied-configuration"
-    old, new = (thing("Secret", "a", metadata={"annotations": {key: it}}) for it in ("pw1", "pw2"))
+    old, new = (
+        thing("Secret", "a", metadata={"annotations": {key: json.dumps({"data": it})}})
+        for it in ("pw1", "pw2")
+    )
 
     (text,) = differences(taught([old]), new)
 

@@ -8,6 +8,7 @@ change of an object. A clean run whose objects stay different teaches masks inst
 from __future__ import annotations
 
 import time
+from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from functools import partial
@@ -25,7 +26,8 @@ from conclave.tools.explore.objects.snapshot import Snapshot
 from conclave.tools.explore.plan.scenario import Scenario
 from conclave.tools.explore.result import Failed, Mismatch
 from conclave.tools.explore.run.backend import RunParts, StateCheck
-from conclave.tools.explore.view.text import first_few
+from conclave.tools.explore.run.retries import unrepeatable
+from conclave.tools.explore.view.text import counted, first_few
 from conclave.tools.explore.waits import (
     CLEAN_S,
     FAULT_QUIET_S,
@@ -49,8 +51,8 @@ class CleanRuns:
     """Until the last activity, in the slowest one."""
     restless: set[int] = field(default_factory=set)
     """The objects still changed after `CLEAN_S`."""
-    written: dict[int, set[str]] = field(default_factory=dict)
-    """The objects that the step itself has written in all of them."""
+    written: dict[int, list[Counter[str]]] = field(default_factory=dict)
+    """The objects that the step itself has written in each of them, by kind."""
 
 
 class Comparison(StateCheck):
@@ -129,8 +131,7 @@ class Comparison(StateCheck):
         clean.objects.learn(step, wait.snapshot)
         clean.watches[step] = clean.watches.get(step, wait.activity.watches) & wait.activity.watches
         clean.took_s[step] = max(clean.took_s.get(step, 0.0), wait.active_s - began_s)
-        written = self._written()
-        clean.written[step] = clean.written.get(step, written) & written
+        clean.written.setdefault(step, []).append(self._written())
         return wait.snapshot
 
     def _check(self, step: int) -> Snapshot:
@@ -160,7 +161,7 @@ class Comparison(StateCheck):
             is_blind = clean.watches[step] - wait.activity.watches
             if wait.differences:
                 if is_late(limit_s + clean.took_s[step]):
-                    self._require_whole_step(step)
+                    self._require_usual_writes(step)
                     raise self._failure(step, wait.differences, waited_s)
             elif is_blind and not is_late(min(limit_s, SHORT_WAIT_S) if is_over else limit_s):
                 wait.disturb()
@@ -177,19 +178,23 @@ class Comparison(StateCheck):
                 return wait.snapshot if is_over or not limits.injected.is_set() else None
         return None
 
-    def _require_whole_step(self, step: int) -> None:
-        """The retry of `kubectl create a && kubectl create b` never reaches `b`. The objects then
-        say nothing about the controller."""
-        usual = {each.identity for each in self._spec.unrepeatable}
-        missing = self._clean.written[step] - self._written()
-        for retry in self._result.failed_retries:
-            if missing and retry.step > self._compared and retry.identity in usual:
-                title = self._scenario.title_of(retry.step)
-                raise Failed(
-                    "unknown", f"{title} cannot be repeated", f"it has not written {min(missing)}"
+    def _require_usual_writes(self, step: int) -> None:
+        """The retry of `kubectl create a && kubectl create b` never reaches `b`, and that of helm
+        stores a second release. The objects then say nothing about the controller."""
+        retried = [each.step for each in self._result.retries if each.step > self._compared]
+        failed = [each for each in self._result.failed_retries if each.step in retried]
+        if not (retried and all(each.is_among(self._spec.unrepeatable) for each in failed)):
+            return
+        written, clean = self._written(), self._clean.written[step]
+        for kind in sorted({*written, *clean[0]}):
+            usual = [each[kind] for each in clean]
+            if written[kind] > max(usual) or (failed and written[kind] < min(usual)):
+                reason = (
+                    f"it wrote {counted(written[kind], f'{kind} object')} instead of {usual[0]}"
                 )
+                raise unrepeatable(self._scenario, retried[0], reason)
 
-    def _written(self) -> set[str]:
+    def _written(self) -> Counter[str]:
         return written_by_step(self._store.writes(), self._trace.records())
 
     def _await_new_second(self, snapshot: Snapshot) -> None:
