@@ -26,7 +26,6 @@ from conclave.tools.explore.waits import (
     DOUBT_SLOWDOWN,
     LONG_PAUSE_S,
     REACTION_S,
-    SETTLE_S,
     SHORT_PAUSE_S,
     START_S,
 )
@@ -56,7 +55,7 @@ def doubts_of(scenario: Scenario, run: RunResult) -> dict[str, Doubt]:
         process, usual = processes[replica], run.usual_starts.get(replica)
         since_ms, records = started_ms(process, usual), list(late.values())
         doubted = [each for each in records if each.verb == WATCH][:1]
-        if usual is None or scenario.plan_of(replica).ready is None:
+        if not (scenario.plan_of(replica).ready and _is_waiting(process, since_ms)):
             doubted += (it for it in records[:1] if not _is_reaction(it, process, since_ms))
         if doubted:
             pause_s = (max(each.time_ms for each in doubted) - since_ms) / 1e3
@@ -105,6 +104,11 @@ def _first_work_ms(process: Process, late: Collection[Record]) -> float:
     return next((time_ms for time_ms in work if time_ms > granted_ms), inf)
 
 
+def _is_waiting(process: Process, time_ms: float = inf) -> bool:
+    """Whether a process has a watch or a lease by this time, as a started one has."""
+    return any(it.verb in (WATCH, "grant") and it.time_ms <= time_ms for it in process.records)
+
+
 def _is_reaction(record: Record, process: Process, since_ms: float) -> bool:
     """Whether a request follows an event closely, after a much longer silence."""
     reaction_ms = 1e3 * REACTION_S
@@ -125,7 +129,7 @@ def _unseen_pause_s(scenario: Scenario, run: RunResult, process: Process) -> flo
     if not sent:
         return SHORT_PAUSE_S if plan.ready and not scenario.server.has_controllers else START_S
     if plan.ready:
-        return 0.0 if process.requests else SETTLE_S
+        return 0.0 if _is_waiting(process) else SHORT_PAUSE_S
     if not process.requests:
         return START_S if run.symptom else SHORT_PAUSE_S
     if run.symptom or scenario.server.has_controllers:

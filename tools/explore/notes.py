@@ -161,7 +161,7 @@ class Notes:
         for step, output in ((it.step, hide(it.output)) for it in self._unrepeatable):
             yield (
                 f"{self._scenario.title_of(step)} cannot be repeated even without a fault"
-                f" ({output.splitlines()[-1]}), so that failure is not a finding;"
+                f" ({output.splitlines()[-1]}), so an equal failure is not a finding;"
                 f" to make it repeatable, {self._scenario.server.repeat_hint}"
             )
 

@@ -99,7 +99,9 @@ def test_request_of_only_one_clean_run_is_not_awaited():
         (PLAIN, "100 watch a", FAILS, LONG_PAUSE_S),
         (PLAIN, "", FAILS, START_S),
         (PLAIN, "", Symptom("exits", "app exits"), None),
-        (READY, "100 range a, 2100 put b", None, None),
+        (READY, "100 watch a, 2100 put b", None, None),
+        (READY, "100 range a, 2100 put b", None, 3.3),
+        (READY, "100 range a", None, SHORT_PAUSE_S),
         (READY, "100 range a, 2100 watch a", None, 3.3),
     ],
 )
