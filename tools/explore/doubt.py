@@ -10,7 +10,7 @@ from collections.abc import Collection, Mapping
 from math import inf
 from typing import NamedTuple
 
-from conclave.cluster.model.trace import EVENT, KEEP_ALIVE, WATCH, Record
+from conclave.cluster.model.trace import EVENT, WATCH, Record
 from conclave.tools.explore.plan.scenario import Scenario
 from conclave.tools.explore.records import CHANGES, DISCOVERY, WRITES, is_routine
 from conclave.tools.explore.result import RunResult
@@ -55,7 +55,7 @@ def doubts_of(scenario: Scenario, run: RunResult) -> dict[str, Doubt]:
         process, usual = processes[replica], run.usual_starts.get(replica)
         since_ms, records = started_ms(process, usual), list(late.values())
         doubted = [each for each in records if each.verb == WATCH][:1]
-        if not (scenario.plan_of(replica).ready and _is_waiting(process, since_ms)):
+        if not (_trusts_ready(scenario, replica) and _is_waiting(process, since_ms)):
             doubted += (it for it in records[:1] if not _is_reaction(it, process, since_ms))
         if doubted:
             pause_s = (max(each.time_ms for each in doubted) - since_ms) / 1e3
@@ -104,6 +104,11 @@ def _first_work_ms(process: Process, late: Collection[Record]) -> float:
     return next((time_ms for time_ms in work if time_ms > granted_ms), inf)
 
 
+def _trusts_ready(scenario: Scenario, replica: str) -> bool:
+    """A controller's probe passes long before its caches are filled."""
+    return bool(scenario.plan_of(replica).ready) and not scenario.server.has_controllers
+
+
 def _is_waiting(process: Process, time_ms: float = inf) -> bool:
     """Whether a process has a watch or a lease by this time, as a started one has."""
     return any(it.verb in (WATCH, "grant") and it.time_ms <= time_ms for it in process.records)
@@ -126,15 +131,14 @@ def _unseen_pause_s(scenario: Scenario, run: RunResult, process: Process) -> flo
     own = (each for each in sent if owners[each.service] == owners[process.replica])
     if any(run.step_at(each.time_ms) for each in own) or plan.trace is False:
         return 0.0
-    if not sent:
-        return SHORT_PAUSE_S if plan.ready and not scenario.server.has_controllers else START_S
-    if plan.ready:
+    if _trusts_ready(scenario, process.replica):
         return 0.0 if _is_waiting(process) else SHORT_PAUSE_S
+    if not sent:
+        return START_S
     if not process.requests:
         return START_S if run.symptom else SHORT_PAUSE_S
     if run.symptom or scenario.server.has_controllers:
         return LONG_PAUSE_S
-    verbs = {each.verb for each in process.records}
-    if verbs & {WATCH, KEEP_ALIVE}:
+    if _is_waiting(process):
         return 0.0
-    return SHORT_PAUSE_S if verbs & WRITES else LONG_PAUSE_S
+    return SHORT_PAUSE_S if any(it.verb in WRITES for it in process.records) else LONG_PAUSE_S

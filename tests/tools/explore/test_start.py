@@ -7,6 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis.strategies import floats, lists
 
+from conclave.tools.drill.plan.drill import KubernetesPlan
 from conclave.tools.explore.baseline import first_runs
 from conclave.tools.explore.doubt import doubts_of
 from conclave.tools.explore.result import Symptom
@@ -16,6 +17,7 @@ from tests.tools.explore.recorded import APP, record, run_of, scenario_of
 
 PLAIN = scenario_of(APP + "steps: [exec: a]")
 READY = scenario_of("services: {app: {run: a, ready: {command: b}}}\nsteps: [exec: a]")
+CONTROLLER = READY.with_keys(kubernetes=KubernetesPlan())
 FAILS = Symptom("fails", "step 1 fails")
 STEP_MS = 1_000
 
@@ -99,6 +101,7 @@ def test_request_of_only_one_clean_run_is_not_awaited():
         (PLAIN, "100 watch a", FAILS, LONG_PAUSE_S),
         (PLAIN, "", FAILS, START_S),
         (PLAIN, "", Symptom("exits", "app exits"), None),
+        (CONTROLLER, "100 watch a", None, LONG_PAUSE_S),
         (READY, "100 watch a, 2100 put b", None, None),
         (READY, "100 range a, 2100 put b", None, 3.3),
         (READY, "100 range a", None, SHORT_PAUSE_S),

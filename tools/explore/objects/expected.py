@@ -87,7 +87,9 @@ class Expected:
             lambda it: not self.is_learned(step, it) and self._counts(it),
         )
         found = found or [it for group in self._shared[step] for it in _unequal(objects, group)]
-        return found or [it for it, is_damage in self._deviations(step, snapshot) if is_damage]
+        named = {(each.object, each.field) for each in found}
+        damage = (it for it, is_damage in self._deviations(step, snapshot) if is_damage)
+        return found + [each for each in damage if (each.object, each.field) not in named]
 
     def harmless_deviations(self, step: int, snapshot: Snapshot) -> list[Difference]:
         """Return the other masked values whose history differs from that of the clean runs."""
