@@ -55,7 +55,7 @@ def doubts_of(scenario: Scenario, run: RunResult) -> dict[str, Doubt]:
         process, usual = processes[replica], run.usual_starts.get(replica)
         since_ms, records = started_ms(process, usual), list(late.values())
         doubted = [each for each in records if each.verb == WATCH][:1]
-        if not (_trusts_ready(scenario, replica) and _is_waiting(process, since_ms)):
+        if not (_trusts_ready(scenario, replica) and process.is_waiting(since_ms)):
             doubted += (it for it in records[:1] if not _is_reaction(it, process, since_ms))
         if doubted:
             pause_s = (max(each.time_ms for each in doubted) - since_ms) / 1e3
@@ -109,11 +109,6 @@ def _trusts_ready(scenario: Scenario, replica: str) -> bool:
     return bool(scenario.plan_of(replica).ready) and not scenario.server.has_controllers
 
 
-def _is_waiting(process: Process, time_ms: float = inf) -> bool:
-    """Whether a process has a watch or a lease by this time, as a started one has."""
-    return any(it.verb in (WATCH, "grant") and it.time_ms <= time_ms for it in process.records)
-
-
 def _is_reaction(record: Record, process: Process, since_ms: float) -> bool:
     """Whether a request follows an event closely, after a much longer silence."""
     reaction_ms = 1e3 * REACTION_S
@@ -132,13 +127,13 @@ def _unseen_pause_s(scenario: Scenario, run: RunResult, process: Process) -> flo
     if any(run.step_at(each.time_ms) for each in own) or plan.trace is False:
         return 0.0
     if _trusts_ready(scenario, process.replica):
-        return 0.0 if _is_waiting(process) else SHORT_PAUSE_S
+        return 0.0 if process.is_waiting() else SHORT_PAUSE_S
     if not sent:
         return START_S
     if not process.requests:
         return START_S if run.symptom else SHORT_PAUSE_S
     if run.symptom or scenario.server.has_controllers:
         return LONG_PAUSE_S
-    if _is_waiting(process):
+    if process.is_waiting():
         return 0.0
     return SHORT_PAUSE_S if any(it.verb in WRITES for it in process.records) else LONG_PAUSE_S

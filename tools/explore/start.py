@@ -78,6 +78,19 @@ class Process(NamedTuple):
         others = {*NOT_REQUESTS, EVENT, PROGRESS, KEEP_ALIVE}
         return [each for each in self.records if each.verb not in others]
 
+    def is_waiting(self, time_ms: float = inf) -> bool:
+        """Whether it has a watch or a lease by this time, as most started processes have."""
+        return any(it.verb in (WATCH, "grant") and it.time_ms <= time_ms for it in self.records)
+
+    def is_polling(self) -> bool:
+        """Whether it has repeated a request."""
+        return len({_request_of(each) for each in self.requests}) < len(self.requests)
+
+    def start_among(self, own: Start, others: Iterable[Start]) -> Start:
+        """Return its replica's start, or that of another replica whose role it has taken."""
+        roles = (it for it in others if not it.pauses_s.keys() <= own.pauses_s.keys())
+        return next((it for it in roles if it.pauses_s.keys() <= self.new_requests(it).keys()), own)
+
     def new_requests(self, usual: Start | None = None) -> dict[Request, Record]:
         """Return the first of all equal requests, in their order. The second one counts too if a
         poll begins with it, here or in the usual start."""

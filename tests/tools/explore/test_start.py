@@ -79,6 +79,15 @@ def test_late_poll_stays_in_the_start_of_a_run_that_has_waited_only_for_it():
     assert starts_of([Process("app", 0, records[:2])], usual) == usual
 
 
+def test_restarted_leader_may_have_the_start_of_a_standby_but_not_only_a_part_of_its_own():
+    texts = "1 txn a, 2 range b", "1 txn a, 2 watch a", "1 txn a"
+    leader, standby, part = (starts_in(records_of(each))["app"] for each in texts)
+    process = Process("app", 0, records_of(texts[1]))
+
+    assert process.start_among(leader, [standby]) == standby
+    assert process.start_among(leader, [part]) == leader
+
+
 def test_request_of_only_one_clean_run_is_not_awaited():
     runs = ("100 range a, 600 put x, 1100 watch a", "300 range a, 400 watch a")
 

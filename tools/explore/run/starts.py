@@ -32,6 +32,7 @@ from conclave.tools.explore.waits import (
     DOUBT_MAX_S,
     FIRST_REQUEST_S,
     NEXT_REPLICA_S,
+    SETTLE_S,
     START_S,
     START_SLOWDOWN,
     TRACE_POLL_MAX_S,
@@ -70,7 +71,9 @@ class Starts:
                 self._services.launch(replica, NEXT_REPLICA_S if plans[name].replicas > 1 else inf)
                 self._await_first_requests(replica)
             self._services.await_ready()
-        if self.is_starting():
+        if self._clean is None and not self._usual:
+            self._wait_while(self._looks_unfinished, SETTLE_S)  # that may save two clean runs
+        elif self.is_starting():
             self.wait()
             self._trace.settle()
 
@@ -160,6 +163,13 @@ class Starts:
         sent = self._clean.sent_at_start(replica) if self._clean else inf
         self._trace.settle(lambda records: count_requests(records, replica) >= sent)
 
+    def _looks_unfinished(self) -> bool:
+        return any(
+            each.requests and not (each.is_waiting() or each.is_polling())
+            for each in self._processes()
+            if self._scenario.plan_of(each.replica).ready is None
+        )
+
     def _processes(self) -> list[Process]:
         return processes_of(self._services.starts(), self._trace.records())
 
@@ -171,13 +181,15 @@ class Starts:
         """Yield the times in which a process of these replicas was starting."""
         if not usual:
             return
-        ends = self._services.ends()
+        ends, owners = self._services.ends(), self._scenario.owners
         for process in (each for each in self._processes() if each.replica in usual):
             own = [each for each in ends if each.replica == process.replica]
             if sum(it.is_own and it.time_ms < process.began_ms for it in own) > EXITS_MAX:
                 continue
             ended_ms = next((it.time_ms for it in own if it.time_ms > process.began_ms), inf)
-            start = usual[process.replica]
+            owner = owners[process.replica]
+            others = (it for name, it in self._usual.items() if owners[name] == owner)
+            start = process.start_among(usual[process.replica], others)
             margin_s = FIRST_REQUEST_S if self._scenario.plan_of(process.replica).ready else START_S
             first_max_s = START_SLOWDOWN * start.first_s + margin_s
             for span in process.starting_spans(start, first_max_s, min(now_ms, ended_ms)):
