@@ -20,7 +20,7 @@ from conclave.tools.drill.plan.service import ServicePlan
 from conclave.tools.explore.backend.choose import backend_for
 from conclave.tools.explore.plan.choice import Choice
 from conclave.tools.explore.plan.planned_run import PlannedRun, read_name
-from conclave.tools.explore.plan.scenario import from_drill, from_job
+from conclave.tools.explore.plan.scenario import from_drill, from_one_shot
 from conclave.tools.explore.result import RunResult, StepBegin
 from conclave.tools.explore.run.run import perform_run
 from conclave.tools.explore.run.workspace import open_workspace
@@ -323,7 +323,7 @@ def test_failure_that_time_alone_causes_is_not_a_finding(workspace, tmp_path):
         late=$(($(date +%s%3N) - $(cat began) >= {FAULT_S * 1e3:.0f}))
         [ {next_count(tmp_path)} -le {CLEAN_RUNS} ] || exit $late
     """
-    scenario = from_job(ServicePlan(run=shlex.join(["sh", "-c", script])), {})
+    scenario = from_one_shot(ServicePlan(run=shlex.join(["sh", "-c", script])), {})
     choice = Choice(only=[read_name("delay at app put a")])
 
     report = Search(backend_for(scenario, workspace), choice, str).run()
@@ -375,7 +375,7 @@ def test_marker_that_a_job_leaves_is_not_revoked(workspace):
         [ -e began ] && exec {PROGRAM} get:done
         touch began; TTL=100 exec {PROGRAM} mark:done put:a
     """
-    scenario = from_job(ServicePlan(run=shlex.join(["sh", "-c", script])), {})
+    scenario = from_one_shot(ServicePlan(run=shlex.join(["sh", "-c", script])), {})
     choice = Choice(only=[read_name("crash at app put a")])
 
     report = Search(backend_for(scenario, workspace), choice, str).run()

@@ -25,7 +25,7 @@ from conclave.tools.drill.run.secret import naming_variables
 from conclave.tools.explore.plan.scenario import (
     Scenario,
     from_drill,
-    from_job,
+    from_one_shot,
     from_program,
 )
 from conclave.tools.explore.run.workspace import OF_CLUSTER, Workspace
@@ -120,7 +120,7 @@ def _of_program(
         if options["ready"] or options["ready_timeout"]:
             option = "--ready" if options["ready"] else "--ready-timeout"
             raise click.UsageError(f"{option} requires --scenario")
-        return from_job(
+        return from_one_shot(
             plan, settings, setup=setup, check=check, timeout_ms=timeout_ms, kubernetes=kubernetes
         )
     ready_ms = options["ready_timeout"] or READY_MS

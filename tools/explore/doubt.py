@@ -47,7 +47,7 @@ class Doubt(NamedTuple):
 def doubts_of(scenario: Scenario, run: RunResult) -> dict[str, Doubt]:
     """Return the doubts that a clean run leaves, by replica."""
     has_other_cause = run.symptom and run.symptom.kind not in ("fails", "hangs", "no-leader")
-    if scenario.is_job or has_other_cause:
+    if scenario.is_one_shot or has_other_cause:
         return {}
     processes = first_processes(processes_of(run.starts, run.records))
     found = dict[str, Doubt]()

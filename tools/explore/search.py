@@ -216,7 +216,7 @@ class Search:
             return "; ".join(filter(None, (self._backend.hint_for(run.log), READY_HINT)))
         if hint := self._backend.hint_for([*symptom.detail, *run.log]):
             return hint
-        if self._scenario.is_job:
+        if self._scenario.is_one_shot:
             return TWICE_HINT if len(run.steps) > 1 else CLEAN_HINT
         if symptom.kind == "exits" and not run.records:
             return "check the service's command: it exited before its first request"

@@ -32,7 +32,7 @@ from conclave.tools.explore.plan.scenario import (
     ExpectFunction,
     Function,
     Scenario,
-    from_job,
+    from_one_shot,
     from_program,
 )
 from conclave.tools.explore.report import SearchReport
@@ -97,7 +97,7 @@ def scenario_of(
     if use is None:
         if allow_failure:
             raise BadRequest("allow_failure requires a scenario")
-        return from_job(plan, settings, setup=first, check=check, **limit)
+        return from_one_shot(plan, settings, setup=first, check=check, **limit)
     action = Function(act=_act(use), allow_failure=allow_failure, **limit)
     steps: dict[str, Step] = {"the scenario": action}
     steps |= {} if check is None else {"the expectation": check}
@@ -139,7 +139,7 @@ def kube_scenario_of(
         named |= {} if check is None else {"the expectation": check}
         found = from_program(plan, named, {}, setup=first, kubernetes=kubernetes)
     else:
-        found = from_job(plan, {}, setup=first, check=check, kubernetes=kubernetes, **limit)
+        found = from_one_shot(plan, {}, setup=first, check=check, kubernetes=kubernetes, **limit)
     found = found.with_keys(ignore=tuple(map(str, _listed(ignore))))
     return found if recovery is None else found.with_keys(recovery_ms=1e3 * seconds(recovery))
 

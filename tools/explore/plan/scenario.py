@@ -61,7 +61,7 @@ class ExpectFunction(Function, frozen=True, kw_only=True):
     timeout_ms: float = EXPECT_MS
 
 
-class Job(Step, frozen=True, kw_only=True):
+class OneShot(Step, frozen=True, kw_only=True):
     """Start a service that exits by itself, and wait for its exit. The step is not repeated."""
 
     service: str
@@ -83,10 +83,10 @@ class Scenario:
     @property
     def unused(self) -> tuple[str, ...]:
         """All keys that have no effect in this search."""
-        compares = self.server.has_controllers and not self.is_job
+        compares = self.server.has_controllers and not self.is_one_shot
         is_unused = {
             "ignore": self.drill.ignore and not compares,
-            "recovery": self.recovery_s is not None and self.is_job,
+            "recovery": self.recovery_s is not None and self.is_one_shot,
             "fail_on": self.drill.fail_on and not any(map(is_action, self.drill.steps)),
         }
         return *self.dropped, *(key for key, unused in is_unused.items() if unused)
@@ -96,9 +96,9 @@ class Scenario:
         return dataclasses.replace(self, drill=replace(self.drill, **keys))
 
     @property
-    def is_job(self) -> bool:
+    def is_one_shot(self) -> bool:
         """Whether its program exits by itself."""
-        return isinstance(self.drill.steps[0], Job)
+        return isinstance(self.drill.steps[0], OneShot)
 
     @property
     def server(self) -> Server:
@@ -220,7 +220,7 @@ def from_program(
     return dataclasses.replace(checked, titles=dict(enumerate(steps, 1)))
 
 
-def from_job(
+def from_one_shot(
     plan: ServicePlan,
     settings: Mapping[str, str],
     *,
@@ -235,7 +235,11 @@ def from_job(
     Raises:
         BadDrill: the command cannot work.
     """
-    first = Job(service=name) if timeout_ms is None else Job(service=name, timeout_ms=timeout_ms)
+    first = (
+        OneShot(service=name)
+        if timeout_ms is None
+        else OneShot(service=name, timeout_ms=timeout_ms)
+    )
     steps: dict[str, Step] = {
         "the first run": first,
         "the second run": replace(first, is_second=True),
@@ -290,7 +294,7 @@ def _unrolled(steps: Iterable[Step], selectors: frozenset[str]) -> Iterator[Step
                 yield from (each for _ in range(step.times) for each in once)
             case Parallel():
                 yield Parallel(branches=tuple(_flat(each, selectors) for each in step.branches))
-            case Shell() | Sleep() | Wait() | Function() | Job():
+            case Shell() | Sleep() | Wait() | Function() | OneShot():
                 yield step
             case Start() | Stop() | Restart() if _names_services(step.nodes, selectors):
                 yield step

@@ -24,7 +24,7 @@ from conclave.tools.drill.plan.variable import as_written
 from conclave.tools.drill.run.execute import execute_step
 from conclave.tools.drill.run.perform import Performer
 from conclave.tools.drill.run.services import exec_variables
-from conclave.tools.explore.plan.scenario import Function, Job
+from conclave.tools.explore.plan.scenario import Function, OneShot
 from conclave.tools.explore.run.services import Services
 from conclave.tools.explore.waits import FUNCTION_POLL_S
 
@@ -69,8 +69,8 @@ class Attempts:
                 execute_step(step, environment, inf, is_late)
             case Function():
                 call_in_thread(lambda: step.act(self._client), is_late)
-            case Job():
-                self._run_job(step.service, is_late)
+            case OneShot():
+                self._run_to_completion(step.service, is_late)
             case Start() | Stop() | Restart():
                 # A replica may be in that state already: the fault can have changed the roles.
                 try:
@@ -83,7 +83,7 @@ class Attempts:
                 except StepFailed as error:
                     raise ExecFailed(error.message.removeprefix(f"{text_of(step)}: ")) from error
 
-    def _run_job(self, service: str, is_late: IsLate) -> None:
+    def _run_to_completion(self, service: str, is_late: IsLate) -> None:
         self._services.start(service)
         while not self._services.reaches(service, "down"):
             if is_late():
@@ -98,7 +98,7 @@ def text_of(step: Step) -> str:
     match step:
         case Shell():
             return f"{step_name(step)}: {as_written(step.command)}"
-        case Function() | Job():
+        case Function() | OneShot():
             return ""
         case _:
             return describe_step(step)

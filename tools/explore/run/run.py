@@ -19,7 +19,7 @@ from conclave.tools.explore.faults.table import FAULTS
 from conclave.tools.explore.plan.planned_run import is_heartbeat
 from conclave.tools.explore.plan.scenario import (
     ExpectFunction,
-    Job,
+    OneShot,
     is_action,
     is_wait,
 )
@@ -176,7 +176,7 @@ class Run:
         result, fault = self._result, self._fault
         for number, step in enumerate(self._scenario.drill.steps, 1):
             self._steps.await_recovery(of_any_fault=False)
-            if isinstance(step, Job) and step.is_second and not self._between_jobs(step):
+            if isinstance(step, OneShot) and step.is_second and not self._before_second_run(step):
                 return
             result.steps.append(
                 StepBegin(time.time() * 1e3, self._services.running(), is_wait(step))
@@ -196,14 +196,14 @@ class Run:
         if fault is None or self._is_injected(LINGER_S):
             self._check_end()
 
-    def _between_jobs(self, job: Job) -> bool:
+    def _before_second_run(self, step: OneShot) -> bool:
         """Wait for what the first run of a program has left. Returns whether the run goes on."""
         self._result.ended_ms = ended_ms = time.time() * 1e3
         if self._fault and not self._is_injected(NOTICE_S):
             return False
         self._steps.await_recovery(of_any_fault=True)
         began_s = time.monotonic()
-        self._leases.outlast(self._leases.left_by(job.service, all_are_sessions=True), ended_ms)
+        self._leases.outlast(self._leases.left_by(step.service, all_are_sessions=True), ended_ms)
         if self._fault and (injection := self._fault.injection):  # this wait is a part of the fault
             injection.lasted_s += time.monotonic() - began_s
         return True
@@ -286,7 +286,7 @@ class Run:
         if result.injection is not None:
             result.marks.append(Mark(result.injection.time_ms, f"fault: {self._spec.planned}"))
         result.marks.sort()
-        if result.symptom is not None and not self._scenario.is_job:
+        if result.symptom is not None and not self._scenario.is_one_shot:
             replica = result.injection.replica if result.injection else next(iter(owners))
             result.log = tuple(self._services.log_of(replica))
             other = next((it.replica for it in result.exits if it.replica != replica), None)

@@ -85,7 +85,7 @@ class Services:
     ) -> None:
         self._plans = scenario.drill.services
         self._owners = scenario.owners
-        self._is_job = scenario.is_job
+        self._is_one_shot = scenario.is_one_shot
         self._stop_ms = scenario.server.stop_ms
         self._client = client
         self._usual_ready_s = usual_ready_s
@@ -129,7 +129,7 @@ class Services:
 
     def has_sessions(self, replica: str) -> bool:
         """Whether all leases of a replica stand for its process, and none for data."""
-        return self._is_job or replica in self._elected
+        return self._is_one_shot or replica in self._elected
 
     def start(self, replica: str) -> None:
         """Start a replica, and do not wait for it."""
@@ -141,7 +141,7 @@ class Services:
 
     def restart(self, replica: str) -> None:
         """Start a replica that was killed, unless a step was stopping it."""
-        if not self._is_job and self.row(replica)["state"] in RESTARTABLE:
+        if not self._is_one_shot and self.row(replica)["state"] in RESTARTABLE:
             self.start(replica)
 
     def reaches(self, replica: str, state: str, timeout_ms: int = SERVICE_POLL_MS) -> bool:
@@ -153,7 +153,7 @@ class Services:
 
     def check_exits(self) -> None:
         """Check that each replica that has exited by itself may do so."""
-        for death in [] if self._is_job else self._deaths():
+        for death in [] if self._is_one_shot else self._deaths():
             self._check_exit(death["node"], cast(Exit, death))
 
     def starts(self) -> list[tuple[float, str]]:

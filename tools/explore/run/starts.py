@@ -64,7 +64,7 @@ class Starts:
     def start_all(self) -> None:
         """Start the declared services, and wait until they are ready and have started."""
         plans = self._scenario.drill.services
-        for name in [] if self._scenario.is_job else service_order(plans):
+        for name in [] if self._scenario.is_one_shot else service_order(plans):
             if plans[name].depends_on:
                 self.wait()
             for replica in replicas_of(name, plans[name]):

@@ -17,7 +17,7 @@ from conclave.tools.drill.errors import ExecFailed, ExecKilled
 from conclave.tools.drill.plan.step import Command, Parallel, Sleep, Step
 from conclave.tools.drill.run.execute import repeat_pauses
 from conclave.tools.explore.plan.scenario import (
-    Job,
+    OneShot,
     Scenario,
     given_timeout_ms,
     is_action,
@@ -208,12 +208,12 @@ class Steps:
             self._result.retries.append(retry)
 
     def _may_fail(self, step: Step) -> bool:
-        if isinstance(step, Job):
+        if isinstance(step, OneShot):
             return not step.is_second and self._is_injected()
         return getattr(step, "allow_failure", False)
 
     def _is_repeated(self, step: Step) -> bool:
-        return not isinstance(step, Job) and (is_check(step) or self._is_injected())
+        return not isinstance(step, OneShot) and (is_check(step) or self._is_injected())
 
     def _is_injected(self) -> bool:
         return self._fault is not None and self._limits.injected.wait(NOTICE_S)

@@ -5,7 +5,7 @@ import pytest
 from conclave.tools.drill.errors import BadDrill
 from conclave.tools.drill.plan.service import ServicePlan
 from conclave.tools.drill.plan.step import Exec, Expect
-from conclave.tools.explore.plan.scenario import STEPS_MAX, from_job, from_program
+from conclave.tools.explore.plan.scenario import STEPS_MAX, from_one_shot, from_program
 from tests.tools.explore.recorded import APP, scenario_of
 
 STEPS = "steps: [exec: a]\n"
@@ -73,8 +73,8 @@ def test_program_with_a_port_is_ready_when_it_listens():
 
 
 def test_program_that_exits_runs_twice():
-    scenario = from_job(ServicePlan(run="./migrate"), {}, check=Expect(command="a"))
+    scenario = from_one_shot(ServicePlan(run="./migrate"), {}, check=Expect(command="a"))
 
     titles = [scenario.title_of(number) for number in range(4)]
     assert titles == ["setup", "the first run", "the second run", "the expectation"]
-    assert (scenario.is_job, scenario.drill.services["app"].restart) == (True, "never")
+    assert (scenario.is_one_shot, scenario.drill.services["app"].restart) == (True, "never")

@@ -81,7 +81,7 @@ class KubeBackend(Backend):
 
     def state_check(self, run: RunParts) -> StateCheck:
         """For a program that exits by itself, its second run decides instead."""
-        if self.scenario.is_job:
+        if self.scenario.is_one_shot:
             return super().state_check(run)
         if run.spec.clean is None:  # an earlier first run has begun its steps too soon
             self._clean_runs = CleanRuns(Expected(self.scenario.drill.ignore))
@@ -123,7 +123,7 @@ class KubeBackend(Backend):
         for step in sorted(self._clean_runs.restless):
             when = self.scenario.comparison_title(step)
             yield f"in a clean run, objects still change {CLEAN_S:g} s after {when}"
-        for entry in [] if self.scenario.is_job else self._clean_runs.objects.unused_entries():
+        for entry in [] if self.scenario.is_one_shot else self._clean_runs.objects.unused_entries():
             yield f"ignore: {entry!r} matches no object or field"
         yield from self._clean_runs.objects.ambiguous_entries()
 
