@@ -173,3 +173,11 @@ def test_failed_retry_of_a_step_that_cannot_be_repeated_is_not_a_finding(kube, r
 def test_pause_is_rejected(kube):
     with pytest.raises(BadRequest, match="'pause' is not supported on Kubernetes"):
         kube.explore(controller(), CREATE, faults="crash,pause")
+
+
+def test_value_that_differs_between_jobs_is_neither_a_finding_nor_a_mask(kube):
+    step = "kubectl create configmap mine --from-literal size=$APP_PORT"
+
+    report = kube.explore(controller(), step, only=[CRASH, DOWN], recovery=LONG, jobs=2)
+
+    assert (report.jobs, report.count("passed"), report.masks, report.notes) == (2, 2, (), ())

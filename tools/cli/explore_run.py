@@ -25,7 +25,8 @@ from conclave.tools.explore.plan.choice import Choice
 from conclave.tools.explore.plan.planned_run import read_name
 from conclave.tools.explore.report import Finding, SearchReport
 from conclave.tools.explore.run.workspace import open_workspace
-from conclave.tools.explore.search import Listener, Search
+from conclave.tools.explore.search import Search
+from conclave.tools.explore.tally import Listener
 from conclave.tools.explore.view.junit import junit_xml
 from conclave.tools.explore.view.page import html_page
 from conclave.tools.explore.view.text import (
@@ -47,7 +48,7 @@ LIST: Final = "conclave explore --list"
 
 
 class Terminal(Listener):
-    """Shows the progress, and each finding as it comes."""
+    """Shows the progress, and each suspect and finding as it comes."""
 
     def __init__(self, session: Session, bar: ProgressBar) -> None:
         self._session = session
@@ -61,6 +62,12 @@ class Terminal(Listener):
         """Say how many runs follow."""
         with self._bar.lifted():
             self._session.note(plan_line(report))
+
+    def suspected(self, suspect: Finding) -> None:
+        """Print the suspect beside the progress, because it is not a result yet."""
+        with self._bar.lifted():
+            for line in (*finding_lines(suspect), ""):
+                self._session.note(line)
 
     def found(self, finding: Finding) -> None:
         """Print the finding."""
@@ -85,7 +92,7 @@ def explore(
         return command_line(file, program, options, "--only", name)
 
     with open_workspace() as workspace:
-        scenario = scenario_of(file, program, options, workspace)
+        scenario = scenario_of(file, program, options, workspace).with_jobs(options["jobs"])
         scenario = scenario.with_keys(fail_on=(*scenario.drill.fail_on, *options["fail_on"]))
         require_report_files(file, options)
         with naming_variables(scenario.drill):

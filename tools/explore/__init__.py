@@ -3,18 +3,21 @@ the API server of Kubernetes.
 
     3 clean runs ──► points ──► one run for each fault at each point ──► confirm ──► findings
 
-    search     the loop, which performs the runs that `plan/` and `confirm` ask for
+    search     performs the clean runs, plans the others, and has the report
     plan/      the scenario, its points, and the runs that follow from them. Pure
     faults/    one module for each fault: where it applies, what it does, and its words
     start      tells when a program has started, and `doubt` when that is uncertain. Pure
     baseline   repeats the first clean run until its steps wait for the start. Pure
-    confirm    turns the results of runs into verdicts. Pure
+    confirm    turns the results of runs into verdicts, with the help of `idle`. Pure
+    schedule   decides which run comes next: the survey, or a confirmation. Pure
+    jobs/      performs runs side by side, as far as the `machine` has room
     run/       one run: the services, the steps, and at most one fault. Its input is a `spec`, and
                its output a `result`
     backend/   provides the server of a run: etcd, or Kubernetes. `server` has their properties
     objects/   compares the objects of Kubernetes with those of clean runs. Pure
     waits      all time limits, with their reasons
     finding    explains a confirmed failure by the requests around its fault, and the `unsent` ones
+    tally      keeps the rows and the findings of the report
     notes      what a search has not tested, and what else its user should know
     report     the result of a search, which `view/` shows as text, HTML and JUnit XML
 

@@ -1,11 +1,13 @@
 """The rules that turn the results of runs into verdicts. Pure: no process, clock or cluster.
 
-A failure becomes a *finding* after three more runs. If one of them disagrees, it is *flaky*.
+A run that fails is a *suspect*. It becomes a *finding* after three more runs. If one of them
+disagrees, it is *flaky*.
 
 1. The run fails again with the long wait. So a program that only recovers slowly passes.
-2. It fails a third time. If conclave has revoked a lease to save time, this run revokes none.
+2. It fails a third time, alone and on a calm machine. So neither load nor another job is the cause.
+   If conclave has revoked a lease to save time, this run revokes none.
 3. A run without a fault passes, although it idles for as long as the fault has lasted. So time
-   alone is not the cause.
+   alone is not the cause (`idle`).
 
 If the retries of a step fail, a clean run first shows whether that step can be repeated at all.
 
@@ -19,10 +21,11 @@ from collections.abc import Callable, Generator, Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import Final, NamedTuple, TypeAlias, TypeVar
 
+from conclave.tools.explore.idle import IdleRuns, idle_like
 from conclave.tools.explore.report import RunOutcome, SearchOutcome
 from conclave.tools.explore.result import FailedRetry, Injection, Mismatch, RunResult, Symptom
 from conclave.tools.explore.spec import RunSpec
-from conclave.tools.explore.waits import SHORT_WAIT_S
+from conclave.tools.explore.waits import SHORT_WAIT_S, STEP_MS
 
 ATTEMPTS: Final = 2
 """A run that says nothing about its fault is performed this often."""
@@ -32,8 +35,8 @@ class Needed(NamedTuple):
     """The next run that a rule needs."""
 
     spec: RunSpec
-    suspect: Symptom | None = None
-    """The failure that this run has to confirm."""
+    alone: bool = False
+    """No other run may be active, and the machine should be calm."""
 
 
 Decision = TypeVar("Decision")
@@ -50,12 +53,24 @@ class RunCounts(NamedTuple):
 
 
 class Evidence(NamedTuple):
-    """The run that explains a new finding."""
+    """The run that explains a suspect or a new finding."""
 
     run: RunResult
     injection: Injection
     symptom: Symptom
     counts: RunCounts
+
+
+class Suspect(NamedTuple):
+    """A run that has failed once."""
+
+    spec: RunSpec
+    evidence: Evidence
+
+    @property
+    def group(self) -> tuple[str, str]:
+        """The same for suspects with the same symptom."""
+        return self.evidence.symptom.identity
 
 
 class RunVerdict(NamedTuple):
@@ -82,146 +97,164 @@ class Inconclusive(Exception):
         self.reason, self.hint, self.detail = reason, hint, detail
 
 
-def run_without_fault(spec: RunSpec, suspect: Symptom | None = None) -> Rule[RunResult]:
+def run_without_fault(spec: RunSpec, *, alone: bool = False) -> Rule[RunResult]:
     """Ask for a clean run, and again if a revocation may have made it fail."""
-    run = yield Needed(spec, suspect)
+    run = yield Needed(spec, alone)
     if run.symptom and run.leases.revoked:
-        run = yield Needed(replace(spec, revokes=False), suspect)
+        run = yield Needed(replace(spec, revokes=False), alone)
     return run
 
 
 class Rules:
-    """The rules of one search, with what its earlier runs have shown.
+    """The rules of one search, with what its earlier runs have shown. Several rules may be under
+    way at the same time.
 
     Args:
         count_masked: returns how many differences of objects the clean runs have too, by now.
+        extra_wait_s: how much longer the long wait is than the short one.
     """
 
-    def __init__(self, count_masked: Callable[[Mismatch], int]) -> None:
+    def __init__(self, count_masked: Callable[[Mismatch], int], extra_wait_s: float = 0.0) -> None:
         self._count_masked = count_masked
+        self._extra_wait_s = extra_wait_s
         self._findings: dict[tuple[str, str], int] = {}
         """Their numbers, by the identity of their symptom."""
-        self._idled = set[int]()
-        """The steps after which a clean run has shown what time alone does to the objects."""
+        self._idle_runs = IdleRuns()
+        self._groups = set[tuple[str, str]]()
         self._repeated = set[int]()
         """The steps that a clean run has performed twice."""
-        self._unrepeatable: tuple[FailedRetry, ...] = ()
+        self.unrepeatable: tuple[FailedRetry, ...] = ()
+        """As in `RunSpec`, for all later runs."""
         self._without_fault: list[Symptom | None] = []
-        self._with_fault: list[Symptom | None] = []
-        """The runs of the present verdict whose fault was injected."""
 
     def count_clean(self, run: RunResult) -> None:
         """Count a run without a fault as evidence."""
         self._without_fault.append(run.symptom)
 
-    def verdict(self, spec: RunSpec) -> Rule[RunVerdict]:
-        """Decide the outcome of a run with a fault."""
-        self._with_fault, spec = [], replace(spec, unrepeatable=self._unrepeatable)
-        run = yield from self._fault_run(spec)
+    def survey(self, spec: RunSpec) -> Rule[RunVerdict | Suspect]:
+        """Perform a run with a fault, and decide its outcome unless it fails in a new way."""
+        run = yield from _fault_run(spec)
         symptom, injection = run.symptom, run.injection
         if injection is None or not _is_test(run):
             return _untested(run)
         if symptom is None:
             return RunVerdict("passed", passed=run)
         if (yield from self._finds_unrepeatable(spec, run)):
-            return (yield from self.verdict(spec))
-        return self._known(symptom) or (yield from self._confirm(spec, run, symptom, injection))
+            return (yield from self.survey(spec))
+        suspect = Suspect(spec, Evidence(run, injection, symptom, self._counts(symptom, [run])))
+        if suspect.group not in self._groups:
+            self._groups.add(suspect.group)
+            self._idle_runs.foresee(self._likely_idle(suspect))
+        return self._known(symptom) or suspect
+
+    def confirm(self, suspect: Suspect) -> Rule[RunVerdict | Suspect]:
+        """Decide the outcome of a suspect. It begins again if its first run was misleading."""
+        first, runs = suspect.evidence, [suspect.evidence.run]
+        if known := self._known(first.symptom):
+            return known
+        found = None if self._is_outdated(first.run) else (yield from self._repeat(suspect, runs))
+        if found is None or any(map(self._is_outdated, runs)):
+            return (yield from self.survey(replace(suspect.spec, hurries=False)))
+        if isinstance(found, RunVerdict):
+            return found
+        identity = found.symptom.identity if _has_moved(*runs[:2]) else suspect.group
+        if number := self._findings.get(identity):
+            return RunVerdict("failed", found.symptom.text, number)
+        number = self._findings[identity] = len(self._findings) + 1
+        return RunVerdict("failed", found.symptom.text, number, found)
+
+    def confirmation_s(self, suspect: Suspect) -> float:
+        """Estimate the time that one job needs to confirm a suspect."""
+        run = suspect.evidence.run
+        long_s = STEP_MS / 1e3 if run.was_hurried else self._extra_wait_s
+        return 3 * run.took_s + long_s + self._likely_idle(suspect).idle[1]
+
+    def early_idle(self, suspect: Suspect) -> RunSpec | None:
+        """Return the idle run that a suspect will probably need. `take_idle` takes its result."""
+        likely = self._likely_idle(suspect)
+        return None if self._idle_runs.covers(likely) else self._idle_runs.shared(likely)
+
+    def take_idle(self, spec: RunSpec, run: RunResult) -> None:
+        """Take the result of an idle run."""
+        self._idle_runs.take(spec, run)
+        self.count_clean(run)
 
     def _finds_unrepeatable(self, spec: RunSpec, run: RunResult) -> Rule[bool]:
         """Return whether a step whose retries have failed turns out to fail without a fault too."""
-        step = run.failed_retries[-1].step if run.failed_retries else None
-        if step is None or step in self._repeated:
+        if not run.failed_retries or run.failed_retries[-1].is_foreseen:
             return False
-        self._repeated.add(step)
-        twice = yield Needed(RunSpec(clean=spec.clean, last_step=step, repeats=True), run.symptom)
-        failures = () if twice.symptom else tuple(twice.failed_retries)
-        self._unrepeatable += failures
-        return bool(failures)
-
-    def _fault_run(self, spec: RunSpec, suspect: Symptom | None = None) -> Rule[RunResult]:
-        """Ask for a run, and again if it has neither tested nor shown anything."""
-        for _ in range(ATTEMPTS):
-            run = yield Needed(spec, suspect)
-            if _is_test(run):
-                self._with_fault.append(run.symptom)
-            if _is_test(run) or (run.symptom and run.symptom.kind != "unknown"):
-                break
-        return run
+        step = run.failed_retries[-1].step
+        if step not in self._repeated:
+            twice = yield Needed(RunSpec(clean=spec.clean, last_step=step, repeats=True))
+            self._repeated.add(step)
+            self.unrepeatable += () if twice.symptom else tuple(twice.failed_retries)
+        return any(each.step == step for each in self.unrepeatable)
 
     def _known(self, symptom: Symptom) -> RunVerdict | None:
         number = self._findings.get(symptom.identity)
         return RunVerdict("failed", symptom.text, number) if number else None
 
-    def _confirm(
-        self, spec: RunSpec, run: RunResult, first: Symptom, injection: Injection
-    ) -> Rule[RunVerdict]:
-        second = yield from self._fault_run(replace(spec, long_wait=True), first)
+    def _repeat(
+        self, suspect: Suspect, runs: list[RunResult]
+    ) -> Rule[RunVerdict | Evidence | None]:
+        """Add the other runs with the fault to `runs`. None = the survey ended a step too soon."""
+        spec, (run, injection, first, _) = replace(suspect.spec, confirms=True), suspect.evidence
+        second = yield from _fault_run(replace(spec, long_wait=True))
+        runs.append(second)
         symptom = second.symptom
         if _is_test(second) and not symptom and second.recovery_s > SHORT_WAIT_S:
-            return RunVerdict(
-                "passed", f"the recovery took {second.recovery_s:.0f} s", passed=second
-            )
-        if not (second.injection and symptom):
-            return self._flaky(first, run)
-        # Objects may go on changing during the long wait. That result is then the one to repeat.
-        has_moved = bool(run.mismatch and second.mismatch) and symptom.identity != first.identity
-        if has_moved:
+            note = f"the recovery took {second.recovery_s:.0f} s"
+            return RunVerdict("passed", note, passed=second)
+        if symptom and _has_moved(run, second):
             first = symptom
-        if not symptom.repeats(first):
-            return self._flaky(first, run)
+        if not (second.injection and symptom and symptom.repeats(first)):
+            return None if run.was_hurried else _flaky(first, runs)
         if known := self._known(first):
             return known
 
-        revoked = bool(second.leases.revoked)
+        revoked, has_moved = bool(second.leases.revoked), _has_moved(run, second)
         last_spec = replace(spec, long_wait=has_moved or revoked, revokes=not revoked)
-        third = yield from self._fault_run(last_spec, first)
+        third = yield from _fault_run(last_spec, alone=True)
+        runs.append(third)
         if not (third.injection and third.symptom and third.symptom.repeats(symptom)):
-            return self._flaky(first, second)
+            return _flaky(first, runs)
 
         lasted_s = max(each.lasted_s for each in (injection, second.injection, third.injection))
-        idle_spec, masked = (
-            self._idle_spec(spec, second, second.injection, lasted_s),
-            self._masked(second),
-        )
-        idle = yield from run_without_fault(idle_spec, first)
-        self.count_clean(idle)
-        if idle.symptom is not None:
-            text = f"{first.text}, but in a clean run that idles as long, {idle.symptom.text}"
+        idle = idle_like(spec, second, second.injection, lasted_s)
+        # Each idle run with a resync has lasted for a long wait. Objects that were already wrong
+        # after the short wait do not depend on its exact length.
+        least = idle if has_moved else replace(idle, idle=(idle.idle[0], lasted_s))
+        if not self._idle_runs.covers(least) and (failure := (yield from self._idle(idle))):
+            text = f"{first.text}, but in a clean run that idles as long, {failure.text}"
             return RunVerdict("flaky", text)
-        if idle_spec.resync and self._masked(second) > masked:  # time explains some differences
-            return (yield from self.verdict(spec))
-        number = self._findings[first.identity] = len(self._findings) + 1
-        evidence = Evidence(second, second.injection, symptom, self._counts(symptom))
-        return RunVerdict("failed", symptom.text, number, evidence)
+        return Evidence(second, second.injection, symptom, self._counts(symptom, runs))
 
-    def _idle_spec(
-        self, spec: RunSpec, run: RunResult, injection: Injection, idle_s: float
-    ) -> RunSpec:
-        """Return the clean run that idles like a failed one. Once for each step, it also waits as
-        long as that run has waited for its objects."""
-        if (mismatch := run.mismatch) and mismatch.step not in self._idled:
-            self._idled.add(mismatch.step)
-            idle = mismatch.step, idle_s + run.recovery_s + mismatch.waited_s
-            return RunSpec(clean=spec.clean, idle=idle, resync=True)
-        at_step = spec.planned.step if spec.planned else 0
-        step = at_step - 1 if at_step else run.step_at(injection.time_ms)
-        return RunSpec(clean=spec.clean, idle=(step, idle_s), idle_at_end_s=run.renewal_s)
+    def _idle(self, own: RunSpec) -> Rule[Symptom | None]:
+        """A run that idles longer, for other suspects, can confirm this one but not refute it."""
+        shared = self._idle_runs.shared(own)
+        for spec in [own] if shared == own else [shared, own]:
+            run = yield from run_without_fault(spec, alone=True)
+            self.take_idle(spec, run)
+            if run.symptom is None:
+                break
+        return run.symptom
 
-    def _masked(self, run: RunResult) -> int:
-        return self._count_masked(run.mismatch) if run.mismatch else 0
+    def _likely_idle(self, suspect: Suspect) -> RunSpec:
+        run, injection = suspect.evidence.run, suspect.evidence.injection
+        extra_s = self._extra_wait_s if run.mismatch else 0.0
+        return idle_like(suspect.spec, run, injection, injection.lasted_s + extra_s)
 
-    def _counts(self, symptom: Symptom) -> RunCounts:
+    def _is_outdated(self, run: RunResult) -> bool:
+        """Whether an idle run has since shown that time explains some of a run's differences."""
+        return run.mismatch is not None and self._count_masked(run.mismatch) > run.mismatch.masked
+
+    def _counts(self, symptom: Symptom, failed: Sequence[RunResult]) -> RunCounts:
         return RunCounts(
-            failed_runs=sum(each is not None for each in self._with_fault),
-            fault_runs=len(self._with_fault),
+            failed_runs=len(failed),
+            fault_runs=len(failed),
             failed_clean_runs=_count_equal(symptom, self._without_fault),
             clean_runs=len(self._without_fault),
         )
-
-    def _flaky(self, symptom: Symptom, run: RunResult) -> RunVerdict:
-        runs = f"{_count_equal(symptom, self._with_fault)} of {len(self._with_fault)} runs"
-        after = f", after {run.leases.revoked[0]}" if run.leases.revoked else ""
-        return RunVerdict("flaky", f"{symptom.text} in {runs}{after}: {_last_line(symptom)}")
 
 
 def search_outcome(verdicts: Mapping[str, RunVerdict], *, is_selected: bool) -> SearchOutcome:
@@ -244,6 +277,29 @@ def search_outcome(verdicts: Mapping[str, RunVerdict], *, is_selected: bool) -> 
         or "make the runs independent: keep files in $TMPDIR, or reset them in 'always'",
         [verdicts[name].note],
     )
+
+
+def _fault_run(spec: RunSpec, *, alone: bool = False) -> Rule[RunResult]:
+    """Ask for a run, and again if it has neither tested nor shown anything."""
+    for _ in range(ATTEMPTS):
+        run = yield Needed(spec, alone)
+        if _is_test(run) or (run.symptom and run.symptom.kind != "unknown"):
+            break
+    return run
+
+
+def _has_moved(first: RunResult, second: RunResult) -> bool:
+    """Objects may go on changing during the long wait. That result is then the one to repeat."""
+    symptoms = {each.symptom.identity for each in (first, second) if each.symptom and each.mismatch}
+    return len(symptoms) > 1
+
+
+def _flaky(symptom: Symptom, runs: Sequence[RunResult]) -> RunVerdict:
+    """The last of the runs has disagreed."""
+    tests, revoked = [it.symptom for it in runs if _is_test(it)], runs[-2].leases.revoked
+    counts = f"{_count_equal(symptom, tests)} of {len(tests)} runs"
+    after = f", after {revoked[0]}" if revoked else ""
+    return RunVerdict("flaky", f"{symptom.text} in {counts}{after}: {_last_line(symptom)}")
 
 
 def _is_test(run: RunResult) -> bool:

@@ -42,7 +42,8 @@ class Notes:
         """An example of undecoded traffic for each replica and verb."""
         self._retries = defaultdict[object, list[tuple[str, Retry]]](list)
         """Equal failures of a step that then passed, each with its run."""
-        self._unrepeatable: list[FailedRetry] = []
+        self._unrepeatable: dict[int, FailedRetry] = {}
+        self._disturbed: list[tuple[PlannedRun, str]] = []
         self._slow = set[str]()
         """The replicas whose start was longer than the first clean run had waited."""
         self._silent = defaultdict[str, list[str]](list)
@@ -95,12 +96,16 @@ class Notes:
         for name, length_ms in run.two_leaders_ms.items():
             self._two_leaders[name].append((length_ms, str(planned)))
 
+    def take_disturbed(self, planned: PlannedRun, failure: str) -> None:
+        """Take a run that has failed beside other runs, and has passed alone."""
+        self._disturbed.append((planned, failure))
+
     def take(self, spec: RunSpec, run: RunResult) -> None:
         """Take any run. Of those with the same fault, the first one counts."""
         planned = spec.planned
         self._slow.update(run.longer_starts)
         if spec.repeats and not run.symptom:
-            self._unrepeatable += run.failed_retries
+            self._unrepeatable |= {each.step: each for each in run.failed_retries}
         unread = [each for each in run.records if each.undecoded or each.verb == DROPPED]
         for record in unread if planned else (*unread, *unreadable_connections(run.records)):
             self._unread.setdefault((record.service, record.verb), record)
@@ -158,7 +163,7 @@ class Notes:
 
     def _of_unrepeatable(self) -> Iterator[str]:
         hide = program_variables(self._scenario.drill)
-        for step, output in ((it.step, hide(it.output)) for it in self._unrepeatable):
+        for step, output in ((it.step, hide(it.output)) for it in self._unrepeatable.values()):
             yield (
                 f"{self._scenario.title_of(step)} cannot be repeated even without a fault"
                 f" ({output.splitlines()[-1]}), so an equal failure is not a finding;"
@@ -207,6 +212,9 @@ class Notes:
             )
 
     def _of_runs(self) -> Iterator[str]:
+        yield from first_few(
+            [f"'{run}' passed alone, but beside other runs {text}" for run, text in self._disturbed]
+        )
         for name, runs in self._exits.items():
             yield (
                 f"{name} exited on its own and was restarted in {counted(len(runs), 'run')},"

@@ -18,7 +18,7 @@ from conclave.tools.explore.plan.coverage import LeftOut
 from conclave.tools.explore.result import Retry, SymptomKind
 
 SCHEMA: Final = "conclave/explore.v1"
-RunOutcome: TypeAlias = Literal["passed", "failed", "flaky", "not-reached", "left"]
+RunOutcome: TypeAlias = Literal["passed", "failed", "flaky", "not-reached", "left", "suspect"]
 SearchOutcome: TypeAlias = Literal["passed", "found", "inconclusive", "listed", "interrupted"]
 EXIT_CODES: Final[dict[SearchOutcome, int]] = {
     "passed": 0,
@@ -38,10 +38,11 @@ class RunRow(msgspec.Struct, frozen=True, kw_only=True):
     point: Point
     outcome: RunOutcome = "left"
     """`failed`: it shows a finding. `flaky`: it has failed, and that was not confirmed.
-    `not-reached`: the fault was not injected at its point. `left`: it was not run."""
+    `not-reached`: the fault was not injected at its point. `left`: it was not run.
+    `suspect`: it has failed, and the search was interrupted before the confirmation."""
     note: str = ""
-    """Why it has this outcome; may be empty if it has passed. If it is flaky, a second line has
-    the command that repeats it."""
+    """Why it has this outcome; may be empty if it has passed. If it is flaky or a suspect, a
+    second line has the command that repeats it."""
     finding: int = 0
     """The number of its finding; 0 = none."""
     duration_ms: float = 0.0
@@ -147,6 +148,10 @@ class SearchReport(msgspec.Struct, frozen=True, kw_only=True):
     """On Kubernetes: what is not compared, because it differs between the clean runs."""
     notes: tuple[str, ...] = ()
     """What was not tested, and what else the user should know."""
+    jobs: int = 1
+    """How many jobs have performed its runs."""
+    jobs_saving_ms: float = 0.0
+    """Without the setting `jobs`: an estimate of the time that `auto` would save."""
 
     def count(self, outcome: RunOutcome) -> int:
         """Return the number of runs with an outcome."""

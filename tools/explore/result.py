@@ -98,6 +98,8 @@ class Mismatch(NamedTuple):
     step: int
     differences: tuple[Difference, ...]
     waited_s: float
+    masked: int = 0
+    """How many of the differences were in fields with a learned mask at that time."""
 
 
 class StepBegin(NamedTuple):
@@ -131,6 +133,8 @@ class FailedRetry(NamedTuple):
     signs: frozenset[str]
     """Its output, each word of that, and the services' requests during the attempt. A clean run
     keeps those that all its attempts have, so random words and polls do not count."""
+    is_foreseen: bool = False
+    """The run knew that this step cannot be repeated."""
 
     def is_among(self, usual: Iterable[FailedRetry]) -> bool:
         """Whether the step fails in this way without a fault too."""
@@ -156,6 +160,11 @@ class RunResult:
     symptom: Symptom | None = None
     """None = it has passed, or its fault was not injected."""
     injection: Injection | None = None
+    took_s: float = 0.0
+    was_hurried: bool = False
+    """A step was given up before its timeout (`RunSpec.hurries`)."""
+    held: set[str] = field(default_factory=set)
+    """Of a run in lockstep: the services' ports and files that another run could use too."""
     steps: list[StepBegin] = field(default_factory=list)
     steps_s: float = 0.0
     """The duration of the steps, without the waits between them."""

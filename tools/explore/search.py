@@ -1,8 +1,8 @@
-"""The loop of a search: it performs the runs that `plan/` and `confirm` ask for, and keeps the
-report up to date.
+"""A search from its first run to its report.
 
 Three runs without a fault show the program's requests. The search then performs one run for each
-fault at each request, and repeats those that fail.
+fault at each request, and repeats those that fail. `schedule` orders these runs, and `jobs/`
+performs them.
 """
 
 from __future__ import annotations
@@ -21,7 +21,6 @@ from conclave.cluster.host.event import rfc3339
 from conclave.tools.drill.run.secret import program_variables, trace_variables
 from conclave.tools.explore.baseline import first_runs
 from conclave.tools.explore.confirm import (
-    Evidence,
     Inconclusive,
     Rule,
     Rules,
@@ -29,24 +28,31 @@ from conclave.tools.explore.confirm import (
     run_without_fault,
     search_outcome,
 )
-from conclave.tools.explore.finding import Explanation, hidden_texts
+from conclave.tools.explore.finding import hidden_texts
+from conclave.tools.explore.jobs.capacity import Capacity
+from conclave.tools.explore.jobs.dispatch import Dispatcher
+from conclave.tools.explore.jobs.pool import Perform, Pool
+from conclave.tools.explore.jobs.trial import Trial
+from conclave.tools.explore.machine import Machine
 from conclave.tools.explore.notes import Notes
 from conclave.tools.explore.plan.choice import Choice, choose_runs
 from conclave.tools.explore.plan.coverage import requests_of
 from conclave.tools.explore.plan.planned_run import PlannedRun
 from conclave.tools.explore.plan.points import Points, SeenPoint, find_points, occurrences
+from conclave.tools.explore.records import CHANGES
 from conclave.tools.explore.report import (
     EXIT_CODES,
-    Finding,
-    RunRow,
     SearchOutcome,
     SearchReport,
 )
 from conclave.tools.explore.result import RunResult, Symptom
 from conclave.tools.explore.run.backend import Backend
 from conclave.tools.explore.run.run import perform_run
+from conclave.tools.explore.schedule import Order, Schedule
 from conclave.tools.explore.spec import RunSpec
 from conclave.tools.explore.start import common_starts
+from conclave.tools.explore.tally import Listener, Tally
+from conclave.tools.explore.waits import SHORT_WAIT_S
 
 CLEAN_RUNS: Final = 3
 CLEAN_HINT: Final = "make the scenario pass without a fault"
@@ -56,19 +62,6 @@ READY_HINT: Final = (
     " in a file, --ready-timeout, or ready_timeout in pytest"
 )
 Some = TypeVar("Some")
-
-
-class Listener:
-    """Follows a search. This class ignores all."""
-
-    def running(self, done: int, total: int | None, text: str) -> None:
-        """A run begins. `done` and `total` count planned runs; None = not known yet."""
-
-    def planned(self, report: SearchReport) -> None:
-        """The clean runs have passed, and the report lists the runs."""
-
-    def found(self, finding: Finding) -> None:
-        """A failure is confirmed."""
 
 
 class Search:
@@ -88,24 +81,24 @@ class Search:
         choice: Choice,
         command_for: Callable[[str], str],
         listener: Listener | None = None,
-        perform: Callable[[Backend, RunSpec], RunResult] = perform_run,
+        perform: Perform = perform_run,
     ) -> None:
         self._scenario = scenario = backend.scenario
         choice.require_support(scenario.server)
         self._backend = backend
-        self._perform = perform
         self._choice = choice
-        self._command_for = command_for
         self._listener = listener or Listener()
         self._hide = program_variables(scenario.drill)
         self._began_s = time.monotonic()
         self._clean = RunResult()
         self._points = Points()
-        self._rows: list[RunRow] = []
-        self._findings: dict[int, Finding] = {}
         self._notes = Notes(backend, choice)
-        self._rules = Rules(backend.count_masked)
-        self._place = 0
+        self._tally = Tally(scenario, self._notes, command_for, self._listener)
+        extra_wait_s = 0.0 if scenario.recovery_s else scenario.server.long_wait_s - SHORT_WAIT_S
+        self._rules = Rules(backend.count_masked, extra_wait_s)
+        self._pool = Pool(backend, perform, Machine())
+        self._capacity = Capacity(self._pool.machine, scenario.server, scenario.drill.jobs or "1")
+        self._dispatcher = Dispatcher(self._pool, self._capacity, self._notes)
         self._head = SearchReport(
             name=scenario.drill.name,
             engine=backend.config.engine,
@@ -118,8 +111,9 @@ class Search:
         return replace(
             self._head,
             duration_ms=round(1e3 * (time.monotonic() - self._began_s)),
-            runs=tuple(self._rows),
-            findings=tuple(self._findings.values()),
+            runs=tuple(self._tally.rows),
+            findings=self._tally.findings,
+            jobs=max(1, len(self._dispatcher.used)),
             masks=tuple(hidden_texts(each, self._hide) for each in self._backend.masks),
             notes=tuple(self._notes.texts(self._clean)),
         )
@@ -128,7 +122,8 @@ class Search:
         """Perform the search, and return its report.
 
         Args:
-            for_s: begin no run after this time, except the first one.
+            for_s: the time in which the search should end. It performs the first run, and
+                confirms its suspects, in any case.
             only_list: perform only the clean runs.
 
         Raises:
@@ -136,15 +131,13 @@ class Search:
         """
         if only_list and for_s < inf:
             self._notes.add("--for has no effect with --list")
-        verdicts = dict[str, RunVerdict]()
+        if only_list or self._backend.jobs_obstacle:
+            self._dispatcher.use_one_job(self._backend.jobs_obstacle)
         try:
-            with closing(self._backend):
+            with closing(self._pool):
                 runs = self._plan()
                 self._listener.planned(self.report)
-                for self._place, planned in enumerate([] if only_list else runs):
-                    if self._place and time.monotonic() - self._began_s > for_s:
-                        break
-                    verdicts[str(planned)] = self._try(planned)
+                verdicts = {} if only_list else self._try_all(runs, self._began_s + for_s)
             is_selected = bool(self._choice.only)
             self._end("listed" if only_list else search_outcome(verdicts, is_selected=is_selected))
         except Inconclusive as error:
@@ -187,7 +180,7 @@ class Search:
         if not points:
             raise Inconclusive(f"{unseen} in all clean runs", hint)
         chosen = choose_runs(self._scenario, clean, points, self._choice)
-        self._rows = [RunRow(name=str(each), fault=each.fault, point=each.point) for each in chosen]
+        self._tally.take_plan(clean, self._points, chosen)
         for planned in chosen if self._choice.only else ():
             self._require_point(planned, runs, points)
         self._notes.take_plan(self._points, chosen)
@@ -239,9 +232,9 @@ class Search:
             exists = max(counts) >= point.occurrence
         if not exists:
             similar = get_close_matches(str(point), [str(each.point) for each in points], n=3)
-            self._rows = [
+            self._tally.rows = [
                 replace(row, outcome="not-reached") if row.point == point else row
-                for row in self._rows
+                for row in self._tally.rows
             ]
             raise Inconclusive(
                 f"the clean runs have no point '{point}'",
@@ -249,64 +242,42 @@ class Search:
                 [f"a similar point: {each}" for each in similar],
             )
 
-    # The runs with a fault.
-
-    def _follow(self, rule: Rule[Some], text: str, total: int | None = None) -> Some:
-        """Perform the runs that a rule asks for, and return its decision."""
+    def _follow(self, rule: Rule[Some], title: str) -> Some:
+        """Perform the clean runs that a rule asks for, and return its decision."""
         needed = next(rule)
         while True:
-            title = text
-            if needed.suspect is not None:
-                note = f"{needed.suspect.text}, and the search ended before confirming it"
-                self._set_row(RunVerdict("flaky", note))
-                title = (
-                    f"confirming {text}"
-                    if needed.spec.planned
-                    else f"confirming {text}: a clean run"
-                )
-            self._listener.running(self._place, total, title)
-            run = self._perform(self._backend, needed.spec)
-            self._notes.take(needed.spec, run)
+            self._listener.running(0, None, title)
+            run = self._dispatcher.perform_clean(needed.spec, prepares=not self._choice.only)
             try:
                 needed = rule.send(run)
             except StopIteration as end:
                 return cast("Some", end.value)
 
-    def _try(self, planned: PlannedRun) -> RunVerdict:
-        began_s = time.monotonic()
-        spec = RunSpec(clean=self._clean, planned=planned, match=self._points.match(planned.point))
-        verdict = self._follow(self._rules.verdict(spec), str(planned), len(self._rows))
-        self._set_row(verdict, duration_ms=round(1e3 * (time.monotonic() - began_s)))
-        if verdict.passed is not None:
-            self._notes.take_passed(planned, verdict.passed)
-            self._set_row(
-                verdict,
-                retries=tuple(hidden_texts(it, self._hide) for it in verdict.passed.retries),
-            )
-        elif verdict.evidence is not None:
-            self._add_finding(planned, verdict.finding, verdict.evidence)
-        elif known := self._findings.get(verdict.finding):
-            self._findings[known.number] = replace(known, also=(*known.also, str(planned)))
-        return verdict._replace(evidence=None, passed=None)  # the traces need much memory
+    # The runs with a fault.
 
-    def _add_finding(self, planned: PlannedRun, number: int, evidence: Evidence) -> None:
-        explanation = Explanation(
-            self._scenario,
-            planned,
-            evidence.run,
-            evidence.injection,
-            self._clean,
-            self._points.write_at(planned.point),
-        )
-        self._findings[number] = explanation.finding(
-            number, evidence.symptom, evidence.counts, self._command_for(str(planned))
-        )
-        self._listener.found(self._findings[number])
+    def _try_all(self, runs: Sequence[PlannedRun], end_s: float) -> dict[str, RunVerdict]:
+        """Return the verdicts of the runs that were performed, by name."""
+        clean, points, began_s = self._clean, self._points, time.monotonic()
+        specs = [RunSpec(clean=clean, planned=it, match=points.match(it.point)) for it in runs]
+        writes = [each.point for each in points.seen if each.point.verb in CHANGES]
+        trial = Trial(self._pool, clean, writes)
+        is_parallel = self._can_use_jobs(trial, len(runs))
+        schedule = Schedule(self._rules, specs, self._tally.take, is_parallel=is_parallel)
 
-    def _set_row(self, verdict: RunVerdict, **more: Any) -> None:
-        row, note = self._rows[self._place], self._hide(verdict.note)
-        if verdict.outcome == "flaky":
-            note += f"\n{self._command_for(row.name)}"
-        self._rows[self._place] = replace(
-            row, outcome=verdict.outcome, note=note, finding=verdict.finding, **more
-        )
+        def announce(order: Order) -> None:
+            done = sum(each.verdict is not None for each in schedule.tasks)
+            self._listener.running(done, len(runs), order.title)
+
+        self._dispatcher.perform_all(schedule, trial, end_s, announce)
+        if runs and not (self._scenario.drill.jobs or self._backend.jobs_obstacle):
+            longest_s = max(each.spent_s for each in schedule.tasks)
+            saving_s = self._capacity.saving_s(time.monotonic() - began_s, longest_s)
+            self._head = replace(self._head, jobs_saving_ms=round(1e3 * saving_s))
+        return {str(each.spec.planned): each.verdict for each in schedule.tasks if each.verdict}
+
+    def _can_use_jobs(self, trial: Trial, runs: int) -> bool:
+        if min(runs, self._capacity.jobs_max) <= 1:
+            self._dispatcher.use_one_job()
+            return False
+        self._listener.running(0, runs, "two clean runs side by side")
+        return self._dispatcher.try_jobs(trial)

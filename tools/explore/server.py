@@ -38,6 +38,9 @@ class Server:
     """Whether its clients react to events by writing objects, which a search compares."""
     long_wait_s: float
     stop_ms: int
+    start_s: float
+    job_bytes: int
+    """The time and the memory that one more job needs, roughly."""
 
 
 ETCD: Final = Server(
@@ -51,6 +54,8 @@ ETCD: Final = Server(
     has_controllers=False,
     long_wait_s=LONG_WAIT_S,
     stop_ms=STOP_MS,
+    start_s=0.0,
+    job_bytes=150 << 20,
 )
 API_SERVER: Final = Server(
     name="Kubernetes",
@@ -62,4 +67,6 @@ API_SERVER: Final = Server(
     has_controllers=True,
     long_wait_s=CONTROLLER_LONG_WAIT_S,
     stop_ms=CONTROLLER_STOP_MS,
+    start_s=20.0,
+    job_bytes=700 << 20,
 )

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from math import inf
+from typing import Literal
 
 from conclave.tools.explore.doubt import Doubt
 from conclave.tools.explore.plan.planned_run import PlannedRun
@@ -24,6 +25,13 @@ class RunSpec:
     match: WriteMatch | None = None
     """How to find the planned write; None = the number of the point decides."""
     long_wait: bool = False
+    hurries: bool = True
+    """Without the long wait, a step hangs if it takes much longer than in a clean run."""
+    confirms: bool = False
+    """The time that the services lose on an overloaded machine counts toward no limit."""
+    objects: Literal["learn", "compare", "adopt"] = "learn"
+    """What a clean run does if its objects differ: it learns masks, it fails, or it takes the
+    fields' values as those of its job, such as a port or a certificate."""
     revokes: bool = True
     """Whether the run may revoke the long lease of a dead process."""
     idle: tuple[int, float] = (0, 0.0)

@@ -16,6 +16,24 @@ LONG_WAIT_S: Final = 30.0
 """Longer than the usual backoff of an etcd client."""
 CONTROLLER_LONG_WAIT_S: Final = 70.0
 """kopf repeats a failed handler after 60 s."""
+STEP_SLOWDOWN: Final = 3.0
+"""Besides the short wait, a step may take this many times as long as in a clean run."""
+IDLE_MARGIN_S: Final = 0.5
+"""An idle run that serves several runs lasts this much longer than the first of them needs."""
+
+# Jobs and load.
+
+CALM_S: Final = 30.0
+"""The last run of a confirmation waits this long for the end of an overload."""
+STARVED_MAX_S: Final = 60.0
+"""An overload extends a limit by at most this time."""
+LOAD_S: Final = 0.5
+TREND_S: Final = 3.0
+"""The load of the last moment decides about another run, and the trend about another server."""
+STAGGER_S: Final = 0.5
+"""One run per CPU begins within this time, because its load shows only later."""
+LOCKSTEP_S: Final = 300.0
+"""A clean run waits this long for another job, whose `setup` may build the program."""
 
 # Faults.
 
@@ -118,6 +136,8 @@ CLEAN_S: Final = 30.0
 
 POLL_S: Final = 0.05
 """For leaders and leases, which each cost a request."""
+JOBS_POLL_S: Final = 0.1
+"""For the load of the machine."""
 FUNCTION_POLL_S: Final = 0.1
 SERVICE_POLL_MS: Final = 100
 """Both only check a time limit. Success ends these waits at once."""

@@ -52,6 +52,7 @@ class PytestCluster(DrillCluster):
         only: str | Iterable[str] = (),
         faults: str | Iterable[str] = (),
         timeout: Duration | None = None,
+        jobs: int | str | None = None,
         **service_keys: Any,
     ) -> SearchReport:
         """Run a scenario with one fault at each request of a program, like `conclave explore`. A
@@ -74,6 +75,8 @@ class PytestCluster(DrillCluster):
             only: the names of runs, as a finding prints them.
             faults: the names of faults. Default: all.
             timeout: of the scenario, of `expect`, and of a program that exits.
+            jobs: how many runs are performed side by side, or "auto". The functions are then
+                called from several threads, each with its own cluster. Default: 1.
             service_keys: as for `service`, such as `ready`, `env`, `replicas` and `leads`.
 
         Raises:
@@ -93,7 +96,7 @@ class PytestCluster(DrillCluster):
             allow_failure=allow_failure,
             timeout=timeout,
         )
-        report = explore.search(planned, choice, fail_on)
+        report = explore.search(planned.with_jobs(jobs), choice, fail_on)
         explore.require_pass(report)
         return report
 

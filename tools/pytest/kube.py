@@ -44,6 +44,7 @@ class PytestKube(KubeControlPlane[Some]):
         faults: str | Iterable[str] = (),
         timeout: Duration | None = None,
         recovery: Duration | None = None,
+        jobs: int | str | None = None,
         **service_keys: Any,
     ) -> SearchReport:
         """Run steps with one fault at each request of a controller, like `conclave explore`. After
@@ -69,6 +70,8 @@ class PytestKube(KubeControlPlane[Some]):
             timeout: of each step, and of a program that exits.
             recovery: the time for the objects to become right after the fault. Default: 10 s, and
                 70 s before a failure counts.
+            jobs: how many runs are performed side by side, or "auto". Each further job starts
+                a new control plane, so all steps must be commands. Default: 1.
             service_keys: as for `Cluster.service`, such as `ready`, `env` and `replicas`.
 
         Raises:
@@ -89,7 +92,7 @@ class PytestKube(KubeControlPlane[Some]):
             timeout=timeout,
             recovery=recovery,
         )
-        report = explore.search(planned, choice, fail_on, self)
+        report = explore.search(planned.with_jobs(jobs), choice, fail_on, self)
         explore.require_pass(report)
         return report
 

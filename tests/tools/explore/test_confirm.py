@@ -4,11 +4,12 @@ from dataclasses import replace
 
 import pytest
 
-from conclave.tools.explore.confirm import Inconclusive, Rules, RunCounts, search_outcome
+from conclave.tools.explore.confirm import Inconclusive, Rules, RunCounts, Suspect, search_outcome
 from conclave.tools.explore.objects.compare import Difference
 from conclave.tools.explore.plan.planned_run import PlannedRun, read_name
 from conclave.tools.explore.result import FailedRetry, Injection, LongLeases, Mismatch, Symptom
 from conclave.tools.explore.spec import RunSpec
+from conclave.tools.explore.waits import IDLE_MARGIN_S
 from tests.tools.explore.recorded import run_of
 
 SPEC = RunSpec(clean=run_of([]), planned=PlannedRun(*read_name("lost at app put a")))
@@ -36,6 +37,7 @@ RESULTS = {
     "expect-2": run_of([], injection=INJECTED, symptom=Symptom("fails", "2", ("expect: a",))),
     "expect-4": run_of([], injection=INJECTED, symptom=Symptom("fails", "4", ("expect: a",))),
     "hangs": run_of([], injection=INJECTED, symptom=HANGS),
+    "hurried": run_of([], injection=INJECTED, symptom=HANGS, was_hurried=True),
     "unknown": run_of([], injection=INJECTED, symptom=UNKNOWN),
     "other-write": run_of([], injection=replace(INJECTED, missed="it hit another write")),
     "wrong-a": wrong_objects("a"),
@@ -45,6 +47,13 @@ RESULTS = {
     "no-fault-revoked": run_of([], symptom=FAILS, leases=REVOKED),
 }
 CONFIRMED = "fails fails fails no-fault"
+
+
+def decide(rules):
+    found = yield from rules.survey(SPEC)
+    while isinstance(found, Suspect):
+        found = yield from rules.confirm(found)
+    return found
 
 
 def play(rule, script):
@@ -57,11 +66,11 @@ def play(rule, script):
 
 
 def verdict_of(script, rules=None):
-    return play((rules or Rules(lambda _: 0)).verdict(SPEC), script)[0]
+    return play(decide(rules or Rules(lambda _: 0)), script)[0]
 
 
 def asked_in(script):
-    return play(Rules(lambda _: 0).verdict(SPEC), script)[1]
+    return play(decide(Rules(lambda _: 0)), script)[1]
 
 
 @pytest.mark.parametrize(
@@ -84,6 +93,11 @@ def asked_in(script):
         ("fails no-fault fails unknown fails no-fault", "failed", "step 1 fails"),
         ("fails fails fails no-fault-revoked no-fault", "failed", "step 1 fails"),
         ("wrong-a wrong-b wrong-b no-fault", "failed", "Secret a has a wrong b"),
+        ("fails fails fails no-fault-fails no-fault", "failed", "step 1 fails"),
+        ("hurried hangs hurried no-fault", "failed", "step 1 hangs"),
+        ("hurried recovers-late", "passed", "the recovery took 25 s"),
+        ("hurried passes passes", "passed", ""),
+        (f"hurried fails {CONFIRMED}", "failed", "step 1 fails"),
         ("fails passes", "flaky", "step 1 fails in 1 of 2 runs: total 90"),
         ("fails hangs", "flaky", "step 1 fails in 1 of 2 runs: total 90"),
         ("fails no-fault no-fault", "flaky", "step 1 fails in 1 of 1 runs: total 90"),
@@ -94,7 +108,7 @@ def asked_in(script):
             "step 1 fails in 2 of 3 runs, after conclave revoked the lease of a: total 90",
         ),
         (
-            "fails fails fails no-fault-fails",
+            "fails fails fails no-fault-fails no-fault-fails",
             "flaky",
             "step 1 fails, but in a clean run that idles as long, step 1 fails",
         ),
@@ -109,16 +123,19 @@ def test_results_decide_the_outcome_of_a_run(script, outcome, note):
 
 
 def test_confirmation_waits_long_once_and_idles_as_long_as_the_fault():
-    idle = RunSpec(clean=SPEC.clean, idle=(1, INJECTED.lasted_s))
+    idle = RunSpec(clean=SPEC.clean, idle=(1, INJECTED.lasted_s + IDLE_MARGIN_S))
+    again = replace(SPEC, confirms=True)
 
-    assert asked_in(CONFIRMED) == [SPEC, replace(SPEC, long_wait=True), SPEC, idle]
+    assert asked_in(CONFIRMED) == [SPEC, replace(again, long_wait=True), again, idle]
 
 
 def test_clean_run_repeats_a_step_whose_retries_fail_and_later_runs_know_the_result():
-    assert asked_in("retries-fail unrepeatable passes")[1:] == [
-        RunSpec(clean=SPEC.clean, last_step=1, repeats=True),
-        replace(SPEC, unrepeatable=(EXISTS,)),
-    ]
+    rules = Rules(lambda _: 0)
+
+    asked = play(decide(rules), "retries-fail unrepeatable passes")[1]
+
+    assert asked[1] == RunSpec(clean=SPEC.clean, last_step=1, repeats=True)
+    assert rules.unrepeatable == (EXISTS,)
 
 
 def test_failure_after_a_revocation_has_to_recur_without_one():
@@ -130,7 +147,7 @@ def test_failure_after_a_revocation_has_to_recur_without_one():
 def test_clean_run_idles_as_long_as_the_failure_has_waited_for_objects():
     idle = asked_in("wrong-a wrong-a wrong-a no-fault")[-1]
 
-    assert (idle.idle, idle.resync) == ((1, 72), True)
+    assert (idle.idle, idle.resync) == ((1, 72 + IDLE_MARGIN_S), True)
 
 
 def test_run_begins_again_if_the_idle_run_has_taught_a_mask():
@@ -144,7 +161,7 @@ def test_run_begins_again_if_the_idle_run_has_taught_a_mask():
 def test_later_run_with_the_same_symptom_joins_the_finding_without_repetitions():
     rules = Rules(lambda _: 0)
 
-    found = [verdict_of(each, rules) for each in (CONFIRMED, "fails", "hangs hangs hangs no-fault")]
+    found = [verdict_of(each, rules) for each in (CONFIRMED, "fails", "hangs hangs hangs")]
 
     assert [(it.finding, bool(it.evidence)) for it in found] == [(1, True), (1, False), (2, True)]
 
@@ -152,11 +169,11 @@ def test_later_run_with_the_same_symptom_joins_the_finding_without_repetitions()
 def test_evidence_is_counted_from_the_runs():
     rules = Rules(lambda _: 0)
     rules.count_clean(RESULTS["no-fault"])
-    verdict_of("fails fails fails no-fault-fails", rules)
+    verdict_of("fails fails fails no-fault-fails no-fault-fails", rules)
 
     counts = verdict_of(f"no-fault {CONFIRMED}", rules).evidence.counts
 
-    assert counts == RunCounts(failed_runs=3, fault_runs=3, failed_clean_runs=1, clean_runs=3)
+    assert counts == RunCounts(failed_runs=3, fault_runs=3, failed_clean_runs=2, clean_runs=4)
 
 
 @pytest.mark.parametrize(

@@ -22,7 +22,7 @@ def search_of(tmp_path):
     def create(choice=LOST, *, text=APP, clean=(), runs_max=100, **with_fault):
         left = [None] * runs_max
 
-        def perform(_, spec):
+        def perform(_backend, spec, _control):
             if not left:
                 raise KeyboardInterrupt
             left.pop()
@@ -79,15 +79,15 @@ def test_runs_after_the_time_limit_are_not_started(search_of):
     assert ([row.outcome for row in report.runs], report.exit_code) == (["passed", "left"], 0)
 
 
-@pytest.mark.parametrize(("runs_max", "first", "findings"), [(5, "flaky", 0), (7, "failed", 1)])
-def test_interrupted_search_keeps_what_it_has_found(search_of, runs_max, first, findings):
+@pytest.mark.parametrize(("runs_max", "outcomes"), [(4, "suspect left"), (6, "suspect suspect")])
+def test_interrupted_search_lists_its_suspects(search_of, runs_max, outcomes):
     search = search_of(Choice(faults=["lost", "delay"]), runs_max=runs_max, symptom=FAILS)
 
     with pytest.raises(KeyboardInterrupt):
         search.run()
 
-    assert [row.outcome for row in search.report.runs] == [first, "left"]
-    assert (search.report.exit_code, len(search.report.findings)) == (130, findings)
+    assert [row.outcome for row in search.report.runs] == outcomes.split()
+    assert (search.report.exit_code, len(search.report.findings)) == (130, 0)
 
 
 @pytest.mark.parametrize(

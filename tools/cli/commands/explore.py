@@ -120,7 +120,18 @@ def complete_faults(
     help="Perform only this run from --list, such as 'lost at app txn lock/*'. Omit 'lost at' to "
     "inject every fault at that request. Repeatable.",
 )
-@click.option("--for", "period", type=duration, help="Stop starting new runs after this duration.")
+@click.option(
+    "--for",
+    "period",
+    type=duration,
+    help="Plan the search to end within this duration. It still confirms each suspect.",
+)
+@click.option(
+    "--jobs",
+    metavar="N|auto",
+    help="Perform up to N runs side by side, each with its own cluster, ports and $TMPDIR. 'auto' "
+    "follows free CPU and memory.  [default: 'jobs' in FILE, or 1]",
+)
 @click.option(
     "--shard",
     metavar="K/N",

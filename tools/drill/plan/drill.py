@@ -169,6 +169,9 @@ class Drill(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     fail_on: tuple[str, ...] = ()
     """Texts that show a wrong result. A step that fails with one of them in its output fails the
     run, and is not retried. Only `conclave explore` uses this key."""
+    jobs: str = ""
+    """Number of runs that a search performs side by side, or `auto`. Default: 1. Only
+    `conclave explore` uses this key."""
     budget: Budget = Budget()
     """Limits on the drill's impact."""
     abort: Abort = Abort()

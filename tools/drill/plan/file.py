@@ -24,6 +24,7 @@ import yaml
 from conclave.cluster.model.file_mistake import FileKind, Problem, real_cause
 from conclave.tools.drill.errors import BadDrill
 from conclave.tools.drill.plan.drill import Drill, KubernetesPlan
+from conclave.tools.drill.plan.jobs import read_jobs
 from conclave.tools.drill.plan.notation import (
     DURATION,
     fields_of,
@@ -172,6 +173,8 @@ def read_drill(
 def _reader(key: str, field: msgspec.structs.FieldInfo) -> Callable[[YamlValue], Any]:
     if key == "setup":
         return _setup
+    if key == "jobs":
+        return partial(_parse, read=read_jobs)
     return read_steps if key in STEP_LISTS else partial(read_field, field)
 
 

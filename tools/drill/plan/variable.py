@@ -127,6 +127,24 @@ def _texts(value: object, without: type | tuple[type, ...]) -> Iterator[FilledTe
             yield from _texts(each, without)
 
 
+def refilled(value: Any, changes: Mapping[str, str]) -> Any:
+    """Return a drill, or a part of it, with new values of variables instead of the old ones. The
+    old ones must not occur by chance."""
+    if isinstance(value, FilledText):
+        text = refilled(str(value), changes)
+        return filled(text, value.written, refilled(value.variables, changes))
+    if isinstance(value, str):
+        for old, new in changes.items():
+            value = value.replace(old, new) if old in value else value
+    elif isinstance(value, msgspec.Struct):
+        return msgspec.structs.replace(value, **refilled(msgspec.structs.asdict(value), changes))
+    elif isinstance(value, Mapping):
+        return {key: refilled(each, changes) for key, each in value.items()}
+    elif type(value) in (tuple, list):
+        return type(value)(refilled(each, changes) for each in value)
+    return value
+
+
 def disguise(variables: Mapping[str, str]) -> Callable[[str], str]:
     """Return a function that replaces the values of variables in a text by `${NAME}`."""
     names = {form: name for name, value in variables.items() for form in _forms(value)}

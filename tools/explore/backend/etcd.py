@@ -25,6 +25,9 @@ class EtcdBackend(Backend):
     def __init__(self, scenario: Scenario, workspace: Workspace) -> None:
         super().__init__(scenario, workspace, workspace.variables)
 
+    def sibling(self, workspace: Workspace) -> Backend:
+        return EtcdBackend(self._scenario_in(workspace), workspace)
+
     def close(self) -> None:
         """Nothing outlives a run."""
 

@@ -36,6 +36,8 @@ Values = dict[str | None, None]
 """In the order in which they were seen."""
 Place = tuple[str, str]
 """An object and a field."""
+OwnValues = dict[tuple[int, str, str], str]
+"""By step, object and field: the values that one job has instead of those of the first job."""
 
 
 class Mask(msgspec.Struct, frozen=True, kw_only=True):
@@ -78,14 +80,17 @@ class Expected:
         """Whether a clean run has reached this step."""
         return step in self._clean
 
-    def differences(self, step: int, snapshot: Snapshot) -> list[Difference]:
+    def differences(
+        self, step: int, snapshot: Snapshot, own: OwnValues | None = None
+    ) -> list[Difference]:
         """Return what no mask excuses."""
+
+        def counts(it: Difference) -> bool:
+            is_own = own and it.found and own.get((step, it.object, it.field)) == it.found
+            return not (is_own or self.is_learned(step, it)) and self._counts(it)
+
         objects, clean = self._sides(step, snapshot)
-        found = differences(
-            objects,
-            clean,
-            lambda it: not self.is_learned(step, it) and self._counts(it),
-        )
+        found = differences(objects, clean, counts)
         found = found or [it for group in self._shared[step] for it in _unequal(objects, group)]
         named = {(each.object, each.field) for each in found}
         damage = (it for it, is_damage in self._deviations(step, snapshot) if is_damage)

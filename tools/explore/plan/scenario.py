@@ -15,10 +15,12 @@ import msgspec
 from msgspec.structs import replace
 
 from conclave.cluster.client.client import ClusterClient
+from conclave.cluster.model.errors import BadRequest
 from conclave.cluster.model.service_settings import PORT
 from conclave.tools.drill.errors import BadDrill
 from conclave.tools.drill.plan.drill import RECOVERY_MS, ClusterPlan, Drill, KubernetesPlan
 from conclave.tools.drill.plan.file import describe_step
+from conclave.tools.drill.plan.jobs import read_jobs
 from conclave.tools.drill.plan.service import ReadyPlan, ServicePlan, service_selectors
 from conclave.tools.drill.plan.step import (
     Command,
@@ -94,6 +96,17 @@ class Scenario:
     def with_keys(self, **keys: Any) -> Scenario:
         """Return the scenario with other values for fields of its drill."""
         return dataclasses.replace(self, drill=replace(self.drill, **keys))
+
+    def with_jobs(self, jobs: int | str | None) -> Scenario:
+        """Return the scenario with the setting of an option; None = it keeps its own.
+
+        Raises:
+            BadRequest: the setting is invalid.
+        """
+        try:
+            return self if jobs is None else self.with_keys(jobs=read_jobs(str(jobs)))
+        except ValueError as error:
+            raise BadRequest(str(error), hint="use auto to follow free CPU and memory") from error
 
     @property
     def is_one_shot(self) -> bool:

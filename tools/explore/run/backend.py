@@ -17,6 +17,7 @@ from conclave.cluster.model.trace import Record
 from conclave.cluster.settings.config import ClusterConfig
 from conclave.tools.drill.plan.step import Step
 from conclave.tools.drill.plan.validate import validate_new_cluster
+from conclave.tools.drill.plan.variable import refilled
 from conclave.tools.drill.run.cluster import cluster_config
 from conclave.tools.explore.objects.expected import Mask
 from conclave.tools.explore.plan.scenario import ONE_NODE, Scenario
@@ -89,6 +90,33 @@ class Backend(ABC):
         self._workspace = workspace
         self._services = service_settings(scenario, variables)
 
+    # Jobs.
+
+    @abstractmethod
+    def sibling(self, workspace: Workspace) -> Backend:
+        """Return the back end of another job. It shares what the clean runs have shown."""
+
+    @property
+    def jobs_obstacle(self) -> str:
+        """Why there can be no other job; "" = there can."""
+        return ""
+
+    @property
+    def has_own_values(self) -> bool:
+        """Whether some of the compared state is different in this job than in the first."""
+        return False
+
+    @property
+    def is_started(self) -> bool:
+        """Whether a run can begin at once."""
+        return True
+
+    def start(self) -> None:  # noqa: B027
+        """Start what outlives a run. The first run does that too."""
+
+    def interrupt_start(self) -> None:  # noqa: B027
+        """Let a start that another thread is performing fail soon."""
+
     @abstractmethod
     def close(self) -> None:
         """End all that outlives a run."""
@@ -141,6 +169,14 @@ class Backend(ABC):
     def hint_for(self, output: Sequence[str]) -> str:
         """Return a hint if a failed clean run seems to need another server; else ""."""
         return ""
+
+    def _scenario_in(self, workspace: Workspace) -> Scenario:
+        """The file's `${TMPDIR}` stands for the directory of each job."""
+        changes = {it: workspace.variables[name] for name, it in self._workspace.variables.items()}
+        drill = refilled(
+            self.scenario.drill, {old: new for old, new in changes.items() if old != new}
+        )
+        return replace(self.scenario, drill=drill)
 
     def _new_config(self) -> ClusterConfig:
         return replace(self.config, name=f"explore-{os.getpid()}-{next(NUMBERS)}")

@@ -28,12 +28,13 @@ class CpuUse:
         """Whether they were computing in the last interval; True until one has passed."""
         now_s, last = time.monotonic(), self._last
         if last is None or now_s - last[0] > CPU_POLL_S:
-            used_s = self._used_s()
+            used_s = self.used_s()
             self._is_busy = not last or abs(used_s - last[1]) > BUSY_FRACTION * (now_s - last[0])
             self._last = now_s, used_s
         return self._is_busy
 
-    def _used_s(self) -> float:
+    def used_s(self) -> float:
+        """Return the CPU time since their start."""
         total_s = 0.0
         for pid in self._pids():
             with suppress(psutil.Error):

@@ -86,7 +86,7 @@ class Leaders:
             if since_s is not None and now_s - since_s >= steady_s:
                 return
             waited_s = limits.waited_s(began_s)
-            if not (leaders or may_be_none) and waited_s > limit_s:
+            if not (leaders or may_be_none) and limits.exceeds(waited_s, limit_s):
                 text = f"{name} has no leader"
                 raise Failed("no-leader", text, f"there was no leader for {limit_s:g} s")
             if waited_s > limit_s + limits.usual_s + limits.ttl_s + self._allowed_ms(plan) / 1e3:

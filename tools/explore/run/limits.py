@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from threading import Event
 
 from conclave.cluster.model.trace import Record
@@ -22,16 +22,28 @@ class TimeLimits:
 
     Args:
         ttl_s: the longest TTL of the services, as far as it is known.
+        ended: is set when the run has ended.
+        starved_s: returns how long the services have waited for a CPU, for the time of a wait and
+            its limit.
     """
 
-    def __init__(self, scenario: Scenario, *, long_wait: bool, ttl_s: float) -> None:
+    def __init__(
+        self,
+        scenario: Scenario,
+        *,
+        long_wait: bool,
+        ttl_s: float,
+        ended: Event,
+        starved_s: Callable[[float, float], float],
+    ) -> None:
+        self._starved_s = starved_s
         self.long_wait = long_wait
         self.ttl_s = ttl_s
         longest_s = scenario.server.long_wait_s
         self._default_s = max(longest_s, SHORT_WAIT_S + ttl_s) if long_wait else SHORT_WAIT_S
         # Where objects are compared, `recovery` is the time for them alone.
         self._recovery_s = None if scenario.server.has_controllers else scenario.recovery_s
-        self.injected, self.over, self.ended = Event(), Event(), Event()
+        self.injected, self.over, self.ended = Event(), Event(), ended
         """The fault has begun; the fault is over; the run has ended."""
         self._over_s = 0.0
 
@@ -55,6 +67,10 @@ class TimeLimits:
     def waited_s(self, since_s: float) -> float:
         """Return the time that counts for a wait which began at `since_s`."""
         return 0.0 if self.is_active else time.monotonic() - max(since_s, self._over_s)
+
+    def exceeds(self, waited_s: float, limit_s: float) -> bool:
+        """Whether a wait has exceeded its limit."""
+        return waited_s > limit_s and waited_s > limit_s + self._starved_s(waited_s, limit_s)
 
     def sleep(self, seconds: float) -> None:
         """Sleep as long as the run lasts.

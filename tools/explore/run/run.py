@@ -26,6 +26,9 @@ from conclave.tools.explore.plan.scenario import (
 from conclave.tools.explore.result import Failed, RunResult, StepBegin, Symptom
 from conclave.tools.explore.run.attempt import Attempts, text_of
 from conclave.tools.explore.run.backend import Backend, RunParts, StateCheck
+from conclave.tools.explore.run.control import RunControl
+from conclave.tools.explore.run.cpu import CpuUse
+from conclave.tools.explore.run.held import held_by_services
 from conclave.tools.explore.run.injector import FaultInjector
 from conclave.tools.explore.run.leaders import Leaders
 from conclave.tools.explore.run.leases import Leases
@@ -35,29 +38,38 @@ from conclave.tools.explore.run.starts import Starts
 from conclave.tools.explore.run.steps import Steps
 from conclave.tools.explore.run.trace import RunTrace
 from conclave.tools.explore.spec import RunSpec
-from conclave.tools.explore.waits import LINGER_S, NOTICE_S
+from conclave.tools.explore.waits import LINGER_S, NOTICE_S, STARVED_MAX_S
 from conclave.tools.terminal.view.trace_marks import Mark, marks_of
 
 
-def perform_run(backend: Backend, spec: RunSpec) -> RunResult:
+def perform_run(backend: Backend, spec: RunSpec, control: RunControl | None = None) -> RunResult:
     """Perform one run.
 
     Raises:
         ClusterError: the cluster or the control plane did not start, or cannot be restored.
     """
+    began_s = time.monotonic()
     with (
         backend.open_run() as client,
         closing(RunTrace(client, backend.scenario, backend.explores)) as trace,
     ):
-        return Run(backend, spec, client, trace).perform()
+        result = Run(backend, spec, client, trace, control or RunControl()).perform()
+    result.took_s = time.monotonic() - began_s
+    return result
 
 
 class Run:
     """One run, on a cluster whose services are declared."""
 
     def __init__(
-        self, backend: Backend, spec: RunSpec, client: ClusterClient, trace: RunTrace
+        self,
+        backend: Backend,
+        spec: RunSpec,
+        client: ClusterClient,
+        trace: RunTrace,
+        control: RunControl,
     ) -> None:
+        self._control = control
         self._backend = backend
         self._state = StateCheck(trace)
         self._scenario = scenario = backend.scenario
@@ -65,7 +77,13 @@ class Run:
         self._client = client
         self._trace = trace
         clean = spec.clean or RunResult()
-        limits = TimeLimits(scenario, long_wait=spec.long_wait, ttl_s=longest_ttl_s(clean.records))
+        limits = TimeLimits(
+            scenario,
+            long_wait=spec.long_wait,
+            ttl_s=longest_ttl_s(clean.records),
+            ended=control.ended,
+            starved_s=self._starved_s,
+        )
         self._limits = limits
         self._services = Services(scenario, client, limits, clean.ready_s)
         self._starts = Starts(scenario, spec, self._services, trace, limits)
@@ -126,6 +144,7 @@ class Run:
         try:
             try:
                 self._set_up()
+                self._keep_step()
                 if self._start_services():
                     self._perform_steps()
             except Failed:
@@ -265,6 +284,20 @@ class Run:
             self._state.before_idle(number)
             self._limits.sleep(self._spec.idle[1])
         self._state.after_step(number)
+        self._keep_step()
+
+    def _keep_step(self) -> None:
+        if self._control.lockstep is not None:
+            self._result.held.update(held_by_services(self._client, self._backend))
+        self._control.keep_step()
+
+    def _starved_s(self, waited_s: float, limit_s: float) -> float:
+        """Load slows a program down only while it computes."""
+        load = self._control.load(waited_s) if self._spec.confirms else 0.0
+        if load <= 1:
+            return 0.0
+        used_s = CpuUse(lambda: self._services.pids(self._scenario.owners)).used_s()
+        return min(STARVED_MAX_S, (load - 1) * min(used_s, limit_s))
 
     def _await_leaders(self) -> None:
         self._limits.ttl_s = max(self._limits.ttl_s, longest_ttl_s(self._trace.records()))

@@ -191,6 +191,7 @@ class Services:
         """Wait for a replica, and give up without a failure after `most_s`."""
         limits, began_s = self._limits, time.monotonic()
         while not self.reaches(replica, "running") and time.monotonic() - began_s < most_s:
+            limits.sleep(0)  # the search may have ended the run
             row = self.row(replica)
             if (ended := row["exit"]) is not None and not ended["expected"]:
                 self._check_exit(replica, ended)
@@ -199,7 +200,7 @@ class Services:
             if row["state"] == "stopped":
                 return
             limit_s = self._ready_limit_s(replica)
-            if limits.waited_s(began_s) > limit_s:
+            if limits.exceeds(limits.waited_s(began_s), limit_s):
                 self._fail_to_start(replica, row, limit_s)
             if row["state"] == "failed" and limits.over.is_set():
                 self.start(replica)  # its restarts were used up during the fault

@@ -93,7 +93,9 @@ class Starts:
     def is_late(self, since_s: float, limit_s: float) -> bool:
         """Whether a wait has exceeded its limit, without the fault and the starts."""
         waited_s = self._limits.waited_s(since_s)
-        return waited_s > limit_s and waited_s - self.starting_s(waited_s) > limit_s
+        return waited_s > limit_s and self._limits.exceeds(
+            waited_s - self.starting_s(waited_s), limit_s
+        )
 
     def starting_s(self, last_s: float) -> float:
         """Return in how many of the last seconds a process was starting."""

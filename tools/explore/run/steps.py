@@ -10,6 +10,7 @@ import re
 import time
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from math import inf
 from typing import Final
 
 from conclave.cluster.host.stack_trace import log_excerpt
@@ -17,6 +18,7 @@ from conclave.tools.drill.errors import ExecFailed, ExecKilled
 from conclave.tools.drill.plan.step import Command, Parallel, Sleep, Step
 from conclave.tools.drill.run.execute import repeat_pauses
 from conclave.tools.explore.plan.scenario import (
+    Function,
     OneShot,
     Scenario,
     given_timeout_ms,
@@ -32,7 +34,7 @@ from conclave.tools.explore.run.services import Services
 from conclave.tools.explore.run.starts import Starts
 from conclave.tools.explore.run.trace import RunTrace
 from conclave.tools.explore.spec import RunSpec
-from conclave.tools.explore.waits import NOTICE_S
+from conclave.tools.explore.waits import NOTICE_S, SHORT_WAIT_S, STEP_SLOWDOWN
 
 DETAIL_LINES: Final = 8
 OUTPUTS_MAX: Final = 4
@@ -149,7 +151,12 @@ class Steps:
                 if is_check(step):
                     self._attempt(step, since_s, limit_s)
                 else:
-                    self._attempt(step, began_s, self._attempt_limit_s(step))
+                    self._attempt(
+                        step,
+                        began_s,
+                        self._attempt_limit_s(step),
+                        self._hurried_limit_s(step, number),
+                    )
                 break
             except ExecKilled as error:
                 if is_check(step) and failure is not None:  # the last attempt had no time left
@@ -184,7 +191,7 @@ class Steps:
             require_later_check(self._scenario, number)
         elif not is_late:
             return False
-        self._result.failed_retries.append(retry)
+        self._result.failed_retries.append(retry._replace(is_foreseen=bool(usual)))
         return bool(usual) if self._scenario.server.has_controllers else retry.is_among(usual)
 
     def _failed_retry(self, number: int, error: ExecFailed, began_s: float) -> FailedRetry:
@@ -192,10 +199,16 @@ class Steps:
         records = (each for each in self._trace.records() if each.time_ms >= began_ms)
         return failed_retry(Retry(number, error.message), records)
 
-    def _attempt(self, step: Step, since_s: float, limit_s: float) -> None:
-        self._attempts.run(
-            step, lambda: self._limits.ended.is_set() or self._starts.is_late(since_s, limit_s)
-        )
+    def _attempt(self, step: Step, since_s: float, limit_s: float, hurried_s: float = inf) -> None:
+        def is_late() -> bool:
+            if self._limits.ended.is_set() or self._starts.is_late(since_s, limit_s):
+                return True
+            is_hurried = self._limits.over.is_set() and self._starts.is_late(since_s, hurried_s)
+            self._result.was_hurried |= is_hurried
+            return is_hurried
+
+        self._limits.sleep(0)  # the search may have ended the run
+        self._attempts.run(step, is_late)
 
     def _is_final(self, step: Step, error: ExecFailed) -> bool:
         """Whether `fail_on` has this output. `code 3` does not match `code 30`."""
@@ -222,6 +235,17 @@ class Steps:
         """A step may wait for the program's recovery, as `kubectl delete` does for a finalizer."""
         own_s: float = getattr(step, "timeout_ms", 0.0) / 1e3
         return max(own_s, self._limits.usual_s) if given_timeout_ms(step) is None else own_s
+
+    def _hurried_limit_s(self, step: Step, number: int) -> float:
+        """The time for one attempt after the fault, as it follows from a clean run."""
+        spec, scenario = self._spec, self._scenario
+        if not (spec.clean and spec.hurries) or spec.long_wait or given_timeout_ms(step):
+            return inf
+        if isinstance(step, Function):  # nothing can end it, so it would disturb the next run
+            return inf
+        usual_s = spec.clean.step_seconds(number) or spec.clean.steps_s
+        recovery_s = max(SHORT_WAIT_S, scenario.recovery_s or 0.0)
+        return recovery_s + self._limits.ttl_s + STEP_SLOWDOWN * usual_s
 
     def _limit_s(self, step: Step, number: int) -> float:
         """The time in which a step that is repeated has to succeed. It includes the time that the

@@ -34,6 +34,7 @@ SEARCH_TONES: Final[Mapping[SearchOutcome, Tone]] = {
 }
 RUN_TONES: Final[Mapping[RunOutcome, tuple[Tone, str]]] = {
     "failed": (Tone("failed", "✗", "red"), "show a finding"),
+    "suspect": (Tone("suspect", "?", "yellow"), "not repeated yet"),
     "flaky": (Tone("flaky", "?", "yellow"), "failure not confirmed"),
     "not-reached": (Tone("not reached", "?", "yellow"), "the fault was not injected"),
     "passed": (Tone("passed", "✓", "green"), "despite the fault"),
@@ -82,6 +83,7 @@ def _verdict(report: SearchReport) -> Verdict:
             Highlight(tone.word, str(count), meaning, tone.colour if count else "")
             for outcome, (tone, meaning) in (RUN_TONES.items() if report.runs else ())
             for count in [report.count(outcome)]
+            if count or outcome != "suspect"
         ],
         warnings=[printable(each) for each in report.notes],
     )

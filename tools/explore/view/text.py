@@ -15,6 +15,14 @@ LISTED_MAX: Final = 5
 """Runs of one kind that the summary names. The JSON and HTML reports have all."""
 LOG_LINES: Final = 4
 TAB: Final = 4
+WORDS: Final = {
+    "suspect": "SUSPECT",
+    "flaky": "FLAKY",
+    "not-reached": "NOT REACHED",
+    "passed": "SLOW",
+}
+"""By outcome, for the runs that have a note."""
+SAVING_MIN_MS: Final = 5_000
 
 
 def counted(number: int, noun: str) -> str:
@@ -43,13 +51,14 @@ def coverage_lines(report: SearchReport) -> Iterator[str]:
 
 
 def finding_lines(finding: Finding, paint: Paint = PLAIN) -> list[str]:
-    """Return a finding with its requests, its evidence, and the command that repeats it."""
+    """Return a finding or a suspect with its requests, its evidence, and its command."""
     detail = "\n".join(finding.detail).expandtabs(TAB).splitlines()
     last = [line.expandtabs(TAB) for line in log_excerpt(finding.log, LOG_LINES)]
     log = [] if {*last} <= {*detail, GAP, ""} else last
     replica = next(each.replica for each in finding.excerpt if each.role == "point")
+    word = paint("FOUND", "bold", "red") if finding.number else paint("SUSPECT", "bold", "yellow")
     return [
-        f"{paint('FOUND', 'bold', 'red')}  {paint(printable(finding.title), 'bold')}",
+        f"{word}  {paint(printable(finding.title), 'bold')}",
         *_excerpt_lines(finding.excerpt, paint),
         *(f"  {printable(line)}" for line in detail),
         *(paint(f"  {printable(replica)} | {printable(line)}", "dim") for line in log),
@@ -60,6 +69,8 @@ def finding_lines(finding: Finding, paint: Paint = PLAIN) -> list[str]:
 
 def evidence(finding: Finding) -> str:
     """Return why a finding can be trusted."""
+    if not finding.number:
+        return "It failed once. The search repeats it before it counts as a finding."
     with_fault = f"{finding.failed_runs} of {finding.fault_runs or finding.failed_runs}"
     without = f"{finding.failed_clean_runs} of {finding.clean_runs}"
     return f"It failed in {with_fault} runs with the fault, and in {without} without."
@@ -73,7 +84,7 @@ def summary_lines(report: SearchReport, paint: Paint = PLAIN) -> list[str]:
             more = counted(len(finding.also), "more run")
             lines.append(f"The symptom of '{printable(finding.run)}' also occurred in {more}:")
             lines += _some(finding.also)
-    for outcome, word in (("flaky", "FLAKY"), ("not-reached", "NOT REACHED"), ("passed", "SLOW")):
+    for outcome, word in WORDS.items():
         rows = [row for row in report.runs if row.outcome == outcome and row.note]
         for text in first_few([f"{row.name}: {row.note}" for row in rows]):
             first, *others = map(printable, text.split("\n"))
@@ -87,6 +98,9 @@ def summary_lines(report: SearchReport, paint: Paint = PLAIN) -> list[str]:
     if report.outcome == "inconclusive":
         lines.append(f"{paint('INCONCLUSIVE', 'bold', 'yellow')}  {printable(report.reason)}")
         return [*lines, *(f"  {printable(line.expandtabs(TAB))}" for line in report.detail)]
+    if report.jobs_saving_ms >= SAVING_MIN_MS:
+        saving, whole = (f"{it / 1e3:.0f} s" for it in (report.jobs_saving_ms, report.duration_ms))
+        lines.append(f"note: --jobs auto would save about {saving} of these {whole}")
     return [*lines, count_line(report)]
 
 
@@ -103,11 +117,12 @@ def count_line(report: SearchReport) -> str:
     """Return how many runs have each outcome."""
     left = report.count("left")
     findings = f" ({counted(len(report.findings), 'finding')})" if report.findings else ""
+    suspects = f", {counted(number, 'suspect')}" if (number := report.count("suspect")) else ""
     not_started = f"; {left} not started" if left else ""
     return (
         f"{counted(len(report.runs) - left, 'run')}: {report.count('failed')} failed{findings},"
         f" {report.count('passed')} passed, {report.count('flaky')} flaky,"
-        f" {report.count('not-reached')} not reached{not_started}"
+        f" {report.count('not-reached')} not reached{suspects}{not_started}"
     )
 
 

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import ExitStack, contextmanager
-from functools import cached_property
+from contextlib import ExitStack, contextmanager, suppress
 from typing import Any
 
 from conclave.cluster.client.client import ClusterClient
+from conclave.cluster.model.errors import ClusterError
 from conclave.cluster.model.trace import KUBERNETES, KUBERNETES_WRITES, Record
 from conclave.tools.api.kube import KubeControlPlane
 from conclave.tools.drill.plan.drill import KubernetesPlan
@@ -17,8 +17,8 @@ from conclave.tools.explore.backend.kube.comparison import CleanRuns, Comparison
 from conclave.tools.explore.backend.kube.control_plane import ControlPlane, new_kube
 from conclave.tools.explore.backend.kube.elections import leases_of, release
 from conclave.tools.explore.objects.compare import ABSENT
-from conclave.tools.explore.objects.expected import Expected, Mask
-from conclave.tools.explore.plan.scenario import Scenario
+from conclave.tools.explore.objects.expected import Expected, Mask, OwnValues
+from conclave.tools.explore.plan.scenario import Function, Scenario
 from conclave.tools.explore.records import is_routine
 from conclave.tools.explore.result import Mismatch, RunResult
 from conclave.tools.explore.run.backend import Backend, RunParts, StateCheck
@@ -34,6 +34,7 @@ class KubeBackend(Backend):
 
     Args:
         kube: a running control plane that stores JSON, to use instead.
+        first: the back end of the first job, if this is another one.
     """
 
     reuses_cluster = True
@@ -44,23 +45,61 @@ class KubeBackend(Backend):
         workspace: Workspace,
         plan: KubernetesPlan,
         kube: KubeControlPlane[Any] | None,
+        first: KubeBackend | None = None,
     ) -> None:
         super().__init__(scenario, workspace, workspace.kubernetes_variables)
         if kube is None:
             require_programs(plan, None)
         self._plan = plan
         self._lent = kube
-        self._clean_runs = CleanRuns(Expected(scenario.drill.ignore))
+        self._first = first or self
+        self._learned = CleanRuns(Expected(scenario.drill.ignore))
+        self._own_values: OwnValues = {}
+        self._own_config = self._new_config()
+        self._started: ControlPlane | None = None
         self._exits = ExitStack()
 
-    @cached_property
+    @property
+    def _clean_runs(self) -> CleanRuns:
+        return self._first._learned
+
+    @property
     def _plane(self) -> ControlPlane:
-        kube = self._lent or self._exits.enter_context(new_kube(self._new_config(), self._plan))
+        assert self._started is not None
+        return self._started
+
+    def sibling(self, workspace: Workspace) -> Backend:
+        return KubeBackend(self._scenario_in(workspace), workspace, self._plan, None, self._first)
+
+    @property
+    def jobs_obstacle(self) -> str:
+        steps = *self.scenario.drill.setup, *self.scenario.drill.steps
+        if any(isinstance(each, Function) for each in steps):
+            return "a step that is a function uses the test's control plane; write it as a command"
+        return ""
+
+    @property
+    def has_own_values(self) -> bool:
+        return bool(self._own_values)
+
+    @property
+    def is_started(self) -> bool:
+        return self._started is not None
+
+    def start(self) -> None:
+        if self.is_started:
+            return
+        kube = self._lent or self._exits.enter_context(new_kube(self._own_config, self._plan))
         plane = ControlPlane(kube, self._workspace)
         if self._lent is not None:
             self._exits.callback(plane.restore)
         self._exits.enter_context(plane.declared(self._services))
-        return plane
+        self._started = plane
+
+    def interrupt_start(self) -> None:
+        if not self.is_started and self._lent is None:
+            with suppress(ClusterError):  # its cluster is not up yet
+                ClusterClient(self._own_config.name).down(wipe=True)
 
     def close(self) -> None:
         """End the control plane, or give a lent one back as it was after `setup`."""
@@ -68,6 +107,7 @@ class KubeBackend(Backend):
 
     @contextmanager
     def open_run(self) -> Iterator[ClusterClient]:
+        self.start()
         yield self._plane.begin_run()
 
     def set_up(self, perform: Callable[[Step], None]) -> None:
@@ -84,8 +124,8 @@ class KubeBackend(Backend):
         if self.scenario.is_one_shot:
             return super().state_check(run)
         if run.spec.clean is None:  # an earlier first run has begun its steps too soon
-            self._clean_runs = CleanRuns(Expected(self.scenario.drill.ignore))
-        return Comparison(self.scenario, self._clean_runs, self._plane.kube, run)
+            self._learned = CleanRuns(Expected(self.scenario.drill.ignore))
+        return Comparison(self.scenario, self._clean_runs, self._own_values, self._plane.kube, run)
 
     def expire_history(self, client: ClusterClient) -> None:
         """The proxy does that, because the API server keeps its history in a cache."""
@@ -100,8 +140,7 @@ class KubeBackend(Backend):
         return self._clean_runs.objects.masks
 
     def count_masked(self, mismatch: Mismatch) -> int:
-        expected = self._clean_runs.objects
-        return sum(expected.is_learned(mismatch.step, each) for each in mismatch.differences)
+        return self._clean_runs.count_masked(mismatch.step, mismatch.differences)
 
     def notes(self, clean: RunResult) -> Iterator[str]:
         """The clean runs are the measure, so the user has to know if they look wrong."""

@@ -9,9 +9,10 @@ from __future__ import annotations
 
 import time
 from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from functools import partial
+from threading import RLock
 from typing import Any, Final
 
 from conclave.tools.api.kube import KubeControlPlane
@@ -20,7 +21,7 @@ from conclave.tools.explore.backend.kube.step_writes import written_by_step
 from conclave.tools.explore.backend.kube.store import Store
 from conclave.tools.explore.backend.kube.wait import Wait
 from conclave.tools.explore.objects.compare import Difference
-from conclave.tools.explore.objects.expected import Expected
+from conclave.tools.explore.objects.expected import Expected, OwnValues
 from conclave.tools.explore.objects.history import has_template_with
 from conclave.tools.explore.objects.snapshot import Snapshot
 from conclave.tools.explore.plan.scenario import Scenario
@@ -53,17 +54,34 @@ class CleanRuns:
     """The objects still changed after `CLEAN_S`."""
     written: dict[int, list[Counter[str]]] = field(default_factory=dict)
     """The objects that the step itself has written in each of them, by kind."""
+    job_fields: set[tuple[int, str, str]] = field(default_factory=set)
+    """The fields that have another value in each job, as in `OwnValues`."""
+    lock: RLock = field(default_factory=RLock)
+    """Guards `objects`, which all jobs use."""
+
+    def count_masked(self, step: int, differences: Sequence[Difference]) -> int:
+        """Return how many differences the learned masks cover."""
+        with self.lock:
+            return sum(self.objects.is_learned(step, each) for each in differences)
 
 
 class Comparison(StateCheck):
     """The comparisons of one run."""
 
     def __init__(
-        self, scenario: Scenario, clean: CleanRuns, kube: KubeControlPlane[Any], run: RunParts
+        self,
+        scenario: Scenario,
+        clean: CleanRuns,
+        own: OwnValues,
+        kube: KubeControlPlane[Any],
+        run: RunParts,
     ) -> None:
         super().__init__(run.trace)
         self._scenario = scenario
         self._clean = clean
+        self._own = own
+        self._masked = 0
+        """As in `Mismatch`, for the last comparison."""
         self._kube = kube
         self._store = store = Store(run.client)
         self._new_activity = partial(Activity, run.services, run.trace, scenario.owners)
@@ -88,7 +106,8 @@ class Comparison(StateCheck):
         """Compare the objects. A clean run learns them."""
         if not self._scenario.compares_after(step):
             return
-        accepted = (self._check if self._spec.planned else self._learn)(step)
+        without_fault = self._learn if self._spec.objects == "learn" else self._check_job
+        accepted = (self._check if self._spec.planned else without_fault)(step)
         if step < len(self._scenario.drill.steps):
             self._compared = step
             self._store.begin_step(accepted)
@@ -96,13 +115,14 @@ class Comparison(StateCheck):
 
     def at_end(self) -> None:
         """Check again after a late fault, and compare how often the objects were created."""
-        expected = self._clean.objects
-        if self._spec.planned is None:
-            expected.learn_creations(self._store.snapshot())
-            return
-        if not self._is_after_fault:
+        if self._spec.planned and not self._is_after_fault:
             self._check(len(self._scenario.drill.steps))
-        self._result.creations = list(expected.other_creations(self._store.snapshot()))
+        expected, snapshot = self._clean.objects, self._store.snapshot()
+        with self._clean.lock:
+            if self._spec.planned:
+                self._result.creations = list(expected.other_creations(snapshot))
+            elif self._spec.objects == "learn":
+                expected.learn_creations(snapshot)
 
     def close(self) -> None:
         """Stop following the objects."""
@@ -111,8 +131,36 @@ class Comparison(StateCheck):
     def _learn(self, step: int) -> Snapshot:
         """In a clean run: wait for rest, and take the objects as right."""
         clean, began_s = self._clean, time.monotonic()
+        wait = self._await_rest(step)
+        with clean.lock:
+            clean.objects.learn(step, wait.snapshot)
+        clean.watches[step] = clean.watches.get(step, wait.activity.watches) & wait.activity.watches
+        clean.took_s[step] = max(clean.took_s.get(step, 0.0), wait.active_s - began_s)
+        clean.written.setdefault(step, []).append(self._written())
+        return wait.snapshot
+
+    def _check_job(self, step: int) -> Snapshot:
+        """In a clean run that checks its job: wait for rest, and learn no mask.
+
+        Raises:
+            Failed: the objects differ in more than the job's own values.
+        """
+        clean, began_s = self._clean, time.monotonic()
+        wait = self._await_rest(step)
+        for each in wait.differences or ():
+            place = step, each.object, each.field
+            is_own = self._spec.objects == "adopt" or place in clean.job_fields
+            if is_own and each.field and each.found and each.clean:
+                clean.job_fields.add(place)
+                self._own.setdefault(place, each.found)
+        if found := wait.differences and self._differences(step, wait.snapshot):
+            raise self._failure(step, found, time.monotonic() - began_s)
+        return wait.snapshot
+
+    def _await_rest(self, step: int) -> Wait:
+        clean, began_s = self._clean, time.monotonic()
         is_first = not clean.objects.knows(step)
-        wait = Wait(self._store, self._new_activity(), self._differences(step))
+        wait = Wait(self._store, self._new_activity(), partial(self._differences, step))
         while True:
             self._look(wait)
             waited_s = time.monotonic() - began_s
@@ -128,11 +176,7 @@ class Comparison(StateCheck):
                 break
             elif waited_s > clean.took_s.get(step, 0.0) and self._is_at_rest(wait, quiet_s):
                 break
-        clean.objects.learn(step, wait.snapshot)
-        clean.watches[step] = clean.watches.get(step, wait.activity.watches) & wait.activity.watches
-        clean.took_s[step] = max(clean.took_s.get(step, 0.0), wait.active_s - began_s)
-        clean.written.setdefault(step, []).append(self._written())
-        return wait.snapshot
+        return wait
 
     def _check(self, step: int) -> Snapshot:
         """In a run with a fault: wait for the right objects.
@@ -142,7 +186,8 @@ class Comparison(StateCheck):
         """
         while (accepted := self._check_once(step)) is None:
             self._await_recovery()
-        found = self._clean.objects.harmless_deviations(step, accepted)
+        with self._clean.lock:
+            found = self._clean.objects.harmless_deviations(step, accepted)
         self._result.deviations += [it for it in found if it not in self._result.deviations]
         return accepted
 
@@ -153,7 +198,7 @@ class Comparison(StateCheck):
         is_first = is_over and not self._is_after_fault
         self._is_after_fault = is_over
         limit_s = (self._scenario.recovery_s or limits.usual_s) if is_over else 2 * CLEAN_S
-        wait = Wait(self._store, self._new_activity(), self._differences(step))
+        wait = Wait(self._store, self._new_activity(), partial(self._differences, step))
         is_late = partial(self._starts.is_late, began_s)
         while is_over or not limits.injected.is_set():
             self._look(wait)
@@ -211,9 +256,13 @@ class Comparison(StateCheck):
         lasting = frozenset.intersection(*self._clean.watches.values())
         return wait.activity.given_up(lasting) if is_last else []
 
-    def _differences(self, step: int) -> Callable[[Snapshot], Sequence[Difference] | None]:
-        expected = self._clean.objects
-        return lambda it: expected.differences(step, it) if expected.knows(step) else None
+    def _differences(self, step: int, snapshot: Snapshot) -> Sequence[Difference] | None:
+        with self._clean.lock:
+            if not self._clean.objects.knows(step):
+                return None
+            found = self._clean.objects.differences(step, snapshot, self._own)
+            self._masked = self._clean.count_masked(step, found)
+            return found
 
     def _look(self, wait: Wait) -> None:
         """The garbage collector needs 30 s to notice a kind that a run has added."""
@@ -230,7 +279,7 @@ class Comparison(StateCheck):
         return wait.is_overdue(quiet_s) or (not wait.is_computing and self._kube.is_at_rest())
 
     def _failure(self, step: int, found: Sequence[Difference], waited_s: float) -> Failed:
-        self._result.mismatch = Mismatch(step, tuple(found), waited_s)
+        self._result.mismatch = Mismatch(step, tuple(found), waited_s, self._masked)
         first, lines = found[0], first_few([str(each) for each in found], DETAIL_LINES)
         when = self._scenario.comparison_title(step)
         return Failed(

@@ -1,0 +1,167 @@
+"""Gives the runs of a search to its jobs, and adds jobs while the machine has room."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Sequence
+from concurrent.futures import Future
+from math import inf
+from typing import NamedTuple
+
+from conclave.cluster.model.errors import ClusterError
+from conclave.tools.explore.jobs.capacity import OVERLOAD, Capacity
+from conclave.tools.explore.jobs.pool import Job, Pool
+from conclave.tools.explore.jobs.trial import Trial
+from conclave.tools.explore.notes import Notes
+from conclave.tools.explore.result import RunResult
+from conclave.tools.explore.schedule import Order, Schedule
+from conclave.tools.explore.spec import RunSpec
+
+
+class Active(NamedTuple):
+    """The run of an order."""
+
+    job: Job
+    work: Future[RunResult]
+
+
+class Dispatcher:
+    """Methods raise the `ClusterError` of the first job. Another job is removed after one."""
+
+    def __init__(self, pool: Pool, capacity: Capacity, notes: Notes) -> None:
+        self._pool = pool
+        self._capacity = capacity
+        self._notes = notes
+        self._active: dict[Order, Active] = {}
+        self._run_s = 0.0
+        """The duration of the last clean run."""
+        self.used = set[Job]()
+        """The jobs that have performed a run of the schedule."""
+
+    def perform_clean(self, spec: RunSpec, *, prepares: bool) -> RunResult:
+        """Perform one of the first clean runs.
+
+        Args:
+            prepares: start the servers of the next jobs meanwhile. They run no code of the user.
+        """
+        pool = self._pool
+
+        def prepare() -> None:
+            self._capacity.observe(len(pool.jobs))
+            is_slow = pool.jobs[0].backend.reuses_cluster
+            if prepares and is_slow and len(pool.jobs) <= pool.machine.cpus:
+                self._grow(inf)
+
+        run = pool.result(pool.submit(pool.jobs[0], spec), prepare)
+        self._run_s = run.took_s
+        self._notes.take(spec, run)
+        return run
+
+    def try_jobs(self, trial: Trial) -> bool:
+        """Return whether runs can be performed side by side.
+
+        Raises:
+            Inconclusive: as `Trial.obstacle`.
+        """
+        pool = self._pool
+        if len(pool.jobs) == 1 and self._capacity.fits_job(1):
+            pool.add()
+        obstacle = trial.obstacle() if pool.jobs[1:] else "the memory is too small for two"
+        for job in pool.jobs[:2]:
+            job.is_admitted = True
+        if obstacle:
+            self.use_one_job(obstacle)
+        return not obstacle
+
+    def use_one_job(self, reason: str = "") -> None:
+        """Remove the other jobs, and add none."""
+        if reason and self._capacity.jobs_max > 1:
+            self._notes.add(f"the search uses one job: {reason}")
+        self._capacity.jobs_max = 1
+        for job in self._pool.jobs[1:]:
+            self._pool.remove(job)
+
+    def perform_all(
+        self, schedule: Schedule, trial: Trial, end_s: float, on_start: Callable[[Order], None]
+    ) -> None:
+        """Perform runs until the schedule wants no more."""
+        while wanted := schedule.wanted(end_s - time.monotonic()):
+            self._capacity.observe(len(self._pool.jobs))
+            for obsolete in self._active.keys() - wanted:
+                self._active[obsolete].job.control.end()
+            self._admit(trial)
+            waiting = [each for each in wanted if each not in self._active]
+            if waiting and (job := self._job_for(waiting)):
+                order = waiting[0]
+                on_start(order)
+                self._capacity.count_run()
+                self._active[order] = Active(job, self._pool.submit(job, schedule.start(order)))
+                self.used.add(job)
+            else:
+                self._pool.wait()
+            for order in [each for each, active in self._active.items() if active.work.done()]:
+                self._collect(schedule, order)
+
+    def _job_for(self, waiting: Sequence[Order]) -> Job | None:
+        """Return the job for the first of these orders; None = it has to wait."""
+        pool, order = self._pool, waiting[0]
+        if order.alone:
+            for job in [each for each in pool.jobs if not each.is_admitted]:
+                pool.remove(job)
+            is_blocked = self._active or pool.is_busy or self._capacity.awaits_calm()
+            return None if is_blocked else pool.jobs[0]
+        if any(it.alone for it in self._active) or not self._capacity.fits_run(len(self._active)):
+            return None
+        taken = {each.job for each in self._active.values()}
+        free = [it for it in pool.jobs if it.is_admitted and not it.is_busy and it not in taken]
+        if not free:
+            is_long = any(each.spec.long_wait for each in self._active)
+            self._grow(inf if is_long else self._run_s * sum(not it.alone for it in waiting))
+        # A clean run would learn a job's own values as masks. So the first job stays free longest.
+        if order.spec.planned is None:
+            free = [it for it in free if it is pool.jobs[0] or not it.backend.has_own_values]
+        return free[-1] if free else None
+
+    def _grow(self, backlog_s: float) -> None:
+        jobs, capacity = self._pool.jobs, self._capacity
+        starting = sum(each.is_busy and not each.backend.is_started for each in jobs)
+        if capacity.fits_job(len(jobs)) and capacity.pays_job(len(jobs), starting, backlog_s):
+            self._pool.add()
+
+    def _admit(self, trial: Trial) -> None:
+        """A job with a server of its own for all runs has to pass a clean run first."""
+        for job in [each for each in self._pool.jobs if not (each.is_admitted or each.is_busy)]:
+            try:
+                run = job.work.result() if job.work else None
+            except ClusterError as error:
+                self._give_up(job, error.message)
+                continue
+            if run is None:
+                self._pool.submit(job, trial.spec)
+            elif failure := trial.failure_of(run):
+                self._give_up(job, f"{failure.text} in its clean run")
+            else:
+                job.is_admitted = True
+
+    def _collect(self, schedule: Schedule, order: Order) -> None:
+        job, work = self._active.pop(order)
+        try:
+            run = work.result()
+        except ClusterError as error:
+            if job is self._pool.jobs[0]:
+                raise
+            self._give_up(job, error.message)  # the order is still wanted
+            return
+        self._notes.take(order.spec, run)
+        is_evidence = order.alone and order.spec.confirms and run.symptom
+        if is_evidence and self._pool.machine.load(run.took_s) > OVERLOAD:
+            self._notes.add(
+                f"the machine was still overloaded when '{order.spec.planned}' failed for the"
+                " last time; if the program has short timeouts, repeat that run on a calm machine"
+            )
+        schedule.take(order, run)
+
+    def _give_up(self, job: Job, reason: str) -> None:
+        self._pool.remove(job)
+        self._capacity.jobs_max = len(self._pool.jobs)
+        self._notes.add(f"a job failed, and the search adds no more: {reason.splitlines()[0]}")

@@ -1,0 +1,90 @@
+"""The *trial*: before jobs get any fault, two of them perform a clean run in lockstep.
+
+A scenario with a fixed port or a shared file fails there, and the search goes on with one job.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+from threading import Barrier
+
+from conclave.cluster.model.errors import ClusterError
+from conclave.cluster.model.point import Point
+from conclave.tools.explore.confirm import Inconclusive
+from conclave.tools.explore.jobs.pool import Job, Pool
+from conclave.tools.explore.jobs.shared import SharedUse
+from conclave.tools.explore.plan.points import occurrences
+from conclave.tools.explore.result import RunResult, Symptom
+from conclave.tools.explore.spec import RunSpec
+from conclave.tools.explore.waits import LOCKSTEP_S
+
+
+class Trial:
+    """The clean runs that check the jobs of a pool.
+
+    Args:
+        writes: the points that each clean run has to reach.
+    """
+
+    def __init__(self, pool: Pool, clean: RunResult, writes: Sequence[Point]) -> None:
+        self.spec = RunSpec(clean=clean, objects="compare")
+        self._pool = pool
+        self._clean = clean
+        self._writes = writes
+        self._scenario = pool.jobs[0].backend.scenario
+
+    def failure_of(self, run: RunResult) -> Symptom | None:
+        """Return how a clean run differs from the first ones. Its steps may have passed only
+        because they reached the service of another job."""
+        if run.symptom:
+            return run.symptom
+        if run.exits and not self._clean.exits:
+            return Symptom("exits", f"{run.exits[0].replica} exits")
+        owners = self._scenario.owners
+        lacking = (it for it in self._writes if not occurrences(it, run.records, owners))
+        return next((Symptom("fails", f"'{it}' is not sent") for it in lacking), None)
+
+    def obstacle(self) -> str:
+        """Try the first two jobs. Returns why the search has to use only the first; "" = it need
+        not. The first job has passed its last clean run.
+
+        Raises:
+            Inconclusive: clean runs no longer pass in either job.
+        """
+        first, second = self._pool.jobs[:2]
+        try:
+            if second.work is not None:
+                self._pool.result(second.work)
+            return self._obstacle(first, second)
+        except ClusterError as error:
+            return f"a second job did not start ({error.message.splitlines()[0]})"
+
+    def _obstacle(self, first: Job, second: Job) -> str:
+        shared = SharedUse(self._scenario)
+        if (failure := self._together(first, second, shared)) is None:
+            return ""
+        of_second = self._alone(second, replace(self.spec, objects="adopt"))
+        is_explained = of_second is None and second.backend.has_own_values
+        if is_explained and (failure := self._together(first, second, shared)) is None:
+            return ""
+        if of_first := self._alone(first, self.spec):
+            if of_second:
+                reason = f"{of_first.text} in a clean run, after two ran side by side"
+                raise Inconclusive(reason, f"{shared.hint()}, or use one job", of_first.detail)
+            self._pool.jobs[:2] = second, first  # its `setup` has replaced the first job's files
+        elif of_second:
+            return f"a clean run fails in a second job ({of_second.text})"
+        assert failure is not None
+        return f"clean runs pass alone, but side by side {failure.text}; {shared.hint()}"
+
+    def _together(self, first: Job, second: Job, shared: SharedUse) -> Symptom | None:
+        lockstep = Barrier(2, timeout=LOCKSTEP_S)
+        works = [self._pool.submit(job, self.spec, lockstep) for job in (first, second)]
+        runs = [self._pool.result(each) for each in works]
+        for run in runs:
+            shared.take(run)
+        return next(filter(None, map(self.failure_of, runs)), None)
+
+    def _alone(self, job: Job, spec: RunSpec) -> Symptom | None:
+        return self.failure_of(self._pool.result(self._pool.submit(job, spec)))
