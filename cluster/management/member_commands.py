@@ -335,6 +335,7 @@ class MemberCommands:
 
     def _retire(self, node: Node) -> asyncio.Task[None]:
         """Stop and unregister a removed node, once."""
+        node.leaving = True
         task = self._leaving.get(node.member_id)
         if task is None:
             task = self._leaving[node.member_id] = asyncio.create_task(self._end_removed(node))

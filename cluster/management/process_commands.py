@@ -187,7 +187,11 @@ class ProcessCommands:
             return False
         until = rolling.until if after_ms else self._supervisor.until
         timeout_ms = START_TIMEOUT_MS + after_ms
-        await until(lambda: node.starts > life, timeout_ms, f"waiting for {node.name} to restart")
+        await until(
+            lambda: node.starts > life or node.removed,
+            timeout_ms,
+            f"waiting for {node.name} to restart",
+        )
         if node.starts > life:
             await self._supervisor.ready(node)
             await rolling.caught_up(node)

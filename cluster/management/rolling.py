@@ -4,6 +4,7 @@
 
 After a node has failed the check or has not recovered, no further running node is touched. After
 the client has left, no further node at all is touched, and the current one still comes back.
+A node that is removed in the meantime is passed over.
 """
 
 from __future__ import annotations
@@ -75,7 +76,7 @@ class Rolling:
                     await self.sleep(self._params.gap_ms)
             self._check_caller()
             try:
-                changed = await act(subject)
+                changed = await self._act_unless_removed(act, subject)
             except NoSuchNode:  # removed in the meantime
                 raise
             except ClusterError as error:
@@ -89,6 +90,18 @@ class Rolling:
         return await self._commands.on_each(
             self._params, in_turn, self._order, harmful=True, subjects=self.subjects
         )
+
+    async def _act_unless_removed(self, act: Action, subject: Subject) -> bool:
+        """A node may exit because of its removal at any moment of its turn."""
+        try:
+            return await act(subject)
+        except ClusterError:
+            if not (isinstance(subject, Node) and subject.leaving):
+                raise
+        # The next check must not count this node as a voter.
+        name = subject.name
+        await self.until(lambda: subject.removed, START_TIMEOUT_MS, f"waiting for {name} to exit")
+        raise NoSuchNode(f"{name} has been removed", hint="conclave status")
 
     def _order(self, subjects: Sequence[Subject]) -> Iterator[list[Subject]]:
         """Choose each subject when its turn has come, because the leader may have changed."""
@@ -150,7 +163,7 @@ class Rolling:
 
         def hopeless() -> bool:
             away = [each for each in self._nodes if not each.live or each.state is State.PAUSED]
-            left = self._nodes.voters - 1 - sum(not each.learner for each in away)
+            left = self._nodes.voters - 1 - sum(not (each.learner or each.leaving) for each in away)
             return left < self._nodes.quorum_needed
 
         # Members need some time after an election, or after the restart of the node before.

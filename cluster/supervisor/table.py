@@ -40,6 +40,8 @@ class Node(Process):
     """How long the program that runs an outside member may take to start it."""
     learner: bool = False
     """Whether it has no vote, as far as is known."""
+    leaving: bool = False
+    """Its member was removed. The node stays in the table until its process has exited."""
     published: bool = False
     """The cluster knows its name and addresses."""
     kill_sent: bool = False

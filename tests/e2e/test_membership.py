@@ -15,6 +15,7 @@ import pytest
 
 from conclave.node.client.etcd_client import EtcdClient
 from conclave.node.proto import rpc
+from conclave.store.directory import DataDirectory
 from conclave.tools.bench.etcd import EtcdCluster
 from conclave.tools.cli.framework.exit import Exit
 from tests.support.etcdctl import Etcdctl
@@ -228,6 +229,37 @@ def test_node_that_leaves_during_a_rolling_restart_is_passed_over(cluster: LiveC
     assert (rolling.returncode == Exit.DONE) == (not complaint)
     assert cluster.status()["supervisor"]["pid"] == supervisor
     assert rows(cluster).keys() == {"n1", "n2", "n3"}
+
+
+def remove_during(cluster: LiveCluster, event: str, *words: str) -> tuple[object, object]:
+    """Remove n4 at an event of a rolling command. Returns the command's `done` and `failed`."""
+    since = cluster.last_event()
+    with cluster.home.start(*words, "--rolling", "--json", "-c", cluster.name) as command:
+        try:
+            cluster.await_event(since, event, "n4")
+            cluster.client.remove(["n4"])
+            output = json.loads(command.communicate(timeout=DEADLINE_S)[0])
+        finally:
+            command.kill()
+    return output["done"], output["failed"]
+
+
+def test_rolling_restart_passes_over_a_node_that_leaves_as_it_starts(cluster: LiveCluster) -> None:
+    cluster.client.add()
+    cluster.client.stop(["n4"])
+
+    with DataDirectory(cluster.data / "n4" / "db"):  # the start waits for this lock
+        result = remove_during(cluster, "node.spawned", "restart", "n4", "n1")
+
+    assert result == (["n1"], {"n4": "n4 has been removed"})
+
+
+def test_rolling_kill_does_not_wait_for_a_node_that_has_left(cluster: LiveCluster) -> None:
+    cluster.client.add()
+
+    result = remove_during(cluster, "node.exited", "kill", "n4", "--restart-after", "10m")
+
+    assert result == (["n4"], {})
 
 
 def test_member_of_another_program_counts(cluster: LiveCluster) -> None:
