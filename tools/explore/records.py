@@ -12,6 +12,7 @@ from conclave.cluster.model.trace import (
     DISCONNECT,
     DROPPED,
     END,
+    EVENT,
     HTTP,
     KEEP_ALIVE,
     KUBERNETES,
@@ -108,6 +109,11 @@ def grouped(
     for record in records:
         groups[key(record)].append(record)
     return groups
+
+
+def words_of(record: Record) -> str:
+    """Return the text that describes the content of a request or an event."""
+    return record.response if record.verb == EVENT else record.request
 
 
 def without_numbers(text: str) -> str:

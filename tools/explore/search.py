@@ -186,7 +186,8 @@ class Search:
         )
         if not points:
             raise Inconclusive(f"{unseen} in all clean runs", hint)
-        chosen = choose_runs(self._scenario, clean, points, self._choice)
+        offered = [*points, *self._points.similar] if self._choice.only else points
+        chosen = choose_runs(self._scenario, clean, offered, self._choice)
         self._rows = [RunRow(name=str(each), fault=each.fault, point=each.point) for each in chosen]
         for planned in chosen if self._choice.only else ():
             self._require_point(planned, runs, points)

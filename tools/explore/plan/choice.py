@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
 from hashlib import sha256
@@ -14,6 +13,7 @@ from conclave.cluster.model.point import Point
 from conclave.tools.drill.plan.step import Command
 from conclave.tools.explore.faults.fault import FaultName, Site
 from conclave.tools.explore.faults.table import FAULTS, faults_at
+from conclave.tools.explore.plan.order import most_promising_first
 from conclave.tools.explore.plan.planned_run import PlannedRun
 from conclave.tools.explore.plan.points import SeenPoint
 from conclave.tools.explore.plan.scenario import Scenario, is_action
@@ -60,22 +60,22 @@ def choose_runs(
 ) -> list[PlannedRun]:
     """Return the runs in their order."""
     sites = [
-        *_request_sites(scenario, clean, points, choice.pause_ttl_s),
         *_step_sites(scenario, clean, choice.pause_ttl_s),
+        *_request_sites(scenario, clean, points, choice.pause_ttl_s),
     ]
-    found = [
-        PlannedRun(name, site.point)
+    found = {
+        PlannedRun(name, site.point): site.record
         for site in sites
         for name in faults_at(site.point)
         if FAULTS[name].is_planned(site)
-    ]
+    }
     named = [
         planned
         for fault, point in choice.only
         for planned in ([PlannedRun(fault, point)] if fault else _at(point, found))
     ]
-    found = named or _most_different_first(found)
-    wanted = (each for each in found if each.fault in (choice.faults or FAULTS))
+    ordered = named or most_promising_first(found, clean)
+    wanted = (each for each in ordered if each.fault in (choice.faults or FAULTS))
     return [each for each in dict.fromkeys(wanted) if _in_shard(each, *choice.shard)]
 
 
@@ -90,7 +90,7 @@ def lease_ttls(run: RunResult, replica: str, time_ms: float) -> list[int]:
     return list(ttls.values())
 
 
-def _at(point: Point, planned: Sequence[PlannedRun]) -> list[PlannedRun]:
+def _at(point: Point, planned: Collection[PlannedRun]) -> list[PlannedRun]:
     """The runs of one point. It may be one that a whole search leaves out."""
     own = [each for each in planned if replace(each.point, before=False) == point]
     places = point, replace(point, before=True)
@@ -125,21 +125,6 @@ def _step_sites(scenario: Scenario, clean: RunResult, ttl_max_s: int) -> Iterato
                 is_action=is_action(step),
                 holds_lease=any(ttl <= ttl_max_s for ttl in ttls),
             )
-
-
-def _most_different_first(runs: Sequence[PlannedRun]) -> list[PlannedRun]:
-    """The faults take turns. Each comes once for each verb, then once for each key, then for the
-    other occurrences. Writes and steps come before reads, because more bugs need a fault there."""
-    seen, ranks = Counter[object](), dict[PlannedRun, tuple[int, ...]]()
-    for planned in sorted(runs, key=lambda each: each.point.verb not in {*CHANGES, STEP}):
-        fault, point = planned
-        of_verb = fault, point.service, point.verb, point.before
-        of_key = *of_verb, point.key
-        # A crash before a write is often the same as one after the request before.
-        tier = seen[of_key] + point.before, seen[of_verb]
-        ranks[planned] = *tier, seen[fault, tier], list(FAULTS).index(fault)
-        seen.update([of_verb, of_key, (fault, tier)])
-    return sorted(runs, key=ranks.__getitem__)
 
 
 def _in_shard(planned: PlannedRun, number: int, count: int) -> bool:

@@ -17,7 +17,7 @@ from conclave.cluster.model.trace import Record
 NUMBERED_MAX: Final = 4
 """More keys that differ only in numbers count as equal."""
 SIBLINGS_MAX: Final = 16
-"""More keys that differ only in their last segment count as equal."""
+"""More keys that differ only in one segment count as equal."""
 LEADING_WORDS: Final = re.compile(r"(?:[A-Za-z]+[-_.:=])*")
 Segment = tuple[int, str]
 """A part of an escaped key between slashes, with its place."""

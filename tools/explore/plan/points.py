@@ -26,6 +26,7 @@ from conclave.tools.explore.plan.coverage import (
     requests_of,
 )
 from conclave.tools.explore.plan.patterns import NUMBERED_MAX, by_segment, candidates, patterns_of
+from conclave.tools.explore.plan.similar import similar_points
 from conclave.tools.explore.plan.writes import Row, WriteMatch, Writes
 from conclave.tools.explore.records import (
     CHANGES,
@@ -37,6 +38,7 @@ from conclave.tools.explore.records import (
     is_renewal,
     resource_of,
     without_numbers,
+    words_of,
 )
 from conclave.tools.explore.result import RunResult
 
@@ -57,6 +59,8 @@ class Points:
 
     seen: list[SeenPoint] = field(default_factory=list)
     """In the order of the first clean run."""
+    similar: list[SeenPoint] = field(default_factory=list)
+    """Left out of a whole search, because points with similar keys stand for them."""
     left_out: list[LeftOut] = field(default_factory=list)
     writes: dict[Point, tuple[Writes, Row]] = field(default_factory=dict)
     """Each write that all clean runs have, under each of its names, even if it is left out."""
@@ -110,6 +114,10 @@ def find_points(
             if names.get(it) not in chosen
         )
     points.seen.sort(key=lambda each: each.record.time_ms)
+    similar = similar_points(dict(points.seen), runs[0])
+    points.similar = [each for each in points.seen if each.point in similar]
+    points.seen = [each for each in points.seen if each.point not in similar]
+    reasons += ((each.record, "similar-key") for each in points.similar)
     points.left_out = count_left_out(runs, reasons)
     return points
 
@@ -187,8 +195,7 @@ def _first_of_kinds(rows: Mapping[Point, Row], runs: Sequence[RunResult]) -> set
 
 def _kind_of(record: Record, run: RunResult) -> tuple[object, ...]:
     step = 0 if is_renewal(record) else run.step_at(record.time_ms)
-    words = record.response if record.verb == EVENT else record.request
-    return record.service, step, record.group, without_numbers(words)
+    return record.service, step, record.group, without_numbers(words_of(record))
 
 
 def _with_new_content(

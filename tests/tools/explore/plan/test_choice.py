@@ -66,18 +66,45 @@ def test_pause_past_a_long_lease_has_to_be_named():
     assert faults(records, "app put a", faults=["pause"]) == {"pause"}
 
 
-def test_most_different_runs_come_first():
-    assert names([record(10, "range", "a"), *WRITES], faults=["crash", "lost"]) == [
+def test_crash_and_lost_at_each_different_write_come_first():
+    assert names(WRITES, faults=["crash", "lost", "down"]) == [
         "crash at app put a",
         "lost at app put a",
-        "crash at app range a",
         "crash at app put b",
         "lost at app put b",
+        "down at app step 1",
         "crash before app put a",
+        "crash before app put b",
         "crash at app put a #2",
         "lost at app put a #2",
-        "crash before app put b",
         "crash before app put a #2",
+    ]
+
+
+def test_writes_precede_events_reads_repetitions_the_start_and_heartbeats():
+    start = [record(1, "range", "settings"), record(2, "put", "a")]
+    steps = [record(11, "keep-alive"), record(12, "range", "a"), record(13, "event", "a")]
+    steps += [record(14, "put", "a"), record(15, "put", "a")]
+
+    found = names(start + steps, faults=["delay"])
+
+    assert [each.removeprefix("delay at app ") for each in found] == [
+        "put a #2",
+        "event a",
+        "range a",
+        "put a #3",
+        "put a",
+        "range settings",
+        "keep-alive",
+    ]
+
+
+def test_keys_take_turns_and_a_new_number_is_a_repetition():
+    writes = [("a", "try 1"), ("a", "try 2"), ("a", "done"), ("b", "done")]
+    records = [record(at, "put", key, request=it) for at, (key, it) in enumerate(writes, 11)]
+
+    assert names(records, faults=["lost"]) == [
+        f"lost at app put {each}" for each in ("a", "b", "a #3", "a #2")
     ]
 
 
