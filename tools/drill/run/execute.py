@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import fcntl
 import os
 import signal
 import subprocess
@@ -49,6 +50,8 @@ def execute(
 ) -> str:
     """Run a command to its end. All that it has started in its process group ends with it.
 
+    The group also ends if this process is killed.
+
     Returns the last line of its output.
 
     Raises:
@@ -58,8 +61,11 @@ def execute(
     began_s, output = time.monotonic(), b""
     with ExitStack() as exits:
         with held_signals():
+            lifeline = _open_lifeline(exits)
             process = _start(command, environment)
             exits.callback(_end, process)
+            for descriptor in lifeline:
+                fcntl.fcntl(descriptor, fcntl.F_SETOWN, -process.pid)
         assert process.stdout is not None
         pipe = process.stdout.fileno()
         while process.poll() is None and time.monotonic() < began_s + timeout_s and not stopped():
@@ -84,6 +90,20 @@ def _excerpt(output: bytes) -> str:
         plain_lines(it.decode(errors="replace")) for it in (output.removesuffix(end), end)
     )
     return "\n".join(log_excerpt([*earlier, *last], len(last))).strip()
+
+
+def _open_lifeline(exits: ExitStack) -> tuple[int, int]:
+    """Open a pipe that kills its owner (F_SETOWN) when this process exits.
+
+    When one end closes, the kernel signals the owner of the other end: see fcntl(2). Either end may
+    close first. Unlike `die_with_parent`, this reaches a whole process group.
+    """
+    pipe = os.pipe()
+    for descriptor in pipe:
+        exits.callback(os.close, descriptor)
+        fcntl.fcntl(descriptor, fcntl.F_SETSIG, signal.SIGKILL)
+        fcntl.fcntl(descriptor, fcntl.F_SETFL, os.O_ASYNC)
+    return pipe
 
 
 def _start(command: Sequence[str], environment: Mapping[str, str]) -> subprocess.Popen[bytes]:

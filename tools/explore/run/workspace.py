@@ -2,17 +2,22 @@
 
 from __future__ import annotations
 
+import fcntl
 import os
 import shutil
 import stat
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
-from tempfile import mkdtemp
+from tempfile import gettempdir, mkdtemp
 from typing import Final
 
+from conclave.cluster.host.ownership import SAFE, open_new
 from conclave.cluster.settings.variables import CLUSTER_VARIABLES, TLS_VARIABLES
 
+PREFIX: Final = "conclave-explore-"
+LOCK: Final = "workspace.lock"
+"""Locked while the workspace is open. Contains the directory's name, so that a copy is kept."""
 OF_CLUSTER: Final = frozenset({*CLUSTER_VARIABLES, *TLS_VARIABLES, "CONCLAVE_ENDPOINTS"})
 NO_KUBERNETES: Final = {"KUBERNETES_MASTER": "https://127.0.0.1:0", "KUBERNETES_SERVICE_HOST": ""}
 """With an empty kubeconfig, clients try localhost:8080, or the cluster in which they run."""
@@ -56,13 +61,40 @@ class Workspace:
 
 @contextmanager
 def open_workspace() -> Iterator[Workspace]:
-    """Provide a workspace, and delete it at the end."""
-    root = Path(mkdtemp(prefix="conclave-explore-"))
-    try:
+    """Provide a workspace, and delete it at the end. Also delete those of killed searches."""
+    for found in Path(gettempdir()).glob(f"{PREFIX}*"):
+        with suppress(OSError):  # in use, or not a workspace
+            _remove_if_abandoned(found)
+    root = Path(mkdtemp(prefix=PREFIX))
+    with ExitStack() as exits:
+        exits.callback(_remove_workspace, root)
+        lock = open_new(root / LOCK)
+        exits.callback(os.close, lock)
+        with suppress(OSError):  # without a lock, the file stays empty and other searches keep it
+            fcntl.flock(lock, fcntl.LOCK_EX)
+            os.write(lock, os.fsencode(root.name))
         root.chmod(0o711)  # a service may give TMPDIR to another account
         yield Workspace(root)
-    finally:
-        _remove(root)
+
+
+def _remove_if_abandoned(root: Path) -> None:
+    status = root.lstat()
+    if not stat.S_ISDIR(status.st_mode) or status.st_uid != os.geteuid():
+        return
+    with open(os.open(root / LOCK, os.O_RDWR | SAFE), "rb") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        if lock.read() == os.fsencode(root.name):
+            _remove_workspace(root)
+
+
+def _remove_workspace(root: Path) -> None:
+    """The lock file goes last, so that the next search finishes an incomplete removal."""
+    with suppress(OSError):
+        directories = [path for path in root.iterdir() if path.is_dir()]
+        for directory in directories:
+            _remove(directory)
+        if not any(directory.exists() for directory in directories):
+            _remove(root)
 
 
 def _copy(source: Path, target: Path) -> None:
