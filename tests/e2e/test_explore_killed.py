@@ -56,7 +56,9 @@ def test_killed_search_leaves_no_process_and_no_directory(home, tmp_path, keys):
 
     with home.start("explore", "a.json") as search:
         try:
-            wait_until((tmp_path / "began").exists)
+            while not (tmp_path / "began").exists():  # a control plane may outlast `wait_until`
+                with pytest.raises(subprocess.TimeoutExpired):
+                    search.wait(0.1)
         finally:
             search.kill()
     wait_ended(processes_in(home.runtime))
@@ -101,3 +103,15 @@ def test_workspace_of_another_user_is_kept(abandoned):
 
     with open_workspace():
         assert (abandoned / "run").exists()
+
+
+def test_search_that_is_killed_while_its_cluster_starts_leaves_no_directory(home, tmp_path):
+    with home.start("explore", "--", "sleep", "1000") as search:
+        try:
+            wait_until(lambda: any(tmp_path.glob("conclave-*-ephemeral/*")))
+        finally:
+            search.kill()
+    wait_ended(processes_in(home.runtime))
+    home("explore", "--list", "--", "false")
+
+    assert not list(tmp_path.glob("conclave-*/*"))

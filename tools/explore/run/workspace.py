@@ -12,12 +12,14 @@ from pathlib import Path
 from tempfile import gettempdir, mkdtemp
 from typing import Final
 
-from conclave.cluster.host.ownership import SAFE, open_new
+from conclave.cluster.host.ownership import SAFE, is_foreign, open_new
+from conclave.cluster.settings.config import ClusterConfig, paths_of
 from conclave.cluster.settings.variables import CLUSTER_VARIABLES, TLS_VARIABLES
 
 PREFIX: Final = "conclave-explore-"
 LOCK: Final = "workspace.lock"
-"""Locked while the workspace is open. Contains the directory's name, so that a copy is kept."""
+"""Locked while the workspace is open. Contains the search's PID and the directory's name, which
+differs in a user's copy."""
 OF_CLUSTER: Final = frozenset({*CLUSTER_VARIABLES, *TLS_VARIABLES, "CONCLAVE_ENDPOINTS"})
 NO_KUBERNETES: Final = {"KUBERNETES_MASTER": "https://127.0.0.1:0", "KUBERNETES_SERVICE_HOST": ""}
 """With an empty kubeconfig, clients try localhost:8080, or the cluster in which they run."""
@@ -72,7 +74,7 @@ def open_workspace() -> Iterator[Workspace]:
         exits.callback(os.close, lock)
         with suppress(OSError):  # without a lock, the file stays empty and other searches keep it
             fcntl.flock(lock, fcntl.LOCK_EX)
-            os.write(lock, os.fsencode(root.name))
+            os.write(lock, f"{os.getpid()} {root.name}".encode())
         root.chmod(0o711)  # a service may give TMPDIR to another account
         yield Workspace(root)
 
@@ -83,8 +85,23 @@ def _remove_if_abandoned(root: Path) -> None:
         return
     with open(os.open(root / LOCK, os.O_RDWR | SAFE), "rb") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        if lock.read() == os.fsencode(root.name):
+        pid, _, name = lock.read().partition(b" ")
+        if pid.isdigit() and name == os.fsencode(root.name):
+            _remove_unstarted_clusters(int(pid))
             _remove_workspace(root)
+
+
+def _remove_unstarted_clusters(pid: int) -> None:
+    """A supervisor removes its own directory, unless the search was killed before it started."""
+    paths = paths_of(ClusterConfig(name="explore", ephemeral=True))
+    if is_foreign(paths.data.parent):
+        return
+    for directory in paths.data.parent.glob(f"explore-{pid}-*"):
+        log = directory / paths.supervisor_log.name
+        with suppress(OSError):
+            if {*directory.iterdir()} <= {log}:
+                log.unlink(missing_ok=True)
+                directory.rmdir()
 
 
 def _remove_workspace(root: Path) -> None:
