@@ -38,7 +38,7 @@ proto: .venv/installed ; $(BIN)/python -m tests.generators.proto
 reference: .venv/installed ; $(BIN)/python -m tests.generators.reference
 bench: compile ; $(BIN)/python -m conclave.tools.bench.interpreter conclave.tools.bench.compare $(ETCD:%=--etcd %) $(if $(KEEP),--keep $(KEEP)) && $(BIN)/python -m conclave.tools.bench.interpreter tests.bench.leader_loss $(ETCD:%=--etcd %) && $(BENCH_PROXY) && $(BENCH_EXPLORE)
 bench-proxy: compile ; $(BENCH_PROXY)
-bench-explore: compile ; $(BENCH_EXPLORE)
+bench-explore: compile ; $(BENCH_EXPLORE) && $(BIN)/python -m tests.bench.searches $(BASELINE:%=--baseline %) $(SEARCHES:%=--search %) $(MODES:%=--mode %)
 BENCH_EXPLORE = $(BIN)/python -m conclave.tools.bench.interpreter conclave.tools.bench.explore
 BENCH_PROXY = $(BIN)/python -m conclave.tools.bench.interpreter conclave.tools.bench.proxy $(MINUTES:%=--minutes %)
 differential: .venv/installed ; $(BIN)/python -m tests.differential $(ETCD:%=--etcd %) --operations $(or $(OPS),10000) --seed $(or $(SEED),1) --against $(or $(AGAINST),cluster)
