@@ -10,7 +10,7 @@ the API server of Kubernetes.
     baseline   repeats the first clean run until its steps wait for the start. Pure
     confirm    turns the results of runs into verdicts, with the help of `idle`. Pure
     schedule   decides which run comes next: the survey, or a confirmation. Pure
-    jobs/      performs runs side by side, as far as the `machine` has room
+    jobs/      performs runs side by side, as far as the machine has room
     run/       one run: the services, the steps, and at most one fault. Its input is a `spec`, and
                its output a `result`
     backend/   provides the server of a run: etcd, or Kubernetes. `server` has their properties

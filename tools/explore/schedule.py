@@ -13,6 +13,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
+from statistics import median
 from typing import cast
 
 from conclave.tools.explore.confirm import Rule, Rules, RunVerdict, Suspect
@@ -78,7 +79,7 @@ class Schedule:
         """Those that have no result yet."""
         self._refuted = set[tuple[str, str]]()
         """The groups with a suspect that turned out flaky or slow."""
-        self._last_survey_s = 0.0
+        self._survey_times_s: list[float] = []
         self.tasks = [Task(place, spec) for place, spec in enumerate(specs)]
         for task in self.tasks:
             self._begin(task, rules.survey(task.spec))
@@ -89,8 +90,9 @@ class Schedule:
         Args:
             left_s: the time until the search should end. The first task begins in any case.
         """
-        is_short = left_s < self._confirmations_s() + self._last_survey_s
-        may_begin = left_s > self._last_survey_s
+        run_s = median(self._survey_times_s or [0.0])
+        is_short = left_s < self._confirmations_s() + run_s
+        may_begin = left_s > run_s
 
         def rank(order: Order) -> tuple[int, int]:
             # Long waits overlap with the survey if there are jobs. A run alone stops all others.
@@ -119,7 +121,7 @@ class Schedule:
             self._rules.take_idle(order.spec, run)
             return
         if order.task.suspect is None:
-            self._last_survey_s = run.took_s
+            self._survey_times_s.append(run.took_s)
         self._advance(order.task, run)
         while (task := next(self._confirmable(), None)) and task.suspect:
             self._begin_confirmation(task, task.suspect)

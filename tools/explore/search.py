@@ -31,9 +31,9 @@ from conclave.tools.explore.confirm import (
 from conclave.tools.explore.finding import hidden_texts
 from conclave.tools.explore.jobs.capacity import Capacity
 from conclave.tools.explore.jobs.dispatch import Dispatcher
+from conclave.tools.explore.jobs.machine import Machine
 from conclave.tools.explore.jobs.pool import Perform, Pool
 from conclave.tools.explore.jobs.trial import Trial
-from conclave.tools.explore.machine import Machine
 from conclave.tools.explore.notes import Notes
 from conclave.tools.explore.plan.choice import Choice, choose_runs
 from conclave.tools.explore.plan.coverage import requests_of

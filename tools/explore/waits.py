@@ -28,7 +28,7 @@ CALM_S: Final = 30.0
 STARVED_MAX_S: Final = 60.0
 """An overload extends a limit by at most this time."""
 LOAD_S: Final = 0.5
-TREND_S: Final = 3.0
+TREND_S: Final = 10.0
 """The load of the last moment decides about another run, and the trend about another server."""
 STAGGER_S: Final = 0.5
 """One run per CPU begins within this time, because its load shows only later."""

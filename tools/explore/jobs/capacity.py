@@ -10,7 +10,7 @@ from math import ceil
 from typing import Final
 
 from conclave.tools.drill.plan.jobs import AUTO, JOBS_MAX
-from conclave.tools.explore.machine import Machine
+from conclave.tools.explore.jobs.machine import Machine
 from conclave.tools.explore.server import Server
 from conclave.tools.explore.waits import CALM_S, LOAD_S, STAGGER_S, TREND_S
 

@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from threading import Barrier, Event, Thread
 from typing import Any, TypeAlias, TypeVar
 
-from conclave.tools.explore.machine import Machine
+from conclave.tools.explore.jobs.machine import Machine
 from conclave.tools.explore.result import RunResult
 from conclave.tools.explore.run.backend import Backend
 from conclave.tools.explore.run.control import RunControl

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from conclave.tools.explore.machine import SAMPLES_MAX, TICKS_PER_S, Machine
+from conclave.tools.explore.jobs.machine import SAMPLES_MAX, TICKS_PER_S, Machine
 
 V2 = {
     "proc/self/cgroup": "0::/pod/app",
