@@ -12,8 +12,11 @@ from conclave.tools.drill.plan.file import read_drill
 from conclave.tools.explore.backend.choose import backend_for
 from conclave.tools.explore.plan.choice import Choice
 from conclave.tools.explore.plan.scenario import from_drill
+from conclave.tools.explore.run.control import RunControl
+from conclave.tools.explore.run.run import perform_run
 from conclave.tools.explore.run.workspace import open_workspace
 from conclave.tools.explore.search import Search
+from conclave.tools.explore.spec import RunSpec
 from conclave.tools.explore.tally import Listener
 from conclave.tools.explore.view.text import summary_lines
 from conclave.tools.explore.waits import STEP_MS
@@ -36,14 +39,22 @@ class Interrupting(Listener):
 
 
 @pytest.fixture
-def search_of(clusters):
-    def create(app, steps, listener=None, **keys):
+def backend_of(clusters):
+    def create(app, steps, **keys):
         text = json.dumps({"services": {"app": app}, "steps": steps, **keys})
         scenario = from_drill(read_drill(text, "a.json", workspace.file_variables()), {})
-        return Search(backend_for(scenario, workspace), Choice(faults=["crash"]), str, listener)
+        return backend_for(scenario, workspace)
 
     with open_workspace() as workspace:
         yield create
+
+
+@pytest.fixture
+def search_of(backend_of):
+    def create(app, steps, listener=None, **keys):
+        return Search(backend_of(app, steps, **keys), Choice(faults=["crash"]), str, listener)
+
+    return create
 
 
 def test_jobs_find_what_one_job_finds_and_each_has_its_own_directory(search_of, tmp_path):
@@ -93,3 +104,13 @@ def test_step_that_hangs_is_a_suspect_before_its_timeout_and_an_interrupt_lists_
     assert row.duration_ms < STEP_MS
     assert (listener.suspect.kind, search.report.count("flaky")) == ("hangs", 0)
     assert summary_lines(search.report)[0].startswith(f"SUSPECT  {row.name}: step 1 hangs")
+
+
+@pytest.mark.parametrize(("load", "passes"), [(1, False), (100, True)])
+def test_time_lost_to_an_overload_does_not_count_in_a_confirmation(backend_of, load, passes):
+    compute = "timeout 8 sh -c 'while :; do :; done'"
+    backend = backend_of({"run": f"{ETCDCTL} put a 1; {compute}; {CORRECT}; {WATCH}"}, [EXPECT_B])
+
+    run = perform_run(backend, RunSpec(confirms=True), RunControl(load=lambda _: load))
+
+    assert (run.symptom is None) == passes

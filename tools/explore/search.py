@@ -70,6 +70,7 @@ class Search:
     Args:
         command_for: returns what the user types to repeat the run of this name.
         perform: performs one run.
+        machine: measures the load; None = that of this host.
 
     Raises:
         BadRequest: the server does not support a chosen fault.
@@ -82,6 +83,7 @@ class Search:
         command_for: Callable[[str], str],
         listener: Listener | None = None,
         perform: Perform = perform_run,
+        machine: Machine | None = None,
     ) -> None:
         self._scenario = scenario = backend.scenario
         choice.require_support(scenario.server)
@@ -96,7 +98,7 @@ class Search:
         self._tally = Tally(scenario, self._notes, command_for, self._listener)
         extra_wait_s = 0.0 if scenario.recovery_s else scenario.server.long_wait_s - SHORT_WAIT_S
         self._rules = Rules(backend.count_masked, extra_wait_s)
-        self._pool = Pool(backend, perform, Machine())
+        self._pool = Pool(backend, perform, machine or Machine())
         self._capacity = Capacity(self._pool.machine, scenario.server, scenario.drill.jobs or "1")
         self._dispatcher = Dispatcher(self._pool, self._capacity, self._notes)
         self._head = SearchReport(

@@ -3,6 +3,7 @@
 import pytest
 
 from conclave.tools.explore.backend.choose import backend_for
+from conclave.tools.explore.jobs.machine import Machine
 from conclave.tools.explore.plan.choice import Choice
 from conclave.tools.explore.plan.planned_run import read_name
 from conclave.tools.explore.result import Injection, Retry, Symptom
@@ -32,7 +33,8 @@ def search_of(tmp_path):
             return run_of(**{"records": [PUT], **dict(fields)})
 
         backend = backend_for(scenario_of(text + "steps: [exec: a]"), Workspace(tmp_path))
-        return Search(backend, choice, lambda name: f"repeat {name}", perform=perform)
+        calm = Machine(tmp_path)
+        return Search(backend, choice, lambda name: f"repeat {name}", perform=perform, machine=calm)
 
     return create
 

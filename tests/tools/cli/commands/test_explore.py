@@ -54,6 +54,7 @@ REPORTS = ("--html", "it.html", "--junit", "it.xml")
         (["app.yaml", "--target", "staging.yaml"], "never uses a running cluster"),
         (["app.yaml", "--etcd", sys.executable], "--etcd requires --engine etcd"),
         (["app.yaml", "--scenario", "./test"], "--scenario requires a PROGRAM"),
+        (["app.yaml", "--jobs", "0"], "auto or a number from 1 to 64"),
         (["app.yaml", "--shard", "3/2"], "K from 1 to N"),
         (["app.yaml", "--faults", "crash,lsot"], "did you mean 'lost'"),
         (["app.yaml", "--html", "app.yaml"], "--html and FILE name the same file"),
