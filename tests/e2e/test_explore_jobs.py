@@ -39,7 +39,9 @@ class Interrupting(Listener):
 
 
 @pytest.fixture
-def backend_of(clusters):
+def backend_of(clusters, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+
     def create(app, steps, **keys):
         text = json.dumps({"services": {"app": app}, "steps": steps, **keys})
         scenario = from_drill(read_drill(text, "a.json", workspace.file_variables()), {})
@@ -83,14 +85,13 @@ def test_fixed_port_is_named_and_the_search_goes_on_with_one_job(search_of):
     assert f"they may share port {port}:" in report.notes[0]
 
 
-def test_file_that_steps_share_is_named(search_of, tmp_path):
-    file = tmp_path / "state"
-    steps = [{"exec": f"echo $TMPDIR > {file}"}, {"exec": f"grep -qx $TMPDIR {file}"}]
+def test_shared_file_is_named_although_clean_runs_would_pass_side_by_side(search_of, tmp_path):
+    app = {"run": f"{CORRECT}; echo ok > result; {WATCH}"}
 
-    report = search_of({"run": f"{CORRECT}; {WATCH}"}, steps, jobs="auto").run()
+    report = search_of(app, [{"expect": "grep ok result"}], setup=["rm -f result"], jobs=2).run()
 
     assert (report.jobs, report.count("passed")) == (1, len(report.runs))
-    assert f"side by side step 2 fails; they may share the file {file}:" in report.notes[0]
+    assert f"one job: {tmp_path}/result changed during the clean runs" in report.notes[0]
 
 
 def test_step_that_hangs_is_a_suspect_before_its_timeout_and_an_interrupt_lists_it(search_of):

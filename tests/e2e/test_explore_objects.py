@@ -175,7 +175,10 @@ def test_pause_is_rejected(kube):
         kube.explore(controller(), CREATE, faults="crash,pause")
 
 
-def test_value_that_differs_between_jobs_is_neither_a_finding_nor_a_mask(kube):
+def test_value_that_differs_between_jobs_is_neither_a_finding_nor_a_mask(
+    kube, tmp_path_factory, monkeypatch
+):
+    monkeypatch.chdir(tmp_path_factory.mktemp("empty"))
     step = "kubectl create configmap mine --from-literal size=$APP_PORT"
 
     report = kube.explore(controller(), step, only=[CRASH, DOWN], recovery=LONG, jobs=2)

@@ -145,12 +145,12 @@ class Rules:
         if suspect.group not in self._groups:
             self._groups.add(suspect.group)
             self._idle_runs.foresee(self._likely_idle(suspect))
-        return self._known(symptom) or suspect
+        return self._joined(suspect) or suspect
 
     def confirm(self, suspect: Suspect) -> Rule[RunVerdict | Suspect]:
         """Decide the outcome of a suspect. It begins again if its first run was misleading."""
         first, runs = suspect.evidence, [suspect.evidence.run]
-        if known := self._known(first.symptom):
+        if known := self._joined(suspect):
             return known
         found = None if self._is_outdated(first.run) else (yield from self._repeat(suspect, runs))
         if found is None or any(map(self._is_outdated, runs)):
@@ -189,6 +189,10 @@ class Rules:
             self._repeated.add(step)
             self.unrepeatable += () if twice.symptom else tuple(twice.failed_retries)
         return any(each.step == step for each in self.unrepeatable)
+
+    def _joined(self, suspect: Suspect) -> RunVerdict | None:
+        """A step that was given up early may only be slow, and may hide another symptom."""
+        return None if suspect.evidence.run.was_hurried else self._known(suspect.evidence.symptom)
 
     def _known(self, symptom: Symptom) -> RunVerdict | None:
         number = self._findings.get(symptom.identity)

@@ -126,7 +126,7 @@ class Notes:
         of_backend = self._backend.notes(clean) if requests_of(clean) else ()
         texts = (
             *self._of_plan(clean),
-            *self._added,
+            *dict.fromkeys(self._added),
             *self._of_starts(clean),
             *self._of_unrepeatable(),
             *self._of_unread(),

@@ -77,8 +77,8 @@ class Schedule:
         self._is_parallel = is_parallel
         self._orders: list[Order] = []
         """Those that have no result yet."""
-        self._refuted = set[tuple[str, str]]()
-        """The groups with a suspect that turned out flaky or slow."""
+        self._tried = set[tuple[str, str]]()
+        """The groups whose first suspect is decided. Jobs confirm the others side by side."""
         self._survey_times_s: list[float] = []
         self.tasks = [Task(place, spec) for place, spec in enumerate(specs)]
         for task in self.tasks:
@@ -134,12 +134,12 @@ class Schedule:
                 return
             if task.suspect and task.rule is None:
                 group = task.suspect.group
-                if group not in taken or (self._is_parallel and group in self._refuted):
+                if group not in taken or (self._is_parallel and group in self._tried):
                     yield task
 
     def _begin_confirmation(self, task: Task, suspect: Suspect) -> None:
         self._begin(task, self._rules.confirm(suspect))
-        is_likely = task.suspect and suspect.group not in self._refuted and not task.discarded
+        is_likely = task.suspect and suspect.group not in self._tried and not task.discarded
         if self._is_parallel and is_likely and (idle := self._rules.early_idle(suspect)):
             ordered = (idle_place(each.spec) for each in self._orders if each.is_early)
             if idle_place(idle) not in ordered:
@@ -165,8 +165,8 @@ class Schedule:
             task.suspect = decision
             self._on_change(task)
             return
-        if task.suspect and not decision.finding:
-            self._refuted.add(task.suspect.group)
+        if task.suspect:
+            self._tried.add(task.suspect.group)
         task.suspect = None
         is_unclear = decision.outcome in ("flaky", "not-reached")
         if self._is_parallel and is_unclear and task.discarded is None:

@@ -126,3 +126,13 @@ def test_unclear_run_is_decided_alone(script, outcome):
 
     assert "a-alone" in played.finish()
     assert played.outcomes == outcome
+
+
+def test_step_that_was_given_up_early_joins_a_finding_only_after_its_own_long_wait():
+    played = Played(
+        a="hurried hangs", b="hurried fails", c="hurried recovers-late", d="hurried hangs"
+    )
+
+    played.finish()
+
+    assert [each.verdict.finding for each in played.schedule.tasks] == [1, 2, 0, 1]

@@ -2,6 +2,7 @@
 
 pool       the jobs and their threads
 capacity   tells whether the `machine` has room for another job or run
-trial      checks that two clean runs pass side by side, and `shared` names what they share
+shared     finds the files that jobs would share
+trial      checks that two clean runs pass side by side
 dispatch   gives the runs of a `schedule` to the jobs
 """

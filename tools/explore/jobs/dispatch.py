@@ -11,11 +11,13 @@ from typing import NamedTuple
 from conclave.cluster.model.errors import ClusterError
 from conclave.tools.explore.jobs.capacity import OVERLOAD, Capacity
 from conclave.tools.explore.jobs.pool import Job, Pool
+from conclave.tools.explore.jobs.shared import SharedFiles
 from conclave.tools.explore.jobs.trial import Trial
 from conclave.tools.explore.notes import Notes
 from conclave.tools.explore.result import RunResult
 from conclave.tools.explore.schedule import Order, Schedule
 from conclave.tools.explore.spec import RunSpec
+from conclave.tools.explore.view.text import first_few
 
 
 class Active(NamedTuple):
@@ -33,6 +35,8 @@ class Dispatcher:
         self._capacity = capacity
         self._notes = notes
         self._active: dict[Order, Active] = {}
+        backend = pool.jobs[0].backend
+        self._files = SharedFiles(backend.scenario, backend.variables["TMPDIR"])
         self._run_s = 0.0
         """The duration of the last clean run."""
         self.used = set[Job]()
@@ -54,6 +58,8 @@ class Dispatcher:
 
         run = pool.result(pool.submit(pool.jobs[0], spec), prepare)
         self._run_s = run.took_s
+        if self._capacity.jobs_max > 1:
+            self._files.look()
         self._notes.take(spec, run)
         return run
 
@@ -64,6 +70,9 @@ class Dispatcher:
             Inconclusive: as `Trial.obstacle`.
         """
         pool = self._pool
+        if files := ", ".join(first_few(self._files.written())):
+            self.use_one_job(f"{files} changed during the clean runs; keep such files in $TMPDIR")
+            return False
         if len(pool.jobs) == 1 and self._capacity.fits_job(1):
             pool.add()
         obstacle = trial.obstacle() if pool.jobs[1:] else "the memory is too small for two"
@@ -156,8 +165,8 @@ class Dispatcher:
         is_evidence = order.alone and order.spec.confirms and run.symptom
         if is_evidence and self._pool.machine.load(run.took_s) > OVERLOAD:
             self._notes.add(
-                f"the machine was still overloaded when '{order.spec.planned}' failed for the"
-                " last time; if the program has short timeouts, repeat that run on a calm machine"
+                f"the machine was still overloaded when '{order.spec.planned}' was repeated"
+                " alone; if the program has short timeouts, repeat that run on a calm machine"
             )
         schedule.take(order, run)
 

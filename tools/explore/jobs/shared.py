@@ -1,52 +1,69 @@
-"""Names the ports and files that runs seem to share, after they have failed side by side."""
+"""Finds the files outside of `TMPDIR` that the clean runs write, and that jobs would share.
+
+Such a file can give wrong verdicts although clean runs pass side by side: one job's `expect` reads
+another job's result, or a second `setup` replaces the first one's certificate.
+"""
 
 from __future__ import annotations
 
 import os
 import re
+import stat
 import time
+from collections import deque
+from collections.abc import Iterator
 from contextlib import suppress
-from itertools import islice
-from pathlib import Path
+from itertools import islice, pairwise
 from typing import Final
 
 from conclave.tools.explore.plan.scenario import Scenario
-from conclave.tools.explore.result import RunResult
 from conclave.tools.explore.run.attempt import text_of
-from conclave.tools.explore.view.text import first_few
 
 PATH: Final = re.compile(r"[\w./-]*[./][\w./-]*\w")
 OF_KERNEL: Final = ("/dev/", "/proc/", "/sys/")
-FILES_MAX: Final = 1_000
+SKIPPED: Final = (".", "__pycache__", "node_modules", "site-packages", "conclave")
+"""Beginnings of the names of directories with caches, or with conclave's own files."""
+ENTRIES_MAX: Final = 10_000
 
 
-class SharedUse:
-    """The ports and files that the runs of a trial have used."""
+class SharedFiles:
+    """Watches the working directory, and the paths in the scenario's commands, from now on."""
 
-    def __init__(self, scenario: Scenario) -> None:
+    def __init__(self, scenario: Scenario, temporary: str) -> None:
         drill = scenario.drill
+        texts = [text_of(each) for each in (*drill.setup, *drill.steps, *drill.always)]
+        texts += (it for plan in drill.services.values() for it in (plan.run, *plan.env.values()))
+        named = map(os.path.abspath, PATH.findall(" ".join(texts)))
+        self._named = {
+            it for it in named if not it.startswith((*OF_KERNEL, os.path.dirname(temporary)))
+        }
         self._began_s = time.time()
-        self._texts = [text_of(each) for each in (*drill.setup, *drill.steps, *drill.always)]
-        self._texts += (plan.run for plan in drill.services.values())
-        self._held = set[str]()
+        self._sizes: list[dict[str, int]] = []
+        """After each clean run: the sizes of the files that were written so far."""
 
-    def take(self, run: RunResult) -> None:
-        """Take a run of the trial."""
-        self._held.update(run.held)
-        self._texts += (*run.log, *(run.symptom.detail if run.symptom else ()))
+    def look(self) -> None:
+        """A clean run has ended."""
+        sizes = {}
+        for path in {*self._named, *islice(_entries(os.getcwd()), ENTRIES_MAX)}:
+            with suppress(OSError):
+                status = os.stat(path)
+                if stat.S_ISREG(status.st_mode) and status.st_ctime > self._began_s:
+                    sizes[path] = status.st_size
+        self._sizes.append(sizes)
 
-    def hint(self) -> str:
-        """Return a clause that says what to change."""
-        named = PATH.findall(" ".join(self._texts))
-        paths = (*map(Path, named), *islice(Path().glob("*"), FILES_MAX))
-        written = {f"the file {it.absolute()}" for it in paths if self._was_written(it)}
-        shared = ", ".join(first_few(sorted(self._held | written))) or "a port or a file"
-        return f"they may share {shared}: listen on {{port}}, and keep files in $TMPDIR"
+    def written(self) -> list[str]:
+        """Return the files. One that grows with each run is a log, and not the state of a run."""
+        paths = {path for sizes in self._sizes for path in sizes}
+        pairs = list(pairwise(self._sizes))
+        return sorted(it for it in paths if any(a.get(it, 0) >= b.get(it, 0) for a, b in pairs))
 
-    def _was_written(self, path: Path) -> bool:
-        with suppress(OSError):
-            status = path.stat()
-            is_output = any(os.path.samestat(status, os.fstat(each)) for each in (1, 2))
-            is_plain = path.is_file() and not (is_output or str(path).startswith(OF_KERNEL))
-            return is_plain and status.st_mtime > self._began_s
-        return False
+
+def _entries(root: str) -> Iterator[str]:
+    """Yield the paths below a directory, the nearest first."""
+    directories = deque([root])
+    while directories:
+        with suppress(OSError), os.scandir(directories.popleft()) as entries:
+            for entry in entries:
+                yield entry.path
+                if entry.is_dir(follow_symlinks=False) and not entry.name.startswith(SKIPPED):
+                    directories.append(entry.path)

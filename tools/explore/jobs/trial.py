@@ -13,10 +13,10 @@ from conclave.cluster.model.errors import ClusterError
 from conclave.cluster.model.point import Point
 from conclave.tools.explore.confirm import Inconclusive
 from conclave.tools.explore.jobs.pool import Job, Pool
-from conclave.tools.explore.jobs.shared import SharedUse
 from conclave.tools.explore.plan.points import occurrences
 from conclave.tools.explore.result import RunResult, Symptom
 from conclave.tools.explore.spec import RunSpec
+from conclave.tools.explore.view.text import first_few
 from conclave.tools.explore.waits import LOCKSTEP_S
 
 
@@ -32,6 +32,7 @@ class Trial:
         self._pool = pool
         self._clean = clean
         self._writes = writes
+        self._held = set[str]()
         self._scenario = pool.jobs[0].backend.scenario
 
     def failure_of(self, run: RunResult) -> Symptom | None:
@@ -61,30 +62,33 @@ class Trial:
             return f"a second job did not start ({error.message.splitlines()[0]})"
 
     def _obstacle(self, first: Job, second: Job) -> str:
-        shared = SharedUse(self._scenario)
-        if (failure := self._together(first, second, shared)) is None:
+        if (failure := self._together(first, second)) is None:
             return ""
         of_second = self._alone(second, replace(self.spec, objects="adopt"))
         is_explained = of_second is None and second.backend.has_own_values
-        if is_explained and (failure := self._together(first, second, shared)) is None:
+        if is_explained and (failure := self._together(first, second)) is None:
             return ""
         if of_first := self._alone(first, self.spec):
             if of_second:
                 reason = f"{of_first.text} in a clean run, after two ran side by side"
-                raise Inconclusive(reason, f"{shared.hint()}, or use one job", of_first.detail)
+                raise Inconclusive(reason, f"{self._hint()}, or use one job", of_first.detail)
             self._pool.jobs[:2] = second, first  # its `setup` has replaced the first job's files
         elif of_second:
             return f"a clean run fails in a second job ({of_second.text})"
         assert failure is not None
-        return f"clean runs pass alone, but side by side {failure.text}; {shared.hint()}"
+        return f"clean runs pass alone, but side by side {failure.text}; {self._hint()}"
 
-    def _together(self, first: Job, second: Job, shared: SharedUse) -> Symptom | None:
+    def _together(self, first: Job, second: Job) -> Symptom | None:
         lockstep = Barrier(2, timeout=LOCKSTEP_S)
         works = [self._pool.submit(job, self.spec, lockstep) for job in (first, second)]
         runs = [self._pool.result(each) for each in works]
         for run in runs:
-            shared.take(run)
+            self._held.update(run.held)
         return next(filter(None, map(self.failure_of, runs)), None)
 
     def _alone(self, job: Job, spec: RunSpec) -> Symptom | None:
         return self.failure_of(self._pool.result(self._pool.submit(job, spec)))
+
+    def _hint(self) -> str:
+        shared = ", ".join(first_few(sorted(self._held))) or "a port or a file"
+        return f"they may share {shared}: listen on {{port}}, and keep files in $TMPDIR"

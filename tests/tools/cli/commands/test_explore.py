@@ -28,9 +28,10 @@ FILES = {
 }
 LOCKING_JOB = """
 from small_bank import call
-assert "kvs" not in call("range", key="lock")
-call("put", key="lock")
-call("deleterange", key="lock")
+for key in "lock", "other":
+    assert "kvs" not in call("range", key=key), key
+    call("put", key=key)
+    call("deleterange", key=key)
 """
 REPORTS = ("--html", "it.html", "--junit", "it.xml")
 
@@ -148,11 +149,11 @@ def test_signal_before_the_first_result_gives_one_document(own):
 
 
 def test_interruption_keeps_the_finding(own):
-    """Seven runs lead to the finding: three clean ones, three with the fault, and a clean one."""
-    setup = "echo >> runs; [ $(wc -l < runs) -lt 8 ] || { kill -INT $PPID; sleep 600; }"
+    """Eight runs lead to the first finding: three clean ones, two suspects, and a confirmation."""
+    setup = "echo >> runs; [ $(wc -l < runs) -lt 9 ] || { kill -INT $PPID; sleep 600; }"
     (own.directory / "job.py").write_text(LOCKING_JOB)
     own.environment["PYTHONPATH"] = os.path.dirname(small_bank.__file__)
-    only = [f"--only={fault} at app put lock" for fault in ("crash", "delay")]
+    only = ["--only=crash at app put lock", "--only=crash at app put other"]
     search = own.start("explore", *REPORTS, "--setup", setup, *only, "--", sys.executable, "job.py")
 
     out, err = output_of(search)
@@ -160,6 +161,6 @@ def test_interruption_keeps_the_finding(own):
     title = "the second run fails if app crashes after its put of lock"
     assert search.returncode == 128 + signal.SIGINT, out + err
     assert out.count(title) == 1
-    assert "1 run not started:" in out
+    assert "SUSPECT  crash at app put other" in out
     assert results_of(own) == [["error"], ["failure"], ["skipped"]]
     assert title in (own.directory / "it.html").read_text()
