@@ -50,7 +50,12 @@ class FileKind(Enum):
 
     def command(self, path: PurePath) -> str:
         named = path.parent if self is FileKind.REPORT else path
-        return self.value[1].replace("{}", quote(str(named)))
+        return self.value[1].replace("{}", quote(as_argument(named)))
+
+
+def as_argument(path: PurePath | str) -> str:
+    """Return a path in a form that no command takes for an option."""
+    return f"./{path}" if str(path).startswith("-") else str(path)
 
 
 class Problem(NamedTuple):
@@ -121,7 +126,7 @@ def _other_format(text: str, path: PurePath, expected: FileKind) -> Problem | No
         return None
     message = f"{path} is written in {names[suffix]}, but is read as {names[read_as]}"
     if expected in (FileKind.DRILL, FileKind.TARGET):
-        rename = join(["mv", "-i", str(path), str(path.with_suffix(suffix))])
+        rename = join(["mv", "-i", as_argument(path), as_argument(path.with_suffix(suffix))])
         return Problem(message, hint=rename)
     form = 'key = "value"' if read_as == ".toml" else "key: value"
     return Problem(message, hint=f"edit {path}, and write {form}")

@@ -19,6 +19,12 @@ import msgspec
 
 ANY: Final = "*"
 """In the key of a point: any text without a slash."""
+UNPASTABLE: Final = re.compile(
+    "['\u034f\u115f\u1160\u17b4\u17b5\u180b-\u180f\u3164\ufe00-\ufe0f\uffa0\U000e0100-\U000e01ef]"
+    r"|(?:(?<=##)|(?<=##vso)|(?<=##teamcity))\[|(?:(?<=section_start:)|(?<=section_end:))\d",
+    re.IGNORECASE,
+)
+"""The single quote, invisible letters and marks, and the last sign of a command for a CI system."""
 TrapFault: TypeAlias = Literal["crash", "lost", "reject", "delay", "gap", "pause"]
 
 
@@ -78,8 +84,8 @@ class Point(msgspec.Struct, frozen=True, order=True):
         """Whether a request with this verb and key, as in a trace, counts as an occurrence."""
         if verb != self.verb:
             return False
-        segments, patterns = escaped(key).split("/"), self.key.split("/")
-        return len(segments) == len(patterns) and all(map(_segment_fits, segments, patterns))
+        segments, patterns = pastable(escaped(key)).split("/"), pastable(self.key).split("/")
+        return len(segments) == len(patterns) and all(map(segment_fits, segments, patterns))
 
 
 class Trap(msgspec.Struct, frozen=True, kw_only=True):
@@ -113,15 +119,24 @@ def escaped(key: str) -> str:
     return re.sub(r"^#|[^!-)+-~]", _escape, key)
 
 
+@lru_cache(maxsize=4_096)
+def pastable(key: str) -> str:
+    """Return the key of a point in the form that every view prints unchanged, and that can stand
+    between single quotes. Both forms fit the same requests."""
+    return UNPASTABLE.sub(lambda found: _as_bytes(found[0]), key)
+
+
 def _escape(found: re.Match[str]) -> str:
     sign = found[0]
-    if sign.isprintable() and not sign.isascii():
-        return sign
+    return sign if sign.isprintable() and not sign.isascii() else _as_bytes(sign)
+
+
+def _as_bytes(sign: str) -> str:
     return "".join(f"\\x{byte:02x}" for byte in sign.encode(errors="replace"))
 
 
-def _segment_fits(segment: str, pattern: str) -> bool:
-    """A regular expression could take very long for several `ANY`."""
+def segment_fits(segment: str, pattern: str) -> bool:
+    """Whether a word fits a pattern. A regular expression could take long for several `ANY`."""
     first, *others = pattern.split(ANY)
     if not others:
         return segment == pattern

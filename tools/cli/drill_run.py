@@ -276,14 +276,22 @@ def export(reports: Sequence[Report], junit: Path | None, github: bool) -> None:
     if github:
         from conclave.tools.drill.view.markdown import github_summary
 
-        path = os.environ.get("GITHUB_STEP_SUMMARY")
-        if path is None:
-            raise Failure(
-                "--github works only in GitHub Actions",
-                cause="GITHUB_STEP_SUMMARY is not set",
-            )
-        with writing(path), open(path, "a", encoding="utf-8") as file:
-            file.writelines(map(github_summary, reports))
+        append_job_summary("".join(map(github_summary, reports)))
+
+
+def append_job_summary(text: str) -> None:
+    """Add Markdown to the summary of a job in GitHub Actions.
+
+    Raises:
+        Failure: this is not such a job, or its file cannot be written.
+    """
+    path = os.environ.get("GITHUB_STEP_SUMMARY")
+    if path is None:
+        raise Failure(
+            "--github works only in GitHub Actions", cause="GITHUB_STEP_SUMMARY is not set"
+        )
+    with writing(path), open(path, "a", encoding="utf-8") as file:
+        file.write(text)
 
 
 @contextmanager

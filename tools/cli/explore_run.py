@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 import os
 import re
 from collections.abc import Mapping, Sequence
@@ -14,21 +15,25 @@ import msgspec
 from msgspec.structs import replace
 
 from conclave.cluster.model.errors import ClusterError
-from conclave.tools.cli.drill_run import writing
+from conclave.tools.cli.explore_files import (
+    origin_of,
+    require_report_files,
+    save_json,
+    write_reports,
+)
 from conclave.tools.cli.explore_scenario import command_line, scenario_of
 from conclave.tools.cli.framework.exit import Exit, Failure
-from conclave.tools.cli.framework.session import Session
+from conclave.tools.cli.framework.session import Session, write, write_error
 from conclave.tools.drill.run.secret import naming_variables
 from conclave.tools.explore.backend.choose import backend_for
-from conclave.tools.explore.faults.table import read_fault
-from conclave.tools.explore.plan.choice import Choice
-from conclave.tools.explore.plan.planned_run import read_name
+from conclave.tools.explore.outcome import LIST
+from conclave.tools.explore.plan.choice import Choice, read_choice
+from conclave.tools.explore.plan.scenario import Scenario, Source
 from conclave.tools.explore.report import Finding, SearchReport
 from conclave.tools.explore.run.workspace import open_workspace
 from conclave.tools.explore.search import Search
 from conclave.tools.explore.tally import Listener
-from conclave.tools.explore.view.junit import junit_xml
-from conclave.tools.explore.view.page import html_page
+from conclave.tools.explore.view.github import annotation_lines
 from conclave.tools.explore.view.text import (
     counted,
     coverage_lines,
@@ -41,16 +46,14 @@ from conclave.tools.terminal.progress_bar import ProgressBar
 from conclave.tools.terminal.signals import Terminated
 from conclave.tools.terminal.view.table import printable
 
-FORMATS: Final = {"html": html_page, "junit": junit_xml}
-"""By the option that names their file."""
-LIST: Final = "conclave explore --list"
-"""A hint of the search, which does not know the rest of the command line."""
+SOURCES: Final[Mapping[str, Source]] = {".json": "json", ".toml": "toml"}
 
 
 class Terminal(Listener):
-    """Shows the progress, and each suspect and finding as it comes."""
+    """Shows the progress, and each suspect and finding as it comes. Saves the JSON report."""
 
-    def __init__(self, session: Session, bar: ProgressBar) -> None:
+    def __init__(self, session: Session, bar: ProgressBar, report_path: Path | None) -> None:
+        self._report_path = report_path
         self._session = session
         self._bar = bar
 
@@ -62,6 +65,11 @@ class Terminal(Listener):
         """Say how many runs follow."""
         with self._bar.lifted():
             self._session.note(plan_line(report))
+
+    def changed(self, report: SearchReport) -> None:
+        """Save the report."""
+        if self._report_path is not None:
+            save_json(report, self._report_path)
 
     def suspected(self, suspect: Finding) -> None:
         """Print the suspect beside the progress, because it is not a result yet."""
@@ -92,25 +100,38 @@ def explore(
         return command_line(file, program, options, "--only", name)
 
     with open_workspace() as workspace:
-        scenario = scenario_of(file, program, options, workspace).with_jobs(options["jobs"])
-        scenario = scenario.with_keys(fail_on=(*scenario.drill.fail_on, *options["fail_on"]))
+        scenario = with_options(scenario_of(file, program, options, workspace), file, options)
         require_report_files(file, options)
         with naming_variables(scenario.drill):
-            search = Search(
-                backend_for(scenario, workspace), choice, command_for, Terminal(session, bar)
-            )
+            backend = backend_for(scenario, workspace)
+            has_json = session.json or options["report"] or options["resume"]
+            origin = origin_of(scenario, backend.config.engine, file, options) if has_json else None
+            terminal = Terminal(session, bar, options["report"])
+            search = Search(backend, choice, command_for, terminal, origin=origin)
         try:
             with naming_variables(scenario.drill), bar:
                 report = search.run(for_s=for_s, only_list=options["only_list"])
         except BaseException as error:
             report = ended_by(error, search.report)
-            publish(session, report, options, in_text=bool(report.runs))
+            publish(session, report, file, options, in_text=bool(report.runs))
             raise
     if report.hint == LIST:
         report = replace(report, hint=command_line(file, program, options, "--list"))
-    publish(session, report, options)
+    publish(session, report, file, options)
     if report.exit_code:
         raise failure_of(report, session, options)
+
+
+def with_options(scenario: Scenario, file: str | None, options: Mapping[str, Any]) -> Scenario:
+    """Return a scenario with the options that add to a file, and to a program.
+
+    Raises:
+        BadRequest: an option cannot be read.
+    """
+    source = SOURCES.get(Path(file).suffix.lower(), "yaml") if file else "options"
+    scenario = dataclasses.replace(scenario, source=source)
+    scenario = scenario.with_jobs(options["jobs"]).with_entries(options["accept"])
+    return scenario.with_keys(fail_on=(*scenario.drill.fail_on, *options["fail_on"]))
 
 
 def choice_of(options: Mapping[str, Any]) -> Choice:
@@ -122,31 +143,7 @@ def choice_of(options: Mapping[str, Any]) -> Choice:
     found = re.fullmatch(r"([0-9]{1,6})/([0-9]{1,6})", options["shard"] or "1/1")
     if found is None or not 1 <= int(found[1]) <= int(found[2]):
         raise click.BadParameter("use K/N with K from 1 to N, such as 2/4", param_hint="--shard")
-    return Choice(
-        faults=[read_fault(word.strip()) for each in options["faults"] for word in each.split(",")],
-        only=[read_name(each) for each in options["only"]],
-        shard=(int(found[1]), int(found[2])),
-    )
-
-
-def require_report_files(file: str | None, options: Mapping[str, Any]) -> None:
-    """Check that the reports can be written, and change no file.
-
-    Raises:
-        Failure, click.UsageError: one cannot, or would replace another file of the command.
-    """
-    taken = {} if file is None else {os.path.realpath(file): "FILE"}
-    for option in filter(options.get, FORMATS):
-        path = Path(os.path.realpath(options[option]))
-        if other := taken.get(str(path)):
-            raise click.UsageError(f"--{option} and {other} name the same file")
-        taken[str(path)] = f"--{option}"
-        with writing(options[option]):
-            if not options[option].exists():
-                path.touch(exist_ok=False)
-                path.unlink()
-            elif options[option].is_file():
-                path.open("a").close()
+    return read_choice(options["only"], options["faults"], (int(found[1]), int(found[2])))
 
 
 def ended_by(error: BaseException, report: SearchReport) -> SearchReport:
@@ -166,7 +163,12 @@ def ended_by(error: BaseException, report: SearchReport) -> SearchReport:
 
 
 def publish(
-    session: Session, report: SearchReport, options: Mapping[str, Any], *, in_text: bool = True
+    session: Session,
+    report: SearchReport,
+    file: str | None,
+    options: Mapping[str, Any],
+    *,
+    in_text: bool = True,
 ) -> None:
     """Write the files of a report, and print its end. Each works even if the other fails.
 
@@ -174,11 +176,10 @@ def publish(
         Failure: a file cannot be written.
     """
     try:
-        for option, form in FORMATS.items():
-            if (path := options[option]) is not None:
-                with writing(path):
-                    path.write_text(form(report), encoding="utf-8")
+        write_reports(report, options)
     finally:
+        if options["github"]:
+            annotate(session, report, file)
         if report.outcome == "listed":
             lines = [printable(row.name) for row in report.runs]
             notes = (f"note: {printable(each)}" for each in report.notes)
@@ -192,6 +193,13 @@ def publish(
         session.note(f"shard {options['shard']} has no runs: all of them belong to other shards")
     if options["html"] is not None:
         session.note(f"report: {printable(str(options['html']))}")
+
+
+def annotate(session: Session, report: SearchReport, file: str | None) -> None:
+    """Print annotations. GitHub reads them from both streams, and the session would disarm them."""
+    path = os.path.relpath(file, os.environ.get("GITHUB_WORKSPACE") or ".") if file else ""
+    for line in annotation_lines(report, path):
+        (write_error if session.json else write)(line)
 
 
 def failure_of(report: SearchReport, session: Session, options: Mapping[str, Any]) -> Failure:

@@ -12,6 +12,7 @@ from typing import Any, Final
 import click
 import msgspec
 
+from conclave.cluster.model.file_mistake import as_argument
 from conclave.cluster.model.service_settings import PORT
 from conclave.cluster.model.service_settings.command import shell_variables
 from conclave.tools.cli.framework.exit import Exit, Failure
@@ -19,9 +20,12 @@ from conclave.tools.drill.errors import BadDrill
 from conclave.tools.drill.library import NAMES
 from conclave.tools.drill.plan.drill import KubernetesPlan
 from conclave.tools.drill.plan.file import load_drill
+from conclave.tools.drill.plan.notation import DURATION
+from conclave.tools.drill.plan.position import naming_lines
 from conclave.tools.drill.plan.service import ReadyPlan, ServicePlan
 from conclave.tools.drill.plan.step import Exec, Expect, Step
 from conclave.tools.drill.run.secret import naming_variables
+from conclave.tools.explore.backend.choose import check_settings
 from conclave.tools.explore.plan.scenario import (
     Scenario,
     from_drill,
@@ -30,8 +34,8 @@ from conclave.tools.explore.plan.scenario import (
 )
 from conclave.tools.explore.run.workspace import OF_CLUSTER, Workspace
 from conclave.tools.explore.waits import READY_MS
-from conclave.tools.settings.quantity import format_duration
 from conclave.tools.settings.service_declaration import check_keys
+from conclave.tools.terminal.shell_words import shell_line, shell_word
 
 OF_PROGRAM: Final = ("scenario", "setup", "expect", "ready", "ready_timeout", "step_timeout")
 """Options that stand for the keys of a file."""
@@ -59,38 +63,53 @@ def scenario_of(
             raise click.UsageError(
                 f"--{name.replace('_', '-')} requires a PROGRAM and cannot be used with a FILE"
             )
-    try:
-        drill = load_drill(Path(file), workspace.file_variables(), kubernetes=options["kube"])
-    except BadDrill as error:
-        for name in (each for each in OF_CLUSTER if each in error.message):
-            error.hint = f"write ${name} without braces: each run has its own cluster"
-        raise
-    with naming_variables(drill):
-        return from_drill(drill, settings)
+    return _of_file(Path(file), workspace.file_variables(), settings, kubernetes=options["kube"])
 
 
 def command_line(
     file: str | None, program: Sequence[str], options: Mapping[str, Any], *more: str
 ) -> str:
     """Return a command with the same scenario, and with more options."""
-    words = ["conclave", "explore", *filter(None, [file])]
+    words = ["conclave", "explore", *([as_argument(file)] if file else [])]
     if options["kube"]:
         words.append("--kube")
-    words += (word for text in options["fail_on"] for word in ("--fail-on", text))
+    words += (word for text in options["fail_on"] for word in _option("fail-on", text))
+    words += (word for text in options["accept"] for word in _option("accept", text))
     for key in ("engine", "etcd_path", *OF_PROGRAM):
         if (value := options[key]) is not None:
             option = key.removesuffix("_path").replace("_", "-")
-            words += [f"--{option}", value if isinstance(value, str) else format_duration(value)]
-    return shlex.join([*words, *more, *(["--", *program] if program else [])])
+            words += _option(option, value if isinstance(value, str) else DURATION.write(value))
+    return shell_line([*words, *more, *(["--", *program] if program else [])])
+
+
+def _option(name: str, value: str) -> list[str]:
+    """As a word of its own, the value `--` would end the options."""
+    return [f"--{name}={value}"] if value.startswith("-") else [f"--{name}", value]
+
+
+def _of_file(
+    path: Path, variables: Mapping[str, str], settings: Mapping[str, str], *, kubernetes: bool
+) -> Scenario:
+    try:
+        drill = load_drill(path, variables, kubernetes=kubernetes)
+    except BadDrill as error:
+        if (name := error.data.get("variable")) in OF_CLUSTER:
+            error.hint = f"write ${name} without braces: each run has its own cluster"
+        raise
+    with naming_variables(drill), naming_lines(path, variables):
+        scenario = from_drill(drill, settings)
+        check_settings(scenario)
+    return scenario
 
 
 def _require_scenario_file(file: str) -> None:
     if file.lower().endswith(".py"):
+        script = shell_word(as_argument(file))
         raise Failure(
             f"{file} is not a scenario: explore does not run Python drills",
             code=Exit.USAGE,
             cause="a scenario in Python is a test that calls conclave_cluster.explore",
-            hint=f"if it is your program: conclave explore -- python3 {shlex.quote(file)}",
+            hint=f"if it is your program: conclave explore -- python3 {script}",
         )
     if not os.path.exists(file):
         is_built_in = file in NAMES
@@ -143,12 +162,12 @@ def _require_program(word: str) -> None:
     if " " in word:
         cause, hint = (
             "the program and its arguments were passed as a single argument",
-            f"for a shell command: -- sh -c {shlex.quote(word)}",
+            f"for a shell command: -- sh -c {shell_word(word)}",
         )
     elif not os.path.isfile(word):
         cause, hint = "program not found", "check the program's name and your PATH"
     elif os.access(word, os.X_OK):
-        cause, hint = "the file exists, but is not on PATH", f"write ./{word}"
+        cause, hint = "the file exists, but is not on PATH", f"write {shell_word(f'./{word}')}"
     else:
-        cause, hint = "the file is not executable", f"chmod +x {shlex.quote(word)}"
+        cause, hint = "the file is not executable", f"chmod +x {shell_word(as_argument(word))}"
     raise Failure(f"cannot run {word!r}", code=Exit.USAGE, cause=cause, hint=hint)

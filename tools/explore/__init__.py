@@ -17,9 +17,11 @@ the API server of Kubernetes.
     objects/   compares the objects of Kubernetes with those of clean runs. Pure
     waits      all time limits, with their reasons
     finding    explains a confirmed failure by the requests around its fault, and the `unsent` ones
-    tally      keeps the rows and the findings of the report
+    accept     matches failures with the findings that the scenario accepts. Pure
+    resume/    takes over the results of earlier searches
+    tally      keeps the rows and the findings of the report, from which the `outcome` follows
     notes      what a search has not tested, and what else its user should know
-    report     the result of a search, which `view/` shows as text, HTML and JUnit XML
+    report     the result of a search, which `view/` shows as text, HTML, JUnit XML and for GitHub
 
 The proxy holds the request at a point (`cluster.traffic.chain.trap`). Services and steps are those
 of `tools.drill`.

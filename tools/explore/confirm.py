@@ -22,6 +22,7 @@ from dataclasses import replace
 from typing import Final, NamedTuple, TypeAlias, TypeVar
 
 from conclave.tools.explore.idle import IdleRuns, idle_like
+from conclave.tools.explore.plan.planned_run import PlannedRun
 from conclave.tools.explore.report import RunOutcome, SearchOutcome
 from conclave.tools.explore.result import FailedRetry, Injection, Mismatch, RunResult, Symptom
 from conclave.tools.explore.spec import RunSpec
@@ -59,6 +60,8 @@ class Evidence(NamedTuple):
     injection: Injection
     symptom: Symptom
     counts: RunCounts
+    repetitions: Sequence[Symptom] = ()
+    """Of a finding: its symptom in each run."""
 
 
 class Suspect(NamedTuple):
@@ -87,6 +90,8 @@ class RunVerdict(NamedTuple):
     """The run that has passed."""
     hint: str = ""
     """How to make an untested run a test."""
+    symptom: Symptom | None = None
+    """Of a run that is failed, a suspect or accepted."""
 
 
 class Inconclusive(Exception):
@@ -112,9 +117,16 @@ class Rules:
     Args:
         count_masked: returns how many differences of objects the clean runs have too, by now.
         extra_wait_s: how much longer the long wait is than the short one.
+        accept_reason: returns why the scenario accepts a failure; "" = it does not.
     """
 
-    def __init__(self, count_masked: Callable[[Mismatch], int], extra_wait_s: float = 0.0) -> None:
+    def __init__(
+        self,
+        count_masked: Callable[[Mismatch], int],
+        extra_wait_s: float = 0.0,
+        accept_reason: Callable[[PlannedRun, Symptom], str] = lambda *_: "",
+    ) -> None:
+        self._accept_reason = accept_reason
         self._count_masked = count_masked
         self._extra_wait_s = extra_wait_s
         self._findings: dict[tuple[str, str], int] = {}
@@ -141,6 +153,8 @@ class Rules:
             return RunVerdict("passed", passed=run)
         if (yield from self._finds_unrepeatable(spec, run)):
             return (yield from self.survey(spec))
+        if not run.was_hurried and (accepted := self._accepted(spec, symptom)):
+            return accepted
         suspect = Suspect(spec, Evidence(run, injection, symptom, self._counts(symptom, [run])))
         if suspect.group not in self._groups:
             self._groups.add(suspect.group)
@@ -159,9 +173,9 @@ class Rules:
             return found
         identity = found.symptom.identity if _has_moved(*runs[:2]) else suspect.group
         if number := self._findings.get(identity):
-            return RunVerdict("failed", found.symptom.text, number)
+            return RunVerdict("failed", found.symptom.text, number, symptom=found.symptom)
         number = self._findings[identity] = len(self._findings) + 1
-        return RunVerdict("failed", found.symptom.text, number, found)
+        return RunVerdict("failed", found.symptom.text, number, found, symptom=found.symptom)
 
     def confirmation_s(self, suspect: Suspect) -> float:
         """Estimate the time that one job needs to confirm a suspect."""
@@ -194,21 +208,27 @@ class Rules:
         """A step that was given up early may only be slow, and may hide another symptom."""
         return None if suspect.evidence.run.was_hurried else self._known(suspect.evidence.symptom)
 
+    def _accepted(self, spec: RunSpec, symptom: Symptom) -> RunVerdict | None:
+        reason = self._accept_reason(spec.planned, symptom) if spec.planned else ""
+        return RunVerdict("accepted", reason, symptom=symptom) if reason else None
+
     def _known(self, symptom: Symptom) -> RunVerdict | None:
         number = self._findings.get(symptom.identity)
-        return RunVerdict("failed", symptom.text, number) if number else None
+        return RunVerdict("failed", symptom.text, number, symptom=symptom) if number else None
 
     def _repeat(
         self, suspect: Suspect, runs: list[RunResult]
     ) -> Rule[RunVerdict | Evidence | None]:
         """Add the other runs with the fault to `runs`. None = the survey ended a step too soon."""
-        spec, (run, injection, first, _) = replace(suspect.spec, confirms=True), suspect.evidence
+        spec, (run, injection, first, *_) = replace(suspect.spec, confirms=True), suspect.evidence
         second = yield from _fault_run(replace(spec, long_wait=True))
         runs.append(second)
         symptom = second.symptom
         if _is_test(second) and not symptom and second.recovery_s > SHORT_WAIT_S:
             note = f"the recovery took {second.recovery_s:.0f} s"
             return RunVerdict("passed", note, passed=second)
+        if _is_test(second) and symptom and (accepted := self._accepted(spec, symptom)):
+            return accepted
         if symptom and _has_moved(run, second):
             first = symptom
         if not (second.injection and symptom and symptom.repeats(first)):
@@ -231,7 +251,8 @@ class Rules:
         if not self._idle_runs.covers(least) and (failure := (yield from self._idle(idle))):
             text = f"{first.text}, but in a clean run that idles as long, {failure.text}"
             return RunVerdict("flaky", text)
-        return Evidence(second, second.injection, symptom, self._counts(symptom, runs))
+        symptoms = [symptom, third.symptom, first]
+        return Evidence(second, second.injection, symptom, self._counts(symptom, runs), symptoms)
 
     def _idle(self, own: RunSpec) -> Rule[Symptom | None]:
         """A run that idles longer, for other suspects, can confirm this one but not refute it."""
@@ -261,16 +282,22 @@ class Rules:
         )
 
 
-def search_outcome(verdicts: Mapping[str, RunVerdict], *, is_selected: bool) -> SearchOutcome:
+def search_outcome(
+    verdicts: Mapping[str, RunVerdict], selections: Iterable[Iterable[str]]
+) -> SearchOutcome:
     """Return the outcome of a search from those of its performed runs, by name.
 
+    Args:
+        selections: groups of runs that the user wants to see tested, such as those of a selector.
+
     Raises:
-        Inconclusive: no run has tested its fault, or one that the user has selected has not.
+        Inconclusive: no run of the search, or of a group, has tested its fault.
     """
     if any(each.finding for each in verdicts.values()):
         return "found"
-    untested = [name for name, each in verdicts.items() if not each.is_tested]
-    if not untested or not (is_selected or len(untested) == len(verdicts)):
+    groups = ([it for it in names if it in verdicts] for names in (verdicts, *selections))
+    untested = [own[0] for own in groups if own and not any(verdicts[it].is_tested for it in own)]
+    if not untested:
         return "passed"
     name = untested[0]
     if verdicts[name].outcome == "not-reached":

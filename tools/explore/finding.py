@@ -8,7 +8,7 @@ from typing import Final, Literal, TypeVar
 
 import msgspec
 
-from conclave.cluster.model.point import escaped
+from conclave.cluster.model.point import escaped, pastable
 from conclave.cluster.model.trace import (
     CUT,
     EVENT,
@@ -179,7 +179,7 @@ class Explanation:
 
     def _key(self, key: str) -> str:
         """A key as in the name of a point, so that binary keys stay distinct."""
-        return escaped(self._hide_cut(key))
+        return pastable(escaped(self._hide_cut(key)))
 
     def _never(self) -> list[Record]:
         if not FAULTS[self._planned.fault].kills or self._in_clean is None:
@@ -190,7 +190,11 @@ class Explanation:
         record = hidden(row.first, self._hide_cut)
         text = summary(row._replace(first=record))
         return ExcerptLine(
-            role=role, replica=record.service, verb=record.verb, key=escaped(record.key), text=text
+            role=role,
+            replica=record.service,
+            verb=record.verb,
+            key=self._key(row.first.key),
+            text=text,
         )
 
     def _trace(self, run: RunResult, at_point: Record | None, time_ms: float) -> Trace:

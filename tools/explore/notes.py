@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from math import ceil
 from typing import Final
 
@@ -17,6 +17,7 @@ from conclave.tools.explore.plan.coverage import requests_of
 from conclave.tools.explore.plan.planned_run import PlannedRun
 from conclave.tools.explore.plan.points import Points
 from conclave.tools.explore.records import unreadable_connections
+from conclave.tools.explore.report import RunRow
 from conclave.tools.explore.result import FailedRetry, Retry, RunResult
 from conclave.tools.explore.run.backend import Backend
 from conclave.tools.explore.spec import RunSpec
@@ -68,7 +69,8 @@ class Notes:
         used = {each.fault for each in chosen}
         for name in dict.fromkeys(choice.faults):
             if name not in used:
-                self.add(f"no run has the fault '{name}'")
+                runs = "run" if choice.shard[1] == 1 else "run of this shard"
+                self.add(f"no {runs} has the fault '{name}'")
         selected = {
             (it, replace(run.point, before=False)) for run in chosen for it in (run.fault, None)
         }
@@ -83,6 +85,12 @@ class Notes:
                     f"'{point}' is not the same change in all clean runs;"
                     " --list has names that identify one"
                 )
+
+    def take_earlier(self, rows: Iterable[RunRow]) -> None:
+        """Take the results of earlier searches that this one has kept."""
+        for row in rows:
+            for retry in row.retries:
+                self._retries[retry.identity].append((row.name, retry))
 
     def take_passed(self, planned: PlannedRun, run: RunResult) -> None:
         """Take the run that has let a fault pass."""
@@ -145,7 +153,7 @@ class Notes:
             if name not in seen:
                 yield f"no requests from {name} were seen"
         ttl_s = max((each.ttl_s for each in clean.records), default=0)
-        whole = not self._choice.only and "pause" in (self._choice.faults or ["pause"])
+        whole = not self._choice.selections and "pause" in (self._choice.faults or ["pause"])
         if whole and ttl_s > self._choice.pause_ttl_s:
             named = "" if self._choice.faults else ", or pass --faults pause"
             yield f"pause is skipped for a lease of {ttl_s} s: use a shorter TTL{named}"

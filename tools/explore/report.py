@@ -11,14 +11,20 @@ import msgspec
 
 from conclave.cluster.model.point import Point
 from conclave.cluster.model.trace import Record
+from conclave.tools.drill.plan.drill import AcceptEntry
 from conclave.tools.explore.faults.fault import FaultName
 from conclave.tools.explore.objects.compare import Difference
 from conclave.tools.explore.objects.expected import Mask
 from conclave.tools.explore.plan.coverage import LeftOut
+from conclave.tools.explore.plan.planned_run import PlannedRun
+from conclave.tools.explore.plan.scenario import Source
 from conclave.tools.explore.result import Retry, SymptomKind
 
 SCHEMA: Final = "conclave/explore.v1"
-RunOutcome: TypeAlias = Literal["passed", "failed", "flaky", "not-reached", "left", "suspect"]
+RunOutcome: TypeAlias = Literal[
+    "passed", "failed", "flaky", "not-reached", "left", "suspect", "accepted"
+]
+AcceptState: TypeAlias = Literal["matched", "obsolete", "untested"]
 SearchOutcome: TypeAlias = Literal["passed", "found", "inconclusive", "listed", "interrupted"]
 EXIT_CODES: Final[dict[SearchOutcome, int]] = {
     "passed": 0,
@@ -39,7 +45,8 @@ class RunRow(msgspec.Struct, frozen=True, kw_only=True):
     outcome: RunOutcome = "left"
     """`failed`: it shows a finding. `flaky`: it has failed, and that was not confirmed.
     `not-reached`: the fault was not injected at its point. `left`: it was not run.
-    `suspect`: it has failed, and the search was interrupted before the confirmation."""
+    `suspect`: it has failed, and the search was interrupted before the confirmation.
+    `accepted`: it has failed as an entry of `accept` says."""
     note: str = ""
     """Why it has this outcome; may be empty if it has passed. If it is flaky or a suspect, a
     second line has the command that repeats it."""
@@ -49,6 +56,50 @@ class RunRow(msgspec.Struct, frozen=True, kw_only=True):
     """With the runs that have confirmed it."""
     retries: tuple[Retry, ...] = ()
     """If it has passed: the steps that passed only when retried."""
+    symptom: str = ""
+    """If it is failed, a suspect or accepted: the text with which `accept` is compared."""
+    step: int | None = None
+    """The step that has caused its point; null = it was not run."""
+    performed: str = ""
+    """When it got its outcome. RFC 3339, in UTC."""
+    program_digest: str = ""
+    """That of the search that has performed it."""
+    taken_over: bool = False
+    """An earlier search has performed it."""
+    program_changed: bool = False
+    """It was taken over from a search with another `program_digest`."""
+
+    @property
+    def planned(self) -> PlannedRun:
+        """Its fault and its point."""
+        return PlannedRun(self.fault, self.point)
+
+    @property
+    def is_decided(self) -> bool:
+        """Whether it shows what the fault does to the program."""
+        return self.outcome in ("passed", "failed", "accepted")
+
+
+class CoveredRuns(msgspec.Struct, frozen=True):
+    """The runs with one fault during one step."""
+
+    step: int
+    """0 = the start of the services."""
+    fault: FaultName
+    runs: int
+    """In a whole search."""
+    performed: int
+    """With those that were taken over."""
+
+
+class AcceptResult(msgspec.Struct, frozen=True):
+    """What a search has shown about an entry of `accept`."""
+
+    entry: AcceptEntry
+    state: AcceptState
+    """`obsolete`: each of its runs has another result, or no longer exists."""
+    runs: tuple[str, ...]
+    """The runs that it has accepted."""
 
 
 class TraceMark(msgspec.Struct, frozen=True):
@@ -109,6 +160,10 @@ class Finding(msgspec.Struct, frozen=True, kw_only=True):
     """Other runs that have failed with the same symptom. They were not repeated."""
     command: str
     """Repeats the run."""
+    regression_command: str = ""
+    """Performs all runs with this fault during this step, so it still works after a fix."""
+    accept: tuple[AcceptEntry, ...] = ()
+    """The entries that would accept it."""
     trace: Trace
     clean_trace: Trace
     """The same place in a clean run."""
@@ -152,6 +207,20 @@ class SearchReport(msgspec.Struct, frozen=True, kw_only=True):
     """How many jobs have performed its runs."""
     jobs_saving_ms: float = 0.0
     """Without the setting `jobs`: an estimate of the time that `auto` would save."""
+    accepted: tuple[AcceptResult, ...] = ()
+    """One for each entry of `accept`."""
+    covered: tuple[CoveredRuns, ...] = ()
+    """The search is partial unless it has performed all of these runs."""
+    shard: tuple[int, int] = (1, 1)
+    """Its number, and the count of shards."""
+    source: Source = "yaml"
+    """Where the scenario is written."""
+    scenario_digest: str = ""
+    """Only a search with the same digest can resume from this report."""
+    program_digest: str = ""
+    """Changes with the program's files, and with the values of the scenario's variables."""
+    other_runs: tuple[RunRow, ...] = ()
+    """Results of earlier searches that are not among `runs`. They stay for the next `--resume`."""
 
     def count(self, outcome: RunOutcome) -> int:
         """Return the number of runs with an outcome."""

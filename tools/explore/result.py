@@ -46,6 +46,8 @@ class Symptom(NamedTuple):
     """The last line that the step has printed, or a line for each difference of objects."""
     hint: str = ""
     """Of the kind `unknown`: how the user can make the run a test."""
+    facts: str = ""
+    """The whole error, or the differences with their values, for `accept`; "" = `output`."""
 
     @property
     def identity(self) -> tuple[str, str]:
@@ -65,10 +67,16 @@ class Failed(Exception):
     """Ends a run."""
 
     def __init__(
-        self, kind: SymptomKind, text: str, *detail: str, output: str = "", hint: str = ""
+        self,
+        kind: SymptomKind,
+        text: str,
+        *detail: str,
+        output: str = "",
+        hint: str = "",
+        facts: str = "",
     ) -> None:
         super().__init__(text)
-        self.symptom = Symptom(kind, text, detail, output, hint)
+        self.symptom = Symptom(kind, text, detail, output, hint, facts)
 
 
 @dataclass(slots=True)

@@ -18,6 +18,7 @@ from typing import cast
 
 from conclave.tools.explore.confirm import Rule, Rules, RunVerdict, Suspect
 from conclave.tools.explore.idle import idle_place
+from conclave.tools.explore.plan.planned_run import PlannedRun
 from conclave.tools.explore.result import RunResult
 from conclave.tools.explore.spec import RunSpec
 
@@ -36,6 +37,12 @@ class Task:
     has_begun: bool = False
     discarded: RunVerdict | None = None
     """Its verdict beside other runs. It now runs alone."""
+
+    @property
+    def planned(self) -> PlannedRun:
+        """Its fault and its point."""
+        assert self.spec.planned is not None
+        return self.spec.planned
 
 
 @dataclass(eq=False)
@@ -62,6 +69,7 @@ class Schedule:
 
     Args:
         on_change: is called when a task has become a suspect, or has its verdict.
+        least: this many tasks begin even if the time is up.
     """
 
     def __init__(
@@ -71,7 +79,9 @@ class Schedule:
         on_change: Callable[[Task], None],
         *,
         is_parallel: bool,
+        least: int = 1,
     ) -> None:
+        self._least = least
         self._rules = rules
         self._on_change = on_change
         self._is_parallel = is_parallel
@@ -88,7 +98,7 @@ class Schedule:
         """Return the runs that still lack a result, the most urgent first; [] = the search is over.
 
         Args:
-            left_s: the time until the search should end. The first task begins in any case.
+            left_s: the time until the search should end.
         """
         run_s = median(self._survey_times_s or [0.0])
         is_short = left_s < self._confirmations_s() + run_s
@@ -103,7 +113,11 @@ class Schedule:
                 return 0, order.task.place
             return 1 if is_short else 3, order.task.place
 
-        due = (it for it in self._orders if may_begin or it.task.has_begun or not it.task.place)
+        due = (
+            it
+            for it in self._orders
+            if may_begin or it.task.has_begun or it.task.place < self._least
+        )
         return sorted(due, key=rank)
 
     def start(self, order: Order) -> RunSpec:

@@ -8,10 +8,9 @@ performs them.
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from contextlib import closing
 from datetime import UTC, datetime
-from difflib import get_close_matches
 from math import inf
 from typing import Any, Final, TypeVar, cast
 
@@ -26,7 +25,6 @@ from conclave.tools.explore.confirm import (
     Rules,
     RunVerdict,
     run_without_fault,
-    search_outcome,
 )
 from conclave.tools.explore.finding import hidden_texts
 from conclave.tools.explore.jobs.capacity import Capacity
@@ -35,10 +33,12 @@ from conclave.tools.explore.jobs.machine import Machine
 from conclave.tools.explore.jobs.pool import Perform, Pool
 from conclave.tools.explore.jobs.trial import Trial
 from conclave.tools.explore.notes import Notes
-from conclave.tools.explore.plan.choice import Choice, choose_runs
+from conclave.tools.explore.outcome import LIST, outcome_of, require_selections
+from conclave.tools.explore.plan.catalog import Catalog
+from conclave.tools.explore.plan.choice import Choice
 from conclave.tools.explore.plan.coverage import requests_of
 from conclave.tools.explore.plan.planned_run import PlannedRun
-from conclave.tools.explore.plan.points import Points, SeenPoint, find_points, occurrences
+from conclave.tools.explore.plan.points import find_points
 from conclave.tools.explore.records import CHANGES
 from conclave.tools.explore.report import (
     EXIT_CODES,
@@ -46,9 +46,10 @@ from conclave.tools.explore.report import (
     SearchReport,
 )
 from conclave.tools.explore.result import RunResult, Symptom
+from conclave.tools.explore.resume.takeover import FRESH, Origin
 from conclave.tools.explore.run.backend import Backend
 from conclave.tools.explore.run.run import perform_run
-from conclave.tools.explore.schedule import Order, Schedule
+from conclave.tools.explore.schedule import Order, Schedule, Task
 from conclave.tools.explore.spec import RunSpec
 from conclave.tools.explore.start import common_starts
 from conclave.tools.explore.tally import Listener, Tally
@@ -68,9 +69,10 @@ class Search:
     """One search. Its `report` is complete at any time, also after an exception.
 
     Args:
-        command_for: returns what the user types to repeat the run of this name.
+        command_for: returns what the user types to perform the runs of a name or a selector.
         perform: performs one run.
         machine: measures the load; None = that of this host.
+        origin: the results of earlier searches; None = there are none.
 
     Raises:
         BadRequest: the server does not support a chosen fault.
@@ -84,6 +86,7 @@ class Search:
         listener: Listener | None = None,
         perform: Perform = perform_run,
         machine: Machine | None = None,
+        origin: Origin | None = None,
     ) -> None:
         self._scenario = scenario = backend.scenario
         choice.require_support(scenario.server)
@@ -93,11 +96,13 @@ class Search:
         self._hide = program_variables(scenario.drill)
         self._began_s = time.monotonic()
         self._clean = RunResult()
-        self._points = Points()
+        self._command_for = command_for
+        self._origin = origin or Origin()
         self._notes = Notes(backend, choice)
-        self._tally = Tally(scenario, self._notes, command_for, self._listener)
+        self._tally: Tally | None = None
+        """None until the clean runs have passed."""
         extra_wait_s = 0.0 if scenario.recovery_s else scenario.server.long_wait_s - SHORT_WAIT_S
-        self._rules = Rules(backend.count_masked, extra_wait_s)
+        self._rules = Rules(backend.count_masked, extra_wait_s, self._accept_reason)
         self._pool = Pool(backend, perform, machine or Machine())
         self._capacity = Capacity(self._pool.machine, scenario.server, scenario.drill.jobs or "1")
         self._dispatcher = Dispatcher(self._pool, self._capacity, self._notes)
@@ -105,17 +110,18 @@ class Search:
             name=scenario.drill.name,
             engine=backend.config.engine,
             began=rfc3339(datetime.now(UTC)),
+            shard=choice.shard,
+            source=scenario.source,
+            scenario_digest=self._origin.scenario_digest,
+            program_digest=self._origin.program_digest,
+            other_runs=tuple(self._origin.rows),
         )
 
     @property
     def report(self) -> SearchReport:
         """The report so far."""
         return replace(
-            self._head,
-            duration_ms=round(1e3 * (time.monotonic() - self._began_s)),
-            runs=tuple(self._tally.rows),
-            findings=self._tally.findings,
-            jobs=max(1, len(self._dispatcher.used)),
+            self._with_results(self._head),
             masks=tuple(hidden_texts(each, self._hide) for each in self._backend.masks),
             notes=tuple(self._notes.texts(self._clean)),
         )
@@ -124,8 +130,8 @@ class Search:
         """Perform the search, and return its report.
 
         Args:
-            for_s: the time in which the search should end. It performs the first run, and
-                confirms its suspects, in any case.
+            for_s: the time in which the search should end. In any case, it repeats earlier
+                failures, performs one other run, and confirms its suspects.
             only_list: perform only the clean runs.
 
         Raises:
@@ -135,66 +141,75 @@ class Search:
             self._notes.add("--for has no effect with --list")
         if only_list or self._backend.jobs_obstacle:
             self._dispatcher.use_one_job(self._backend.jobs_obstacle)
+        self._listener.changed(self.report)
         try:
             with closing(self._pool):
-                runs = self._plan()
+                tally = self._plan()
                 self._listener.planned(self.report)
-                verdicts = {} if only_list else self._try_all(runs, self._began_s + for_s)
-            is_selected = bool(self._choice.only)
-            self._end("listed" if only_list else search_outcome(verdicts, is_selected=is_selected))
+                verdicts = {} if only_list else self._try_all(tally, for_s)
+            self._end("listed" if only_list else outcome_of(tally, verdicts, self._notes))
         except Inconclusive as error:
-            detail = tuple(map(self._hide, error.detail))
+            # The names of points have no values of variables, and must stay exact.
+            detail = tuple(map(str if error.hint == LIST else self._hide, error.detail))
             self._end("inconclusive", reason=error.reason, hint=error.hint, detail=detail)
         return self.report
 
     def _end(self, outcome: SearchOutcome, **fields: Any) -> None:
         self._head = replace(self._head, outcome=outcome, exit_code=EXIT_CODES[outcome], **fields)
 
+    def _with_results(self, report: SearchReport) -> SearchReport:
+        return replace(
+            self._tally.fill(report) if self._tally else report,
+            duration_ms=round(1e3 * (time.monotonic() - self._began_s)),
+            jobs=max(1, len(self._dispatcher.used)),
+        )
+
+    def _accept_reason(self, planned: PlannedRun, symptom: Symptom) -> str:
+        return self._tally.accept_reason(planned, symptom) if self._tally else ""
+
     # The plan.
 
-    def _plan(self) -> list[PlannedRun]:
+    def _plan(self) -> Tally:
         runs, note = self._follow(first_runs(self._scenario), f"clean run 1 of {CLEAN_RUNS}")
         if note:
             self._notes.add(note)
-        self._clean = clean = self._accept(runs[0])
+        self._clean = clean = self._count_clean(runs[0])
         unseen = f"no request to {self._scenario.server.subject} was seen"
         hint = self._backend.hint_for(clean.log) or self._scenario.server.hint
         if not requests_of(clean):
             raise Inconclusive(unseen, hint)
-        runs[1:] = map(self._accept, runs[1:])
+        runs[1:] = map(self._count_clean, runs[1:])
         while len(runs) < CLEAN_RUNS:
             title = f"clean run {len(runs) + 1} of {CLEAN_RUNS}"
-            runs.append(self._accept(self._follow(run_without_fault(RunSpec(clean=clean)), title)))
+            runs.append(
+                self._count_clean(self._follow(run_without_fault(RunSpec(clean=clean)), title))
+            )
         clean.usual_starts = common_starts([run.usual_starts for run in runs])
         clean.final_checks = tuple(
             each for each in clean.final_checks if all(each in run.final_checks for run in runs)
         )
-        self._points = find_points(
-            runs, self._scenario.owners, trace_variables(self._scenario.drill)
-        )
-        points = self._points.seen
+        points = find_points(runs, self._scenario.owners, trace_variables(self._scenario.drill))
         self._head = replace(
             self._head,
             requests=len(requests_of(clean)),
-            points=len(points),
-            left_out=tuple(self._points.left_out),
+            points=len(points.seen),
+            left_out=tuple(points.left_out),
         )
-        if not points:
+        if not points.seen:
             raise Inconclusive(f"{unseen} in all clean runs", hint)
-        offered = [*points, *self._points.similar] if self._choice.only else points
-        chosen = choose_runs(self._scenario, clean, offered, self._choice)
-        self._tally.take_plan(clean, self._points, chosen)
-        for planned in chosen if self._choice.only else ():
-            self._require_point(planned, runs, points)
-        self._notes.take_plan(self._points, chosen)
-        if not chosen and self._choice.shard[1] == 1:
+        catalog = Catalog(self._scenario, runs, points, self._choice)
+        tally = Tally(catalog, self._origin, self._notes, self._command_for, self._listener)
+        self._tally = tally
+        require_selections(tally)
+        self._notes.take_plan(points, list(tally.rows))
+        if not tally.rows and self._choice.shard[1] == 1:
             raise Inconclusive(
                 "the selected faults do not apply to any point in the scenario",
-                "conclave explore --list",
+                LIST,
             )
-        return chosen
+        return tally
 
-    def _accept(self, run: RunResult) -> RunResult:
+    def _count_clean(self, run: RunResult) -> RunResult:
         """Count the next clean run, which must have passed."""
         number = self._head.clean_runs + 1
         self._rules.count_clean(run)
@@ -222,29 +237,6 @@ class Search:
         unready = [name for name, plan in plans if plan.run and plan.ready is None]
         return f"{CLEAN_HINT}; {unready[0]} may need a 'ready' check" if unready else CLEAN_HINT
 
-    def _require_point(
-        self, planned: PlannedRun, runs: Sequence[RunResult], points: Sequence[SeenPoint]
-    ) -> None:
-        point, owners = planned.point, self._scenario.owners
-        if planned.step:
-            exists = point.service in owners and planned.step <= len(self._clean.steps)
-        elif point.step is not None:
-            exists = self._points.write_at(point) is not None
-        else:
-            counts = (len(occurrences(point, requests_of(run), owners)) for run in runs)
-            exists = max(counts) >= point.occurrence
-        if not exists:
-            similar = get_close_matches(str(point), [str(each.point) for each in points], n=3)
-            self._tally.rows = [
-                replace(row, outcome="not-reached") if row.point == point else row
-                for row in self._tally.rows
-            ]
-            raise Inconclusive(
-                f"the clean runs have no point '{point}'",
-                "conclave explore --list",
-                [f"a similar point: {each}" for each in similar],
-            )
-
     def _follow(self, rule: Rule[Some], title: str) -> Some:
         """Perform the clean runs that a rule asks for, and return its decision."""
         needed = next(rule)
@@ -258,20 +250,29 @@ class Search:
 
     # The runs with a fault.
 
-    def _try_all(self, runs: Sequence[PlannedRun], end_s: float) -> dict[str, RunVerdict]:
+    def _try_all(self, tally: Tally, for_s: float) -> dict[str, RunVerdict]:
         """Return the verdicts of the runs that were performed, by name."""
-        clean, points, began_s = self._clean, self._points, time.monotonic()
+        clean, points, began_s = self._clean, tally.catalog.points, time.monotonic()
+        runs = tally.takeover.due(rfc3339(datetime.now(UTC) - FRESH) if for_s < inf else None)
+        planned = self.report  # masks and notes cannot be read while jobs run
+        self._listener.changed(planned)
         specs = [RunSpec(clean=clean, planned=it, match=points.match(it.point)) for it in runs]
         writes = [each.point for each in points.seen if each.point.verb in CHANGES]
         trial = Trial(self._pool, clean, writes)
         is_parallel = self._can_use_jobs(trial, len(runs))
-        schedule = Schedule(self._rules, specs, self._tally.take, is_parallel=is_parallel)
+
+        def take(task: Task) -> None:
+            tally.take(task)
+            self._listener.changed(self._with_results(planned))
+
+        least = len(tally.takeover.urgent) + 1
+        schedule = Schedule(self._rules, specs, take, is_parallel=is_parallel, least=least)
 
         def announce(order: Order) -> None:
             done = sum(each.verdict is not None for each in schedule.tasks)
             self._listener.running(done, len(runs), order.title)
 
-        self._dispatcher.perform_all(schedule, trial, end_s, announce)
+        self._dispatcher.perform_all(schedule, trial, self._began_s + for_s, announce)
         if runs and not (self._scenario.drill.jobs or self._backend.jobs_obstacle):
             longest_s = max(each.spent_s for each in schedule.tasks)
             saving_s = self._capacity.saving_s(time.monotonic() - began_s, longest_s)

@@ -2,20 +2,26 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+import os
+from collections import Counter
+from collections.abc import Callable
+from datetime import UTC, datetime
 from typing import Any
 
 from msgspec.structs import replace
 
+from conclave.cluster.host.event import rfc3339
 from conclave.tools.drill.run.secret import program_variables
+from conclave.tools.explore.accept import Acceptance, proposed_entries, symptom_text
 from conclave.tools.explore.confirm import Evidence, RunVerdict
 from conclave.tools.explore.finding import Explanation, hidden_texts
 from conclave.tools.explore.notes import Notes
+from conclave.tools.explore.plan.catalog import Catalog
 from conclave.tools.explore.plan.planned_run import PlannedRun
-from conclave.tools.explore.plan.points import Points
-from conclave.tools.explore.plan.scenario import Scenario
-from conclave.tools.explore.report import Finding, RunRow, SearchReport
-from conclave.tools.explore.result import RunResult
+from conclave.tools.explore.plan.symptom_pattern import pattern_of
+from conclave.tools.explore.report import CoveredRuns, Finding, RunRow, SearchReport
+from conclave.tools.explore.result import Symptom
+from conclave.tools.explore.resume.takeover import Origin, Takeover
 from conclave.tools.explore.schedule import Task
 
 
@@ -28,6 +34,9 @@ class Listener:
     def planned(self, report: SearchReport) -> None:
         """The clean runs have passed, and the report lists the runs."""
 
+    def changed(self, report: SearchReport) -> None:
+        """The search begins, has its plan, or has a new result."""
+
     def suspected(self, suspect: Finding) -> None:
         """A run has failed with a new symptom. Its number is 0."""
 
@@ -36,90 +45,128 @@ class Listener:
 
 
 class Tally:
-    """The results so far.
+    """The results so far, with those of earlier searches.
 
     Args:
-        command_for: returns what the user types to repeat the run of this name.
+        command_for: returns what the user types to perform the runs of a name or a selector.
     """
 
     def __init__(
         self,
-        scenario: Scenario,
+        catalog: Catalog,
+        origin: Origin,
         notes: Notes,
         command_for: Callable[[str], str],
         listener: Listener,
     ) -> None:
-        self._scenario = scenario
+        self.catalog = catalog
+        self._origin = origin
         self._notes = notes
         self._command_for = command_for
         self._listener = listener
-        self._hide = program_variables(scenario.drill)
-        self._clean, self._points = RunResult(), Points()
+        self._hide = program_variables(catalog.scenario.drill)
+        self._acceptance = Acceptance(catalog.scenario.drill.accept, catalog)
         self._findings: list[Finding] = []
+        self._patterns: dict[int, str] = {}
+        """The symptom of each finding, by its number."""
+        self._directory = os.getcwd()
         self._shown = set[tuple[str, str]]()
         """The groups of suspects that the listener knows."""
-        self.rows: list[RunRow] = []
+        self.takeover = Takeover(origin, catalog, self._acceptance)
+        self.rows = {row.planned: row for row in self.takeover.rows}
+        listed = set(map(catalog.identity, self.rows))
+        runs = [*self.rows, *(it for it in catalog.whole if catalog.identity(it) not in listed)]
+        self._cells = {run: (catalog.step_of(run), run.fault) for run in runs}
 
-    @property
-    def findings(self) -> tuple[Finding, ...]:
-        """The findings, each with the other runs that have its symptom."""
+    def fill(self, report: SearchReport) -> SearchReport:
+        """Return a report with these results."""
+        rows = tuple(self.rows.values())
+        done = Counter(self._cells[run] for run, row in self.rows.items() if row.outcome != "left")
+        whole = sorted(Counter(self._cells.values()).items())
+        return replace(
+            report,
+            runs=rows,
+            other_runs=tuple(self.takeover.others),
+            findings=tuple(map(self._with_its_runs, self._findings)),
+            accepted=tuple(self._acceptance.results(rows)),
+            covered=tuple(CoveredRuns(*cell, count, done[cell]) for cell, count in whole),
+        )
 
-        def others(finding: Finding) -> tuple[str, ...]:
-            names = (row.name for row in self.rows if row.finding == finding.number)
-            return tuple(name for name in names if name != finding.run)
-
-        return tuple(replace(each, also=others(each)) for each in self._findings)
-
-    def take_plan(self, clean: RunResult, points: Points, runs: Sequence[PlannedRun]) -> None:
-        """Add a row for each run."""
-        self._clean, self._points = clean, points
-        self.rows = [RunRow(name=str(each), fault=each.fault, point=each.point) for each in runs]
+    def accept_reason(self, planned: PlannedRun, symptom: Symptom) -> str:
+        """Return why the scenario accepts a failure; "" = it does not."""
+        entries = self._acceptance.entries_for(planned, self._text_of(symptom))
+        return entries[0].reason if entries else ""
 
     def take(self, task: Task) -> None:
         """Take a task that has become a suspect, or has its verdict."""
-        row = self.rows[task.place]
-        planned = PlannedRun(row.fault, row.point)
         if task.verdict is not None:
-            self._take_verdict(task, planned, task.verdict)
+            self._take_verdict(task, task.verdict)
         elif (suspect := task.suspect) is not None:
-            note = f"{suspect.evidence.symptom.text}, and the search ended before confirming it"
-            self._set_row(task, RunVerdict("suspect", note))
+            symptom = suspect.evidence.symptom
+            note = f"{symptom.text}, and the search ended before confirming it"
+            self._set_row(task, RunVerdict("suspect", note, symptom=symptom))
             if suspect.group not in self._shown:
                 self._shown.add(suspect.group)
-                self._listener.suspected(self._explain(planned, 0, suspect.evidence))
+                self._listener.suspected(self._explain(task.planned, 0, suspect.evidence))
 
-    def _take_verdict(self, task: Task, planned: PlannedRun, verdict: RunVerdict) -> None:
-        retries = verdict.passed.retries if verdict.passed else []
+    def _text_of(self, symptom: Symptom) -> str:
+        hide = self._hide
+        hidden = symptom._replace(
+            text=hide(symptom.text), facts=hide(symptom.facts or symptom.output)
+        )
+        return symptom_text(hidden, self._directory)
+
+    def _with_its_runs(self, finding: Finding) -> Finding:
+        rows = [row for row in self.rows.values() if row.finding == finding.number]
+        others = tuple(row.name for row in rows if row.name != finding.run)
+        return replace(
+            finding, also=others, accept=proposed_entries(rows, self._patterns[finding.number])
+        )
+
+    def _take_verdict(self, task: Task, verdict: RunVerdict) -> None:
+        planned, retries = task.planned, verdict.passed.retries if verdict.passed else []
         self._set_row(task, verdict, retries=tuple(hidden_texts(it, self._hide) for it in retries))
         if verdict.passed is not None:
             self._notes.take_passed(planned, verdict.passed)
             if task.discarded and task.discarded.outcome == "flaky":
                 self._notes.take_disturbed(planned, task.discarded.note)
         elif verdict.evidence is not None:
+            texts = map(self._text_of, verdict.evidence.repetitions)
+            self._patterns[verdict.finding] = pattern_of(texts)
             self._findings.append(self._explain(planned, verdict.finding, verdict.evidence))
             self._listener.found(self._findings[-1])
 
     def _explain(self, planned: PlannedRun, number: int, evidence: Evidence) -> Finding:
+        catalog = self.catalog
         explanation = Explanation(
-            self._scenario,
+            catalog.scenario,
             planned,
             evidence.run,
             evidence.injection,
-            self._clean,
-            self._points.write_at(planned.point),
+            catalog.clean,
+            catalog.points.write_at(planned.point),
         )
         command = self._command_for(str(planned))
-        return explanation.finding(number, evidence.symptom, evidence.counts, command)
+        finding = explanation.finding(number, evidence.symptom, evidence.counts, command)
+        if number and (selector := catalog.selector_of(planned)):
+            return replace(finding, regression_command=self._command_for(str(selector)))
+        return finding
 
     def _set_row(self, task: Task, verdict: RunVerdict, **more: Any) -> None:
-        row, note = self.rows[task.place], self._hide(verdict.note)
+        planned, note = task.planned, self._hide(verdict.note)
         if verdict.outcome in ("flaky", "suspect"):
-            note += f"\n{self._command_for(row.name)}"
-        self.rows[task.place] = replace(
-            row,
+            note += f"\n{self._command_for(str(planned))}"
+        self.rows[planned] = RunRow(
+            name=str(planned),
+            fault=planned.fault,
+            point=planned.point,
             outcome=verdict.outcome,
             note=note,
             finding=verdict.finding,
             duration_ms=round(1e3 * task.spent_s),
+            symptom=self._text_of(verdict.symptom) if verdict.symptom else "",
+            step=self.catalog.step_of(planned),
+            performed=rfc3339(datetime.now(UTC)),
+            program_digest=self._origin.program_digest,
             **more,
         )

@@ -49,6 +49,7 @@ class PytestCluster(DrillCluster):
         expect: Use | None = None,
         allow_failure: bool = False,
         fail_on: str | Iterable[str] = (),
+        accept: Iterable[Mapping[str, object]] = (),
         only: str | Iterable[str] = (),
         faults: str | Iterable[str] = (),
         timeout: Duration | None = None,
@@ -72,7 +73,8 @@ class PytestCluster(DrillCluster):
             allow_failure: the scenario is called once, and may fail.
             fail_on: texts that show a wrong result, such as "AssertionError". A step that fails
                 with one of them is not retried.
-            only: the names of runs, as a finding prints them.
+            accept: known findings, as a finding prints them. They only produce a warning.
+            only: the names of runs, or selectors, as a finding prints them.
             faults: the names of faults. Default: all.
             timeout: of the scenario, of `expect`, and of a program that exits.
             jobs: how many runs are performed side by side, or "auto". The functions are then
@@ -96,7 +98,7 @@ class PytestCluster(DrillCluster):
             allow_failure=allow_failure,
             timeout=timeout,
         )
-        report = explore.search(planned.with_jobs(jobs), choice, fail_on)
+        report = explore.search(planned.with_jobs(jobs), choice, fail_on, accept)
         explore.require_pass(report)
         return report
 

@@ -8,6 +8,7 @@ import os
 import shlex
 import warnings
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from dataclasses import replace
 from typing import Any, TypeAlias
 
 import pytest
@@ -24,9 +25,7 @@ from conclave.tools.drill.plan.drill import KubernetesPlan
 from conclave.tools.drill.plan.service import ServicePlan
 from conclave.tools.drill.plan.step import Exec, Expect, Step
 from conclave.tools.explore.backend.choose import backend_for
-from conclave.tools.explore.faults.table import read_fault
-from conclave.tools.explore.plan.choice import Choice
-from conclave.tools.explore.plan.planned_run import read_name
+from conclave.tools.explore.plan.choice import Choice, read_choice
 from conclave.tools.explore.plan.scenario import (
     PROGRAM,
     ExpectFunction,
@@ -35,10 +34,11 @@ from conclave.tools.explore.plan.scenario import (
     from_one_shot,
     from_program,
 )
+from conclave.tools.explore.plan.selector import Selector, read_selection
 from conclave.tools.explore.report import SearchReport
 from conclave.tools.explore.run.workspace import open_workspace
 from conclave.tools.explore.search import Search
-from conclave.tools.explore.view.text import finding_lines, summary_lines
+from conclave.tools.explore.view.text import finding_lines, obsolete_texts, summary_lines
 from conclave.tools.explore.waits import READY_MS
 from conclave.tools.settings.service_declaration import plan_of
 
@@ -150,23 +150,20 @@ def choice_of(only: str | Iterable[str], faults: str | Iterable[str]) -> Choice:
     Raises:
         BadRequest: a name cannot be read.
     """
-    return Choice(
-        faults=[
-            read_fault(each.strip())
-            for each in (faults.split(",") if isinstance(faults, str) else faults)
-        ],
-        only=[read_name(each) for each in ([only] if isinstance(only, str) else only)],
-    )
+    return read_choice(_listed(only), _listed(faults))
 
 
 def search(
     scenario: Scenario,
     choice: Choice,
     fail_on: str | Iterable[str],
+    accept: Iterable[Mapping[str, object]],
     kube: KubeControlPlane[Any] | None = None,
 ) -> SearchReport:
     """Perform a search, on the control plane of a test if there is one."""
     scenario = scenario.with_keys(fail_on=tuple(map(str, _listed(fail_on))))
+    entries = [accept] if isinstance(accept, Mapping) else _listed(accept)
+    scenario = replace(scenario.with_entries(entries), source="pytest")
     with open_workspace() as workspace:
         return Search(backend_for(scenario, workspace, kube), choice, _repeats).run()
 
@@ -180,7 +177,12 @@ def require_pass(report: SearchReport) -> None:
     __tracebackhide__ = True
     if report.outcome != "passed":
         raise SearchFailed(report)
-    if report.notes or report.masks or any(row.note for row in report.runs):
+    if (
+        report.notes
+        or report.masks
+        or obsolete_texts(report)
+        or any(row.note for row in report.runs)
+    ):
         text = "\n".join(["conclave explore has passed, with warnings:", *summary_lines(report)])
         warnings.warn(text, pytest.PytestWarning, stacklevel=3)  # the line of the test
 
@@ -195,7 +197,8 @@ def _listed(given: Any) -> list[Any]:
 
 
 def _repeats(name: str) -> str:
-    return f"To reproduce: explore(…, only={name!r})"
+    label = "" if isinstance(read_selection(name), Selector) else "To reproduce: "
+    return f"{label}explore(…, only={name!r})"
 
 
 def _act(function: Use, *, is_check: bool = False) -> Callable[[ClusterClient], None]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import sys
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar
 
@@ -40,6 +40,7 @@ class PytestKube(KubeControlPlane[Some]):
         expect: KubeStep | None = None,
         ignore: str | Iterable[str] = (),
         fail_on: str | Iterable[str] = (),
+        accept: Iterable[Mapping[str, object]] = (),
         only: str | Iterable[str] = (),
         faults: str | Iterable[str] = (),
         timeout: Duration | None = None,
@@ -65,7 +66,8 @@ class PytestKube(KubeControlPlane[Some]):
             ignore: objects and fields that are not compared, such as `Secret db data.password`.
             fail_on: texts that show a wrong result, such as "AssertionError". A step that fails
                 with one of them is not retried.
-            only: the names of runs, as a finding prints them.
+            accept: known findings, as a finding prints them. They only produce a warning.
+            only: the names of runs, or selectors, as a finding prints them.
             faults: the names of faults. Default: all.
             timeout: of each step, and of a program that exits.
             recovery: the time for the objects to become right after the fault. Default: 10 s, and
@@ -92,7 +94,7 @@ class PytestKube(KubeControlPlane[Some]):
             timeout=timeout,
             recovery=recovery,
         )
-        report = explore.search(planned.with_jobs(jobs), choice, fail_on, self)
+        report = explore.search(planned.with_jobs(jobs), choice, fail_on, accept, self)
         explore.require_pass(report)
         return report
 

@@ -9,6 +9,7 @@ import msgspec
 
 from conclave.tools.drill.plan.drill import (
     Abort,
+    AcceptEntry,
     Budget,
     ClusterPlan,
     Drill,
@@ -40,6 +41,7 @@ SECTIONS: dict[str, type[msgspec.Struct]] = {
     "steady": Steady,
     "budget": Budget,
     "abort": Abort,
+    "accept": AcceptEntry,
     "cluster": ClusterPlan,
     "kubernetes": KubernetesPlan,
     "services": ServicePlan,

@@ -3,10 +3,11 @@
 from conclave.cluster.model.trace import Record
 from conclave.tools.drill.plan.file import read_drill
 from conclave.tools.explore.plan.scenario import from_drill
-from conclave.tools.explore.result import RunResult, StepBegin
+from conclave.tools.explore.result import RunResult, StepBegin, Symptom
 
 SECRET = "tok-12345-secret"
 APP = "services: {app: {run: ./app}}\n"
+LOST_A, LOST_B = "lost at app put a/1", "lost at app put b"
 
 
 def scenario_of(text, **settings):
@@ -22,3 +23,7 @@ def run_of(records, steps_ms=(0.0,), running=("app",), **more):
     """Return a run whose steps began at these times."""
     steps = [StepBegin(each, frozenset(running)) for each in steps_ms]
     return RunResult(records=list(records), steps=steps, **{"ended_ms": 1e9, **more})
+
+
+def fails(output="total is 90"):
+    return Symptom("fails", "step 2 fails", output=output)

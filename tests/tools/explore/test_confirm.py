@@ -193,7 +193,9 @@ def test_evidence_is_counted_from_the_runs():
 )
 def test_runs_decide_the_outcome_of_a_search(scripts, is_selected, outcome):
     try:
-        found = search_outcome({it: verdict_of(it) for it in scripts}, is_selected=is_selected)
+        found = search_outcome(
+            {it: verdict_of(it) for it in scripts}, [[it] for it in scripts if is_selected]
+        )
     except Inconclusive as error:
         found = error.reason.partition(":")[0]
 

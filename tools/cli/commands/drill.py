@@ -158,6 +158,7 @@ def new_command(session: Session, path: Path, origin: str) -> None:
 def validate_command(session: Session, name: str, nodes: int) -> None:
     """Check a drill's syntax and whether its steps can work, without running it."""
     from conclave.tools.drill.plan.drill import ClusterPlan
+    from conclave.tools.drill.plan.position import naming_lines
     from conclave.tools.drill.plan.validate import validate_drill, validate_new_cluster
     from conclave.tools.drill.run.cluster import cluster_config, unique_cluster_name
     from conclave.tools.drill.run.kubernetes import plane_of, require_programs
@@ -169,7 +170,7 @@ def validate_command(session: Session, name: str, nodes: int) -> None:
         drill.cluster or ClusterPlan(nodes=nodes),
         bool(drill.services or drill.kubernetes),
     )
-    with naming_variables(drill):
+    with naming_variables(drill), naming_lines(Path(name)):
         config = cluster_config(plan, unique_cluster_name(), judges_service=judges)
         if drill.cluster is None:
             validate_drill(drill, config.names)

@@ -6,7 +6,6 @@ The package `tools.explore` is imported on use, because `conclave --help` import
 from __future__ import annotations
 
 import os
-import shlex
 import shutil
 from contextlib import suppress
 from pathlib import Path
@@ -20,6 +19,7 @@ from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session
 from conclave.tools.settings.click_types import PathType, duration
+from conclave.tools.terminal.shell_words import shell_line
 
 SEPARATOR = "conclave.explore.program"
 """The key in `ctx.meta` of the words after `--`."""
@@ -53,7 +53,7 @@ class ExploreCommand(Command):
                 raise Failure(
                     f"{words[0]} is a program, so it must follow --",
                     code=Exit.USAGE,
-                    hint=f"conclave explore [OPTIONS] -- {shlex.join(words)}",
+                    hint=f"conclave explore [OPTIONS] -- {shell_line(words)}",
                 )
             for word in words:
                 if (option := word.partition("=")[0]) in OF_OTHER_CLUSTERS:
@@ -118,7 +118,22 @@ def complete_faults(
     metavar="POINT",
     multiple=True,
     help="Perform only this run from --list, such as 'lost at app txn lock/*'. Omit 'lost at' to "
-    "inject every fault at that request. Repeatable.",
+    "inject every fault at that request. A selector, such as 'crash during step 1' or "
+    "'lost on lock/*', still works after a fix. Repeatable.",
+)
+@click.option(
+    "--accept",
+    metavar="ENTRY",
+    multiple=True,
+    help="Accept a known finding. ENTRY is an entry of 'accept' in FILE, as JSON. Repeatable.",
+)
+@click.option(
+    "--resume",
+    metavar="REPORT",
+    multiple=True,
+    type=PathType(dir_okay=False, path_type=Path),
+    help="Continue from a JSON report: repeat its failed runs, then perform the runs that are "
+    "left. Repeat the option to merge shards.",
 )
 @click.option(
     "--for",
@@ -155,6 +170,14 @@ def complete_faults(
     is_flag=True,
     help="Inject faults into requests to a Kubernetes API server. Same as 'kubernetes: true' in "
     "FILE.",
+)
+@click.option(
+    "--report",
+    type=PathType(dir_okay=False, path_type=Path),
+    help="Write the JSON report to this file, and update it after each run.",
+)
+@click.option(
+    "--github", is_flag=True, help="In GitHub Actions: add annotations and a job summary."
 )
 @click.option(
     "--html",

@@ -128,6 +128,17 @@ class KubernetesPlan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_f
     """Directory of the Kubernetes binaries. Default: the same as for `conclave kube up`."""
 
 
+class AcceptEntry(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """A known finding of `conclave explore`. `accept` is a list of such entries."""
+
+    reason: str
+    """Why the finding is accepted."""
+    symptom: str
+    """How its runs fail. `*` matches any part of one word, and `**` any words."""
+    runs: tuple[str, ...]
+    """Its runs, as `--only` takes them."""
+
+
 class Drill(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """A drill. `steps` is the only required key."""
 
@@ -169,6 +180,8 @@ class Drill(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     fail_on: tuple[str, ...] = ()
     """Texts that show a wrong result. A step that fails with one of them in its output fails the
     run, and is not retried. Only `conclave explore` uses this key."""
+    accept: tuple[AcceptEntry, ...] = ()
+    """Findings that do not fail a search. Only `conclave explore` uses this key."""
     jobs: str = ""
     """Number of runs that a search performs side by side, or `auto`. Default: 1. Only
     `conclave explore` uses this key."""

@@ -13,6 +13,7 @@
 from __future__ import annotations
 
 import os
+import re
 from collections.abc import Callable, Mapping
 from functools import partial
 from pathlib import Path
@@ -156,18 +157,35 @@ def read_drill(
     for key, inner in items.items():
         if key not in known:
             raise inner.unknown("key", key, [*known, "schema"])
-        values[known[key].name] = _reader(key, known[key])(inner)
+        try:
+            values[known[key].name] = _reader(key, known[key])(inner)
+        except BadDrill as error:
+            error.hint = _port_hint(error.data.get("variable"), items.get("services")) or error.hint
+            raise
     for name in ("name", "title"):  # which only reports show
         values[name] = as_written(values.get(name, ""))
     if "/" in values["name"] or values["name"].startswith("."):
-        raise source.wrong(
+        raise items.get("name", source).wrong(
             f"invalid name {values['name']!r}: it must not contain '/' or start with '.'"
         )
     if not values.get("steps"):
-        raise source.wrong(
+        raise items.get("steps", source).wrong(
             "the drill has no steps: 'steps' is missing or empty", hint=EXAMPLES[FileKind.DRILL]
         )
     return Drill(**values)
+
+
+def _port_hint(variable: str | None, services: YamlValue | None) -> str:
+    """Return the hint for an unset variable that holds a port of a service; "" = it does not."""
+    if not (variable and services and services.is_mapping):
+        return ""
+    names = "|".join(re.escape(name.replace("-", "_").upper()) for name in services.items())
+    if not re.fullmatch(rf"({names})(_\d+)?_(PORT|(PORT|ANNOUNCE)_\w+)", variable):
+        return ""
+    return (
+        f"in a step, write ${variable} without braces: conclave sets it when the command runs; "
+        "in a service, {port} is its own port"
+    )
 
 
 def _reader(key: str, field: msgspec.structs.FieldInfo) -> Callable[[YamlValue], Any]:

@@ -17,6 +17,7 @@ from typing import Annotated, Any, Final, Literal, TypeVar, Union, get_args, get
 
 import msgspec
 
+from conclave.tools.drill.errors import BadDrill
 from conclave.tools.drill.plan.variable import as_written
 from conclave.tools.drill.plan.yaml_value import YamlValue
 from conclave.tools.settings.quantity import (
@@ -168,7 +169,10 @@ def read_struct(kind: type[Value], source: YamlValue) -> Value:
     for key, field in known.items():
         if field.required and field.name not in values:
             raise source.wrong(f"{key!r} is missing")
-    return kind(**values)
+    try:
+        return kind(**values)
+    except BadDrill as error:  # the class checks its own values
+        raise source.wrong(error.message.removeprefix(f"{source.path}: "), error.hint) from error
 
 
 def _read_values(kind: type[msgspec.Struct], items: dict[str, YamlValue]) -> dict[str, Any]:

@@ -27,6 +27,7 @@ from conclave.cluster.model.service_settings import (
     validate,
 )
 from conclave.cluster.model.service_settings.settings import ROLES, ServiceBudget
+from conclave.tools.drill.plan.position import at_key
 from conclave.tools.drill.plan.variable import LATE, for_shell, is_late, variables_in
 from conclave.tools.settings import service_declaration
 from conclave.tools.settings.service_declaration import ProbePlan, ReadyPlan, ServicePlan
@@ -140,25 +141,30 @@ def validate_services(plans: Mapping[str, ServicePlan]) -> None:
     Raises:
         BadRequest: with the name of the service.
     """
-    service_order(plans)
+    with at_key("services"):
+        service_order(plans)
     for name, plan in plans.items():
-        if plan.added:
-            settings_of(name, plan)
-            if plan.group and plan.trace is not None:
-                raise BadRequest(
-                    f"service {name} is a group, so it cannot set 'trace'",
-                    hint=f"move 'trace' to its services, such as {plan.group[0]}",
-                )
-            if plan.probe is not None and plan.probes:
-                raise BadRequest(
-                    f"service {name} cannot have both 'probe' and 'probes'",
-                    hint="move 'probe' into 'probes', and give it a name",
-                )
-        elif plan not in (
-            ServicePlan(budget=plan.budget, trace=plan.trace, restart=each)
-            for each in (None, "never")
-        ):
+        with at_key(f"services.{name}"):
+            _validate_service(name, plan)
+
+
+def _validate_service(name: str, plan: ServicePlan) -> None:
+    if plan.added:
+        settings_of(name, plan)
+        if plan.group and plan.trace is not None:
             raise BadRequest(
-                f"service {name} has no 'run', 'container' or 'group'",
-                hint="an existing service of the cluster accepts only 'budget' and 'trace'",
+                f"service {name} is a group, so it cannot set 'trace'",
+                hint=f"move 'trace' to its services, such as {plan.group[0]}",
             )
+        if plan.probe is not None and plan.probes:
+            raise BadRequest(
+                f"service {name} cannot have both 'probe' and 'probes'",
+                hint="move 'probe' into 'probes', and give it a name",
+            )
+    elif plan not in (
+        ServicePlan(budget=plan.budget, trace=plan.trace, restart=each) for each in (None, "never")
+    ):
+        raise BadRequest(
+            f"service {name} has no 'run', 'container' or 'group'",
+            hint="an existing service of the cluster accepts only 'budget' and 'trace'",
+        )

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import re
 import tomllib
+from collections.abc import Mapping
 from typing import Any
 
 import yaml
 
+from conclave.tools.drill.plan.toml_lines import ValuePath, value_lines
 from conclave.tools.settings.yaml_tree import DEPTH_MAX, BadYaml
 from conclave.transport.text_file import DEEP_KEY
 
@@ -23,24 +25,25 @@ def parse_toml(text: str) -> yaml.Node:
     if DEEP_KEY.search(text):
         raise BadYaml(f"nested deeper than {DEPTH_MAX}", 1)
     try:
-        found = tomllib.loads(text)
+        return _node(tomllib.loads(text), (), value_lines(text))
     except tomllib.TOMLDecodeError as error:
         line = LINE.search(str(error))
-        raise BadYaml(f"invalid TOML: {error}", int(line[1]) if line else 1) from error
+        last = text.rstrip().count("\n") + 1
+        raise BadYaml(f"invalid TOML: {error}", int(line[1]) if line else last) from error
     except RecursionError as error:
         raise BadYaml(f"nested deeper than {DEPTH_MAX}", 1) from error
-    return _node(found, text.splitlines(), 0)
 
 
-def _node(value: Any, lines: list[str], line: int) -> yaml.Node:
+def _node(value: Any, path: ValuePath, lines: Mapping[ValuePath, int]) -> yaml.Node:
+    line = lines[path]
     if isinstance(value, dict):
-        pairs = []
-        for key, inner in value.items():
-            place = _line_of(key, lines, line)
-            pairs.append((_scalar(key, place), _node(inner, lines, place)))
+        pairs = [
+            (_scalar(key, lines[*path, key]), _node(inner, (*path, key), lines))
+            for key, inner in value.items()
+        ]
         return yaml.MappingNode("tag:yaml.org,2002:map", pairs, _mark(line))
     if isinstance(value, list):
-        inner_nodes = [_node(each, lines, line) for each in value]
+        inner_nodes = [_node(each, (*path, index), lines) for index, each in enumerate(value)]
         return yaml.SequenceNode("tag:yaml.org,2002:seq", inner_nodes, _mark(line))
     return _scalar(value, line)
 
@@ -52,10 +55,3 @@ def _scalar(value: object, line: int) -> yaml.Node:
 
 def _mark(line: int) -> yaml.Mark:
     return yaml.Mark("", 0, line, 0, None, 0)
-
-
-def _line_of(key: str, lines: list[str], first: int) -> int:
-    """The first line that has the key, from the line of its table on. Python's parser does not tell
-    where a key stands."""
-    word = re.compile(rf"(?<![\w-]){re.escape(key)}(?![\w-])")
-    return next((n for n in range(first, len(lines)) if word.search(lines[n])), first)

@@ -116,7 +116,7 @@ def validate_drill(drill: Drill, names: Sequence[str]) -> None:
     try:
         validate_services(drill.services)
     except BadRequest as error:
-        raise BadDrill(f"services: {error.message}", hint=error.hint) from error
+        raise BadDrill(f"services: {error.message}", hint=error.hint, data=error.data) from error
     expected = ExpectedState(
         list(names), services=service_selectors(drill.services) | _kube_names(drill)
     )
@@ -126,6 +126,7 @@ def validate_drill(drill: Drill, names: Sequence[str]) -> None:
                 f"setup[{number}]: only commands, exec, expect, wait and sleep are allowed "
                 "in 'setup'",
                 hint=f"move {step_name(step)} to 'steps'",
+                data={"key": f"setup[{number}]"},
             )
     _check_steps(drill.setup, "setup", expected)
     for _ in range(min(drill.repeat, 2)):
@@ -145,14 +146,17 @@ def validate_new_cluster(drill: Drill, config: ClusterConfig) -> None:
             raise NoSuchNode(
                 f"the drill starts a new cluster, which has no service {name!r}",
                 hint=f"add 'run' to the drill's service {name}, or use a running cluster",
+                data={"key": f"services.{name}"},
             )
         known = _kube_names(drill) | service_selectors(
             {key: each for key, each in drill.services.items() if key != name}
         )
         if unknown := [each for each in (*plan.depends_on, *plan.group) if each not in known]:
+            key = "group" if unknown[0] in plan.group else "depends_on"
             raise BadDrill(
                 f"services: {name} requires {unknown[0]}, which the drill does not define",
                 hint=f"add {unknown[0]} to 'services'",
+                data={"key": f"services.{name}.{key}"},
             )
     validate_drill(drill, config.names)
     if config.engine == "etcd":

@@ -32,6 +32,14 @@ CHARACTERS_MIN: Final = 4
 """Shorter values are not searched for: they occur everywhere by chance."""
 WORD_MAX: Final = 7
 """Values up to this length are found only as whole words."""
+PLAIN_WORD: Final = re.compile("[A-Za-z][a-z]{,14}|[A-Z]{,15}")
+"""Such a value also occurs in other words, as `finalizer` does in `finalizers`."""
+SECRET_NAME: Final = re.compile("AUTH|CRED|KEY|PASS|PRIVATE|PW|SALT|SECRET|TOKEN", re.IGNORECASE)
+LETTER: Final = "[A-Za-z]"
+AFTER_ESCAPE: Final = (
+    r"(?<=\\[a-z])|(?<=\\x[0-9a-f]{2})|(?<=\\u[0-9a-f]{4})|(?<=%[0-9a-f]{2})|(?<=[0-9[]m)"
+)
+"""A word also begins after an escaped character or a terminal's colour code."""
 
 
 class FilledText(str):
@@ -150,11 +158,13 @@ def disguise(variables: Mapping[str, str]) -> Callable[[str], str]:
     names = {form: name for name, value in variables.items() for form in _forms(value)}
     if not names:
         return lambda text: text
-    forms = sorted(names, key=len, reverse=True)
-    pattern = re.compile("|".join(f"({_pattern(form)})" for form in forms), re.IGNORECASE)
+    forms, words = sorted(names, key=len, reverse=True), _plain_words(variables)
+    values = (f"({_pattern(form, words)})" for form in forms)
+    replaced = (re.escape(f"${{{name}}}") for name in variables)
+    pattern = re.compile("|".join([*values, *replaced]), re.IGNORECASE)
 
     def name_of(match: re.Match[str]) -> str:
-        return f"${{{names[forms[(match.lastindex or 1) - 1]]}}}"
+        return f"${{{names[forms[match.lastindex - 1]]}}}" if match.lastindex else match[0]
 
     return lambda text: pattern.sub(name_of, text)
 
@@ -164,12 +174,16 @@ def disguise_cut(variables: Mapping[str, str], sign: str) -> Callable[[str], str
     which marks where a text was cut. A text without its beginning has a quote before `sign`."""
     hide = disguise(variables)
     names = {form.lower(): name for name, value in variables.items() for form in _forms(value)}
+    words = _plain_words(variables)
+    inside_words = [form for form in names if form not in words]
+    word_start = re.compile(f"(?<!{LETTER})|{AFTER_ESCAPE}", re.IGNORECASE)
 
     def without_beginning(text: str) -> str:
         longest = min(len(text), max(map(len, names)))
         for length in range(longest, CHARACTERS_MIN - 1, -1):
             end = text[-length:].lower()
-            if name := next((names[form] for form in names if form.startswith(end)), ""):
+            forms = names if word_start.match(text, len(text) - length) else inside_words
+            if name := next((names[form] for form in forms if form.startswith(end)), ""):
                 return f"{text[:-length]}${{{name}}}"
         return text
 
@@ -177,7 +191,8 @@ def disguise_cut(variables: Mapping[str, str], sign: str) -> Callable[[str], str
         piece = text.partition(sign)[0].lower()
         for length in range(min(len(piece), max(map(len, names))), CHARACTERS_MIN - 1, -1):
             has = str.__contains__ if length == len(piece) else str.endswith
-            if name := next((names[form] for form in names if has(form, piece[:length])), ""):
+            forms = inside_words if re.match(LETTER, piece[length:]) else names
+            if name := next((names[form] for form in forms if has(form, piece[:length])), ""):
                 return f"${{{name}}}{text[length:]}"
         return text
 
@@ -199,8 +214,19 @@ def _forms(value: str) -> Iterator[str]:
     yield from (line for line in lines if len(line) > WORD_MAX)
 
 
-def _pattern(form: str) -> str:
-    return re.escape(form) if len(form) > WORD_MAX else rf"(?<!\w){re.escape(form)}(?!\w)"
+def _plain_words(variables: Mapping[str, str]) -> set[str]:
+    """Return the values that stay readable inside other words, in small letters."""
+    secrets = {value.lower() for name, value in variables.items() if SECRET_NAME.search(name)}
+    return {value.lower() for value in variables.values() if PLAIN_WORD.fullmatch(value)} - secrets
+
+
+def _pattern(form: str, words: Collection[str]) -> str:
+    text = re.escape(form)
+    if len(form) > WORD_MAX and form.lower() not in words:
+        return text
+    part = LETTER if len(form) > WORD_MAX else r"\w"
+    # The lookahead saves the slower tests at most positions.
+    return f"(?={text})(?:(?<!{part})|{AFTER_ESCAPE}){text}(?!{part})"
 
 
 def disguised(value: Any, hide: Callable[[str], str], without: Collection[str] = ()) -> Any:

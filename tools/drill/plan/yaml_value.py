@@ -60,10 +60,12 @@ class YamlValue:
             return fill(str(self.node.value), self.variables)
         except KeyError as error:
             (name,) = error.args
-            raise self.wrong(
+            unset = self.wrong(
                 f"the environment variable {name} is not set",
                 hint=f"export {name}=…; or write $${{{name}}} to leave it to the command",
-            ) from None
+            )
+            unset.data["variable"] = name
+            raise unset from None
 
     def elements(self) -> list[YamlValue]:
         """Return the elements of a list."""

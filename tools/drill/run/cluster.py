@@ -7,6 +7,7 @@ Only one drill at a time runs on a cluster. The settings of a new cluster are th
 from __future__ import annotations
 
 import os
+import re
 from collections.abc import Callable, Generator, Iterator
 from contextlib import closing, contextmanager, suppress
 from pathlib import Path
@@ -54,7 +55,9 @@ def cluster_config(plan: ClusterPlan, name: str, *, judges_service: bool = False
     try:
         return config_from(name, arguments)
     except BadRequest as error:
-        raise BadDrill(f"cluster: {error.message}", hint=error.hint) from error
+        named = [it for it in re.findall(r"--(\w[\w-]*)", error.message) if it in plan.settings]
+        key = f"cluster.settings.{named[0]}" if named else "cluster"
+        raise BadDrill(f"cluster: {error.message}", hint=error.hint, data={"key": key}) from error
 
 
 @contextmanager

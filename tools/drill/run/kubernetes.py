@@ -36,13 +36,23 @@ def require_programs(plan: KubernetesPlan | None, running: ClusterClient | None)
     """
     if plan is None or (running and APISERVER.name in plane.part_names(running.status())):
         return
+    find_with_preset(require_bin_directory(plan))
+
+
+def require_bin_directory(plan: KubernetesPlan) -> Path | None:
+    """Return the directory of the programs; None = the usual ones.
+
+    Raises:
+        BadDrill: it does not exist.
+    """
     folder = bin_directory(plan)
     if folder is not None and not os.path.isdir(folder):
         raise BadDrill(
             f"kubernetes.bin: {folder!r} is not a directory",
             hint="specify the directory that contains kube-apiserver, or remove 'bin'",
+            data={"key": "kubernetes.bin"},
         )
-    find_with_preset(None if folder is None else Path(folder).resolve())
+    return None if folder is None else Path(folder).resolve()
 
 
 @contextmanager

@@ -63,11 +63,14 @@ def without_values(run: Run, drill: Drill) -> Run:
 
 @contextmanager
 def naming_variables(*drills: Drill) -> Iterator[None]:
-    """Let errors name the variables of these drills instead of their values."""
+    """Let errors name the variables of these drills instead of their values. The name of the
+    file stays readable."""
     try:
         yield
     except ClusterError as error:
         hide = disguise(variables_in(drills))
-        error.message, error.hint = hide(error.message), hide(error.hint)
-        error.data, error.args = disguised(error.data, hide), (error.message,)
+        position = f"{error.data['file']}:" if "file" in error.data else ""
+        kept = position if error.message.startswith(position) else ""
+        error.message, error.hint = kept + hide(error.message.removeprefix(kept)), hide(error.hint)
+        error.data, error.args = disguised(error.data, hide, ["file"]), (error.message,)
         raise

@@ -30,6 +30,7 @@ class Case(NamedTuple):
     message: str = ""
     text: str = ""
     duration_ms: float = 0.0
+    output: str = ""
 
 
 class Suite(NamedTuple):
@@ -138,6 +139,8 @@ def case_element(suite: str, case: Case) -> ElementTree.Element:
     if case.result:
         child = ElementTree.SubElement(element, case.result, message=fit(case.message))
         child.text = fit(case.text) or None
+    if case.output:
+        ElementTree.SubElement(element, "system-out").text = fit(case.output)
     return element
 
 

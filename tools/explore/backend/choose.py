@@ -5,11 +5,31 @@ from __future__ import annotations
 from typing import Any
 
 from conclave.tools.api.kube import KubeControlPlane
+from conclave.tools.drill.plan.position import at_key
+from conclave.tools.drill.plan.validate import validate_new_cluster
+from conclave.tools.drill.run.cluster import cluster_config
+from conclave.tools.drill.run.kubernetes import require_bin_directory
 from conclave.tools.explore.backend.etcd import EtcdBackend
 from conclave.tools.explore.backend.kube.backend import KubeBackend
-from conclave.tools.explore.plan.scenario import Scenario
+from conclave.tools.explore.objects.ignore import rules_of
+from conclave.tools.explore.plan.scenario import ONE_NODE, Scenario
 from conclave.tools.explore.run.backend import Backend
 from conclave.tools.explore.run.workspace import Workspace
+
+
+def check_settings(scenario: Scenario) -> None:
+    """Check the keys of a scenario's file that its back end reads.
+
+    Raises:
+        BadDrill: with the path of the wrong value.
+    """
+    drill = scenario.drill
+    validate_new_cluster(drill, cluster_config(drill.cluster or ONE_NODE, "explore"))
+    if drill.kubernetes:
+        require_bin_directory(drill.kubernetes)
+        for number, entry in enumerate(drill.ignore):
+            with at_key(f"ignore[{number}]"):
+                rules_of(entry)
 
 
 def backend_for(

@@ -56,6 +56,7 @@ class Dispatcher:
             if prepares and is_slow and len(pool.jobs) <= pool.machine.cpus:
                 self._grow(inf)
 
+        self._files.begin()
         run = pool.result(pool.submit(pool.jobs[0], spec), prepare)
         self._run_s = run.took_s
         if self._capacity.jobs_max > 1:

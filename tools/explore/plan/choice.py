@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from hashlib import sha256
 
@@ -12,11 +12,12 @@ from conclave.cluster.model.errors import BadRequest
 from conclave.cluster.model.point import Point
 from conclave.tools.drill.plan.step import Command
 from conclave.tools.explore.faults.fault import FaultName, Site
-from conclave.tools.explore.faults.table import FAULTS, faults_at
+from conclave.tools.explore.faults.table import FAULTS, faults_at, read_fault
 from conclave.tools.explore.plan.order import most_promising_first
 from conclave.tools.explore.plan.planned_run import PlannedRun
 from conclave.tools.explore.plan.points import SeenPoint
 from conclave.tools.explore.plan.scenario import Scenario, is_action
+from conclave.tools.explore.plan.selector import Name, Selector, read_selection
 from conclave.tools.explore.records import CHANGES, STEP
 from conclave.tools.explore.result import RunResult
 from conclave.tools.explore.server import Server
@@ -29,16 +30,30 @@ class Choice:
 
     faults: Collection[FaultName] = ()
     """() = all."""
-    only: Sequence[tuple[FaultName | None, Point]] = ()
-    """Runs, and points with all their faults; () = all."""
+    only: Sequence[Name] = ()
+    """Runs, and points with all their faults."""
+    selectors: Sequence[Selector] = ()
     shard: tuple[int, int] = (1, 1)
     """A number from 1, and the count of shards."""
 
     @property
+    def selections(self) -> list[Selector | Name]:
+        """The values of `--only`; [] = all runs."""
+        return [*self.only, *self.selectors]
+
+    @property
+    def named_faults(self) -> list[FaultName]:
+        """The faults in any option."""
+        return [*self.faults, *filter(None, dict(self.only)), *(it.fault for it in self.selectors)]
+
+    @property
     def pause_ttl_s(self) -> int:
         """The longest TTL that a pause waits for."""
-        named = "pause" in self.faults or any(fault == "pause" for fault, _ in self.only)
-        return PAUSE_TTL_MAX_S if named else PAUSE_TTL_S
+        return PAUSE_TTL_MAX_S if "pause" in self.named_faults else PAUSE_TTL_S
+
+    def allows(self, planned: PlannedRun) -> bool:
+        """Whether a run has one of the faults, and is in the shard."""
+        return planned.fault in (self.faults or FAULTS) and _in_shard(planned, *self.shard)
 
     def require_support(self, server: Server) -> None:
         """Check that a server has the faults that the user has named.
@@ -47,18 +62,35 @@ class Choice:
             BadRequest: it lacks one.
         """
         supported = [name for name, fault in FAULTS.items() if fault.is_supported(server)]
-        for name in (*self.faults, *dict(self.only)):
-            if name and name not in supported:
+        for name in self.named_faults:
+            if name not in supported:
                 raise BadRequest(
                     f"the fault '{name}' is not supported on {server.name}",
                     hint=f"choose from {', '.join(supported[:-1])} and {supported[-1]}",
                 )
 
 
+def read_choice(
+    only: Iterable[str], faults: Iterable[str], shard: tuple[int, int] = (1, 1)
+) -> Choice:
+    """Read the user's options. Commas separate faults.
+
+    Raises:
+        BadRequest: a name cannot be read.
+    """
+    selections = list(map(read_selection, only))
+    return Choice(
+        faults=[read_fault(word.strip()) for each in faults for word in each.split(",")],
+        only=[each for each in selections if not isinstance(each, Selector)],
+        selectors=[each for each in selections if isinstance(each, Selector)],
+        shard=shard,
+    )
+
+
 def choose_runs(
     scenario: Scenario, clean: RunResult, points: Sequence[SeenPoint], choice: Choice
 ) -> list[PlannedRun]:
-    """Return the runs in their order."""
+    """Return the runs in their order. `catalog` resolves the selectors."""
     sites = [
         *_step_sites(scenario, clean, choice.pause_ttl_s),
         *_request_sites(scenario, clean, points, choice.pause_ttl_s),
@@ -75,8 +107,7 @@ def choose_runs(
         for planned in ([PlannedRun(fault, point)] if fault else _at(point, found))
     ]
     ordered = named or most_promising_first(found, clean)
-    wanted = (each for each in ordered if each.fault in (choice.faults or FAULTS))
-    return [each for each in dict.fromkeys(wanted) if _in_shard(each, *choice.shard)]
+    return list(filter(choice.allows, dict.fromkeys(ordered)))
 
 
 def lease_ttls(run: RunResult, replica: str, time_ms: float) -> list[int]:

@@ -37,6 +37,7 @@ def without_parts(drill: Drill) -> Drill:
         raise BadDrill(
             f"cannot parse 'run' of the services {', '.join(parts)}: {error}",
             hint="replace these services with 'kubernetes: true'",
+            data={"key": "services"},
         ) from error
     services = {
         name: replace(plan, depends_on=tuple(it for it in plan.depends_on if it not in parts))

@@ -14,7 +14,7 @@ import re
 from typing import Final, NamedTuple
 
 from conclave.cluster.model.errors import BadRequest
-from conclave.cluster.model.point import Point
+from conclave.cluster.model.point import Point, pastable
 from conclave.cluster.model.trace import KEEP_ALIVE
 from conclave.tools.explore.faults.fault import FaultName, Wording
 from conclave.tools.explore.faults.table import FAULTS, faults_at, read_fault
@@ -74,7 +74,7 @@ def read_name(text: str) -> tuple[FaultName | None, Point]:
         BadRequest: it is neither, or the fault cannot be injected there.
     """
     found = NAME.fullmatch(" ".join(text.split()))
-    key = (found["key"] or "") if found else ""
+    key = pastable(found["key"] or "") if found else ""
     if found is None or (found["verb"] == STEP and (found["number"] or not NUMBER.fullmatch(key))):
         raise BadRequest(
             f"{text!r} is not a valid run name, such as 'crash at app put jobs/1 #2'",

@@ -16,7 +16,7 @@ from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
-from conclave.cluster.model.point import Point
+from conclave.cluster.model.point import Point, pastable
 from conclave.cluster.model.trace import EVENT, Record
 from conclave.tools.explore.plan.coverage import (
     CONTENTS_IN_STEP_MAX,
@@ -67,7 +67,7 @@ class Points:
 
     def write_at(self, point: Point) -> Record | None:
         """Return the first clean run's record of a write; None = only its number identifies it."""
-        found = self.writes.get(replace(point, before=False))
+        found = self._write(point)
         return found[1][0] if found else None
 
     def has_writes(self, point: Point) -> bool:
@@ -77,8 +77,17 @@ class Points:
 
     def match(self, point: Point) -> WriteMatch | None:
         """Return how a run finds a write; None = only its number identifies it."""
-        found = self.writes.get(replace(point, before=False))
+        found = self._write(point)
         return found[0].match(found[1]) if found else None
+
+    def _write(self, point: Point) -> tuple[Writes, Row] | None:
+        """A name with a step may have `*` for a segment that a report has hidden."""
+        point = replace(point, before=False)
+        if point in self.writes or point.step is None:
+            return self.writes.get(point)
+        own = (each for each in self.writes if each.service == point.service)
+        keys = {each.key for each in own if point.fits(each.verb, each.key)}
+        return self.writes.get(replace(point, key=keys.pop())) if len(keys) == 1 else None
 
 
 def occurrences(point: Point, records: Sequence[Record], owners: Mapping[str, str]) -> list[Record]:
@@ -135,7 +144,7 @@ def _series(
         patterns = patterns_of([{each.key for each in own} for own in records], hide)
         indexes = [by_segment(own) for own in records]
         for pattern in dict.fromkeys(patterns.values()):
-            point = Point(*subject, pattern)
+            point = Point(*subject, pastable(pattern))
             fitting = [
                 occurrences(point, candidates(pattern, own, index), owners)
                 for own, index in zip(records, indexes, strict=True)

@@ -9,7 +9,7 @@ import dataclasses
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from itertools import islice
-from typing import Any, Final
+from typing import Any, Final, Literal, TypeAlias
 
 import msgspec
 from msgspec.structs import replace
@@ -37,11 +37,13 @@ from conclave.tools.drill.plan.step import (
     Wait,
 )
 from conclave.tools.drill.plan.validate import validate_drill
+from conclave.tools.explore.plan.entry import checked_entries, read_entry
 from conclave.tools.explore.plan.parts import without_parts
 from conclave.tools.explore.plan.unused import UNUSED_CHECKS, unused_keys
 from conclave.tools.explore.server import API_SERVER, ETCD, Server
 from conclave.tools.explore.waits import EXPECT_MS, READY_MS, STEP_MS
 
+Source: TypeAlias = Literal["yaml", "json", "toml", "options", "pytest"]
 STEPS_MAX: Final = 1_000
 PROGRAM: Final = "app"
 """The name of the service in a scenario without a file."""
@@ -81,6 +83,8 @@ class Scenario:
     """Names of steps by their number, instead of `step 1`."""
     dropped: tuple[str, ...] = ()
     """Keys that the user has set, and that no search uses."""
+    source: Source = "yaml"
+    """Where the user has written it."""
 
     @property
     def unused(self) -> tuple[str, ...]:
@@ -107,6 +111,14 @@ class Scenario:
             return self if jobs is None else self.with_keys(jobs=read_jobs(str(jobs)))
         except ValueError as error:
             raise BadRequest(str(error), hint="use auto to follow free CPU and memory") from error
+
+    def with_entries(self, entries: Iterable[object]) -> Scenario:
+        """Return the scenario with more entries of `accept`, each a mapping or its JSON.
+
+        Raises:
+            BadRequest: one is invalid.
+        """
+        return self.with_keys(accept=(*self.drill.accept, *map(read_entry, entries)))
 
     @property
     def is_one_shot(self) -> bool:
@@ -186,13 +198,20 @@ def from_drill(drill: Drill, settings: Mapping[str, str]) -> Scenario:
         raise BadDrill(
             f"{drill.name} has no services, so there are no requests to explore",
             hint='add services: {app: {run: "./app"}}, or see conclave explore --help',
+            data={"key": ""},
         )
     for name, plan in drill.services.items():
         _check_service(name, plan)
     cluster = drill.cluster or ONE_NODE
     validate_drill(drill, [f"n{number + 1}" for number in range(cluster.nodes)])
     selectors = service_selectors(drill.services)
-    steps = _flat([Repeat(times=drill.repeat, steps=drill.steps)], selectors)
+    steps = _repeated(_flat(drill.steps, "steps", selectors), drill.repeat, "repeat")
+    if not steps:
+        raise BadDrill(
+            "the scenario has no steps to run",
+            hint="each 'repeat' needs a step, and a number from 1",
+            data={"key": "steps" if drill.repeat else "repeat"},
+        )
     plain = ServicePlan()
     without_checks = {key: getattr(plain, key) for key in UNUSED_CHECKS}
     runnable = replace(
@@ -200,6 +219,7 @@ def from_drill(drill: Drill, settings: Mapping[str, str]) -> Scenario:
         cluster=replace(cluster, settings={**cluster.settings, **settings}),
         services={name: replace(plan, **without_checks) for name, plan in drill.services.items()},
         steps=steps,
+        accept=tuple(checked_entries(drill.accept)),
         always=tuple(step for step in drill.always if isinstance(step, Shell | Function)),
     )
     return Scenario(drill=runnable, dropped=tuple(unused_keys(drill)))
@@ -286,27 +306,42 @@ def _check_service(name: str, plan: ServicePlan) -> None:
         raise BadDrill(
             f"service {name} {what}, but explore restarts each service for every run",
             hint=f"give {name} a command: 'run: ./program'",
+            data={"key": f"services.{name}"},
         )
 
 
-def _flat(steps: Iterable[Step], selectors: frozenset[str]) -> tuple[Step, ...]:
-    """Return steps without `repeat`, so that each has a number."""
-    found = tuple(islice(_unrolled(steps, selectors), STEPS_MAX + 1))
+def _flat(steps: Iterable[Step], path: str, selectors: frozenset[str]) -> tuple[Step, ...]:
+    """Return steps without `repeat`, so that each has a number. `path` is theirs in the file."""
+    return _limited(_unrolled(steps, path, selectors), path)
+
+
+def _repeated(steps: tuple[Step, ...], times: int, path: str) -> tuple[Step, ...]:
+    return _limited((each for _ in range(times) for each in steps), path)
+
+
+def _limited(steps: Iterable[Step], path: str) -> tuple[Step, ...]:
+    found = tuple(islice(steps, STEPS_MAX + 1))
     if len(found) > STEPS_MAX:
         raise BadDrill(
-            f"a scenario can have at most {STEPS_MAX} steps", hint="repeat them less often"
+            f"a scenario can have at most {STEPS_MAX} steps",
+            hint="repeat them less often",
+            data={"key": path},
         )
     return found
 
 
-def _unrolled(steps: Iterable[Step], selectors: frozenset[str]) -> Iterator[Step]:
-    for step in steps:
+def _unrolled(steps: Iterable[Step], path: str, selectors: frozenset[str]) -> Iterator[Step]:
+    for number, step in enumerate(steps):
+        key = f"{path}[{number}]"
         match step:
             case Repeat():
-                once = _flat(step.steps, selectors)
-                yield from (each for _ in range(step.times) for each in once)
+                yield from _repeated(_flat(step.steps, f"{key}.steps", selectors), step.times, key)
             case Parallel():
-                yield Parallel(branches=tuple(_flat(each, selectors) for each in step.branches))
+                branches = (
+                    _flat(branch, f"{key}.parallel[{index}]", selectors)
+                    for index, branch in enumerate(step.branches)
+                )
+                yield Parallel(branches=tuple(branches))
             case Shell() | Sleep() | Wait() | Function() | OneShot():
                 yield step
             case Start() | Stop() | Restart() if _names_services(step.nodes, selectors):
@@ -317,6 +352,7 @@ def _unrolled(steps: Iterable[Step], selectors: frozenset[str]) -> Iterator[Step
                     f"a scenario cannot have the step '{text.lower()}': explore injects the faults",
                     hint="use exec, expect, wait, sleep, repeat and parallel, and start, stop or"
                     " restart with the name of a service",
+                    data={"key": key},
                 )
 
 

@@ -217,7 +217,9 @@ class Services:
     def _check_exit(self, replica: str, ended: Exit) -> None:
         policy = self._plans[self._owners[replica]].restart
         if policy == "never" and ended["code"] != 0:
-            raise Failed("exits", f"{self._owners[replica]} exits", self._exit_line(replica, ended))
+            line = self._exit_line(replica, ended)
+            facts = line.removeprefix(f"{replica}: ")
+            raise Failed("exits", f"{self._owners[replica]} exits", line, facts=facts)
         if policy is None and not self._limits.injected.is_set():
             raise Failed(
                 "exits",

@@ -265,7 +265,15 @@ class Steps:
         lines = lines if lines[0] == first else [first, *lines]
         again = f"retried for {limit_s:.3g} s without success" if limit_s else ""
         detail = filter(None, (text_of(step), *lines, again))
-        return Failed(kind, f"{self._scenario.title_of(number)} {kind}", *detail, output=lines[-1])
+        # The further lines of an assertion in pytest depend on -v and on the variable CI.
+        facts = "\n".join([first, *others[-1:]]) if isinstance(step, Function) else error.message
+        return Failed(
+            kind,
+            f"{self._scenario.title_of(number)} {kind}",
+            *detail,
+            output=lines[-1],
+            facts=facts,
+        )
 
     def _note_recovery(self, since_s: float) -> None:
         self._result.recovery_s = max(self._result.recovery_s, self._limits.waited_s(since_s))

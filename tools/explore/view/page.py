@@ -20,7 +20,20 @@ from conclave.tools.explore.report import (
     SearchOutcome,
     SearchReport,
 )
-from conclave.tools.explore.view.text import coverage_lines, evidence, mask_lines
+from conclave.tools.explore.view.extent import (
+    origin_lines,
+    origin_text,
+    partial_text,
+    uncovered_lines,
+)
+from conclave.tools.explore.view.text import (
+    REGRESSION,
+    accept_lines,
+    coverage_lines,
+    evidence,
+    mask_lines,
+    obsolete_texts,
+)
 from conclave.tools.explore.view.traces import traces_html
 from conclave.tools.settings.quantity import format_measured
 from conclave.tools.terminal.view.table import printable
@@ -35,6 +48,7 @@ SEARCH_TONES: Final[Mapping[SearchOutcome, Tone]] = {
 RUN_TONES: Final[Mapping[RunOutcome, tuple[Tone, str]]] = {
     "failed": (Tone("failed", "✗", "red"), "show a finding"),
     "suspect": (Tone("suspect", "?", "yellow"), "not repeated yet"),
+    "accepted": (Tone("accepted", "-", "yellow"), "show a known finding"),
     "flaky": (Tone("flaky", "?", "yellow"), "failure not confirmed"),
     "not-reached": (Tone("not reached", "?", "yellow"), "the fault was not injected"),
     "passed": (Tone("passed", "✓", "green"), "despite the fault"),
@@ -50,6 +64,8 @@ def html_page(report: SearchReport) -> str:
     parts = [
         ("cause", "Cause", failure),
         *((_anchor(it.number), f"Finding {it.number}", _finding(it)) for it in report.findings),
+        ("accept", "Accepted findings", [_pasted(accept_lines(report))]),
+        ("uncovered", "Not covered", [_lines(uncovered_lines(report.covered))]),
         ("masks", "Learned masks", [_lines(mask_lines(report))]),
         ("points", "Points", [_lines(coverage_lines(report))]),
         ("runs", "Runs", [_runs(report.runs)]),
@@ -65,13 +81,23 @@ def html_page(report: SearchReport) -> str:
     )
 
 
+def tone_of(report: SearchReport) -> Tone:
+    """Return the headline. Only a whole search of the current program gets a tick."""
+    if report.outcome != "passed":
+        return SEARCH_TONES[report.outcome]
+    word = "NO NEW FINDING" if report.count("accepted") else SEARCH_TONES["passed"].word
+    if partial_text(report) or any(row.program_changed for row in report.runs):
+        return Tone(f"{word}, PARTIAL", "?", "yellow")
+    return Tone(word, "✓", "green")
+
+
 def _verdict(report: SearchReport) -> Verdict:
     reasons = [*filter(None, [report.reason]), *(each.title for each in report.findings)]
     sizes = (report.clean_runs, "clean run"), (report.requests, "request"), (report.points, "point")
     return Verdict(
         name=report.name,
         title="conclave explore: one fault at one request in each run",
-        tone=SEARCH_TONES[report.outcome],
+        tone=tone_of(report),
         meaning=" ".join(_untested(report)),
         reasons=[printable(each) for each in reasons],
         facts=[
@@ -83,13 +109,18 @@ def _verdict(report: SearchReport) -> Verdict:
             Highlight(tone.word, str(count), meaning, tone.colour if count else "")
             for outcome, (tone, meaning) in (RUN_TONES.items() if report.runs else ())
             for count in [report.count(outcome)]
-            if count or outcome != "suspect"
+            if count or outcome not in ("suspect", "accepted")
         ],
-        warnings=[printable(each) for each in report.notes],
+        warnings=[
+            printable(each)
+            for each in (*obsolete_texts(report), *origin_lines(report), *report.notes)
+        ],
     )
 
 
 def _untested(report: SearchReport) -> Iterator[str]:
+    if partial := partial_text(report):
+        yield f"This is a {partial}."
     if left := report.count("left"):
         yield f"Not tested: {left} of {plural(len(report.runs), 'run')}."
     if report.outcome == "passed" and not report.runs:
@@ -105,7 +136,12 @@ def _finding(finding: Finding) -> list[Html]:
         element("p", "The fault: ", element("code", clipped(printable(fault)))),
         _lines(finding.detail),
         element("p", evidence(finding), " To reproduce:"),
-        element("pre", printable(finding.command), tabindex=0),
+        _pasted([finding.command]),
+        *(
+            [element("p", REGRESSION), _pasted([test])]
+            if (test := finding.regression_command)
+            else ()
+        ),
         traces_html(finding),
         details("Excerpt of the program's log", _lines(finding.log)),
         details(others, _lines(finding.also)),
@@ -118,7 +154,8 @@ def _runs(rows: Iterable[RunRow]) -> Html:
 
 
 def _run_cells(row: RunRow) -> list[object]:
-    remarks = [join([clipped(printable(each))]) for each in row.note.split("\n") if each]
+    reason, _, command = row.note.partition("\n")
+    remarks = [join([printable(it)]) for it in (clipped(reason), command, origin_text(row)) if it]
     if row.finding:
         remarks.append(element("a", f"finding {row.finding}", href=f"#{_anchor(row.finding)}"))
     took = format_measured(row.duration_ms) if row.duration_ms else ""
@@ -127,7 +164,12 @@ def _run_cells(row: RunRow) -> list[object]:
 
 
 def _lines(texts: Iterable[str]) -> Html:
-    lines = [clipped(printable(line)) for text in texts for line in text.splitlines()]
+    return _pasted(clipped(line) for text in texts for line in text.splitlines())
+
+
+def _pasted(texts: Iterable[str]) -> Html:
+    """Lines that the user may copy stay whole."""
+    lines = list(map(printable, texts))
     return element("pre", "\n".join(lines), tabindex=0) if lines else Html("")
 
 

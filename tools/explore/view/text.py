@@ -6,8 +6,11 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from conclave.cluster.host.stack_trace import GAP, log_excerpt
+from conclave.tools.drill.plan.drill import AcceptEntry
 from conclave.tools.explore.finding import EXITS, STARTS
 from conclave.tools.explore.report import ExcerptLine, Finding, RunOutcome, SearchReport
+from conclave.tools.explore.view.entries import entry_lines
+from conclave.tools.explore.view.extent import origin_lines, partial_text
 from conclave.tools.terminal.view.colour import PLAIN, Paint
 from conclave.tools.terminal.view.table import columns, printable
 
@@ -22,6 +25,7 @@ WORDS: Final = {
     "passed": "SLOW",
 }
 """By outcome, for the runs that have a note."""
+REGRESSION: Final = "As a regression test, which still works after the fix:"
 SAVING_MIN_MS: Final = 5_000
 
 
@@ -64,6 +68,11 @@ def finding_lines(finding: Finding, paint: Paint = PLAIN) -> list[str]:
         *(paint(f"  {printable(replica)} | {printable(line)}", "dim") for line in log),
         f"  {evidence(finding)}",
         f"  {printable(finding.command)}",
+        *(
+            [f"  {REGRESSION}", f"  {printable(test)}"]
+            if (test := finding.regression_command)
+            else ()
+        ),
     ]
 
 
@@ -84,6 +93,7 @@ def summary_lines(report: SearchReport, paint: Paint = PLAIN) -> list[str]:
             more = counted(len(finding.also), "more run")
             lines.append(f"The symptom of '{printable(finding.run)}' also occurred in {more}:")
             lines += _some(finding.also)
+    lines += accept_lines(report, paint)
     for outcome, word in WORDS.items():
         rows = [row for row in report.runs if row.outcome == outcome and row.note]
         for text in first_few([f"{row.name}: {row.note}" for row in rows]):
@@ -94,7 +104,7 @@ def summary_lines(report: SearchReport, paint: Paint = PLAIN) -> list[str]:
         lines += [f"{counted(len(left), 'run')} not started:", *_some(left)]
     if any(each.differences for each in report.findings):
         lines.append("note: if a difference is harmless, list it in `ignore`")
-    lines += (f"note: {printable(note)}" for note in report.notes)
+    lines += (f"note: {printable(note)}" for note in (*report.notes, *origin_lines(report)))
     if report.outcome == "inconclusive":
         lines.append(f"{paint('INCONCLUSIVE', 'bold', 'yellow')}  {printable(report.reason)}")
         return [*lines, *(f"  {printable(line.expandtabs(TAB))}" for line in report.detail)]
@@ -102,6 +112,28 @@ def summary_lines(report: SearchReport, paint: Paint = PLAIN) -> list[str]:
         saving, whole = (f"{it / 1e3:.0f} s" for it in (report.jobs_saving_ms, report.duration_ms))
         lines.append(f"note: --jobs auto would save about {saving} of these {whole}")
     return [*lines, count_line(report)]
+
+
+def accept_lines(report: SearchReport, paint: Paint = PLAIN) -> Iterator[str]:
+    """Yield the entries that would accept the findings, and the results of the existing entries."""
+    yield from entry_lines(report, [entry for each in report.findings for entry in each.accept])
+    for each in (it for it in report.accepted if it.runs):
+        seen = dict.fromkeys(row.symptom for row in report.runs if row.name in each.runs)
+        yield f"{paint('ACCEPTED', 'yellow')}  {_entry_text(each.entry)}"
+        yield from _some([f"seen: {text}" for text in seen if text != each.entry.symptom])
+        yield from _some(each.runs)
+    yield from (f"{paint('OBSOLETE', 'yellow')}  {text}" for text in obsolete_texts(report))
+    if report.findings and report.accepted:
+        yield "note: if a finding is an accepted one, write * for the text that varies in its entry"
+
+
+def obsolete_texts(report: SearchReport) -> list[str]:
+    """Return a sentence for each entry of `accept` that no longer matches."""
+    entries = (each.entry for each in report.accepted if each.state == "obsolete")
+    return [
+        f"remove this entry of 'accept', which no longer matches any run: {_entry_text(it)}"
+        for it in entries
+    ]
 
 
 def mask_lines(report: SearchReport) -> Iterator[str]:
@@ -114,16 +146,26 @@ def mask_lines(report: SearchReport) -> Iterator[str]:
 
 
 def count_line(report: SearchReport) -> str:
-    """Return how many runs have each outcome."""
+    """Return how many runs have each outcome, and what a partial search lacks."""
     left = report.count("left")
     findings = f" ({counted(len(report.findings), 'finding')})" if report.findings else ""
     suspects = f", {counted(number, 'suspect')}" if (number := report.count("suspect")) else ""
-    not_started = f"; {left} not started" if left else ""
-    return (
+    accepted = f", {number} accepted" if (number := report.count("accepted")) else ""
+    earlier = sum(row.taken_over for row in report.runs)
+    changed = sum(row.program_changed for row in report.runs)
+    of_other = f", {changed} of them from before a change of the program" if changed else ""
+    counts = (
         f"{counted(len(report.runs) - left, 'run')}: {report.count('failed')} failed{findings},"
         f" {report.count('passed')} passed, {report.count('flaky')} flaky,"
-        f" {report.count('not-reached')} not reached{suspects}{not_started}"
+        f" {report.count('not-reached')} not reached{suspects}{accepted}"
     )
+    parts = (
+        counts,
+        f"{earlier} taken over{of_other}" if earlier else "",
+        f"{left} not started" if left else "",
+        partial_text(report),
+    )
+    return "; ".join(filter(None, parts))
 
 
 def report_lines(report: SearchReport, paint: Paint = PLAIN) -> list[str]:
@@ -149,6 +191,10 @@ def _excerpt_lines(excerpt: Sequence[ExcerptLine], paint: Paint) -> Iterator[str
             yield f"    ({printable(words)})"
         else:
             yield f"    {next(rows)}"
+
+
+def _entry_text(entry: AcceptEntry) -> str:
+    return printable(" ".join(f"{entry.symptom} ({entry.reason})".split()))
 
 
 def _names(report: SearchReport, outcome: RunOutcome) -> list[str]:

@@ -60,7 +60,7 @@ def test_validate_refuses_a_cluster_that_up_refuses(
     result = run("drill", "validate", "bad.yaml")
 
     assert result.exit_code == Exit.USAGE
-    assert result.stderr.startswith("error: cluster: ")
+    assert result.stderr.startswith("error: bad.yaml:1: cluster: ")
     assert said in result.stderr
 
 

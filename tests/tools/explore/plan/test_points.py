@@ -1,5 +1,7 @@
 """The points of clean runs have names that hold in the next run."""
 
+import shlex
+import sys
 from random import Random
 from uuid import UUID
 
@@ -12,6 +14,7 @@ from conclave.cluster.traffic.chain.describe import KEY_BYTES_MAX, key_text
 from conclave.tools.drill.plan.variable import disguise
 from conclave.tools.explore.plan.planned_run import PlannedRun, read_name
 from conclave.tools.explore.plan.points import find_points, occurrences
+from conclave.tools.terminal.view.table import printable
 from tests.tools.explore.recorded import SECRET, record, run_of
 
 OWNERS = {"app": "app", "web-1": "web", "web-2": "web"}
@@ -73,6 +76,39 @@ def test_name_leads_back_to_its_request(keys):
         assert read_name(str(point)) == (None, point)
         assert read_name(str(PlannedRun("lost", point))) == ("lost", point)
         assert occurrences(point, run.records, OWNERS)[point.occurrence - 1] is seen
+
+
+PIECES = " #2| in step 1|in|'|\"|\\|*|/|\n|#|##[|##VSO[|section_end:|1|\u034f|\ufe0f|\u3164"
+
+
+@given(st.lists(st.sampled_from(PIECES.split("|")) | st.text(max_size=2)).map("".join))
+def test_printed_name_can_be_pasted_between_single_quotes(key):
+    for point in find_points([puts([key])] * 3, OWNERS, str).writes:
+        (name,) = shlex.split(f"'{printable(str(PlannedRun('lost', point)))}'")
+
+        assert read_name(name) == ("lost", point)
+        assert point.fits("put", key)
+
+
+def test_name_has_no_character_that_a_view_replaces():
+    signs = (it for it in map(chr, range(sys.maxunicode + 1)) if it.isprintable())
+    (name,) = names(puts(["".join(it for it in signs if printable(it) != it)]))
+
+    assert name.isascii()
+
+
+@pytest.mark.parametrize("key", ["o'brien", "\u2764\ufe0f", "a##[b]", "section_end:1"])
+def test_name_without_escapes_selects_the_same_point(key):
+    assert read_name(f"app put {key}")[1] == points_of(puts([key]))[0].point
+
+
+def test_wildcard_in_a_name_with_a_step_selects_the_only_key_that_fits():
+    run = puts(["finalizers/a", "finalizers/b"])
+    points = find_points([run] * 3, OWNERS, disguise({"STEP": "finalizer"}))
+    step = run.step_at(run.records[0].time_ms)
+
+    assert points.write_at(read_name(f"app put */a in step {step}")[1]) is run.records[0]
+    assert points.write_at(read_name(f"app put */* in step {step}")[1]) is None
 
 
 def test_occurrence_counts_the_keys_that_have_a_point_of_their_own():

@@ -39,6 +39,7 @@ from conclave.tools.explore.waits import (
 )
 
 DETAIL_LINES: Final = 8
+FACTS_MAX: Final = 100
 
 
 @dataclass(slots=True)
@@ -288,6 +289,7 @@ class Comparison(StateCheck):
             *lines,
             f"waited {waited_s:.0f} s for the objects to match the clean runs",
             output="\n".join(dict.fromkeys(each.identity for each in found)),
+            facts="; ".join(first_few([str(each) for each in found], FACTS_MAX)),
         )
 
 

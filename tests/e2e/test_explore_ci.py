@@ -1,0 +1,135 @@
+"""The guide's bank in CI: accepted findings, regression tests, --resume and the workflow."""
+
+import json
+import re
+import shutil
+import time
+
+import pytest
+import yaml
+
+from tests.support.conclave_process import ConclaveHome
+from tests.support.guide import ROOT
+
+pytestmark = [
+    pytest.mark.e2e,
+    pytest.mark.timeout(900),
+    pytest.mark.skipif(not shutil.which("curl"), reason="curl is not installed"),
+]
+
+SEARCH_S = 300
+CRASHES = "conclave explore bank.yaml --faults crash"
+ONE_TRANSACTION = """\
+    pairs = [(b"bank/a", b"%d" % (a - 10)), (b"bank/b", b"%d" % (b + 10))]
+    puts = [{"key": b64encode(k).decode(), "value": b64encode(v).decode()} for k, v in pairs]
+    body = json.dumps({"success": [{"request_put": each} for each in puts]})
+    urlopen(f"http://{ETCD}/v3/kv/txn", body.encode(), timeout=5).close()
+"""
+
+
+class Checkout:
+    def __init__(self, home, path):
+        self._home = home
+        self.path = shutil.copytree(ROOT / "docs/guide/examples/bank", path)
+
+    def start(self, command):
+        summary = "export GITHUB_STEP_SUMMARY=summary.md GITHUB_WORKSPACE=$PWD"
+        return self._home.start_shell(f"cd {self.path}; {summary}; exec {command}")
+
+    def run(self, command, code):
+        process = self.start(command)
+        output, errors = process.communicate(timeout=SEARCH_S)
+        assert process.returncode == code, f"{command}\n{output}\n{errors}"
+        return output
+
+    def read(self, name):
+        return (self.path / name).read_text()
+
+    def fix(self):
+        fixed = re.sub(r'(    call\("put".*\n)+', ONE_TRANSACTION, self.read("bank.py"))
+        (self.path / "bank.py").write_text(fixed)
+
+
+@pytest.fixture
+def checkout(tmp_path):
+    home = ConclaveHome(tmp_path)
+    yield lambda name="bank": Checkout(home, tmp_path / name)
+    home.close()
+
+
+def test_finding_is_accepted_fixed_and_kept_as_a_regression_test(checkout):
+    bank = checkout()
+    scenario = bank.read("bank.yaml")
+    found = bank.run(f"{CRASHES} 2>/dev/null", 11)
+    one_run, regression = re.findall(r"^  (conclave explore .*)", found, re.MULTILINE)
+    bank.run(regression, 11)
+
+    (bank.path / "bank.yaml").write_text(scenario + re.search(r"accept:\n( .*\n)+", found)[0])
+    accepted = bank.run(CRASHES, 0)
+    assert "ACCEPTED  step 2 fails: exit code 1 (known bug" in accepted
+    assert "OBSOLETE" not in accepted
+
+    bank.fix()
+    assert "OBSOLETE  remove this entry" in bank.run(CRASHES, 0)
+
+    (bank.path / "bank.yaml").write_text(scenario)
+    assert "4 runs: 0 failed, 4 passed" in bank.run(regression, 0)
+    assert "2 runs: 0 failed" in bank.run("conclave explore bank.yaml --only 'crash on bank/b'", 0)
+    bank.run(one_run, 12)
+
+
+def test_killed_search_resumes_with_the_same_findings(checkout):
+    bank = checkout()
+    command = f"{CRASHES} --report it.json --resume it.json"
+    bank.run(f"{CRASHES} --report whole.json", 11)
+    with bank.start(command) as search:
+        outcomes = []
+        while "passed" not in outcomes:
+            assert search.poll() is None
+            if (bank.path / "it.json").exists():
+                outcomes = [row["outcome"] for row in json.loads(bank.read("it.json"))["runs"]]
+            time.sleep(0.01)
+        search.kill()
+    assert {"suspect", "left"} <= set(outcomes)
+
+    output = bank.run(command, 11)
+
+    whole, resumed = (json.loads(bank.read(name)) for name in ("whole.json", "it.json"))
+    for key, fields in {"findings": ("title", "run", "also"), "runs": ("name", "outcome")}.items():
+        for field in fields:
+            assert [it[field] for it in resumed[key]] == [it[field] for it in whole[key]]
+    assert re.search(r"taken over from \d{4}-\d\d-\d\d; no change of the program", output)
+
+
+def command_of(job, shard=0):
+    """The job's search. Two faults keep it short."""
+    page = (ROOT / "docs/guide/explore-ci.md").read_text()
+    steps = yaml.safe_load(re.findall(r"```yaml\n(.*?)```", page, re.DOTALL)[-1])["jobs"][job][
+        "steps"
+    ]
+    (command,) = (it["run"] for it in steps if it.get("run", "").startswith("conclave"))
+    return command.replace("${{ matrix.shard }}", str(shard)) + " --faults crash,lost"
+
+
+def test_workflow_annotates_a_pull_request(checkout):
+    bank = checkout()
+
+    output = bank.run(command_of("short"), 11)
+
+    assert "\n::error file=bank.yaml,title=step 2 fails if bank crashes" in output
+    assert "### step 2 fails if bank crashes" in bank.read("summary.md")
+
+
+def test_workflow_merges_its_shards(checkout):
+    merge = checkout()
+    merge.fix()
+    for number in (1, 2):
+        shard = checkout(f"shard-{number}")
+        shard.fix()
+        shard.run(command_of("shard", number), 0)
+        shutil.copy(shard.path / f"shard-{number}.json", merge.path)
+
+    merge.run(command_of("merge"), 0)
+
+    assert "5 passed, 0 flaky, 0 not reached; 5 taken over;" in merge.read("summary.md")
+    assert "no change of the program was seen" in merge.read("explore.html")

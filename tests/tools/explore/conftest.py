@@ -1,0 +1,54 @@
+"""A search with scripted results. The program puts `a/1` in step 1, and `b` in step 2."""
+
+from dataclasses import replace
+from math import inf
+
+import pytest
+
+from conclave.tools.explore.backend.choose import backend_for
+from conclave.tools.explore.jobs.machine import Machine
+from conclave.tools.explore.plan.choice import read_choice
+from conclave.tools.explore.result import Injection
+from conclave.tools.explore.resume.takeover import Origin
+from conclave.tools.explore.run.workspace import Workspace
+from conclave.tools.explore.search import Search
+from conclave.tools.explore.tally import Listener
+from tests.tools.explore.recorded import APP, record, run_of, scenario_of
+
+
+class Scripted(Listener):
+    def __init__(self, directory):
+        self._directory = directory
+        self.text = APP + "steps: [exec: a, exec: b]\n"
+        self.source, self.program = "yaml", "first"
+        self.records = [record(5, "put", "a/1"), record(15, "put", "b")]
+        self.symptoms, self.unreached = {}, set()
+
+    def __call__(self, *only, faults=("lost",), shard=(1, 1), resume=(), for_s=inf, accept=()):
+        self.performed, self.saved = [], []
+        scenario = replace(scenario_of(self.text), source=self.source).with_entries(accept)
+        rows = [row for it in resume for row in (*it.runs, *it.other_runs) if row.outcome != "left"]
+        return Search(
+            backend_for(scenario, Workspace(self._directory)),
+            read_choice(only, faults, shard),
+            str,
+            self,
+            self._perform,
+            Machine(self._directory),
+            Origin("scenario", self.program, rows),
+        ).run(for_s=for_s)
+
+    def changed(self, report):
+        self.saved.append(report)
+
+    def _perform(self, _backend, spec, _control):
+        name, run = str(spec.planned), run_of(self.records, (0, 10))
+        if spec.planned and name not in self.unreached:
+            self.performed.append(name)
+            run.injection, run.symptom = Injection("app", 5), self.symptoms.get(name)
+        return run
+
+
+@pytest.fixture
+def scripted(tmp_path):
+    return Scripted(tmp_path)

@@ -1,0 +1,105 @@
+"""The report files of `conclave explore`: those that it writes, and those that it resumes from."""
+
+from __future__ import annotations
+
+import json
+import os
+import shutil
+from collections.abc import Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import Any, Final
+
+import click
+import msgspec
+
+from conclave.tools.cli.drill_run import append_job_summary, writing
+from conclave.tools.explore.plan.scenario import Scenario
+from conclave.tools.explore.report import SearchReport
+from conclave.tools.explore.resume.digests import program_digest, scenario_digest
+from conclave.tools.explore.resume.reports import earlier_rows
+from conclave.tools.explore.resume.takeover import Origin
+from conclave.tools.explore.view.github import job_summary
+from conclave.tools.explore.view.junit import junit_xml
+from conclave.tools.explore.view.page import html_page
+
+FORMATS: Final = {"html": html_page, "junit": junit_xml}
+"""By the option that names their file."""
+
+
+def require_report_files(file: str | None, options: Mapping[str, Any]) -> None:
+    """Check that the reports can be written, and change no file.
+
+    Raises:
+        Failure, click.UsageError: one cannot, or would replace another file of the command.
+    """
+    taken = {os.path.realpath(each): "--resume" for each in options["resume"]}
+    taken |= {} if file is None else {os.path.realpath(file): "FILE"}
+    for option in filter(options.get, ("report", *FORMATS)):
+        path = Path(os.path.realpath(options[option]))
+        if (other := taken.get(str(path))) and (option, other) != ("report", "--resume"):
+            raise click.UsageError(f"--{option} and {other} name the same file")
+        taken[str(path)] = f"--{option}"
+        with writing(options[option]):
+            if not options[option].exists():
+                path.touch(exist_ok=False)
+                path.unlink()
+            elif options[option].is_file():
+                path.open("a").close()
+            elif option == "report":
+                raise click.UsageError("--report requires a regular file; for a pipe, use --json")
+    if options["github"]:
+        append_job_summary("")
+
+
+def origin_of(
+    scenario: Scenario, engine: str, file: str | None, options: Mapping[str, Any]
+) -> Origin:
+    """Read the reports of `--resume`. The search's own report need not exist yet.
+
+    Raises:
+        BadRequest: a file is not a report of this scenario.
+    """
+    own = {os.path.realpath(each) for each in (file, options["report"]) if each}
+    paths = [it for it in options["resume"] if it.exists() or os.path.realpath(it) not in own]
+    digest = scenario_digest(scenario)
+    rows = earlier_rows(paths, digest, engine)
+    return Origin(digest, program_digest(scenario, without=own), rows)
+
+
+def save_json(report: SearchReport, given: Path) -> None:
+    """Replace a report atomically, so that it is complete after any kill.
+
+    Raises:
+        Failure: the file cannot be written.
+    """
+    path = Path(os.path.realpath(given))
+    unfinished = path.with_name(f".conclave-{os.getpid()}.new")
+    with writing(given):
+        try:
+            unfinished.unlink(missing_ok=True)
+            with unfinished.open("x", encoding="utf-8") as file:
+                with suppress(OSError):
+                    shutil.copymode(path, unfinished)
+                file.write(json.dumps(msgspec.to_builtins(report)) + "\n")
+                file.flush()
+                os.fsync(file.fileno())
+            os.replace(unfinished, path)
+        finally:
+            unfinished.unlink(missing_ok=True)
+
+
+def write_reports(report: SearchReport, options: Mapping[str, Any]) -> None:
+    """Write all files at the end of a search.
+
+    Raises:
+        Failure: a file cannot be written.
+    """
+    if options["report"]:
+        save_json(report, options["report"])
+    for option, form in FORMATS.items():
+        if (path := options[option]) is not None:
+            with writing(path):
+                path.write_text(form(report), encoding="utf-8")
+    if options["github"]:
+        append_job_summary(job_summary(report))

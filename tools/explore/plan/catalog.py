@@ -1,0 +1,97 @@
+"""All runs that the clean runs allow. Names and selectors are looked up here."""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Hashable, Sequence
+
+from msgspec.structs import replace
+
+from conclave.cluster.model.trace import Record
+from conclave.tools.explore.faults.table import FAULTS
+from conclave.tools.explore.plan.choice import Choice, choose_runs
+from conclave.tools.explore.plan.coverage import requests_of
+from conclave.tools.explore.plan.planned_run import PlannedRun
+from conclave.tools.explore.plan.points import Points, occurrences
+from conclave.tools.explore.plan.scenario import Scenario
+from conclave.tools.explore.plan.selector import Name, Selector, has_unknown_keys
+from conclave.tools.explore.result import RunResult
+
+
+class Catalog:
+    """The possible runs of one search."""
+
+    def __init__(
+        self, scenario: Scenario, clean_runs: Sequence[RunResult], points: Points, choice: Choice
+    ) -> None:
+        self.scenario = scenario
+        self._clean_runs = clean_runs
+        self._offered = [*points.seen, *points.similar]
+        self._records = dict(self._offered)
+        self._every_fault = Choice(faults=list(FAULTS) if "pause" in choice.named_faults else ())
+        self.clean, self.points, self.choice = clean_runs[0], points, choice
+        self.whole = choose_runs(scenario, self.clean, points.seen, self._every_fault)
+        """The runs of a whole search."""
+
+    def chosen(self) -> list[PlannedRun]:
+        """Return the runs that the user wants, in their order."""
+        choice = self.choice
+        selected = (run for each in choice.selections for run in self.select(each))
+        runs = dict.fromkeys(selected) if choice.selections else self.whole
+        return list(filter(choice.allows, runs))
+
+    def select(self, selection: Selector | Name) -> list[PlannedRun]:
+        """Return the runs of a selector or a name. The point of a name need not exist."""
+        if not isinstance(selection, Selector):
+            fault, point = selection
+            if fault:
+                return [PlannedRun(fault, point)]
+            return self._with_similar(dataclasses.replace(self._every_fault, only=[selection]))
+        found = [run for run in self.whole if self._fits(selection, run)]
+        found = found or [
+            it for it in self._with_similar(self._every_fault) if self._fits(selection, it)
+        ]
+        # A large transaction may have a selected key. Alone, it is no match.
+        any_key = dataclasses.replace(selection, key="")
+        large = (it for it in self.whole if has_unknown_keys(self._record_of(it)))
+        return found and list(
+            dict.fromkeys([*found, *(it for it in large if self._fits(any_key, it))])
+        )
+
+    def has(self, planned: PlannedRun) -> bool:
+        """Whether a clean run has the point of a run."""
+        point, owners = planned.point, self.scenario.owners
+        if planned.step:
+            return point.service in owners and planned.step <= len(self.clean.steps)
+        if point.step is not None:
+            return self.points.write_at(point) is not None
+        counts = (len(occurrences(point, requests_of(run), owners)) for run in self._clean_runs)
+        return max(counts) >= point.occurrence
+
+    def identity(self, planned: PlannedRun) -> Hashable:
+        """Return a value that is the same for both names of a write: by number, and by step."""
+        write = self.points.write_at(planned.point)
+        return planned if write is None else (planned.fault, planned.point.before, write)
+
+    def step_of(self, planned: PlannedRun) -> int:
+        """Return the step that causes a run's point; 0 = the start of the services."""
+        record = self._record_of(planned)
+        return self.clean.action_at(record.time_ms) if record else planned.step
+
+    def selector_of(self, planned: PlannedRun) -> Selector | None:
+        """Return a selector that includes a run; None = a whole search leaves the run out."""
+        is_listed = self.identity(planned) in map(self.identity, self.whole)
+        return Selector(planned.fault, step=self.step_of(planned)) if is_listed else None
+
+    def _with_similar(self, choice: Choice) -> list[PlannedRun]:
+        return choose_runs(self.scenario, self.clean, self._offered, choice)
+
+    def _record_of(self, planned: PlannedRun) -> Record | None:
+        point = replace(planned.point, before=False)
+        return self._records.get(point) or self.points.write_at(point)
+
+    def _fits(self, selector: Selector, planned: PlannedRun) -> bool:
+        record = self._record_of(planned)
+        running = self.clean.step_at(record.time_ms) if record else None
+        is_in_step = selector.step in (None, running, self.step_of(planned))
+        return planned.fault == selector.fault and is_in_step and selector.fits_key(record)

@@ -1,0 +1,75 @@
+"""A *selector* names runs by their fault, step and key. It still applies after a fix has changed
+the program's requests.
+
+    crash during step 1
+    lost on bank/*
+    crash on secrets during step 2
+"""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass
+from typing import Final, TypeAlias
+
+from conclave.cluster.model.errors import BadRequest
+from conclave.cluster.model.point import Point
+from conclave.cluster.model.trace import Record
+from conclave.tools.explore.faults.fault import FaultName
+from conclave.tools.explore.faults.table import read_fault
+from conclave.tools.explore.plan.planned_run import read_name
+
+SELECTOR: Final = re.compile(
+    r"(?P<fault>\S+)(?: on (?P<key>\S+))?(?: during step (?P<step>[0-9]{1,4}))?"
+)
+OPERATION: Final = re.compile(r'\b(?:put|delete|range) ([^\s";,]+)')
+"""In the text of a transaction."""
+Name: TypeAlias = tuple[FaultName | None, Point]
+"""A run, or a point with all its faults."""
+
+
+@dataclass(frozen=True)
+class Selector:
+    """All runs with a fault, on some keys or during a step."""
+
+    fault: FaultName
+    key: str = ""
+    """As in a point. It also selects the keys below; "" = all."""
+    step: int | None = None
+    """0 = the start of the services."""
+
+    def __str__(self) -> str:
+        during = "" if self.step is None else f" during step {self.step}"
+        return f"{self.fault}{self.key and f' on {self.key}'}{during}"
+
+    def fits_key(self, record: Record | None) -> bool:
+        """Whether a request has a selected key. The point of a step has no request."""
+        if not self.key or record is None:
+            return not self.key
+        pattern = Point(record.service, record.verb, self.key.removesuffix("/"))
+        depth = pattern.key.count("/") + 1
+        keys = [record.key, *(OPERATION.findall(record.request) if record.verb == "txn" else ())]
+        return any(pattern.fits(record.verb, "/".join(it.split("/")[:depth])) for it in keys)
+
+
+def has_unknown_keys(record: Record | None) -> bool:
+    """Whether a transaction has more operations than its record shows."""
+    return bool(record and record.verb == "txn" and re.search(r"\d more\b", record.request))
+
+
+def read_selection(text: str) -> Selector | Name:
+    """Read a selector, the name of a run, or that of a point.
+
+    Raises:
+        BadRequest: it is none of these.
+    """
+    words = text.split()
+    if words[1:2] not in (["on"], ["during"]):
+        return read_name(text)
+    if (found := SELECTOR.fullmatch(" ".join(words))) is None:
+        raise BadRequest(
+            f"{text!r} is not a valid selector",
+            hint="write 'crash during step 1', 'lost on jobs/*' or 'lost on jobs/* during step 1'",
+        )
+    step = int(found["step"]) if found["step"] else None
+    return Selector(read_fault(found["fault"]), found["key"] or "", step)
