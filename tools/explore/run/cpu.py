@@ -35,9 +35,13 @@ class CpuUse:
 
     def used_s(self) -> float:
         """Return the CPU time since their start."""
-        total_s = 0.0
+        processes = list[psutil.Process]()
         for pid in self._pids():
             with suppress(psutil.Error):
                 program = psutil.Process(pid)
-                total_s += sum(sum(it.cpu_times()[:4]) for it in (program, *program.children(True)))
+                processes += (program, *program.children(True))
+        total_s = 0.0
+        for process in reversed(processes):  # a parent gets the time of a child that has exited
+            with suppress(psutil.Error):
+                total_s += sum(process.cpu_times()[:4])
         return total_s
