@@ -74,9 +74,14 @@ class Point(msgspec.Struct, frozen=True, order=True):
     step: int | None = None
     """`occurrence` counts the different writes of this step instead; 0 = the services' start. The
     explorer translates such a point for the proxy."""
+    as_of: int | None = None
+    """The point is the first list after a restart that follows `step`. It shows the state after
+    this earlier step."""
 
     def __str__(self) -> str:
         step = "" if self.step is None else f"in step {self.step}"
+        if self.as_of is not None:
+            step = f"after step {self.step} as of step {self.as_of}"
         number = f"#{self.occurrence}" if self.occurrence > 1 else ""
         return " ".join(filter(None, (self.service, self.verb, self.key, step, number)))
 
