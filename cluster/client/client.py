@@ -461,6 +461,7 @@ class ClusterClient:
         content: str = "",
         unlike: Sequence[str] | None = None,
         changes: bool = False,
+        version: int = 0,
     ) -> dict[str, Any]:
         """Hold one request or watch event of a traced service. The event `trap.held` tells when."""
         point = {"service": service, "verb": verb, "key": key, "occurrence": occurrence}
@@ -472,12 +473,17 @@ class ClusterClient:
             content=content,
             unlike=None if unlike is None else list(unlike),
             changes=changes,
+            version=version,
             **point,
         )
 
     def release_trap(self) -> dict[str, Any]:
         """Let the held call go on, with the effect of its fault."""
         return self.call("trap.release", deadline_ms=PROXY_MS)
+
+    def deliver_trap(self) -> dict[str, Any]:
+        """Send the request that `late` has kept. `delivered` tells whether the server responded."""
+        return self.call("trap.deliver", deadline_ms=PROXY_MS)
 
     def service_answers(self, name: str, since_ms: float = 0.0) -> list[ProbeAnswer]:
         """The results of a service's probes. `since_ms` is a time like an event's `t_ms`."""

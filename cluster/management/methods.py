@@ -82,6 +82,12 @@ SECTIONS: Mapping[str, Mapping[str, Method]] = {
         "trace.close": Method(params.CloseTrace, "name"),
         "trap.set": Method(params.SetTrap, "replicas"),
         "trap.release": Method(Params, "released", "Release the call that the trap is holding."),
+        "trap.deliver": Method(
+            Params,
+            "delivered",
+            "Send the request that a released `late` trap has kept. `delivered` is true if the "
+            "server responds within 10 s, even with an error.",
+        ),
     },
 }
 METHODS: Mapping[str, Method] = {

@@ -343,7 +343,11 @@ class SetTrap(Params, frozen=True):
     """As in a trace."""
     fault: TrapFault
     """`crash`, `pause` and `lost` hold the response, and the others the request. The release turns
-    `lost` into a timeout and `reject` into an error. `gap` at an event closes its stream."""
+    `lost` into a timeout and `reject` into an error. `gap` at an event closes its stream.
+    `late` becomes a timeout, and keeps the request for `trap.deliver`. `cut` ends a stream before
+    the held event, or when the held watch is created, and loses no history. On etcd, it also ends
+    the first new stream that repeats this event. `stale` gives an old `version` to a Kubernetes
+    list with `resourceVersion=0`, and holds the events of the watches from that version."""
     key: str = ""
     """As in `conclave explore --list`. `*` matches any text without a slash."""
     occurrence: Annotated[int, msgspec.Meta(ge=1, le=2**53)] = 1
@@ -358,6 +362,8 @@ class SetTrap(Params, frozen=True):
     changes: bool = False
     """Do not count requests that fail, are cancelled or change nothing. Their responses are not
     held. A request is held before its outcome is known."""
+    version: Count = 0
+    """With `stale`: the resourceVersion that the list shows."""
 
 
 class ServiceAnswers(Params, frozen=True):

@@ -23,7 +23,9 @@ class TraceCommands:
         self._engine = commands.engine
         self._taps = commands.services.taps
         commands.register(traces=self._paths, trace_open=self._open, trace_close=self._close)
-        commands.register(trap_set=self._set_trap, trap_release=self._release_trap)
+        commands.register(
+            trap_set=self._set_trap, trap_release=self._release_trap, trap_deliver=self._deliver
+        )
 
     async def _paths(self, params: Traces) -> Result:
         words = (word.strip() for selector in params.services for word in selector.split(","))
@@ -65,6 +67,8 @@ class TraceCommands:
             raise BadRequest("traps are not supported on a target", hint="conclave explore --help")
         if max(len(params.verb), len(params.key)) > WORD_MAX:
             raise BadRequest(f"a trap's verb and key must be at most {WORD_MAX} characters")
+        if params.fault == "stale" and not (params.verb == "list" and params.version):
+            raise BadRequest("a stale trap requires the verb 'list' and a version")
         replicas = self._services.select(params.service)
         if not all(map(self._is_traced, replicas)):
             raise NoSuchNode(
@@ -79,6 +83,7 @@ class TraceCommands:
             content=params.content,
             unlike=params.unlike and tuple(map(whole_hash, params.unlike)),
             changes=params.changes,
+            version=params.version,
         )
         await self._taps.set_trap(trap)
         return {"replicas": replicas}
@@ -87,6 +92,9 @@ class TraceCommands:
         if (trap := self._taps.trap) is not None:
             await self._taps.set_trap(replace(trap, released=True))
         return {"released": trap is not None}
+
+    async def _deliver(self, _: Params) -> Result:
+        return {"delivered": await self._taps.proxy.deliver()}
 
     def _checked(self, name: str) -> str:
         """Return a name that belongs to no node, and to no program that conclave runs."""

@@ -25,7 +25,13 @@ UNPASTABLE: Final = re.compile(
     re.IGNORECASE,
 )
 """The single quote, invisible letters and marks, and the last sign of a command for a CI system."""
-TrapFault: TypeAlias = Literal["crash", "lost", "reject", "delay", "gap", "pause"]
+TrapFault: TypeAlias = Literal[
+    "crash", "lost", "reject", "delay", "gap", "pause", "late", "cut", "stale"
+]
+REPLAY_PAUSE_S: Final = 0.25
+"""Time between two events that a watch replays after a stale list."""
+DELIVERY_S: Final = 10.0
+"""Time limit for the server's response to a late request."""
 
 
 class Release(Enum):
@@ -38,6 +44,12 @@ class Release(Enum):
     """The request fails, and so do its retries for a time."""
     END_WATCH = auto()
     """The stream ends before the held event. On Kubernetes, the watch's version also expires."""
+    KEEP = auto()
+    """The service gets a timeout. The proxy keeps the request until it is told to deliver it."""
+    CUT_WATCH = auto()
+    """The stream ends before the held event, or when the held watch is created. It can resume."""
+    REPLAY = auto()
+    """The list was not held, but has shown an old version. Its watches now get their events."""
 
 
 class Effect(NamedTuple):
@@ -55,6 +67,9 @@ EFFECTS: Final[Mapping[TrapFault, Effect]] = {
     "reject": Effect(holds_response=False, release=Release.FAIL),
     "delay": Effect(holds_response=False, release=Release.PASS),
     "gap": Effect(holds_response=False, release=Release.END_WATCH),
+    "late": Effect(holds_response=False, release=Release.KEEP),
+    "cut": Effect(holds_response=False, release=Release.CUT_WATCH),
+    "stale": Effect(holds_response=False, release=Release.REPLAY),
 }
 
 
@@ -111,6 +126,8 @@ class Trap(msgspec.Struct, frozen=True, kw_only=True):
     """Only requests with other digests count, and each digest counts once."""
     changes: bool = False
     """Requests that fail or change nothing do not count."""
+    version: int = 0
+    """The resourceVersion that a stale list shows."""
 
     @property
     def effect(self) -> Effect:

@@ -45,6 +45,8 @@ DROPPED: Final = "dropped"
 """The trace lacks records here."""
 FROM_NOW: Final = "from now"
 """In the request of a watch that has no start revision, or no resourceVersion to resume from."""
+ARRIVED_LATE: Final = "arrived late"
+"""In the response of a request that the proxy has delivered after the service got a timeout."""
 CUT: Final = "…"
 """Follows a value or a key that is cut short."""
 

@@ -10,6 +10,7 @@ of a target. The *relay* sees only bytes, and applies link faults for real etcds
     plan                     what the supervisor tells the proxy
     proxy, connection        the process with its ports; one connection through it
     contexts                 its certificates
+    delivery                 sends the request that a trap has kept
     etcd_grpc, etcd_json     turn bytes into calls, and back
     json_body                splits an open request of etcd_json into messages
     kube_api, kubernetes/    the same for Kubernetes' API

@@ -22,7 +22,9 @@ from google.protobuf.message_factory import GetMessageClass
 from conclave.cluster.traffic.plan import Member, Tap
 from conclave.node.api.json_message import BadRequest
 from conclave.node.proto import election, health, lock, rpc
+from conclave.transport.grpc import CallStarted, UnaryCall
 from conclave.transport.grpc.message import MessageRefused
+from conclave.transport.http1 import Request
 
 BROKEN: Final = -1
 """The status of a call whose connection to the member has ended. It is not a status of gRPC."""
@@ -107,6 +109,11 @@ class Origin:
     proxy_user: str = ""
     """The etcd user that the proxy's certificate names; "" = certificates name no users."""
 
+    @property
+    def source(self) -> str:
+        """The address from which the proxy connects to the member; "" = any."""
+        return "" if self.member.plane else self.tap.source
+
 
 class Line(Protocol):
     """Controls the socket to the member (`cluster.traffic.connection.Connection`)."""
@@ -136,6 +143,19 @@ class Call:
     """It has the metadata `hasleader`."""
     upgrades: bool = False
     """It asks etcd's gateway for a WebSocket, whose bytes pass unread."""
+    head: UnaryCall | CallStarted | Request | None = None
+    """The path and the headers, for sending the request later; None = the call is a stream."""
+    remark: str = ""
+    """The words with which the trace explains the effect of a trap."""
+
+    @property
+    def object_path(self) -> str:
+        """The URL path of the request's object. Only Kubernetes has one."""
+        return ""
+
+    def remarked(self, response: str) -> str:
+        """Add the remark to the words of a response."""
+        return f"{response} ({self.remark})".lstrip() if self.remark else response
 
 
 class Stage:

@@ -172,9 +172,8 @@ class Connection(asyncio.Protocol):
             context = None
             if address.secure:
                 context, origin.proxy_user = self._contexts.client(origin)
-            source = "" if origin.member.plane else origin.tap.source
             self._socket = MemberSocket(self)
-            await _connect(self._socket, address, source, context)
+            await connect(self._socket, address, origin.source, context)
         except ConnectionRefusedError:
             self._fail(f"{self._origin.member.name} refused the connection")
         except OSError as error:
@@ -326,10 +325,10 @@ class MemberSocket(asyncio.Protocol):
             self._connection.member_reads(reads=True)
 
 
-async def _connect(
+async def connect(
     protocol: asyncio.Protocol, address: Address, source: str, context: ssl.SSLContext | None
-) -> None:
-    """Connect from a source address; "" = any. The service's own time limit ends the attempt.
+) -> asyncio.Transport:
+    """Connect from a source address; "" = any. The attempt has no time limit of its own.
 
     Raises:
         OSError: it failed.
@@ -339,8 +338,8 @@ async def _connect(
     if context is not None:
         tls = {"ssl": context, "server_hostname": address.host, "ssl_handshake_timeout": DAY_S}
     if not source:
-        await loop.create_connection(lambda: protocol, address.host, address.port, **tls)
-        return
+        made, _ = await loop.create_connection(lambda: protocol, address.host, address.port, **tls)
+        return made
     with socket.socket() as bound:
         bound.setblocking(False)
         with suppress(OSError):  # some container runtimes have a kernel of their own
@@ -348,7 +347,8 @@ async def _connect(
         bound.bind((source, 0))
         await loop.sock_connect(bound, (address.host, address.port))
         connected = bound.dup()
-    await loop.create_connection(lambda: protocol, sock=connected, **tls)
+    made, _ = await loop.create_connection(lambda: protocol, sock=connected, **tls)
+    return made
 
 
 def _protocol_in_hello(context: ssl.SSLContext, hello: bytes) -> str:

@@ -186,6 +186,7 @@ class GrpcConnection(asyncio.Protocol):
         method = METHODS.get(head.path) or Method(name_of(head.path).lstrip("/"))
         call = Call(self._origin, method, any(name in head.metadata for name in TOKENS))
         call.requires_leader = requires_leader(head.metadata)
+        call.head = head if method.unary else None
         member = MemberEnd(self, method, head)
         service = self.of_service[head.call_id] = ServiceEnd(self, method, head.call_id, member)
         self._chain.begin(call, service, member)

@@ -131,6 +131,7 @@ class JsonConnection(HttpConnection):
         call = Call(self._origin, method)
         call.requires_leader = request.headers.get("grpc-metadata-hasleader") == "true"
         call.upgrades = request.headers.get("upgrade", "").lower() == "websocket"
+        call.head = request if method.unary and not isinstance(member, OpenMemberEnd) else None
         self._chain.begin(call, service, member)
         responder.on_disconnect = service.cancel
         is_stream = method.request_type is not None and not method.unary
@@ -245,7 +246,7 @@ class MemberEnd(Receiver):
         if self.status == 200 and self._method.unary and not self.in_pieces:
             self._pass_on(len(self.rest))
         failed = self.status >= 400 or self.rest.startswith(b'{"error"')
-        self.ending = _error_in(bytes(self.rest), self.status) if failed else (Status.OK, "")
+        self.ending = error_in(bytes(self.rest), self.status) if failed else (Status.OK, "")
         if self.ending[0] == Status.UNAVAILABLE:
             self._connection.line.check_member()
         self.outer.end(*self.ending)
@@ -254,9 +255,7 @@ class MemberEnd(Receiver):
         wire = bytes(self.rest[:size])
         del self.rest[:size]
         readable = size <= DECODED_BYTES_MAX and not self.in_pieces
-        self.outer.response(
-            Message(wire, partial(_response_in, self._method) if readable else None)
-        )
+        self.outer.response(Message(wire, partial(response_in, self._method) if readable else None))
 
 
 class OpenMemberEnd(MemberEnd):
@@ -311,7 +310,8 @@ def _request_in(method: Method, wire: bytes) -> Any:
     return _filled(method.request_type, next(documents(wire), {}))
 
 
-def _response_in(method: Method, wire: bytes) -> Any:
+def response_in(method: Method, wire: bytes) -> Any:
+    """Decode one response of the gateway."""
     document: Any = next(documents(wire), {})
     wrapped = not method.unary and isinstance(document, dict)
     return _filled(method.response_type, document.get("result", {}) if wrapped else document)
@@ -323,7 +323,7 @@ def _filled(kind: Any, document: Any) -> Any:
     return message
 
 
-def _error_in(body: bytes, http_status: int) -> tuple[int, str]:
+def error_in(body: bytes, http_status: int) -> tuple[int, str]:
     """Return the gRPC status and the text of an error. That of a stream is nested."""
     with suppress(ValueError, LookupError, TypeError, AttributeError, RecursionError):
         error = msgspec.json.decode(body)

@@ -96,6 +96,7 @@ class KubeConnection(HttpConnection):
         call = KubeCall(
             self._origin, METHOD, request=understand(request), pause=pause, seen=self._chain.seen
         )
+        call.head = None if call.request.is_stream or "upgrade" in request.headers else request
         service: ServiceEnd
         server: ServerEnd
         if call.request.is_socket_watch:

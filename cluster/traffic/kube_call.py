@@ -44,7 +44,20 @@ class KubeCall(Call):
     encoding: str = ""
     """That of the response; "" = it is unknown, or the proxy cannot read it."""
     known: Known = field(default_factory=Known)
+    target: str = ""
+    """The path and the query that the API server gets; "" = those of the request."""
     _content: Content | None = None
+
+    @property
+    def object_path(self) -> str:
+        """The URL path of the request's object."""
+        return self.request.object_path
+
+    @property
+    def subject(self) -> tuple[str, str, str]:
+        """The replica and the resource. A tap that is opened again has another source, so a new
+        service inherits nothing."""
+        return self.origin.tap.source, self.request.group, self.request.resource
 
     @property
     def content(self) -> Content:

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
+from msgspec.structs import replace
+
 from conclave.cluster.model.trace import HTTP, WATCH
 from conclave.cluster.traffic.call import BROKEN, Message, Stage
 from conclave.cluster.traffic.chain.kube_describe import describe_error
@@ -86,6 +88,8 @@ class ServerEnd(Receiver):
         """Send the request. A watch is not compressed, so that the proxy can end it at an event."""
         self._call.known = self._versions.before(self._scope, self._request)
         http = self._request.http
+        if self._call.target:
+            http = replace(http, target=self._call.target)
         left_out = OF_CONNECTION | (COMPRESSION if self._request.verb == WATCH else set())
         lines = ((name.decode(), text.decode("latin-1")) for name, text in http.header_lines)
         self._connection.send(

@@ -5,6 +5,7 @@ lines, to a pipe:
 
     applied   the plan with this number is in force
     flushed   the traces are written, as the plan with this `flushes` has asked
+    delivered the delivery with this number has ended, with or without a response
     hit       a fault has acted
     held      a call has reached the trap
     refused   the permission of a target has refused its first request
@@ -68,6 +69,8 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True):
     number: int = 0
     flushes: int = 0
     """Increased to have all requests written now, also those that are pending."""
+    deliveries: int = 0
+    """Increased to have the request sent that the trap has kept."""
     members: tuple[Member, ...] = ()
     taps: tuple[Tap, ...] = ()
     objection: str = ""

@@ -29,9 +29,10 @@ from conclave.cluster.traffic.chain.inject import Injector
 from conclave.cluster.traffic.chain.permit import Guard
 from conclave.cluster.traffic.chain.stages import Chain
 from conclave.cluster.traffic.chain.traces import Traces
-from conclave.cluster.traffic.chain.trap import Trapper
+from conclave.cluster.traffic.chain.trap import Kept, Trapper
 from conclave.cluster.traffic.connection import Connection
 from conclave.cluster.traffic.contexts import Contexts
+from conclave.cluster.traffic.delivery import Delivery
 from conclave.cluster.traffic.plan import Member, Order, decode_plan
 from conclave.node.client.connection import Address
 from conclave.node.faults.active import ActiveFaults
@@ -77,7 +78,7 @@ class Proxy:
         """Members that are checked again after `EXIT_S`."""
         self._connections = WeakSet[Connection]()
         self._numbers = count(1)
-        self._flushing = Tasks()
+        self._tasks = Tasks()
         self.news = asyncio.Event()
         """Set when there may be a new plan."""
 
@@ -104,6 +105,9 @@ class Proxy:
             if self._plans.changed() and (document := self._plans.read()) is not None:
                 chain.plan = decode_plan(document)
                 chain.trapper.update(chain.plan.trap)
+                if chain.plan.deliveries != known.deliveries:
+                    kept, chain.trapper.kept = chain.trapper.kept, None
+                    self._tasks.spawn(self._deliver(chain.plan.deliveries, kept))
                 if chain.plan.members != known.members:
                     chain.versions.forget()
                 if chain.guard is not None:
@@ -113,9 +117,13 @@ class Proxy:
             if chain.plan.number != known.number:
                 self._report("applied", number=chain.plan.number)
             if chain.plan.flushes != known.flushes:
-                self._flushing.spawn(self._flush(chain.plan.flushes))
+                self._tasks.spawn(self._flush(chain.plan.flushes))
             with suppress(TimeoutError):
                 await asyncio.wait_for(self.news.wait(), RETRY_S if waits else None)
+
+    async def _deliver(self, number: int, kept: Kept | None) -> None:
+        responded = kept is not None and await Delivery(kept, self._chain, self._contexts).run()
+        self._report("delivered", number=number, responded=responded)
 
     async def _flush(self, number: int) -> None:
         await self._chain.traces.flush(everything=True)

@@ -13,6 +13,7 @@ from msgspec.structs import replace
 
 from conclave.cluster.host.event import EventLog
 from conclave.cluster.model.errors import ClusterError, StartFailed
+from conclave.cluster.model.point import DELIVERY_S
 from conclave.cluster.process.child import ChildProcess
 from conclave.cluster.process.forker import Fork
 from conclave.cluster.resources.shared_memory import SharedMemory
@@ -60,7 +61,11 @@ class ProxyProcess:
         self._child: ChildProcess | None = None
         self._posted = Plan()
         self._flushes = 0
-        self._confirmed = {"applied": 0, "flushed": 0}
+        self._deliveries = 0
+        self._delivering = asyncio.Lock()
+        self._responded = 0
+        """The number of the last delivery to which the server has responded."""
+        self._confirmed = {"applied": 0, "flushed": 0, "delivered": 0}
         """The highest number in the reports of each kind."""
         self._progress = asyncio.Event()
         events.follow(lambda _: self._post())
@@ -86,6 +91,16 @@ class ProxyProcess:
         if not await self._reported("flushed", self._flushes, APPLY_S):
             text = f"the proxy did not respond within {APPLY_S:g} s"
             raise StartFailed(text, hint=f"see {self._order.log_path}")
+
+    async def deliver(self) -> bool:
+        """Have the request sent that the trap has kept. Returns whether the server responded."""
+        if self._child is None:
+            return False
+        async with self._delivering:
+            self._deliveries += 1
+            self._post()
+            await self._reported("delivered", self._deliveries, DELIVERY_S + CATCH_UP_S)
+            return self._responded == self._deliveries
 
     async def catch_up(self) -> None:
         """Wait briefly until the ports are open or closed as the nodes are now."""
@@ -139,6 +154,8 @@ class ProxyProcess:
     def _take(self, report: Mapping[str, Any]) -> None:
         if (kind := report["event"]) in self._confirmed:
             self._confirmed[kind] = max(self._confirmed[kind], report["number"])
+            if report.get("responded"):
+                self._responded = report["number"]
             self._progress.set()
         else:
             self._on_report(report)
@@ -147,7 +164,12 @@ class ProxyProcess:
         """Publish the plan if it has changed."""
         if self._writer is None:
             return
-        plan = replace(self._plan(), number=self._posted.number, flushes=self._flushes)
+        plan = replace(
+            self._plan(),
+            number=self._posted.number,
+            flushes=self._flushes,
+            deliveries=self._deliveries,
+        )
         if plan != self._posted:
             self._posted = replace(plan, number=plan.number + 1)
             self._writer.post(msgspec.msgpack.encode(self._posted))

@@ -3,6 +3,7 @@
 import json
 import ssl
 import subprocess
+import time
 from base64 import b64encode
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
@@ -17,7 +18,9 @@ from msgspec.structs import replace
 from wsproto.events import CloseConnection, Ping
 
 from conclave.cluster.host.trace_file import read_trace
+from conclave.cluster.model.point import REPLAY_PAUSE_S
 from conclave.cluster.model.trace import CONNECT, DISCONNECT, FROM_NOW, HTTP
+from conclave.cluster.traffic.chain.kube_stale import PACED_MAX
 from conclave.cluster.traffic.kubernetes.frames import Frames
 from conclave.cluster.traffic.kubernetes.objects import (
     JSON,
@@ -136,8 +139,8 @@ class App:
         self._since = self.cluster.last_event()
         self.cluster.client.set_trap(self.name, verb, fault, key=key, **more)
 
-    def held(self):
-        return self.cluster.await_event(self._since, "trap.held", self.name)["key"]
+    def held(self, field="key"):
+        return self.cluster.await_event(self._since, "trap.held", self.name)[field]
 
     def release(self):
         self.cluster.client.release_trap()
@@ -594,6 +597,158 @@ def test_gap_at_a_watch_lasts_until_the_next_list(app):
     app.listed()
     app.make("a")
     assert event_of(app.watch(start)) == ("ADDED", "a")
+
+
+def test_held_request_has_the_path_of_its_object(app):
+    path = f"/apis/apps/v1/namespaces/{app.name}/deployments/web"
+    app.trap("delay", "update", key="deployments/*/web/status")
+
+    app.later(app.ask, "PUT", f"{path}/status?fieldManager=test")
+
+    assert app.held("path") == path
+
+
+def test_late_write_gets_the_real_response_after_its_retry(app):
+    app.trap("late", "create", "a")
+    creating = app.later(app.create, "a")
+    assert app.held("path") == f"{app.maps}/a"
+    app.release()
+    assert (creating.result()[0], app.create("a")[0]) == (504, 201)
+
+    assert [app.cluster.client.deliver_trap()["delivered"] for _ in range(2)] == [True, False]
+
+    first, _, late = app.records("create")
+    assert (first.injected, late.key, late.response[:3]) == ("late", first.key, "409")
+    assert first.response.endswith("(injected; still on its way)")
+    assert late.response.endswith("(arrived late)")
+
+
+def test_late_write_outlives_its_client(app):
+    app.trap("late", "create", "a")
+    headers = {"Authorization": f"Bearer {app.token}", "Content-Type": JSON}
+    app.http.request("POST", app.maps, json.dumps({"metadata": {"name": "a"}}), headers)
+    app.held()
+    app.http.close()
+    first = app.until("create")
+    app.release()
+    assert (first.outcome, first.injected, app.direct.names(app.maps)) == ("cancelled", "late", [])
+
+    assert app.cluster.client.deliver_trap() == {"delivered": True}
+
+    late = app.records("create")[1]
+    assert late.response == f"created a, version {late.revision} (arrived late)"
+    assert app.direct.names(app.maps) == ["a"]
+
+
+@pytest.mark.parametrize("point", [("watch",), ("event", "a")], ids=["watch", "event"])
+def test_cut_ends_a_watch_regularly_and_keeps_its_history(app, point):
+    start = app.listed()
+    app.make("a")
+    app.trap("cut", *point)
+    watching = app.later(app.watch, start)
+    app.held()
+    app.release()
+
+    assert (watching.result().status, watching.result().read()) == (200, b"")
+    assert event_of(app.watch(start)) == ("ADDED", "a")
+    end = app.until("end")
+    assert (end.outcome, end.injected) == ("ok", "cut")
+    assert "the stream was cut" in end.response
+
+
+@pytest.mark.parametrize("point", [("watch",), ("event", "a")], ids=["watch", "event"])
+def test_cut_closes_a_socket_watch_regularly(app, point):
+    start = app.listed()
+    app.make("a")
+    app.trap("cut", *point)
+    watch = app.socket_watch(start)
+    app.held()
+    app.release()
+
+    assert (watch.take(2), app.until("end").injected) == ([101, 1000], "cut")
+
+
+def list_stale(app, *newer, **content):
+    """Get a list that lacks these ConfigMaps, and return its version."""
+    version = app.make("old")
+    for name in newer:
+        app.make(name, **content)
+    app.trap("stale", "list", version=int(version))
+    _, found = app.ask("GET", f"{app.maps}?resourceVersion=0")
+    app.held()
+    return found["metadata"]["resourceVersion"]
+
+
+def test_only_the_first_list_of_any_version_is_stale(app):
+    *_, version, _ = map(app.make, "abcd")
+    app.trap("stale", "list", version=int(version))
+    target = f"{app.maps}?limit=1&resourceVersion=0&fieldSelector=metadata.name%21%3Da"
+    app.listed()
+
+    _, found = app.ask("GET", target)
+
+    assert [each["metadata"]["name"] for each in found["items"]] == ["b", "c"]
+    assert app.held("path") == app.maps
+    app.ask("GET", target)
+    before, stale, after = app.records("list")
+    assert (before.injected, stale.injected, after.injected) == ("", "stale", "")
+    assert stale.request == after.request
+    assert stale.response == f"2 items, version {version} (injected; stale)"
+
+
+def test_stale_list_that_fails_is_not_reported(app):
+    app.trap("stale", "list", version=1)
+
+    assert app.ask("GET", f"{app.maps}?resourceVersion=0", Authorization="")[0] == 403
+
+    app.until("list")
+    events = app.cluster.client.events()
+    assert app.name not in [each["node"] for each in events if each["type"] == "trap.held"]
+
+
+def test_watch_after_a_stale_list_replays_its_backlog_at_the_release(app):
+    response = app.watch(list_stale(app, *"abc", data={"large": "x" * 700_000}))
+    other = app.watch(app.make("d"), http=app.connect())
+    app.make("e")
+    assert event_of(other) == ("ADDED", "e")
+    assert len(app.records("event")) == 1
+    began = time.monotonic()
+
+    app.release()
+
+    assert [event_of(response)[1] for _ in range(5)] == [*"abcde"]
+    assert time.monotonic() - began > REPLAY_PAUSE_S
+
+
+def test_watch_that_begins_after_the_release_is_paced_up_to_a_limit(app):
+    names = [f"m{number}" for number in range(2 * PACED_MAX)]
+    version = list_stale(app, *names)
+    app.release()
+
+    response = app.watch(version)
+
+    assert [event_of(response)[1] for _ in names] == names
+    first, *_, last = times = [each.time_ms / 1e3 for each in app.records("event")]
+    assert times[PACED_MAX] - first > PACED_MAX * REPLAY_PAUSE_S / 2 > last - times[PACED_MAX]
+
+
+def test_end_of_a_watch_waits_behind_its_replay(app):
+    watch = app.socket_watch(list_stale(app, *"ab"), "&timeoutSeconds=2")
+    assert watch.next() == 101
+    app.until(DISCONNECT)
+    assert app.records("event", "end") == []
+
+    app.release()
+
+    assert watch.take(3) == [("ADDED", "a"), ("ADDED", "b"), 1000]
+
+
+def test_new_trap_lets_a_stale_watch_catch_up(app):
+    response = app.watch(list_stale(app, "a"))
+
+    app.trap("delay", "delete")
+
+    assert event_of(response) == ("ADDED", "a")
 
 
 def test_trap_that_was_never_reached_has_no_effect(app):

@@ -79,6 +79,7 @@ class ServedProxy:
         self.reports = []
         self.errors = []
         self._applied = Queue()
+        self._delivered = Queue()
 
     def __enter__(self):
         self._loop = loop = uvloop.new_event_loop()
@@ -102,6 +103,8 @@ class ServedProxy:
     def _report(self, event, **facts):
         if event == "flushed":
             self._applied.put(facts["number"])
+        elif event == "delivered":
+            self._delivered.put(facts["responded"])
         elif event != "applied":
             self.reports.append({"event": event, **facts})
 
@@ -125,6 +128,11 @@ class ServedProxy:
 
     def release_trap(self):
         self.change(trap=msgspec.structs.replace(self.plan.trap, released=True))
+
+    def deliver_trap(self):
+        """Returns whether the member has responded."""
+        self.change(deliveries=self.plan.deliveries + 1)
+        return self._delivered.get(timeout=DEADLINE_S)
 
     def post(self, path, document):
         """Send a request to the JSON gateway; returns its HTTP status and its document."""

@@ -121,26 +121,27 @@ class KubeRecording(Recorder):
             self._finish(
                 at_ms,
                 outcome,
-                response=self._words(self._found),
+                response=self._call.remarked(self._words(self._found)),
+                injected=injected,
                 revision=version,
                 unchanged=self._call.is_unchanged(self._found),
                 undecoded=self._is_undecoded(),
             )
-        elif injected:
+        elif injected and not self._call.remark:
             lost = self._call.lost
             effect = NOT_SENT if lost is None else WAS_LOST + self._words(lost.content)
             self._finish(
                 at_ms, outcome, response=f"{error} (injected; {effect})", injected=injected
             )
         else:
-            self._finish(at_ms, outcome, response=error)
+            self._finish(at_ms, outcome, response=self._call.remarked(error), injected=injected)
 
     def _end_watch(self, at_ms: float, outcome: Outcome, error: str) -> None:
         injected = self._call.injected
         if self._watch_error:
             outcome, error = "error", self._watch_error + " (injected)" * bool(injected)
-        key = describe_key(self._request.key)
-        self._add(at_ms, outcome, END, key, request=WATCH, response=error, injected=injected)
+        key, text = describe_key(self._request.key), self._call.remarked(error)
+        self._add(at_ms, outcome, END, key, request=WATCH, response=text, injected=injected)
 
     def _words(self, found: Summary | None) -> str:
         if found is not None:

@@ -3,6 +3,8 @@
 TIME_OUT    the service gets 504 Timeout
 FAIL        the request gets 429, and its retries get 500: client-go repeats a 429 unnoticed
 END_WATCH   the watch gets an ERROR event with 410 Expired, and ends. The version stays expired
+KEEP        the service gets 504 Timeout
+CUT_WATCH   the watch ends without an error, as at its timeout
 """
 
 from __future__ import annotations
@@ -40,12 +42,12 @@ class KubeHold(Hold):
     """The trap's stage of one call to the API server."""
 
     _call: KubeCall
+    _cut_ending = SUCCESS, ""
 
     def __init__(self, call: KubeCall, trapper: Trapper) -> None:
         super().__init__(call, trapper, call.request.verb)
         self._request = request = call.request
-        # A tap that is opened again has another source, so a new service inherits nothing.
-        self._subject = call.origin.tap.source, request.group, request.resource
+        self._subject = call.subject
         self._newest = request.version
         """The newest version that the service knows from this watch."""
         self._held_bytes = 0
@@ -90,6 +92,9 @@ class KubeHold(Hold):
         if self._request.verb == WATCH and (event := message.content) and event.type in CHANGES:
             yield describe_key(self._request.key_of(event.object))
 
+    def _is_created(self, response: Message) -> bool:
+        return self._request.verb == WATCH and self._responses == 1
+
     def _reject(self, *, again: bool) -> None:
         self._respond(rejection(self._request, again=again))
 
@@ -98,7 +103,7 @@ class KubeHold(Hold):
             self._call.lost = self._response
             self._respond(timeout(self._request))
 
-    def _cut(self) -> None:
+    def _open_gap(self) -> None:
         """The initial events of a watch have old versions, in any order. So the service may know a
         newer version than that of the dropped event, and must not resume from there either."""
         event = self._response.content if self._response else None

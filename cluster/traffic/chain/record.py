@@ -169,9 +169,10 @@ class Recording(Recorder):
             if outcome == "ok" and self._last is not None:
                 self._responded(sent, at_ms, self._last)
                 continue
-            if injected := self._call.injected:
-                error = f"{error} (injected; {self._effect(sent)})"
-            self._traces.end(sent.exchange, at_ms, outcome, response=error, injected=injected)
+            text, injected = self._call.remarked(error), self._call.injected
+            if injected and not self._call.remark:
+                text = f"{error} (injected; {self._effect(sent)})"
+            self._traces.end(sent.exchange, at_ms, outcome, response=text, injected=injected)
 
     def _effect(self, sent: Sent) -> str:
         """What the member has done with a request whose error was injected."""
@@ -188,7 +189,8 @@ class Recording(Recorder):
             facts["unchanged"] = True
         elif response.content is None and self._call.method.response_type is not None:
             facts["undecoded"] = True
-        self._traces.end(sent.exchange, at_ms, outcome, response=words.text, **facts)
+        text = self._call.remarked(words.text)
+        self._traces.end(sent.exchange, at_ms, outcome, response=text, **facts)
 
     def _read(self, sent: Sent, response: Message) -> Words:
         """Return the words of a response, and note what it says about leases."""
@@ -202,7 +204,8 @@ class Recording(Recorder):
         return describe_response(self._method, content, sent.words.key)
 
     def _add(self, at_ms: float, outcome: Outcome, verb: str, words: Words, **more: Any) -> None:
-        fields = {"verb": verb, "response": words.text, **_subject(words), **more}
+        text = self._call.remarked(words.text) if verb == END else words.text
+        fields = {"verb": verb, "response": text, **_subject(words), **more}
         injected = self._call.injected if verb == END else ""
         self._traces.add(self._call.origin, at_ms, outcome, injected=injected, **fields)
 

@@ -9,6 +9,7 @@ from conclave.cluster.traffic.call import Call, Stage, join
 from conclave.cluster.traffic.chain.etcd_trap import EtcdHold
 from conclave.cluster.traffic.chain.inject import Injector
 from conclave.cluster.traffic.chain.kube_record import KubeRecording
+from conclave.cluster.traffic.chain.kube_stale import Staleness
 from conclave.cluster.traffic.chain.kube_trap import KubeHold
 from conclave.cluster.traffic.chain.permit import Guard, KeepUser, Permit, borrows_user
 from conclave.cluster.traffic.chain.record import recording
@@ -37,15 +38,21 @@ class Chain:
         self.plan = Plan()
         self.versions = Versions()
         self.seen = SeenObjects()
+        self._staleness = Staleness(trapper)
         self._injector = injector
         self._scheme = scheme
 
     def begin(self, call: Call, service: Stage, member: Stage) -> None:
         """Put the stages between the two ends of a call."""
         if isinstance(call, KubeCall):
-            join([service, KubeRecording(call, self.traces), KubeHold(call, self.trapper), member])
+            join([service, *self._kube_stages(call), member])
         else:
             join([service, *self._etcd_stages(call), member])
+
+    def _kube_stages(self, call: KubeCall) -> Iterator[Stage]:
+        yield KubeRecording(call, self.traces)
+        yield KubeHold(call, self.trapper)
+        yield from self._staleness.stages_for(call)
 
     def _etcd_stages(self, call: Call) -> Iterator[Stage]:
         if call.origin.tap.trace_path:

@@ -4,7 +4,8 @@ The proxy reports the held call. The explorer then acts, for example kills the s
 the trap. So the explorer knows of a fault before the service can notice it.
 
 `cluster.model.point.EFFECTS` says what is held, and what happens at the release.
-`etcd_trap` and `kube_trap` have the keys and the errors of each API.
+`etcd_trap` and `kube_trap` have the keys and the errors of each API. `kube_stale` has the stages
+of `Release.REPLAY`.
 """
 
 from __future__ import annotations
@@ -14,7 +15,7 @@ import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable
 from functools import partial
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, Protocol
 
 from conclave.cluster.model.point import Release, Trap
 from conclave.cluster.model.trace import EVENT
@@ -28,6 +29,13 @@ WAITS_S: Final = 0.25
 HOLD_S: Final = 60.0
 HELD_MAX: Final = 10_000
 """A call is released after that time. It goes on without its fault if this many messages wait."""
+READ_S: Final = 0.1
+"""Time for a service to read that its watch is created, before the stream is cut. A client may drop
+a message that arrives together with an error."""
+PATH_LENGTH_MAX: Final = 1_024
+"""Longer than the path of any valid object. A report must fit into one write to a pipe."""
+ON_ITS_WAY: Final = "injected; still on its way"
+WAS_CUT: Final = "injected; the stream was cut, and no history is lost"
 
 
 class Awaited(NamedTuple):
@@ -39,6 +47,31 @@ class Awaited(NamedTuple):
     content: str
 
 
+class Kept(NamedTuple):
+    """A request that the server has not got, and for which the service no longer waits."""
+
+    call: Call
+    request: Message
+
+
+class CutEvent(NamedTuple):
+    """The event of etcd before which a replica's stream was cut."""
+
+    replica: str
+    key: bytes
+    mod_revision: int
+
+
+class Holder(Protocol):
+    """Holds messages for a trap."""
+
+    def release(self) -> None:
+        """The trap is released."""
+
+    def go_on(self) -> None:
+        """The trap is replaced."""
+
+
 class Trapper:
     """The trap of the plan, and how far it has come. `report` sends a report to the supervisor."""
 
@@ -46,12 +79,16 @@ class Trapper:
         self._report = report
         self.trap: Trap | None = None
         self._count: Count | None = None
-        self._holder: Hold | None = None
+        self._holder: Holder | None = None
         self._held_replica = ""
         """The replica whose call was held."""
         self._rejects_until_s = 0.0
         self.expired: dict[object, Expiry] = {}
         """What a `gap` on Kubernetes has left behind, by replica and resource."""
+        self.kept: Kept | None = None
+        """The request of `late`, from the release until its delivery."""
+        self.cut_event: CutEvent | None = None
+        """Set until a new stream is cut before the same event."""
 
     @property
     def fault(self) -> str:
@@ -67,6 +104,7 @@ class Trapper:
             self._count = Count(trap) if trap else None
             self._held_replica, self._rejects_until_s, self._holder = "", 0.0, None
             self.expired.clear()
+            self.kept = self.cut_event = None
             if holder is not None:
                 holder.go_on()
         elif holder is not None and trap is not None and trap.released:
@@ -74,6 +112,10 @@ class Trapper:
             if trap.effect.release is Release.FAIL:
                 self._rejects_until_s = time.monotonic() + trap.reject_ms / 1e3
             holder.release()
+
+    def has(self, trap: Trap) -> bool:
+        """Whether a trap is still in the plan, released or not."""
+        return self.trap is not None and self.trap.number == trap.number
 
     def concerns(self, replica: str) -> bool:
         """Whether the calls of a replica may reach the point."""
@@ -92,10 +134,11 @@ class Trapper:
             return False
         return time.monotonic() < self._rejects_until_s and self.trap.point.fits(verb, key)
 
-    def holds(self, holder: Hold, replica: str, key: str) -> None:
+    def holds(self, holder: Holder, call: Call, key: str) -> None:
         """Tell the supervisor that a call is held."""
+        replica, path = call.origin.tap.name, call.object_path[:PATH_LENGTH_MAX]
         self._holder, self._held_replica = holder, replica
-        self._report("held", service=replica, key=key, time_ms=now_ms())
+        self._report("held", service=replica, key=key, path=path, time_ms=now_ms())
 
 
 class Hold(Stage, ABC):
@@ -105,6 +148,9 @@ class Hold(Stage, ABC):
         blocks: the response may wait for another client.
         one_request: the call has one request, so its outcome is that of the request.
     """
+
+    _cut_ending: tuple[int, str]
+    """The status and the text with which `Release.CUT_WATCH` ends a stream."""
 
     def __init__(
         self,
@@ -129,6 +175,15 @@ class Hold(Stage, ABC):
         self._outward: list[Callable[[], None]] | None = None
         """What waits in this direction; None = it is open."""
         self._response: Message | None = None
+        self._event_index = 0
+        """The position of the point's event in `_response`."""
+        self._late: Kept | None = None
+        """The held request, if the release keeps it."""
+        self._creating = 0
+        """Requests that are not confirmed as a created watch. The server keeps their order."""
+        self._cut_due: tuple[Trap, int] | None = None
+        """The stream is cut after this many more watches are created."""
+        self._cutting: asyncio.TimerHandle | None = None
         self._key = ""
         """The key of the last request."""
         self._responses = 0
@@ -138,8 +193,9 @@ class Hold(Stage, ABC):
 
     def request(self, message: Message) -> None:
         """Count the request, and hold it if it is the point."""
-        if (key := self._key_of(message)) is not None:
+        if not self._ended and (key := self._key_of(message)) is not None:
             self._key = key
+            self._creating += 1
             if self._trapper.rejects(self._replica, self._verb, key):
                 self._reject(again=True)
                 return
@@ -155,13 +211,19 @@ class Hold(Stage, ABC):
         self._pass(self._inward, self.inner.half_close)
 
     def cancel(self) -> None:
-        """A held request is dropped with its call."""
+        """A held request is dropped with its call, unless it is to arrive late."""
         self._ended = True
+        if self._late is not None:
+            self._call.injected, self._call.remark = self._trapper.fault, ON_ITS_WAY
+        if self._cutting is not None:
+            self._cutting.cancel()
         self._settle(changed=False)
         self.inner.cancel()
 
     def response(self, message: Message) -> None:
         """Hold the response to the point's request, or an event that is the point."""
+        if self._ended:
+            return
         self._responses += 1
         if self._awaited is not None:
             self._settle(changed=not self._is_unchanged(message))
@@ -169,6 +231,8 @@ class Hold(Stage, ABC):
             self._response = message
             self._hold_responses(*reached)
         self._pass(self._outward, partial(self.outer.response, message))
+        if self._creating and self._is_created(message):
+            self._count_created()
 
     def end(self, status: int, text: str) -> None:
         """It must not overtake a held response. An error is a response too, but is never lost."""
@@ -181,20 +245,25 @@ class Hold(Stage, ABC):
 
     def release(self) -> None:
         """Give the held call the effect of its fault."""
+        late, self._late = self._late, None
+        if late is not None:
+            self._trapper.kept, self._call.remark = late, ON_ITS_WAY
         if self._ended or (self._inward is None and self._outward is None):
             return
         if self._release is Release.FAIL and self._inward is not None:
             self._reject(again=False)
-        elif self._release is Release.TIME_OUT:
+        elif self._release is Release.TIME_OUT or late is not None:
             self._lose()
         elif self._release is Release.END_WATCH:
-            self._cut()
+            self._open_gap()
+        elif self._release is Release.CUT_WATCH and self._outward is not None:
+            self._cut_at_event()
         self.go_on()
 
     def go_on(self) -> None:
         """Pass on all that waits."""
         waiting = [*(self._inward or ()), *(self._outward or ())]
-        self._inward = self._outward = None
+        self._inward = self._outward = self._late = None
         if self._limit is not None:
             self._limit.cancel()
         for act in waiting:
@@ -207,6 +276,8 @@ class Hold(Stage, ABC):
         if counting is None or not counting[0].point.fits(self._verb, key):
             return
         trap, count = counting
+        if trap.effect.release is Release.REPLAY:
+            return
         content = self._content_of(message) if trap.content or trap.unlike is not None else ""
         awaited = Awaited(trap, count, key, content) if trap.changes and self._one_request else None
         if trap.effect.holds_response:
@@ -218,8 +289,37 @@ class Hold(Stage, ABC):
         elif count.add(content):
             self._awaited = awaited
             if count.is_complete:
-                self._inward = []
-                self._spring(trap, key)
+                self._hold_request(trap, key, message)
+
+    def _hold_request(self, trap: Trap, key: str, message: Message) -> None:
+        self._inward = []
+        if trap.effect.release is Release.KEEP and self._call.head is not None:
+            self._late = Kept(self._call, message)
+        elif trap.effect.release is Release.CUT_WATCH:
+            self._cut_due = trap, self._creating
+        self._spring(trap, key)
+
+    def _count_created(self) -> None:
+        self._creating -= 1
+        if self._cut_due is not None:
+            trap, left = self._cut_due
+            self._cut_due = (trap, left - 1) if left > 1 else None
+            if left == 1 and self._trapper.has(trap):
+                self._cut_soon()
+
+    def _cut_at_event(self) -> None:
+        self._cut(self._trapper.fault)
+
+    def _cut_soon(self) -> None:
+        """Pass nothing more on, and cut the stream after `READ_S`."""
+        if not self._ended:
+            self._ended = True
+            self._cutting = self._later(READ_S, self._cut, self._trapper.fault)
+
+    def _cut(self, fault: str) -> None:
+        self._ended, self._call.injected, self._call.remark = True, fault, WAS_CUT
+        self.refuse(*self._cut_ending)
+        self.flush()
 
     def _settle(self, *, changed: bool) -> None:
         """Apply `Trap.changes`. A trap that holds a response counts the request only now. So a
@@ -237,8 +337,9 @@ class Hold(Stage, ABC):
         """At the point, return its trap and key."""
         if counting := self._trapper.counting(self._replica, EVENT):
             trap, count = counting
-            for key in self._events_in(message):
+            for index, key in enumerate(self._events_in(message)):
                 if trap.point.fits(EVENT, key) and count.add("") and count.is_complete:
+                    self._event_index = index
                     return trap, key
         return None
 
@@ -259,7 +360,7 @@ class Hold(Stage, ABC):
     def _spring(self, trap: Trap, key: str) -> None:
         self._release = trap.effect.release
         self._limit = self._later(HOLD_S, self.release)
-        self._trapper.holds(self, self._replica, key)
+        self._trapper.holds(self, self._call, key)
 
     def _pass(self, waiting: list[Callable[[], None]] | None, act: Callable[[], None]) -> None:
         if self._ended:
@@ -300,13 +401,17 @@ class Hold(Stage, ABC):
         """Yield the keys of the events that the trace has for a response."""
 
     @abstractmethod
+    def _is_created(self, response: Message) -> bool:
+        """Whether a response confirms a new watch."""
+
+    @abstractmethod
     def _reject(self, *, again: bool) -> None:
         """Fail the request. `again`: it repeats the one that was rejected."""
 
     @abstractmethod
     def _lose(self) -> None:
-        """Replace the held response by a timeout."""
+        """Give the service a timeout instead of a response."""
 
     @abstractmethod
-    def _cut(self) -> None:
+    def _open_gap(self) -> None:
         """Apply `Release.END_WATCH` to the held watch, or to the watch of the held event."""

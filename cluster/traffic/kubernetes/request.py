@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from typing import Final
+from urllib.parse import quote
 
 from conclave.cluster.model.trace import HTTP, WATCH
 from conclave.cluster.traffic.kubernetes import built_in
@@ -59,6 +60,18 @@ class ApiRequest:
         if self.verb == HTTP:
             return self.http.path
         return _joined(self.resource, self.namespace, self.name, self.subresource)
+
+    @property
+    def object_path(self) -> str:
+        """The URL path of its object or collection, without a subresource; "" = it has none."""
+        if self.verb == HTTP:
+            return ""
+        segments = self.http.path.strip("/").split("/")
+        prefix = segments[: PREFIX_SEGMENTS[segments[0]]]
+        scope = ("namespaces", self.namespace) if self.namespace else ()
+        return quote(
+            "/" + _joined(*prefix, *scope, self.resource, self.name), "/:", errors="replace"
+        )
 
     @property
     def is_stream(self) -> bool:

@@ -113,6 +113,7 @@ def test_trap_holds_a_request_of_a_service_until_its_release(cluster, supervisor
     settings = ServiceSettings(name="app", run=(*PROGRAM, "put:a", "put:b"), trace=True)
     supervisor.add_service(settings, start=False)
     assert supervisor.release_trap() == {"released": False}
+    assert supervisor.deliver_trap() == {"delivered": False}
     assert supervisor.set_trap("app", "put", "delay", key="*", occurrence=2) == {
         "replicas": ["app"]
     }
@@ -121,6 +122,7 @@ def test_trap_holds_a_request_of_a_service_until_its_release(cluster, supervisor
 
     held = next(each for each in supervisor.events(follow=True) if each["type"] == "trap.held")
     assert (held["node"], held["key"], cluster.kv.get("b")) == ("app", "b", None)
+    assert held["path"] == ""
     assert supervisor.release_trap() == {"released": True}
     wait_until(lambda: cluster.kv.get("b") is not None)
 
@@ -135,10 +137,14 @@ def test_trap_needs_a_traced_service_and_a_possible_point(cluster, supervisor):
         {"key": "k" * 5_000},
         {"occurrence": 0},
         {"reject_ms": -1},
+        {"version": -1},
         {"unlike": ["a"] * 1_001},
     ):
         with pytest.raises(BadRequest):
             supervisor.set_trap("plain", "put", "lost", **wrong)
+    for verb, version in (("list", 0), ("put", 1)):
+        with pytest.raises(BadRequest, match="stale trap requires"):
+            supervisor.set_trap("plain", verb, "stale", version=version)
 
 
 def test_cluster_has_the_digest_key_of_its_launcher(supervisor):

@@ -10,6 +10,8 @@ from google.protobuf import json_format
 
 from conclave.cluster.client.permission import Permission
 from conclave.cluster.model.point import Point
+from conclave.cluster.settings.tls import ClusterTls, prepare
+from conclave.cluster.traffic import delivery
 from conclave.cluster.traffic.chain import trap
 from conclave.cluster.traffic.chain.record import EVENTS_MAX
 from conclave.cluster.traffic.etcd_json import DECODED_BYTES_MAX
@@ -19,8 +21,9 @@ from tests.cluster.traffic.test_connection import wait_until
 from tests.node.api.test_watch import Watching
 from tests.support.api_client import ApiClient, Failed, messages
 from tests.support.api_member import ApiMember, ServedMember
+from tests.support.etcd_process import running_etcd
 from tests.support.gateway_client import PATHS, GatewayClient
-from tests.support.proxy import DEADLINE_S, ServedProxy
+from tests.support.proxy import DEADLINE_S, HOST, ServedProxy
 
 PUT, LOCK = "/etcdserverpb.KV/Put", "/v3lockpb.Lock/Lock"
 KEEP_ALIVE = "/etcdserverpb.Lease/LeaseKeepAlive"
@@ -108,6 +111,7 @@ def write(direct, *keys):
         ("lost", 1, TIMED_OUT, 1),
         ("delay", 0, None, 1),
         ("reject", 0, TIMED_OUT, 0),
+        ("late", 0, TIMED_OUT, 0),
     ],
 )
 def test_write_has_the_effect_of_its_fault(
@@ -227,6 +231,117 @@ def test_lost_lock_is_acquired_first(proxy, service, direct, later):
     proxy.release_trap()
 
     assert (locking.result(DEADLINE_S), version(direct, b"l/ab")) == (Failed(2, TIMED_OUT.text), 1)
+
+
+# Late writes.
+
+
+def keep(proxy, send, *arguments, verb="put", **more):
+    """Let the proxy keep the request of this function, and return the function's result."""
+    proxy.set_trap("late", verb, "k")
+    with ThreadPoolExecutor() as pool:
+        sending = pool.submit(send, *arguments, **more)
+        held(proxy)
+        proxy.release_trap()
+        return sending.result(DEADLINE_S)
+
+
+def test_late_write_is_applied_once_after_its_retry(proxy, service, direct):
+    old = b"old" * 100_000
+    keep(proxy, put, service, value=old)
+    assert put(service, value=b"new") is None
+
+    assert [proxy.deliver_trap(), proxy.deliver_trap()] == [True, False]
+
+    (pair,) = direct.range(rpc.RangeRequest(key=b"k")).kvs
+    assert (pair.value, pair.version) == (old, 2)
+    assert [(each.key, each.injected, each.response) for each in of_verb(proxy, "put")] == [
+        ("k", "late", f"{TIMED_OUT.text} (injected; still on its way)"),
+        ("k", "", "rev 2"),
+        ("k", "", "rev 3 (arrived late)"),
+    ]
+
+
+def test_late_write_that_the_member_refuses_is_delivered(proxy, service):
+    keep(proxy, put, service, lease=0xAB)
+
+    assert proxy.deliver_trap()
+
+    assert of_verb(proxy, "put")[1].response.endswith("lease not found (arrived late)")
+
+
+@pytest.mark.parametrize("connect", [ApiClient, GatewayClient], ids=["grpc", "json"])
+def test_late_write_outlives_its_connection(proxy, direct, connect):
+    proxy.set_trap("late", "put", "k")
+    with connect(proxy.endpoint) as service:
+        writing = service.stream(PUT, [rpc.PutRequest(key=b"k").SerializeToString()])
+        held(proxy)
+        assert not proxy.deliver_trap()
+        writing.cancel()
+    proxy.release_trap()
+    proxy.until("disconnect")
+
+    assert (version(direct), proxy.deliver_trap(), version(direct)) == (0, True, 1)
+    assert of_verb(proxy, "put")[0].injected == "late"
+
+
+def test_new_trap_drops_a_kept_request(proxy, service, direct):
+    keep(proxy, put, service)
+
+    proxy.set_trap("late", "put", "k")
+
+    assert (proxy.deliver_trap(), version(direct)) == (False, 0)
+
+
+def test_delivery_has_a_time_limit(proxy, service, direct, monkeypatch):
+    monkeypatch.setattr(delivery, "DELIVERY_S", 0.1)
+    first, second = (lock.LockRequest(name=b"k", lease=direct.lease_grant(600)) for _ in "12")
+    assert call(service, LOCK, first) is None
+    keep(proxy, call, service, LOCK, second, verb="lock")
+
+    assert not proxy.deliver_trap()
+
+    assert proxy.until("lock", "broken").response == "a did not respond (sent late)"
+
+
+def test_late_write_has_the_certificate_of_its_service(tmp_path):
+    files = prepare(ClusterTls(own=True, client_cert_auth=True), tmp_path, "own", HOST)
+    with (
+        ServedMember(ApiMember(), tls=files.server) as member,
+        ServedProxy(
+            f"https://{member.address}", tmp_path, tls=files.server, files=files.client
+        ) as proxy,
+        ApiClient(proxy.endpoint.removeprefix("https://"), files.client) as service,
+    ):
+        keep(proxy, put, service)
+
+        assert proxy.deliver_trap()
+        assert proxy.until("put", "ok").revision == 2
+
+
+@pytest.mark.e2e
+@pytest.mark.parametrize("protocol", ["grpc", "json"])
+def test_late_write_reaches_a_real_etcd_with_its_token(tmp_path, protocol):
+    root = {"name": "root", "password": "secret"}
+    with (
+        running_etcd(tmp_path, "--bcrypt-cost=4") as etcd,
+        ServedProxy(etcd.address, tmp_path) as proxy,
+        ApiClient(proxy.endpoint) as service,
+        closing(HTTPConnection(proxy.endpoint, timeout=DEADLINE_S)) as http,
+    ):
+        proxy.post("/v3/auth/user/add", root)
+        proxy.post("/v3/auth/user/grant", {"user": "root", "role": "root"})
+        proxy.post("/v3/auth/enable", {})
+        token = proxy.post("/v3/auth/authenticate", root)[1]["token"]
+        request = rpc.PutRequest(key=b"k")
+        if protocol == "grpc":
+            keep(proxy, service.raw, PUT, request.SerializeToString(), metadata=[("token", token)])
+        else:
+            body = json_format.MessageToJson(request)
+            keep(proxy, http.request, "POST", PATHS[PUT], body, {"Authorization": token})
+
+        assert proxy.deliver_trap()
+        assert of_verb(proxy, "put")[1].response == "rev 2 (arrived late)"
 
 
 # Counting.
@@ -429,6 +544,45 @@ def test_gap_ends_the_stream_before_its_event(proxy, service, direct):
     assert (end.injected, end.response, of_verb(proxy, "event")) == ("gap", DISCONNECTED.text, [])
 
 
+def test_cut_ends_a_stream_after_the_held_watch_is_created(proxy, service, direct, later):
+    write(direct, b"k")
+    proxy.set_trap("cut", "watch", "k")
+    with Watching(service) as watching:
+        for key in (b"other", b"k"):
+            create = rpc.WatchCreateRequest(key=key, start_revision=2)
+            watching.send(rpc.WatchRequest(create_request=create))
+        creating = later(lambda: [next(watching.responses).created for _ in range(2)])
+        held(proxy)
+
+        proxy.release_trap()
+
+        assert (creating.result(DEADLINE_S), watching.failed()) == ([True, True], DISCONNECTED)
+    end = proxy.until("end", "error")
+    assert (end.injected, of_verb(proxy, "event")) == ("cut", [])
+    assert "the stream was cut" in end.response
+
+
+def test_cut_at_an_event_also_ends_the_first_stream_that_repeats_it(proxy, service, direct):
+    resume = rpc.WatchCreateRequest(key=b"k", start_revision=2)
+    proxy.set_trap("cut", "event", "k")
+    with Watching(service) as first:
+        first.create(PREFIX)
+        write(direct, b"k")
+        held(proxy)
+        proxy.release_trap()
+        assert first.failed() == DISCONNECTED
+
+    with Watching(service) as newer, Watching(service) as second, Watching(service) as third:
+        newer.create(PREFIX)
+        write(direct, b"k")
+        assert keys_of(newer, 1) == [b"k"]
+        assert (second.create(resume).created, second.failed()) == (True, DISCONNECTED)
+        third.create(resume)
+        assert keys_of(third, 2) == [b"k", b"k"]
+        assert [each.revision for each in of_verb(proxy, "event")] == [3, 2, 3]
+        assert [each.injected for each in of_verb(proxy, "end")] == ["cut", "cut"]
+
+
 def test_end_of_a_stream_does_not_overtake_a_held_event(member, proxy, service, direct):
     proxy.set_trap("delay", "event", "k1")
     with Watching(service, require_leader=True) as watching:
@@ -515,7 +669,7 @@ def test_new_leader_of_an_election_is_an_event(proxy, service, direct):
 # What may happen while a call is held.
 
 
-@pytest.mark.parametrize("fault", ["crash", "delay", "reject", "gap"])
+@pytest.mark.parametrize("fault", ["crash", "delay", "reject", "gap", "cut", "late"])
 def test_service_may_cancel_a_held_call(proxy, service, fault):
     proxy.set_trap(fault, "watch", "k")
     request = rpc.WatchRequest(create_request=PREFIX).SerializeToString()
@@ -548,7 +702,7 @@ def test_loss_of_the_member_ends_a_stream_with_a_held_event(tmp_path, connect):
         assert (len(of_verb(proxy, "end")), of_verb(proxy, "event")) == (1, [])
 
 
-@pytest.mark.parametrize("fault", ["lost", "reject"])
+@pytest.mark.parametrize("fault", ["lost", "reject", "late"])
 def test_new_trap_lets_a_held_call_go_on_unharmed(proxy, service, later, fault):
     proxy.set_trap(fault, "put", "k")
     writing = later(put, service)

@@ -56,6 +56,7 @@ CALLS: list[tuple[str, dict[str, Any]]] = [
     ("service.promises", {"name": "sleeper"}),
     ("trap.set", {"service": "sleeper", "verb": "put", "fault": "delay"}),
     ("trap.release", {}),
+    ("trap.deliver", {}),
     ("service.rm", {"name": "sleeper"}),
     ("trace.open", {"name": "shell"}),
     ("traces", {}),
