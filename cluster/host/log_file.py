@@ -41,18 +41,24 @@ def failure_lines(
     return [it[:TAIL_BYTES_MAX] for it in log_excerpt(_tail(path, after, searched_bytes), count)]
 
 
+def lines_before(path: Path, end: int, count: int) -> list[str]:
+    """As `failure_lines`, for the text before an offset in bytes."""
+    begin = max(0, end - TAIL_BYTES_MAX)
+    return log_excerpt(plain_lines(text_after(path, begin, end - begin)), count)
+
+
 def _tail(path: Path, after: int, bytes_max: int) -> list[str]:
     size = size_of(path)
     begin = after if after <= size else 0
     return plain_lines(text_after(path, max(begin, size - bytes_max)))
 
 
-def text_after(path: Path, offset: int) -> str:
+def text_after(path: Path, offset: int, bytes_max: int = -1) -> str:
     """The text after an offset in bytes; "" if the file cannot be read."""
     try:
         with open(path, "rb") as file:
             file.seek(max(0, offset))
-            return file.read().decode(errors="replace")
+            return file.read(bytes_max).decode(errors="replace")
     except OSError:
         return ""
 

@@ -145,3 +145,27 @@ def test_whole_search_finds_a_migration_that_is_marked_as_done_too_early(explore
         "crash before app put schema": "failed",
         **{f"{each} at app put schema": "passed" for each in ("crash", "lost", "reject", "delay")},
     }
+
+
+def test_late_put_overwrites_the_next_one(explore):
+    report = explore(EXPLORED / "writer.yaml", "late at app put state", MODE="put", LIMIT=SHORT)
+
+    finding = only_finding(report)
+    assert finding["title"] == "step 1 fails if app's put of state times out, and is applied late"
+    assert "a transaction on the revision" in finding["cause"]
+
+
+def test_late_transaction_on_the_revision_changes_nothing(explore):
+    assert_passed(explore(EXPLORED / "writer.yaml", "late at app txn state", MODE="txn"))
+
+
+def test_watch_that_resumes_after_its_header_skips_its_backlog(explore):
+    file = EXPLORED / "follower.yaml"
+
+    finding = only_finding(explore(file, "cut at app event state", MODE="header", LIMIT=SHORT))
+
+    assert finding["title"] == "step 2 fails if a watch of app ends before the event of state"
+
+
+def test_watch_that_resumes_after_its_last_event_misses_nothing(explore):
+    assert_passed(explore(EXPLORED / "follower.yaml", "cut at app event state", MODE="event"))

@@ -197,3 +197,77 @@ def test_search_passes_a_correct_controller_that_loses_each_response(explore):
     # Whether a write is repeated depends on the controller's speed, so only these are certain.
     for write in ("create configmaps/default/mine", "patch databases/default/mine/status"):
         assert outcomes.get(f"lost at app {write}") == "passed", outcomes
+
+
+NEEDS_NEW_KOPF = needs_installed(".cache/kopf-1.45.2")
+STALE = "stale at app list databases after step 3 as of step 1"
+CONFLICT = "conflict at app patch databases/default/mine"
+
+
+@NEEDS_NEW_KOPF
+def test_kopf_1_45_2_writes_the_status_of_a_deleted_object_to_its_successor(explore):
+    report = explore(
+        "replaced.yaml",
+        steps=2,
+        variables={"OPERATOR": "-m kopf run -A records_size.py"},
+        only="race at app patch databases/default/mine/status",
+        recovery=SHORT,
+    )
+
+    assert only_finding(report).differences == (
+        Difference("wrong", "Database default/mine", "status.create.size", "1", "2"),
+    )
+
+
+@NEEDS_NEW_KOPF
+def test_update_with_a_version_survives_a_race_and_a_late_arrival(explore):
+    names = [f"{it} at app update databases/default/mine/status" for it in ("race", "late")]
+    variables = {"OPERATOR": "versions.py"}
+    report = explore("replaced.yaml", steps=2, variables=variables, only=names, recovery=LONG)
+
+    assert_passed(report, names)
+
+
+@NEEDS_OLD_KOPF
+def test_kopf_1_37_1_overwrites_another_finalizer(explore):
+    variables = {"KOPF": "1.37.1", "HANDLERS": "with_finalizer.py"}
+    report = explore("kopf.yaml", steps=1, variables=variables, only=CONFLICT, recovery=LONG)
+
+    assert only_finding(report).title.startswith("app removes another client's finalizer from")
+
+
+@NEEDS_NEW_KOPF
+def test_controller_with_a_stale_list_deletes_the_child_of_the_new_parent(explore):
+    variables = {"DELETES": "by-name"}
+    report = explore("recreated.yaml", steps=3, variables=variables, only=STALE, recovery=LONG)
+
+    assert only_finding(report).title == (
+        "app deletes ConfigMap default/mine if app restarts after step 3, and its list of"
+        " databases shows the state after step 1"
+    )
+
+
+@NEEDS_NEW_KOPF
+def test_controller_with_preconditions_survives_a_stale_list_and_a_conflict(explore):
+    names, variables = [STALE, CONFLICT], {"DELETES": "by-owner"}
+    report = explore("recreated.yaml", steps=3, variables=variables, only=names, recovery=LONG)
+
+    assert_passed(report, names)
+
+
+@needs("kubectl")
+@pytest.mark.parametrize(("words", "is_listed"), [("bye", True), ("leader election lost", False)])
+def test_exit_after_a_fault_is_listed_with_its_last_lines(kube, words, is_listed):
+    program = f"kubectl get secrets --watch; echo {words}; exit 3"
+
+    report = report_of(
+        kube,
+        program,
+        ["kubectl create secret generic a"],
+        only="cut at app event secrets/default/a",
+    )
+
+    assert report.outcome == "passed", summary_of(report)
+    panics = [(each.text, each.log[-1]) for each in report.runs[0].panics]
+    assert panics == [("exits (exit code 3)", words)] * is_listed
+    assert ("PANIC  app exits" in summary_of(report)) == is_listed

@@ -33,6 +33,7 @@ from conclave.tools.explore.report import Finding, SearchReport
 from conclave.tools.explore.run.workspace import open_workspace
 from conclave.tools.explore.search import Search
 from conclave.tools.explore.tally import Listener
+from conclave.tools.explore.view.extent import untried_lines
 from conclave.tools.explore.view.github import annotation_lines
 from conclave.tools.explore.view.text import (
     counted,
@@ -183,7 +184,12 @@ def publish(
         if report.outcome == "listed":
             lines = [printable(row.name) for row in report.runs]
             notes = (f"note: {printable(each)}" for each in report.notes)
-            for line in (*coverage_lines(report), *mask_lines(report), *notes):
+            for line in (
+                *coverage_lines(report),
+                *mask_lines(report),
+                *notes,
+                *untried_lines(report),
+            ):
                 session.note(line)
         else:
             lines = summary_lines(report, session.out)

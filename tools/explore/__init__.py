@@ -8,7 +8,7 @@ the API server of Kubernetes.
     faults/    one module for each fault: where it applies, what it does, and its words
     start      tells when a program has started, and `doubt` when that is uncertain. Pure
     baseline   repeats the first clean run until its steps wait for the start. Pure
-    confirm    turns the results of runs into verdicts, with the help of `idle`. Pure
+    confirm    turns the results of runs into verdicts, with `idle` and `reference`. Pure
     schedule   decides which run comes next: the survey, or a confirmation. Pure
     jobs/      performs runs side by side, as far as the machine has room
     run/       one run: the services, the steps, and at most one fault. Its input is a `spec`, and

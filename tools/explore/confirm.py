@@ -9,6 +9,8 @@ disagrees, it is *flaky*.
 3. A run without a fault passes, although it idles for as long as the fault has lasted. So time
    alone is not the cause (`idle`).
 
+A race passes if its `reference` run fails in the same way.
+
 If the retries of a step fail, a clean run first shows whether that step can be repeated at all.
 
 Each rule is a generator: it yields the run that it needs, receives the result, and returns its
@@ -23,6 +25,7 @@ from typing import Final, NamedTuple, TypeAlias, TypeVar
 
 from conclave.tools.explore.idle import IdleRuns, idle_like
 from conclave.tools.explore.plan.planned_run import PlannedRun
+from conclave.tools.explore.reference import explains, reference_place
 from conclave.tools.explore.report import RunOutcome, SearchOutcome
 from conclave.tools.explore.result import FailedRetry, Injection, Mismatch, RunResult, Symptom
 from conclave.tools.explore.spec import RunSpec
@@ -87,7 +90,7 @@ class RunVerdict(NamedTuple):
     is_tested: bool = True
     """Whether the fault was injected, and conclave could check the result."""
     passed: RunResult | None = None
-    """The run that has passed."""
+    """The run that has passed. It has a symptom if its reference run explains that."""
     hint: str = ""
     """How to make an untested run a test."""
     symptom: Symptom | None = None
@@ -132,6 +135,7 @@ class Rules:
         self._findings: dict[tuple[str, str], int] = {}
         """Their numbers, by the identity of their symptom."""
         self._idle_runs = IdleRuns()
+        self._references: dict[tuple[str, int], RunResult] = {}
         self._groups = set[tuple[str, str]]()
         self._repeated = set[int]()
         """The steps that a clean run has performed twice."""
@@ -155,6 +159,8 @@ class Rules:
             return (yield from self.survey(spec))
         if not run.was_hurried and (accepted := self._accepted(spec, symptom)):
             return accepted
+        if (yield from self._is_explained(spec, run)):
+            return RunVerdict("passed", passed=run)
         suspect = Suspect(spec, Evidence(run, injection, symptom, self._counts(symptom, [run])))
         if suspect.group not in self._groups:
             self._groups.add(suspect.group)
@@ -204,6 +210,14 @@ class Rules:
             self.unrepeatable += () if twice.symptom else tuple(twice.failed_retries)
         return any(each.step == step for each in self.unrepeatable)
 
+    def _is_explained(self, spec: RunSpec, run: RunResult) -> Rule[bool]:
+        """A confirmation gets a reference run of its own, because load may have spoiled one."""
+        if (place := reference_place(spec)) is None:
+            return False
+        if spec.confirms or place not in self._references:
+            self._references[place] = yield Needed(replace(spec, is_reference=True, match=None))
+        return explains(self._references[place], run)
+
     def _joined(self, suspect: Suspect) -> RunVerdict | None:
         """A step that was given up early may only be slow, and may hide another symptom."""
         return None if suspect.evidence.run.was_hurried else self._known(suspect.evidence.symptom)
@@ -231,6 +245,8 @@ class Rules:
             return accepted
         if symptom and _has_moved(run, second):
             first = symptom
+        if symptom and (yield from self._is_explained(replace(spec, long_wait=True), second)):
+            return RunVerdict("passed", passed=second)
         if not (second.injection and symptom and symptom.repeats(first)):
             return None if run.was_hurried else _flaky(first, runs)
         if known := self._known(first):

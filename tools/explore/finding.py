@@ -72,6 +72,8 @@ class Explanation:
         self._at_point = None if is_missing else self._record_at_point(run)
         if write is not None:
             self._at_point = self._held_write()
+        elif planned.point.as_of is not None:
+            self._at_point = next((it for it in run.records if it.injected == planned.fault), None)
 
     def finding(self, number: int, symptom: Symptom, counts: RunCounts, command: str) -> Finding:
         """Return the finding of the run."""
@@ -88,6 +90,7 @@ class Explanation:
             number=number,
             kind=symptom.kind,
             title=f"{self._hide(symptom.text)} if {self._wording.condition}",
+            cause=FAULTS[self._planned.fault].cause,
             run=str(self._planned),
             detail=tuple(map(self._hide, (*list(leases)[:LEASES_MAX], *repeated, *symptom.detail))),
             excerpt=tuple(self._excerpt()),
@@ -173,7 +176,7 @@ class Explanation:
     def _starts_and_exits(self) -> Iterator[tuple[float, ExcerptLine]]:
         for at_ms, name in self._run.starts:
             yield at_ms, ExcerptLine(role="after", replica=name, verb=STARTS, key="")
-        for at_ms, name, reason in self._run.exits:
+        for at_ms, name, reason, _ in self._run.exits:
             text = self._hide(reason)
             yield at_ms, ExcerptLine(role="after", replica=name, verb=EXITS, key="", text=text)
 

@@ -20,12 +20,15 @@ def idle_like(spec: RunSpec, run: RunResult, injection: Injection, lasted_s: flo
         return RunSpec(clean=spec.clean, idle=idle, resync=True)
     at_step = spec.planned.step if spec.planned else 0
     step = at_step - 1 if at_step else run.step_at(injection.time_ms)
-    return RunSpec(clean=spec.clean, idle=(step, lasted_s), idle_at_end_s=run.renewal_s)
+    keeps = run.symptom is not None and run.symptom.kind == "deletes"
+    return RunSpec(
+        clean=spec.clean, idle=(step, lasted_s), idle_at_end_s=run.renewal_s, keeps=keeps
+    )
 
 
-def idle_place(spec: RunSpec) -> tuple[int, bool]:
+def idle_place(spec: RunSpec) -> tuple[int, bool, bool]:
     """Runs that idle at the same place can replace each other."""
-    return spec.idle[0], spec.resync
+    return spec.idle[0], spec.resync, spec.keeps
 
 
 class IdleRuns:

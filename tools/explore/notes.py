@@ -48,6 +48,8 @@ class Notes:
         self._slow = set[str]()
         """The replicas whose start was longer than the first clean run had waited."""
         self._silent = defaultdict[str, list[str]](list)
+        self._explained = defaultdict[str, list[str]](list)
+        """The races that have ended as their reference run, by their symptom."""
         self._deviations = defaultdict[Difference, list[str]](list)
         self._two_leaders = defaultdict[str, list[tuple[float, str]]](list)
         self._clean_two_leaders_ms = defaultdict[str, float](float)
@@ -94,6 +96,8 @@ class Notes:
 
     def take_passed(self, planned: PlannedRun, run: RunResult) -> None:
         """Take the run that has let a fault pass."""
+        if run.symptom:
+            self._explained[run.symptom.text].append(str(planned))
         for replica in run.silent:
             self._silent[replica].append(str(planned))
         for deviation in run.deviations:
@@ -119,7 +123,7 @@ class Notes:
             self._unread.setdefault((record.service, record.verb), record)
         for name, length_ms in () if planned else run.two_leaders_ms.items():
             self._clean_two_leaders_ms[name] = max(self._clean_two_leaders_ms[name], length_ms)
-        if run.injection is None or planned in self._taken:
+        if run.injection is None or spec.is_reference or planned in self._taken:
             return
         self._taken.add(planned)
         scenario = self._scenario
@@ -153,7 +157,8 @@ class Notes:
             if name not in seen:
                 yield f"no requests from {name} were seen"
         ttl_s = max((each.ttl_s for each in clean.records), default=0)
-        whole = not self._choice.selections and "pause" in (self._choice.faults or ["pause"])
+        faults = self._choice.faults or self._choice.whole_faults
+        whole = not self._choice.selections and "pause" in faults
         if whole and ttl_s > self._choice.pause_ttl_s:
             named = "" if self._choice.faults else ", or pass --faults pause"
             yield f"pause is skipped for a lease of {ttl_s} s: use a shorter TTL{named}"
@@ -223,6 +228,11 @@ class Notes:
         yield from first_few(
             [f"'{run}' passed alone, but beside other runs {text}" for run, text in self._disturbed]
         )
+        for text, runs in self._explained.items():
+            yield (
+                f"{text} in {counted(len(runs), 'run')}, such as '{runs[0]}', but also if the"
+                " controller is down during both steps; this is not a finding"
+            )
         for name, runs in self._exits.items():
             yield (
                 f"{name} exited on its own and was restarted in {counted(len(runs), 'run')},"

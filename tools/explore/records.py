@@ -80,6 +80,12 @@ def is_idle(record: Record) -> bool:
     )
 
 
+def allows_stale(record: Record) -> bool:
+    """Whether a record is a list that the API server may serve from a cache of any age."""
+    is_list = record.verb == "list" and record.outcome == "ok" and not is_routine(record)
+    return is_list and "version 0" in record.request.split(", ")
+
+
 def is_routine(record: Record) -> bool:
     """Whether a record comes with time, and says little about what a program does."""
     if record.protocol != KUBERNETES:

@@ -18,7 +18,7 @@ from conclave.tools.explore.objects.expected import Mask
 from conclave.tools.explore.plan.coverage import LeftOut
 from conclave.tools.explore.plan.planned_run import PlannedRun
 from conclave.tools.explore.plan.scenario import Source
-from conclave.tools.explore.result import Retry, SymptomKind
+from conclave.tools.explore.result import Panic, Retry, SymptomKind
 
 SCHEMA: Final = "conclave/explore.v1"
 RunOutcome: TypeAlias = Literal[
@@ -56,6 +56,8 @@ class RunRow(msgspec.Struct, frozen=True, kw_only=True):
     """With the runs that have confirmed it."""
     retries: tuple[Retry, ...] = ()
     """If it has passed: the steps that passed only when retried."""
+    panics: tuple[Panic, ...] = ()
+    """The controllers that have panicked or exited after a fault other than `crash`."""
     symptom: str = ""
     """If it is failed, a suspect or accepted: the text with which `accept` is compared."""
     step: int | None = None
@@ -141,6 +143,8 @@ class Finding(msgspec.Struct, frozen=True, kw_only=True):
     kind: SymptomKind
     title: str
     """The symptom and the fault in one sentence."""
+    cause: str = ""
+    """How the fault happens in production, and the usual fix."""
     run: str
     """The name of the run that was confirmed."""
     detail: tuple[str, ...]
@@ -211,6 +215,9 @@ class SearchReport(msgspec.Struct, frozen=True, kw_only=True):
     """One for each entry of `accept`."""
     covered: tuple[CoveredRuns, ...] = ()
     """The search is partial unless it has performed all of these runs."""
+    untried_faults: dict[FaultName, int] = {}
+    """The server's faults that `covered` lacks, each with the number of runs that `--faults all`
+    would add; 0 = it applies to no point."""
     shard: tuple[int, int] = (1, 1)
     """Its number, and the count of shards."""
     source: Source = "yaml"

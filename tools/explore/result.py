@@ -28,10 +28,14 @@ SymptomKind: TypeAlias = Literal[
     "no-leader",
     "no-watch",
     "objects",
+    "deletes",
+    "finalizer",
     "unknown",
 ]
 """`no-watch`: a controller has stopped watching. `objects`: those of Kubernetes differ from the
-clean runs. `unknown`: conclave could not perform or check the run. That is never a finding."""
+clean runs. `deletes`: a controller with a stale list has deleted an object that they keep.
+`finalizer`: it has removed another client's finalizer.
+`unknown`: conclave could not perform or check the run. That is never a finding."""
 
 
 class Symptom(NamedTuple):
@@ -98,6 +102,17 @@ class OwnExit(NamedTuple):
     time_ms: float
     replica: str
     reason: str
+    log: tuple[str, ...] = ()
+    """Its last lines."""
+
+
+class Panic(msgspec.Struct, frozen=True):
+    """A controller has panicked, or has exited by itself."""
+
+    replica: str
+    text: str
+    """A clause without its subject, such as `exits (exit code 2)`."""
+    log: tuple[str, ...]
 
 
 class Mismatch(NamedTuple):
@@ -203,6 +218,7 @@ class RunResult:
     silent: list[str] = field(default_factory=list)
     """The replicas that have sent no request after their restart."""
     exits: list[OwnExit] = field(default_factory=list)
+    panics: list[Panic] = field(default_factory=list)
     log: tuple[str, ...] = ()
     """After a failure: the end of the log of the replica that it concerns."""
     mismatch: Mismatch | None = None
@@ -210,6 +226,8 @@ class RunResult:
     """Objects that were created more or less often than in the clean runs, with both numbers."""
     deviations: list[Difference] = field(default_factory=list)
     """Masked values that a step has changed or kept unlike in the clean runs, without damage."""
+    live_updates: set[int] = field(default_factory=set)
+    """Of a clean run: the revisions at which an object that is not being deleted has changed."""
     other_records: list[Record] = field(default_factory=list)
     """Requests to a server that the search does not explore. They are not among `records`."""
 
@@ -219,7 +237,10 @@ class RunResult:
 
     def action_at(self, time_ms: float) -> int:
         """As `step_at`, but a step that only waits counts as the one before."""
-        number = self.step_at(time_ms)
+        return self.action_of(self.step_at(time_ms))
+
+    def action_of(self, number: int) -> int:
+        """Return the last step up to this one that does not only wait; 0 = there is none."""
         while number and self.steps[number - 1].waits:
             number -= 1
         return number
@@ -229,6 +250,11 @@ class RunResult:
         times = [*(each.time_ms for each in self.steps), self.ended_ms]
         is_known = 0 < number < len(times)
         return max(0.0, times[number] - times[number - 1]) / 1e3 if is_known else 0.0
+
+    def seconds_into_action(self, time_ms: float) -> float:
+        """Return the time since the beginning of `action_at`; 0 = it is before the first step."""
+        began_ms = self.steps[max(0, self.action_at(time_ms) - 1)].time_ms
+        return max(0.0, time_ms - began_ms) / 1e3
 
     def sent_at_start(self, replica: str) -> int:
         """Return how many requests a replica has sent before the first step."""

@@ -19,7 +19,7 @@ from typing import cast
 from conclave.tools.explore.confirm import Rule, Rules, RunVerdict, Suspect
 from conclave.tools.explore.idle import idle_place
 from conclave.tools.explore.plan.planned_run import PlannedRun
-from conclave.tools.explore.result import RunResult
+from conclave.tools.explore.result import Panic, RunResult
 from conclave.tools.explore.spec import RunSpec
 
 
@@ -34,6 +34,8 @@ class Task:
     suspect: Suspect | None = None
     verdict: RunVerdict | None = None
     spent_s: float = 0.0
+    panics: Sequence[Panic] = ()
+    """Those of the first of its runs that has any."""
     has_begun: bool = False
     discarded: RunVerdict | None = None
     """Its verdict beside other runs. It now runs alone."""
@@ -134,6 +136,8 @@ class Schedule:
         if order.is_early:
             self._rules.take_idle(order.spec, run)
             return
+        if run.injection and not order.spec.is_reference:
+            order.task.panics = order.task.panics or run.panics
         if order.task.suspect is None:
             self._survey_times_s.append(run.took_s)
         self._advance(order.task, run)

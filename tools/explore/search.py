@@ -89,7 +89,7 @@ class Search:
         origin: Origin | None = None,
     ) -> None:
         self._scenario = scenario = backend.scenario
-        choice.require_support(scenario.server)
+        choice = choice.for_scenario(scenario)
         self._backend = backend
         self._choice = choice
         self._listener = listener or Listener()
@@ -200,6 +200,7 @@ class Search:
         catalog = Catalog(self._scenario, runs, points, self._choice)
         tally = Tally(catalog, self._origin, self._notes, self._command_for, self._listener)
         self._tally = tally
+        self._head = replace(self._head, untried_faults=catalog.untried_faults())
         require_selections(tally)
         self._notes.take_plan(points, list(tally.rows))
         if not tally.rows and self._choice.shard[1] == 1:
@@ -256,7 +257,15 @@ class Search:
         runs = tally.takeover.due(rfc3339(datetime.now(UTC) - FRESH) if for_s < inf else None)
         planned = self.report  # masks and notes cannot be read while jobs run
         self._listener.changed(planned)
-        specs = [RunSpec(clean=clean, planned=it, match=points.match(it.point)) for it in runs]
+        specs = [
+            RunSpec(
+                clean=clean,
+                planned=it,
+                match=points.match(it.point),
+                record=tally.catalog.record_of(it),
+            )
+            for it in runs
+        ]
         writes = [each.point for each in points.seen if each.point.verb in CHANGES]
         trial = Trial(self._pool, clean, writes)
         is_parallel = self._can_use_jobs(trial, len(runs))

@@ -9,8 +9,10 @@ from dataclasses import dataclass
 from typing import Final
 
 from conclave.tools.explore.waits import (
+    API_SERVER_WRITE_S,
     CONTROLLER_LONG_WAIT_S,
     CONTROLLER_STOP_MS,
+    ETCD_WRITE_S,
     LONG_WAIT_S,
     START_S,
     STOP_MS,
@@ -37,6 +39,7 @@ class Server:
     has_controllers: bool
     """Whether its clients react to events by writing objects, which a search compares."""
     long_wait_s: float
+    late_write_s: float
     stop_ms: int
     start_s: float
     job_bytes: int
@@ -53,6 +56,7 @@ ETCD: Final = Server(
     compacts=True,
     has_controllers=False,
     long_wait_s=LONG_WAIT_S,
+    late_write_s=ETCD_WRITE_S,
     stop_ms=STOP_MS,
     start_s=0.0,
     job_bytes=150 << 20,
@@ -66,6 +70,7 @@ API_SERVER: Final = Server(
     compacts=False,
     has_controllers=True,
     long_wait_s=CONTROLLER_LONG_WAIT_S,
+    late_write_s=API_SERVER_WRITE_S,
     stop_ms=CONTROLLER_STOP_MS,
     start_s=20.0,
     job_bytes=700 << 20,

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from math import inf
 from typing import Literal
 
+from conclave.cluster.model.trace import Record
 from conclave.tools.explore.doubt import Doubt
 from conclave.tools.explore.plan.planned_run import PlannedRun
 from conclave.tools.explore.plan.writes import WriteMatch
@@ -24,6 +25,10 @@ class RunSpec:
     """None = a clean run."""
     match: WriteMatch | None = None
     """How to find the planned write; None = the number of the point decides."""
+    record: Record | None = None
+    """The planned point in `clean`."""
+    is_reference: bool = False
+    """Instead of the planned race, its service is down during both steps (`reference`)."""
     long_wait: bool = False
     hurries: bool = True
     """Without the long wait, a step hangs if it takes much longer than in a clean run."""
@@ -40,6 +45,8 @@ class RunSpec:
     """Before the last checks, wait for these seconds."""
     resync: bool = False
     """On Kubernetes: before that wait, controllers get an event for each new object."""
+    keeps: bool = False
+    """On Kubernetes: the run fails if a service deletes an object during that wait."""
     starts: Mapping[str, Start] = field(default_factory=dict)
     """Of the first clean run: what discarded runs have shown of the replicas' starts."""
     doubts: Mapping[str, Doubt] = field(default_factory=dict)

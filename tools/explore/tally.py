@@ -165,6 +165,7 @@ class Tally:
             finding=verdict.finding,
             duration_ms=round(1e3 * task.spent_s),
             symptom=self._text_of(verdict.symptom) if verdict.symptom else "",
+            panics=tuple(hidden_texts(each, self._hide) for each in task.panics),
             step=self.catalog.step_of(planned),
             performed=rfc3339(datetime.now(UTC)),
             program_digest=self._origin.program_digest,

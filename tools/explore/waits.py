@@ -38,7 +38,8 @@ LOCKSTEP_S: Final = 300.0
 # Faults.
 
 FAULT_S: Final = 2.0
-"""The duration of `reject` and `delay`. Client libraries hide a shorter error by their retries."""
+"""The duration of `reject`, `delay`, `cut` and `stale`. Client libraries hide a shorter error by
+their retries."""
 TTL_FRACTION: Final = 0.25
 """At a keep-alive, they last at most this fraction of the TTL. A client counts its TTL from the
 response, so a later one would give two leaders on a real etcd too."""
@@ -53,6 +54,15 @@ NOTICE_S: Final = 0.2
 """A step may fail because its request is held, a moment before the run knows of that."""
 LINGER_S: Final = 2.0
 """The request of a point may follow the last step."""
+RETRY_S: Final = 5.0
+"""`race`, `stale`, `conflict` and `late` wait this much longer for a request than it took in a
+clean run. The program may not send it at all."""
+ETCD_WRITE_S: Final = 7.0
+API_SERVER_WRITE_S: Final = 30.0
+"""A late write is applied within the server's own timeout: by default 7 s in etcd, and 34 s in the
+API server."""
+REPLAY_MAX_S: Final = 15.0
+"""The events of some resources never stop."""
 
 # Leases.
 

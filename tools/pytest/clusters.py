@@ -75,7 +75,7 @@ class PytestCluster(DrillCluster):
                 with one of them is not retried.
             accept: known findings, as a finding prints them. They only produce a warning.
             only: the names of runs, or selectors, as a finding prints them.
-            faults: the names of faults. Default: all.
+            faults: the names of faults, or "all". Default: as for `conclave explore`.
             timeout: of the scenario, of `expect`, and of a program that exits.
             jobs: how many runs are performed side by side, or "auto". The functions are then
                 called from several threads, each with its own cluster. Default: 1.

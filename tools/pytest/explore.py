@@ -181,7 +181,7 @@ def require_pass(report: SearchReport) -> None:
         report.notes
         or report.masks
         or obsolete_texts(report)
-        or any(row.note for row in report.runs)
+        or any(row.note or row.panics for row in report.runs)
     ):
         text = "\n".join(["conclave explore has passed, with warnings:", *summary_lines(report)])
         warnings.warn(text, pytest.PytestWarning, stacklevel=3)  # the line of the test

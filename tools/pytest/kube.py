@@ -68,7 +68,7 @@ class PytestKube(KubeControlPlane[Some]):
                 with one of them is not retried.
             accept: known findings, as a finding prints them. They only produce a warning.
             only: the names of runs, or selectors, as a finding prints them.
-            faults: the names of faults. Default: all.
+            faults: the names of faults, or "all". Default: as for `conclave explore`.
             timeout: of each step, and of a program that exits.
             recovery: the time for the objects to become right after the fault. Default: 10 s, and
                 70 s before a failure counts.

@@ -10,7 +10,7 @@ from conclave.tools.explore.plan.planned_run import PlannedRun, read_name
 from conclave.tools.explore.result import FailedRetry, Injection, LongLeases, Mismatch, Symptom
 from conclave.tools.explore.spec import RunSpec
 from conclave.tools.explore.waits import IDLE_MARGIN_S
-from tests.tools.explore.recorded import run_of
+from tests.tools.explore.recorded import record, run_of
 
 SPEC = RunSpec(clean=run_of([]), planned=PlannedRun(*read_name("lost at app put a")))
 FAILS = Symptom("fails", "step 1 fails", output="total 90")
@@ -49,8 +49,8 @@ RESULTS = {
 CONFIRMED = "fails fails fails no-fault"
 
 
-def decide(rules):
-    found = yield from rules.survey(SPEC)
+def decide(rules, spec=SPEC):
+    found = yield from rules.survey(spec)
     while isinstance(found, Suspect):
         found = yield from rules.confirm(found)
     return found
@@ -200,3 +200,24 @@ def test_runs_decide_the_outcome_of_a_search(scripts, is_selected, outcome):
         found = error.reason.partition(":")[0]
 
     assert found == outcome
+
+
+@pytest.mark.parametrize(
+    ("script", "outcome", "references"),
+    [
+        ("passes", "passed", []),
+        ("wrong-a wrong-a", "passed", [1]),
+        ("fails fails", "passed", [1]),
+        ("wrong-a passes wrong-a wrong-a", "passed", [1, 3]),
+        ("wrong-a passes wrong-a passes wrong-a no-fault", "failed", [1, 3]),
+        ("wrong-a wrong-b wrong-a wrong-b wrong-a no-fault", "failed", [1, 3]),
+    ],
+)
+def test_race_passes_if_it_ends_as_its_reference_run(script, outcome, references):
+    race = PlannedRun(*read_name("race at app patch a"))
+    spec = replace(SPEC, planned=race, record=record(5, "patch", "a"))
+
+    verdict, asked = play(decide(Rules(lambda _: 0), spec), script)
+
+    assert verdict.outcome == outcome
+    assert [place for place, each in enumerate(asked) if each.is_reference] == references

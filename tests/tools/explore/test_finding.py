@@ -5,6 +5,7 @@ import pytest
 from msgspec.structs import replace
 
 from conclave.tools.explore.confirm import RunCounts
+from conclave.tools.explore.faults.crash import Crash
 from conclave.tools.explore.finding import TRACE_AFTER, TRACE_BEFORE, Explanation
 from conclave.tools.explore.plan.planned_run import PlannedRun, read_name
 from conclave.tools.explore.report import RunRow, SearchReport
@@ -192,6 +193,7 @@ def test_text_has_the_requests_the_evidence_and_the_command():
         "expect: total",
         "exit code 1",
         "app | listening",
+        Crash.cause,
         "It failed in 3 of 3 runs with the fault, and in 0 of 4 without.",
         "conclave explore",
     ]

@@ -87,10 +87,10 @@ def complete_faults(
     ctx: click.Context, param: click.Parameter, incomplete: str
 ) -> list[CompletionItem]:
     """Complete the names of faults, also after a comma."""
-    from conclave.tools.explore.faults.table import FAULTS
+    from conclave.tools.explore.faults.table import ALL, FAULTS
 
     *before, last = incomplete.split(",")
-    fitting = (each for each in FAULTS if each.startswith(last) and each not in before)
+    fitting = (each for each in (*FAULTS, ALL) if each.startswith(last) and each not in before)
     return [CompletionItem(",".join([*before, each])) for each in fitting]
 
 
@@ -111,7 +111,8 @@ def complete_faults(
     metavar="NAME,…",
     multiple=True,
     shell_complete=complete_faults,
-    help="Faults to inject: crash, lost, reject, delay, gap, pause, down.",
+    help="Faults to inject, or 'all'. Default: 'faults' in FILE, or else crash, lost, reject, "
+    "delay, gap, pause and down. The others are race, stale, conflict, late and cut.",
 )
 @click.option(
     "--only",

@@ -177,6 +177,9 @@ class Drill(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     ignore: tuple[str, ...] = ()
     """Objects and fields that a search on Kubernetes does not compare, such as
     `Secret default/db data.password`. Only `conclave explore` uses this key."""
+    faults: tuple[str, ...] | None = None
+    """The faults of a search, or `all`. Default: crash, lost, reject, delay, gap, pause and down.
+    In a file, only `conclave explore` uses this key."""
     fail_on: tuple[str, ...] = ()
     """Texts that show a wrong result. A step that fails with one of them in its output fails the
     run, and is not retried. Only `conclave explore` uses this key."""

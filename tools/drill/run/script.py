@@ -74,7 +74,8 @@ def drill(**keys: Any) -> Callable[[Act], Script]:
     def decorate(act: Act) -> Script:
         plain = drill_of(act.__name__, act.__doc__ or "", keys)
         faults = declared_faults(act.__name__, keys)
-        return Script(**msgspec.structs.asdict(plain), act=act, faults=faults)
+        script = Script(**msgspec.structs.asdict(plain), act=act)
+        return msgspec.structs.replace(script, faults=faults)
 
     return decorate
 

@@ -16,6 +16,10 @@ class Crash(Fault):
     """The fault `crash`."""
 
     name = "crash"
+    cause = (
+        "A process can be killed between any two requests; the usual fix is a transaction, or"
+        " work that a new process can safely repeat."
+    )
     blocks = True
     drops_event = True
     kills = True

@@ -13,6 +13,10 @@ class Delay(Fault):
     """The fault `delay`."""
 
     name = "delay"
+    cause = (
+        "A busy server or network delays requests and events; the usual fix is a precondition"
+        " on the version, or a watch from the revision of the last read."
+    )
 
     def fits(self, point: Point) -> bool:
         return point.verb != STEP and not point.before

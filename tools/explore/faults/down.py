@@ -12,6 +12,10 @@ class Down(Fault):
     """The fault `down`."""
 
     name = "down"
+    cause = (
+        "A service is down during each upgrade or eviction; the usual fix is to compare the"
+        " whole state at its start."
+    )
     blocks = True
     kills = True
 

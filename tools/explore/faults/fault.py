@@ -10,7 +10,20 @@ from conclave.cluster.model.point import Point, TrapFault
 from conclave.cluster.model.trace import Record
 from conclave.tools.explore.server import Server
 
-FaultName: TypeAlias = Literal["crash", "lost", "reject", "delay", "gap", "pause", "down"]
+FaultName: TypeAlias = Literal[
+    "crash",
+    "lost",
+    "reject",
+    "delay",
+    "gap",
+    "pause",
+    "down",
+    "race",
+    "stale",
+    "conflict",
+    "late",
+    "cut",
+]
 Recover: TypeAlias = Callable[[], object]
 
 
@@ -20,13 +33,17 @@ class Site(NamedTuple):
     point: Point
     server: Server
     record: Record | None = None
-    """None = the point is a step."""
+    """None = the point is a step, or follows one."""
     is_action: bool = False
     """The point is a step that may change something."""
     holds_lease: bool = False
     """The replica holds a lease whose expiry a run can await."""
     is_running: bool = True
     """False while replicas start or stop."""
+    has_next_action: bool = False
+    """The next step that does not only wait may change something."""
+    updates_live_object: bool = False
+    """The request changes an object of Kubernetes that exists, and is not being deleted."""
 
 
 class Wording(NamedTuple):
@@ -39,7 +56,7 @@ class Wording(NamedTuple):
 
 
 class Actions(Protocol):
-    """What a fault can do in a run. `run.injector` describes each method."""
+    """What a fault can do in a run. `run.inject.injector` describes each method."""
 
     def release(self) -> None: ...
     def let_last(self) -> None: ...
@@ -54,6 +71,10 @@ class Fault(ABC):
     """One kind of fault. A real server or machine has to be able to cause it."""
 
     name: ClassVar[FaultName]
+    cause: ClassVar[str]
+    """One sentence: how it happens in production, and the usual fix."""
+    is_default: ClassVar[bool] = True
+    """False = the user has to select it, so that an existing search keeps its result."""
     blocks: ClassVar[bool] = False
     """The next step waits for its end. A step may race with other faults."""
     rejects_retries: ClassVar[bool] = False

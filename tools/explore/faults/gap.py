@@ -12,6 +12,10 @@ class Gap(Fault):
     """The fault `gap`."""
 
     name = "gap"
+    cause = (
+        "The server discards old history while a client is disconnected; the usual fix is to"
+        " read the whole state again."
+    )
     drops_event = True
 
     def fits(self, point: Point) -> bool:

@@ -15,6 +15,10 @@ class Lost(Fault):
     """The fault `lost`."""
 
     name = "lost"
+    cause = (
+        "A response can time out after the server has applied the write; the usual fix is a"
+        " write that is safe to repeat, by a fixed name or a precondition."
+    )
 
     def fits(self, point: Point) -> bool:
         return point.verb in WRITES and not point.before

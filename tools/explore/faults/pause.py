@@ -13,6 +13,10 @@ class Pause(Fault):
     """The fault `pause`."""
 
     name = "pause"
+    cause = (
+        "Garbage collection or a suspended machine can stop a process past its lease; the usual"
+        " fix is a transaction that checks the lock in each write."
+    )
     blocks = True
 
     def fits(self, point: Point) -> bool:

@@ -13,6 +13,10 @@ class Reject(Fault):
     """The fault `reject`."""
 
     name = "reject"
+    cause = (
+        "An overloaded or leaderless server rejects requests for seconds; the usual fix is to"
+        " retry with a backoff."
+    )
     rejects_retries = True
 
     def fits(self, point: Point) -> bool:

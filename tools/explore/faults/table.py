@@ -2,29 +2,51 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import Final
 
 from conclave.cluster.model.errors import BadRequest
 from conclave.cluster.model.point import Point
 from conclave.spelling import meant
+from conclave.tools.explore.faults.conflict import Conflict
 from conclave.tools.explore.faults.crash import Crash
+from conclave.tools.explore.faults.cut import Cut
 from conclave.tools.explore.faults.delay import Delay
 from conclave.tools.explore.faults.down import Down
 from conclave.tools.explore.faults.fault import Fault, FaultName
 from conclave.tools.explore.faults.gap import Gap
+from conclave.tools.explore.faults.late import Late
 from conclave.tools.explore.faults.lost import Lost
 from conclave.tools.explore.faults.pause import Pause
+from conclave.tools.explore.faults.race import Race
 from conclave.tools.explore.faults.reject import Reject
+from conclave.tools.explore.faults.stale import Stale
 
 FAULTS: Final[Mapping[FaultName, Fault]] = {
-    each.name: each for each in (Crash(), Lost(), Reject(), Delay(), Gap(), Pause(), Down())
+    each.name: each
+    for each in (
+        *(Crash(), Lost(), Reject(), Delay(), Gap(), Pause(), Down()),
+        *(Race(), Stale(), Conflict(), Late(), Cut()),
+    )
 }
+DEFAULT_FAULTS: Final = tuple(name for name, fault in FAULTS.items() if fault.is_default)
+ALL: Final = "all"
 
 
 def faults_at(point: Point) -> list[FaultName]:
     """Return the faults that can be injected at a point."""
-    return [name for name, fault in FAULTS.items() if fault.fits(point)]
+    fitting = (name for name, fault in FAULTS.items() if fault.fits(point))
+    return [name for name in fitting if point.as_of is None or name == Stale.name]
+
+
+def read_faults(texts: Iterable[str]) -> tuple[list[FaultName], bool]:
+    """Return the faults in texts such as `crash,lost`, and whether one of them says `all`.
+
+    Raises:
+        BadRequest: a name is unknown.
+    """
+    words = [word.strip() for each in texts for word in each.split(",")]
+    return [read_fault(word) for word in words if word != ALL], ALL in words
 
 
 def read_fault(word: str) -> FaultName:

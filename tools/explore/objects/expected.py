@@ -27,6 +27,7 @@ from conclave.tools.explore.objects.history import History, deviations, history_
 from conclave.tools.explore.objects.ignore import rules_of
 from conclave.tools.explore.objects.kinds import SECRET, GroupKind, KindNames
 from conclave.tools.explore.objects.snapshot import Objects, RandomName, Snapshot
+from conclave.tools.explore.objects.stored import Stored
 
 NAME: Final = "metadata.name"
 LINE_BREAK: Final = r"\n"
@@ -99,6 +100,11 @@ class Expected:
     def harmless_deviations(self, step: int, snapshot: Snapshot) -> list[Difference]:
         """Return the other masked values whose history differs from that of the clean runs."""
         return [it for it, is_damage in self._deviations(step, snapshot) if not is_damage]
+
+    def kept_title(self, snapshot: Snapshot, stored: Stored) -> str:
+        """Return the title of an object; "" = `ignore` allows a run to replace it."""
+        title = snapshot.titles(self._random, self._names)(stored)
+        return "" if self._is_ignored(title, UID) else title
 
     def varying_histories(self) -> Iterator[tuple[int, str, str]]:
         """Yield the step, the object and the field of damage that a search cannot detect, because

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import dataclasses
+from collections import Counter
 from collections.abc import Hashable, Sequence
 
 from msgspec.structs import replace
 
 from conclave.cluster.model.trace import Record
+from conclave.tools.explore.faults.fault import FaultName
 from conclave.tools.explore.faults.table import FAULTS
 from conclave.tools.explore.plan.choice import Choice, choose_runs
 from conclave.tools.explore.plan.coverage import requests_of
@@ -15,7 +17,9 @@ from conclave.tools.explore.plan.planned_run import PlannedRun
 from conclave.tools.explore.plan.points import Points, occurrences
 from conclave.tools.explore.plan.scenario import Scenario
 from conclave.tools.explore.plan.selector import Name, Selector, has_unknown_keys
+from conclave.tools.explore.records import allows_stale
 from conclave.tools.explore.result import RunResult
+from conclave.tools.explore.waits import PAUSE_TTL_S
 
 
 class Catalog:
@@ -28,10 +32,18 @@ class Catalog:
         self._clean_runs = clean_runs
         self._offered = [*points.seen, *points.similar]
         self._records = dict(self._offered)
-        self._every_fault = Choice(faults=list(FAULTS) if "pause" in choice.named_faults else ())
+        self._every_fault = Choice(usual=list(FAULTS), pauses_long=choice.pause_ttl_s > PAUSE_TTL_S)
         self.clean, self.points, self.choice = clean_runs[0], points, choice
-        self.whole = choose_runs(scenario, self.clean, points.seen, self._every_fault)
+        self._possible = choose_runs(scenario, self.clean, points.seen, self._every_fault)
+        self.whole = [run for run in self._possible if run.fault in choice.whole_faults]
         """The runs of a whole search."""
+
+    def untried_faults(self) -> dict[FaultName, int]:
+        """Return the server's faults that a whole search lacks, each with the number of runs that
+        it would have."""
+        counts, tried = Counter(it.fault for it in self._possible), {it.fault for it in self.whole}
+        supported = (name for name, it in FAULTS.items() if it.is_supported(self.scenario.server))
+        return {name: counts[name] for name in supported if name not in tried}
 
     def chosen(self) -> list[PlannedRun]:
         """Return the runs that the user wants, in their order."""
@@ -47,13 +59,13 @@ class Catalog:
             if fault:
                 return [PlannedRun(fault, point)]
             return self._with_similar(dataclasses.replace(self._every_fault, only=[selection]))
-        found = [run for run in self.whole if self._fits(selection, run)]
+        found = [run for run in self._possible if self._fits(selection, run)]
         found = found or [
             it for it in self._with_similar(self._every_fault) if self._fits(selection, it)
         ]
         # A large transaction may have a selected key. Alone, it is no match.
         any_key = dataclasses.replace(selection, key="")
-        large = (it for it in self.whole if has_unknown_keys(self._record_of(it)))
+        large = (it for it in self._possible if has_unknown_keys(self.record_of(it)))
         return found and list(
             dict.fromkeys([*found, *(it for it in large if self._fits(any_key, it))])
         )
@@ -63,6 +75,9 @@ class Catalog:
         point, owners = planned.point, self.scenario.owners
         if planned.step:
             return point.service in owners and planned.step <= len(self.clean.steps)
+        if point.as_of is not None:
+            steps = {*map(self.clean.action_of, range(len(self.clean.steps) + 1))}
+            return {point.step, point.as_of} <= steps and self.record_of(planned) is not None
         if point.step is not None:
             return self.points.write_at(point) is not None
         counts = (len(occurrences(point, requests_of(run), owners)) for run in self._clean_runs)
@@ -75,7 +90,9 @@ class Catalog:
 
     def step_of(self, planned: PlannedRun) -> int:
         """Return the step that causes a run's point; 0 = the start of the services."""
-        record = self._record_of(planned)
+        if planned.point.as_of is not None:
+            return planned.point.step or 0
+        record = self.record_of(planned)
         return self.clean.action_at(record.time_ms) if record else planned.step
 
     def selector_of(self, planned: PlannedRun) -> Selector | None:
@@ -83,15 +100,21 @@ class Catalog:
         is_listed = self.identity(planned) in map(self.identity, self.whole)
         return Selector(planned.fault, step=self.step_of(planned)) if is_listed else None
 
+    def record_of(self, planned: PlannedRun) -> Record | None:
+        """Return a run's point in the first clean run; None = it has no record there."""
+        point = replace(planned.point, before=False)
+        if found := self._records.get(point) or self.points.write_at(point):
+            return found
+        equal = occurrences(point, self.clean.records, self.scenario.owners)
+        fitting = [it for it in equal if point.as_of is None or allows_stale(it)]
+        return next(iter(fitting[point.occurrence - 1 :]), None)
+
     def _with_similar(self, choice: Choice) -> list[PlannedRun]:
         return choose_runs(self.scenario, self.clean, self._offered, choice)
 
-    def _record_of(self, planned: PlannedRun) -> Record | None:
-        point = replace(planned.point, before=False)
-        return self._records.get(point) or self.points.write_at(point)
-
     def _fits(self, selector: Selector, planned: PlannedRun) -> bool:
-        record = self._record_of(planned)
-        running = self.clean.step_at(record.time_ms) if record else None
+        record = self.record_of(planned)
+        is_at_record = planned.point.as_of is None
+        running = self.clean.step_at(record.time_ms) if record and is_at_record else None
         is_in_step = selector.step in (None, running, self.step_of(planned))
         return planned.fault == selector.fault and is_in_step and selector.fits_key(record)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from hashlib import sha256
@@ -12,15 +13,20 @@ from conclave.cluster.model.errors import BadRequest
 from conclave.cluster.model.point import Point
 from conclave.tools.drill.plan.step import Command
 from conclave.tools.explore.faults.fault import FaultName, Site
-from conclave.tools.explore.faults.table import FAULTS, faults_at, read_fault
+from conclave.tools.explore.faults.table import (
+    DEFAULT_FAULTS,
+    FAULTS,
+    faults_at,
+    read_faults,
+)
 from conclave.tools.explore.plan.order import most_promising_first
 from conclave.tools.explore.plan.planned_run import PlannedRun
 from conclave.tools.explore.plan.points import SeenPoint
 from conclave.tools.explore.plan.scenario import Scenario, is_action
 from conclave.tools.explore.plan.selector import Name, Selector, read_selection
+from conclave.tools.explore.plan.stale import stale_points
 from conclave.tools.explore.records import CHANGES, STEP
 from conclave.tools.explore.result import RunResult
-from conclave.tools.explore.server import Server
 from conclave.tools.explore.waits import PAUSE_TTL_MAX_S, PAUSE_TTL_S
 
 
@@ -29,7 +35,11 @@ class Choice:
     """Which runs the user wants."""
 
     faults: Collection[FaultName] = ()
-    """() = all."""
+    """Only these; () = all of `whole_faults`."""
+    usual: Collection[FaultName] = ()
+    """Those of `all`, or of the scenario's `faults`; () = the default ones."""
+    pauses_long: bool = False
+    """The user has named `pause` among `usual`."""
     only: Sequence[Name] = ()
     """Runs, and points with all their faults."""
     selectors: Sequence[Selector] = ()
@@ -47,27 +57,40 @@ class Choice:
         return [*self.faults, *filter(None, dict(self.only)), *(it.fault for it in self.selectors)]
 
     @property
+    def whole_faults(self) -> set[FaultName]:
+        """The faults of a whole search."""
+        return {*(self.usual or DEFAULT_FAULTS), *self.named_faults}
+
+    @property
     def pause_ttl_s(self) -> int:
         """The longest TTL that a pause waits for."""
-        return PAUSE_TTL_MAX_S if "pause" in self.named_faults else PAUSE_TTL_S
+        return PAUSE_TTL_MAX_S if self.pauses_long or "pause" in self.named_faults else PAUSE_TTL_S
 
     def allows(self, planned: PlannedRun) -> bool:
         """Whether a run has one of the faults, and is in the shard."""
-        return planned.fault in (self.faults or FAULTS) and _in_shard(planned, *self.shard)
+        faults = self.faults or self.whole_faults
+        return planned.fault in faults and _in_shard(planned, *self.shard)
 
-    def require_support(self, server: Server) -> None:
-        """Check that a server has the faults that the user has named.
+    def for_scenario(self, scenario: Scenario) -> Choice:
+        """Return the choice with the scenario's `faults`, and with none that its server lacks.
 
         Raises:
-            BadRequest: it lacks one.
+            BadRequest: the user has named such a fault.
         """
+        server, (named, is_all) = scenario.server, read_faults(scenario.drill.faults or ())
         supported = [name for name, fault in FAULTS.items() if fault.is_supported(server)]
-        for name in self.named_faults:
+        for name in (*self.named_faults, *named):
             if name not in supported:
                 raise BadRequest(
                     f"the fault '{name}' is not supported on {server.name}",
                     hint=f"choose from {', '.join(supported[:-1])} and {supported[-1]}",
                 )
+        usual = self.usual or (FAULTS if is_all else named) or DEFAULT_FAULTS
+        return dataclasses.replace(
+            self,
+            usual=[name for name in usual if name in supported],
+            pauses_long=self.pauses_long or "pause" in named,
+        )
 
 
 def read_choice(
@@ -79,8 +102,11 @@ def read_choice(
         BadRequest: a name cannot be read.
     """
     selections = list(map(read_selection, only))
+    named, is_all = read_faults(faults)
     return Choice(
-        faults=[read_fault(word.strip()) for each in faults for word in each.split(",")],
+        faults=() if is_all else named,
+        usual=list(FAULTS) if is_all else (),
+        pauses_long=is_all and "pause" in named,
         only=[each for each in selections if not isinstance(each, Selector)],
         selectors=[each for each in selections if isinstance(each, Selector)],
         shard=shard,
@@ -94,12 +120,13 @@ def choose_runs(
     sites = [
         *_step_sites(scenario, clean, choice.pause_ttl_s),
         *_request_sites(scenario, clean, points, choice.pause_ttl_s),
+        *(Site(point, scenario.server) for point in stale_points(scenario, clean, points)),
     ]
     found = {
         PlannedRun(name, site.point): site.record
         for site in sites
         for name in faults_at(site.point)
-        if FAULTS[name].is_planned(site)
+        if FAULTS[name].is_supported(scenario.server) and FAULTS[name].is_planned(site)
     }
     named = [
         planned
@@ -143,6 +170,8 @@ def _request_sites(
                 record,
                 holds_lease=any(ttl <= ttl_max_s for ttl in ttls),
                 is_running=number > 0 and not isinstance(scenario.drill.steps[number - 1], Command),
+                has_next_action=bool(scenario.next_action(number)),
+                updates_live_object=record.revision in clean.live_updates,
             )
 
 

@@ -4,6 +4,7 @@
     crash before bank put bank/a           after all that the service does before a write
     lost at op patch pods/a/b in step 2    at a write whose number varies between runs
     down at app-2 step 3                   during a step
+    stale at op list pods after step 3 as of step 1
 
 The point of a step names a replica.
 """
@@ -25,6 +26,7 @@ NAME: Final = re.compile(
     r"(?:(?P<fault>\S+) (?P<place>at|before) )?(?P<service>\S+) (?!at\b|before\b)(?P<verb>\S+)"
     r"(?: (?P<key>[^#\s]\S*))?(?: in step (?P<step>[0-9]{1,4}))?"
     r"(?: #(?P<number>[1-9][0-9]{0,8}))?"
+    r"(?: after step (?P<after>[0-9]{1,4}) as of step (?P<as_of>[0-9]{1,4}))?"
 )
 NUMBER: Final = re.compile("[1-9][0-9]{0,3}")
 
@@ -50,7 +52,7 @@ class PlannedRun(NamedTuple):
         # The occurrence of replicas counts the requests of all, so it is not that replica's own.
         if replica == point.service and point.occurrence > 1:
             noun = f"{_ordinal(point.occurrence)} {noun}"
-        if point.step is not None:
+        if point.step is not None and point.as_of is None:
             noun += f" in step {point.step}" if point.step else " at its start"
         words = {
             "service": replica,
@@ -88,6 +90,8 @@ def read_name(text: str) -> tuple[FaultName | None, Point]:
             f"{text!r} is not a valid run name: only a write has 'in step'",
             hint="conclave explore --list prints the names",
         )
+    if found["after"]:
+        point = _stale_point(text, point, int(found["after"]), int(found["as_of"]))
     fault = read_fault(found["fault"]) if found["fault"] else None
     if before and fault not in faults_at(point):
         raise BadRequest(
@@ -100,6 +104,15 @@ def read_name(text: str) -> tuple[FaultName | None, Point]:
             hint=f"choose from {', '.join(faults_at(point))}",
         )
     return fault, point
+
+
+def _stale_point(text: str, point: Point, after: int, as_of: int) -> Point:
+    if point != Point(point.service, "list", point.key) or as_of >= after:
+        raise BadRequest(
+            f"{text!r} is not a valid run name: only a list can be 'as of' an earlier step",
+            hint="conclave explore --list --faults stale prints the names",
+        )
+    return Point(point.service, point.verb, point.key, step=after, as_of=as_of)
 
 
 def _ordinal(number: int) -> str:

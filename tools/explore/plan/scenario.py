@@ -37,6 +37,7 @@ from conclave.tools.drill.plan.step import (
     Wait,
 )
 from conclave.tools.drill.plan.validate import validate_drill
+from conclave.tools.explore.faults.table import read_faults
 from conclave.tools.explore.plan.entry import checked_entries, read_entry
 from conclave.tools.explore.plan.parts import without_parts
 from conclave.tools.explore.plan.unused import UNUSED_CHECKS, unused_keys
@@ -141,6 +142,13 @@ class Scenario:
         to the one before."""
         return not any(map(is_wait, self.drill.steps[number : number + 1]))
 
+    def next_action(self, number: int) -> int:
+        """Return the next step that does not only wait, if it is an action; else 0."""
+        for later, step in enumerate(self.drill.steps[number:], number + 1):
+            if not is_wait(step):
+                return later if is_action(step) else 0
+        return 0
+
     @property
     def owners(self) -> dict[str, str]:
         """The service of each replica."""
@@ -202,6 +210,10 @@ def from_drill(drill: Drill, settings: Mapping[str, str]) -> Scenario:
         )
     for name, plan in drill.services.items():
         _check_service(name, plan)
+    try:
+        read_faults(drill.faults or ())
+    except BadRequest as error:
+        raise BadDrill(error.message, hint=error.hint, data={"key": "faults"}) from error
     cluster = drill.cluster or ONE_NODE
     validate_drill(drill, [f"n{number + 1}" for number in range(cluster.nodes)])
     selectors = service_selectors(drill.services)

@@ -32,7 +32,12 @@ def scenario_digest(scenario: Scenario) -> str:
     cluster = scenario.drill.cluster or ONE_NODE
     settings = {key: it for key, it in cluster.settings.items() if key not in ("engine", "etcd")}
     bare = scenario.with_keys(
-        name="", title="", jobs="", accept=(), cluster=replace(cluster, settings=settings)
+        name="",
+        title="",
+        jobs="",
+        faults=None,
+        accept=(),
+        cluster=replace(cluster, settings=settings),
     )
     return sha256(ascii(_written(bare.drill)).encode()).hexdigest()[:DIGITS]
 

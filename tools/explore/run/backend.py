@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import replace
 from itertools import count
-from typing import ClassVar, Final, NamedTuple
+from typing import ClassVar, Final, NamedTuple, Protocol
 
 from msgspec import structs
 
@@ -56,6 +56,12 @@ class StateCheck:
     def before_idle(self, step: int) -> None:
         """The run is about to idle after this step."""
 
+    def keep_objects(self, step: int) -> None:
+        """Wait for the state after a step. Until `after_step`, the services must delete nothing."""
+
+    def join_next_step(self) -> None:
+        """The next `after_step` follows two steps."""
+
     def after_step(self, step: int) -> None:
         """A step has ended."""
 
@@ -65,6 +71,15 @@ class StateCheck:
 
     def close(self) -> None:
         """The run has ended."""
+
+
+class Finalizer(Protocol):
+    """Another client's finalizer. `backend.kube.finalizer` describes each method."""
+
+    def add(self) -> str: ...
+    def removed_by(self, records: Sequence[Record]) -> Record | None: ...
+    def remove(self) -> None: ...
+    def close(self) -> None: ...
 
 
 class Backend(ABC):
@@ -150,6 +165,10 @@ class Backend(ABC):
         """End the leadership of a dead replica, if the server does not. Returns the seconds for
         which it remains."""
         return 0.0
+
+    def other_finalizer(self, client: ClusterClient, path: str) -> Finalizer:
+        """Return a finalizer for the object at a path, on a server that supports `conflict`."""
+        raise NotImplementedError
 
     # What the clean runs have shown.
 

@@ -45,7 +45,8 @@ class TimeLimits:
         self._recovery_s = None if scenario.server.has_controllers else scenario.recovery_s
         self.injected, self.over, self.ended = Event(), Event(), ended
         """The fault has begun; the fault is over; the run has ended."""
-        self._over_s = 0.0
+        self.over_s = 0.0
+        """When the fault last had an effect; 0 = it is not over."""
 
     @property
     def usual_s(self) -> float:
@@ -61,12 +62,12 @@ class TimeLimits:
 
     def end_fault(self) -> None:
         """Let the limits count from now."""
-        self._over_s = time.monotonic()
+        self.over_s = time.monotonic()
         self.over.set()
 
     def waited_s(self, since_s: float) -> float:
         """Return the time that counts for a wait which began at `since_s`."""
-        return 0.0 if self.is_active else time.monotonic() - max(since_s, self._over_s)
+        return 0.0 if self.is_active else time.monotonic() - max(since_s, self.over_s)
 
     def exceeds(self, waited_s: float, limit_s: float) -> bool:
         """Whether a wait has exceeded its limit."""

@@ -29,10 +29,11 @@ from conclave.tools.explore.run.backend import Backend, RunParts, StateCheck
 from conclave.tools.explore.run.control import RunControl
 from conclave.tools.explore.run.cpu import CpuUse
 from conclave.tools.explore.run.held import held_by_services
-from conclave.tools.explore.run.injector import FaultInjector
+from conclave.tools.explore.run.inject.choose import injector_for
 from conclave.tools.explore.run.leaders import Leaders
 from conclave.tools.explore.run.leases import Leases
 from conclave.tools.explore.run.limits import TimeLimits, longest_ttl_s
+from conclave.tools.explore.run.panics import panics_of
 from conclave.tools.explore.run.services import Services
 from conclave.tools.explore.run.starts import Starts
 from conclave.tools.explore.run.steps import Steps
@@ -93,10 +94,10 @@ class Run:
         self._leaders = Leaders(scenario, client, limits)
         program = next(iter(scenario.owners)) if scenario.titles else ""  # it has no file
         self._attempts = Attempts(client, self._services, backend.variables, program)
-        self._fault = spec.planned and FaultInjector(
-            spec.planned,
-            spec.match,
-            clean,
+        self._fault = spec.planned and injector_for(
+            spec.planned.fault, is_reference=spec.is_reference
+        )(
+            spec,
             client,
             self._services,
             self._starts,
@@ -200,6 +201,8 @@ class Run:
             result.steps.append(
                 StepBegin(time.time() * 1e3, self._services.running(), is_wait(step))
             )
+            if fault and fault.spans_steps and is_wait(step):
+                continue
             if fault:
                 fault.arm(number)
                 fault.before_step(number)
@@ -280,6 +283,10 @@ class Run:
     def _end_step(self, number: int) -> None:
         """Idle if this run has to, and check the server's state."""
         self._starts.wait()
+        if self._fault:
+            self._fault.after_step(number, self._state)
+            if self._fault.spans_steps:
+                return
         if number == self._spec.idle[0]:
             self._state.before_idle(number)
             self._limits.sleep(self._spec.idle[1])
@@ -308,6 +315,7 @@ class Run:
         result, owners = self._result, self._scenario.owners
         result.records, result.other_records = self._trace.records(), settled(self._trace.others)
         result.starts, result.exits = self._services.starts(), self._services.exits()
+        result.panics = list(panics_of(self._scenario, self._spec, result, self._services))
         events = dropwhile(lambda it: it["type"] != "service.starting", self._client.events())
         result.marks = marks_of(events, owners)
         result.marks += (

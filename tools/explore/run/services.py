@@ -16,7 +16,7 @@ from typing import Final, NamedTuple, NoReturn, cast
 from msgspec.structs import replace
 
 from conclave.cluster.client.client import ClusterClient
-from conclave.cluster.host.log_file import failure_lines
+from conclave.cluster.host.log_file import failure_lines, lines_before
 from conclave.cluster.management.params import MILLISECONDS_MAX
 from conclave.cluster.model.document import Event, Exit, ServiceDocument, exit_reason, service_rows
 from conclave.cluster.model.errors import WaitTimeout
@@ -169,17 +169,25 @@ class Services:
     def exits(self) -> list[OwnExit]:
         """Return the exits that neither the fault nor a step has ordered."""
         return [
-            OwnExit(time_ms_of(each), each["node"], exit_reason(cast(Exit, each)))
+            OwnExit(
+                time_ms_of(each),
+                each["node"],
+                exit_reason(cast(Exit, each)),
+                tuple(lines_before(self._log_path(each["node"]), each["log_offset"], LOG_LINES)),
+            )
             for each in self._deaths()
         ]
 
     def log_of(self, replica: str) -> list[str]:
         """Return the end of a replica's log, with its panics and exceptions."""
-        return failure_lines(Path(self._client.logs([replica])[replica]), LOG_LINES)
+        return failure_lines(self._log_path(replica), LOG_LINES)
 
     def stop_all(self) -> None:
         """Stop the services. They get a moment to remove what they have outside of `TMPDIR`."""
         self._client.stop(list(self._owners), timeout_ms=self._stop_ms)
+
+    def _log_path(self, replica: str) -> Path:
+        return Path(self._client.logs([replica])[replica])
 
     def _events(self) -> list[Event]:
         return [each for each in self._client.events() if each.get("node") in self._owners]

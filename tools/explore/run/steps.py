@@ -27,7 +27,7 @@ from conclave.tools.explore.plan.scenario import (
 )
 from conclave.tools.explore.result import Failed, FailedRetry, Retry, RunResult, SymptomKind
 from conclave.tools.explore.run.attempt import Attempts, text_of
-from conclave.tools.explore.run.injector import FaultInjector
+from conclave.tools.explore.run.inject.injector import FaultInjector
 from conclave.tools.explore.run.limits import TimeLimits
 from conclave.tools.explore.run.retries import failed_retry, require_later_check
 from conclave.tools.explore.run.services import Services
@@ -92,6 +92,8 @@ class Steps:
     def await_recovery(self, *, of_any_fault: bool) -> None:
         """Wait for the end of a fault that blocks the next step, and for the services."""
         if self._fault and self._limits.injected.is_set():
+            if self._fault.spans_steps and not of_any_fault:
+                return
             if of_any_fault or self._fault.blocks:
                 self._fault.await_end()
             self.timed(self._services.await_ready)

@@ -27,6 +27,17 @@ def partial_text(report: SearchReport) -> str:
     return "; ".join([f"partial search, {done} of {whole} runs", *lists])
 
 
+def untried_lines(report: SearchReport) -> Iterator[str]:
+    """Yield a line with the faults that even a whole search would not try, if there are any."""
+    counts = report.untried_faults
+    parts = {
+        "select them with --faults all": [name for name, runs in counts.items() if runs],
+        "no point in this scenario": [name for name, runs in counts.items() if not runs],
+    }
+    if lists := [f"{', '.join(names)} ({reason})" for reason, names in parts.items() if names]:
+        yield f"faults not tried: {'; '.join(lists)}"
+
+
 def uncovered_lines(cells: Sequence[CoveredRuns]) -> list[str]:
     """Return a line for each step that lacks runs."""
     faults = defaultdict[int, list[str]](list)

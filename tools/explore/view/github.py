@@ -14,6 +14,7 @@ from conclave.tools.explore.view.text import (
     count_line,
     finding_lines,
     obsolete_texts,
+    panic_lines,
     summary_lines,
 )
 from conclave.tools.terminal.view.table import printable
@@ -36,6 +37,8 @@ def annotation_lines(report: SearchReport, file: str) -> Iterator[str]:
         yield command("error", finding.title, finding_lines(finding))
     if report.outcome == "inconclusive":
         yield command("error", "The search is inconclusive", [report.reason, *report.detail])
+    if panics := list(panic_lines(report)):
+        yield command("warning", "A controller panics or exits after a fault", panics)
     for text in obsolete_texts(report):
         yield command("warning", "An accepted finding is obsolete", [text])
     if partial := partial_text(report):

@@ -25,6 +25,7 @@ from conclave.tools.explore.view.extent import (
     origin_text,
     partial_text,
     uncovered_lines,
+    untried_lines,
 )
 from conclave.tools.explore.view.text import (
     REGRESSION,
@@ -33,6 +34,7 @@ from conclave.tools.explore.view.text import (
     evidence,
     mask_lines,
     obsolete_texts,
+    panic_lines,
 )
 from conclave.tools.explore.view.traces import traces_html
 from conclave.tools.settings.quantity import format_measured
@@ -64,8 +66,10 @@ def html_page(report: SearchReport) -> str:
     parts = [
         ("cause", "Cause", failure),
         *((_anchor(it.number), f"Finding {it.number}", _finding(it)) for it in report.findings),
+        ("panics", "Panics and exits", [_lines(panic_lines(report))]),
         ("accept", "Accepted findings", [_pasted(accept_lines(report))]),
         ("uncovered", "Not covered", [_lines(uncovered_lines(report.covered))]),
+        ("untried", "Other faults", [_lines(untried_lines(report))]),
         ("masks", "Learned masks", [_lines(mask_lines(report))]),
         ("points", "Points", [_lines(coverage_lines(report))]),
         ("runs", "Runs", [_runs(report.runs)]),
@@ -135,6 +139,7 @@ def _finding(finding: Finding) -> list[Html]:
         element("h3", clipped(printable(finding.title)), class_="finding"),
         element("p", "The fault: ", element("code", clipped(printable(fault)))),
         _lines(finding.detail),
+        note(finding.cause),
         element("p", evidence(finding), " To reproduce:"),
         _pasted([finding.command]),
         *(

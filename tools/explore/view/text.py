@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from typing import Final
 
 from conclave.cluster.host.stack_trace import GAP, log_excerpt
 from conclave.tools.drill.plan.drill import AcceptEntry
 from conclave.tools.explore.finding import EXITS, STARTS
+from conclave.tools.explore.records import without_numbers
 from conclave.tools.explore.report import ExcerptLine, Finding, RunOutcome, SearchReport
+from conclave.tools.explore.result import Panic
 from conclave.tools.explore.view.entries import entry_lines
-from conclave.tools.explore.view.extent import origin_lines, partial_text
+from conclave.tools.explore.view.extent import origin_lines, partial_text, untried_lines
 from conclave.tools.terminal.view.colour import PLAIN, Paint
 from conclave.tools.terminal.view.table import columns, printable
 
@@ -66,6 +69,7 @@ def finding_lines(finding: Finding, paint: Paint = PLAIN) -> list[str]:
         *_excerpt_lines(finding.excerpt, paint),
         *(f"  {printable(line)}" for line in detail),
         *(paint(f"  {printable(replica)} | {printable(line)}", "dim") for line in log),
+        *([f"  {finding.cause}"] if finding.number and finding.cause else ()),
         f"  {evidence(finding)}",
         f"  {printable(finding.command)}",
         *(
@@ -93,6 +97,7 @@ def summary_lines(report: SearchReport, paint: Paint = PLAIN) -> list[str]:
             more = counted(len(finding.also), "more run")
             lines.append(f"The symptom of '{printable(finding.run)}' also occurred in {more}:")
             lines += _some(finding.also)
+    lines += panic_lines(report, paint)
     lines += accept_lines(report, paint)
     for outcome, word in WORDS.items():
         rows = [row for row in report.runs if row.outcome == outcome and row.note]
@@ -111,7 +116,24 @@ def summary_lines(report: SearchReport, paint: Paint = PLAIN) -> list[str]:
     if report.jobs_saving_ms >= SAVING_MIN_MS:
         saving, whole = (f"{it / 1e3:.0f} s" for it in (report.jobs_saving_ms, report.duration_ms))
         lines.append(f"note: --jobs auto would save about {saving} of these {whole}")
-    return [*lines, count_line(report)]
+    return [*lines, *untried_lines(report), count_line(report)]
+
+
+def panic_lines(report: SearchReport, paint: Paint = PLAIN) -> Iterator[str]:
+    """Yield each different panic or exit of a controller, with its last log lines."""
+    groups = defaultdict[object, list[tuple[str, Panic]]](list)
+    for row in report.runs:
+        for each in row.panics:
+            cause = log_excerpt(each.log, 0) or each.log[-1:]
+            groups[each.text, without_numbers(" ".join(cause))].append((row.name, each))
+    for rows in list(groups.values())[:LISTED_MAX]:
+        name, panic = rows[0]
+        text = f"{panic.replica} {panic.text} in {counted(len(rows), 'run')}, such as '{name}'"
+        yield f"{paint('PANIC', 'bold', 'red')}  {printable(text)}"
+        for line in log_excerpt(panic.log, LOG_LINES):
+            yield printable(f"  {panic.replica} | {line.expandtabs(TAB)}")
+    if len(groups) > LISTED_MAX:
+        yield f"  the JSON report has {len(groups) - LISTED_MAX} more"
 
 
 def accept_lines(report: SearchReport, paint: Paint = PLAIN) -> Iterator[str]:

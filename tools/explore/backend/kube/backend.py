@@ -16,12 +16,13 @@ from conclave.tools.drill.run.kubernetes import require_programs
 from conclave.tools.explore.backend.kube.comparison import CleanRuns, Comparison
 from conclave.tools.explore.backend.kube.control_plane import ControlPlane, new_kube
 from conclave.tools.explore.backend.kube.elections import leases_of, release
+from conclave.tools.explore.backend.kube.finalizer import OtherFinalizer
 from conclave.tools.explore.objects.compare import ABSENT
 from conclave.tools.explore.objects.expected import Expected, Mask, OwnValues
 from conclave.tools.explore.plan.scenario import Function, Scenario
 from conclave.tools.explore.records import is_routine
 from conclave.tools.explore.result import Mismatch, RunResult
-from conclave.tools.explore.run.backend import Backend, RunParts, StateCheck
+from conclave.tools.explore.run.backend import Backend, Finalizer, RunParts, StateCheck
 from conclave.tools.explore.run.limits import TimeLimits
 from conclave.tools.explore.run.trace import RunTrace
 from conclave.tools.explore.run.workspace import Workspace
@@ -134,6 +135,9 @@ class KubeBackend(Backend):
         self, client: ClusterClient, trace: RunTrace, replica: str, limits: TimeLimits
     ) -> float:
         return release(client, leases_of(replica, trace.records()), limits)
+
+    def other_finalizer(self, client: ClusterClient, path: str) -> Finalizer:
+        return OtherFinalizer(client, self._plane.kube.kubeconfig, path)
 
     @property
     def masks(self) -> Sequence[Mask]:

@@ -17,7 +17,11 @@ from typing import Any, Final
 
 from conclave.tools.api.kube import KubeControlPlane
 from conclave.tools.explore.backend.kube.activity import Activity, Watch, Watches
-from conclave.tools.explore.backend.kube.step_writes import written_by_step
+from conclave.tools.explore.backend.kube.step_writes import (
+    deleted_by_services,
+    live_updates,
+    written_by_step,
+)
 from conclave.tools.explore.backend.kube.store import Store
 from conclave.tools.explore.backend.kube.wait import Wait
 from conclave.tools.explore.objects.compare import Difference
@@ -93,8 +97,12 @@ class Comparison(StateCheck):
         self._result = run.result
         self._compared = -1
         """The last step after which the objects were accepted, if the run went on."""
-        self._is_after_fault = False
-        """A comparison has begun after the fault's end."""
+        self._seen_over_s = 0.0
+        """`TimeLimits.over_s` at the beginning of the last comparison."""
+        self._is_joined = False
+        """The next comparison follows two steps, whose history no clean run has."""
+        self._kept: tuple[float, Snapshot] | None = None
+        """The time and the objects of `keep_objects`."""
         self._definitions = _definitions_in(store.snapshot())
 
     def before_idle(self, step: int) -> None:
@@ -102,6 +110,15 @@ class Comparison(StateCheck):
         if self._spec.resync:
             self._learn(step)
             self._store.resync()
+        elif self._spec.keeps:
+            self.keep_objects(step)
+
+    def keep_objects(self, step: int) -> None:
+        snapshot = self._check(step) if self._spec.planned else self._await_rest(step).snapshot
+        self._kept = time.time() * 1e3, snapshot
+
+    def join_next_step(self) -> None:
+        self._is_joined = True
 
     def after_step(self, step: int) -> None:
         """Compare the objects. A clean run learns them."""
@@ -109,6 +126,8 @@ class Comparison(StateCheck):
             return
         without_fault = self._learn if self._spec.objects == "learn" else self._check_job
         accepted = (self._check if self._spec.planned else without_fault)(step)
+        self._require_kept()
+        self._kept, self._is_joined = None, False
         if step < len(self._scenario.drill.steps):
             self._compared = step
             self._store.begin_step(accepted)
@@ -116,7 +135,7 @@ class Comparison(StateCheck):
 
     def at_end(self) -> None:
         """Check again after a late fault, and compare how often the objects were created."""
-        if self._spec.planned and not self._is_after_fault:
+        if self._spec.planned and self._seen_over_s != self._limits.over_s:
             self._check(len(self._scenario.drill.steps))
         expected, snapshot = self._clean.objects, self._store.snapshot()
         with self._clean.lock:
@@ -138,6 +157,7 @@ class Comparison(StateCheck):
         clean.watches[step] = clean.watches.get(step, wait.activity.watches) & wait.activity.watches
         clean.took_s[step] = max(clean.took_s.get(step, 0.0), wait.active_s - began_s)
         clean.written.setdefault(step, []).append(self._written())
+        self._result.live_updates |= live_updates(self._store.writes())
         return wait.snapshot
 
     def _check_job(self, step: int) -> Snapshot:
@@ -187,6 +207,9 @@ class Comparison(StateCheck):
         """
         while (accepted := self._check_once(step)) is None:
             self._await_recovery()
+            self._require_kept()
+        if self._is_joined:
+            return accepted
         with self._clean.lock:
             found = self._clean.objects.harmless_deviations(step, accepted)
         self._result.deviations += [it for it in found if it not in self._result.deviations]
@@ -196,8 +219,8 @@ class Comparison(StateCheck):
         """Return None if the fault was injected meanwhile, or a process is starting."""
         limits, clean, began_s = self._limits, self._clean, time.monotonic()
         is_over = limits.over.is_set()
-        is_first = is_over and not self._is_after_fault
-        self._is_after_fault = is_over
+        is_first = is_over and self._seen_over_s != limits.over_s
+        self._seen_over_s = limits.over_s if is_over else 0.0
         limit_s = (self._scenario.recovery_s or limits.usual_s) if is_over else 2 * CLEAN_S
         wait = Wait(self._store, self._new_activity(), partial(self._differences, step))
         is_late = partial(self._starts.is_late, began_s)
@@ -217,12 +240,27 @@ class Comparison(StateCheck):
                 wait.disturb()
             elif self._is_at_rest(wait, FAULT_QUIET_S) if is_first else wait.is_quiet(QUIET_S):
                 if is_over and self._starts.is_starting():
-                    self._is_after_fault = False
+                    self._seen_over_s = 0.0
                     return None
                 recovery_s = wait.disturbed_s - began_s if is_over else 0.0
                 self._result.recovery_s = max(self._result.recovery_s, recovery_s)
                 return wait.snapshot if is_over or not limits.injected.is_set() else None
         return None
+
+    def _require_kept(self) -> None:
+        if self._kept is None:
+            return
+        since_ms, kept = self._kept
+        uids = {each.uid for each in kept.present if each.is_compared}
+        records = [each for each in self._trace.records() if each.time_ms > since_ms]
+        found = dict[str, str]()
+        for stored, record in deleted_by_services(self._store.writes(), records):
+            with self._clean.lock:
+                if stored.uid in uids and (title := self._clean.objects.kept_title(kept, stored)):
+                    found[title] = f"{self._scenario.owners[record.service]} deletes {title}"
+        if texts := sorted(found.values()):
+            lines = first_few([f"{it}, which the clean runs keep" for it in texts], DETAIL_LINES)
+            raise Failed("deletes", texts[0], *lines, facts="; ".join(sorted(found)))
 
     def _require_usual_writes(self, step: int) -> None:
         """The retry of `kubectl create a && kubectl create b` never reaches `b`, and that of helm
@@ -262,6 +300,7 @@ class Comparison(StateCheck):
             if not self._clean.objects.knows(step):
                 return None
             found = self._clean.objects.differences(step, snapshot, self._own)
+            found = [it for it in found if not (self._is_joined and it.is_of_history)]
             self._masked = self._clean.count_masked(step, found)
             return found
 

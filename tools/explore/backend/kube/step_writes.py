@@ -1,4 +1,4 @@
-"""Finds the objects that a step has written itself. Pure.
+"""Tells which client has made the writes in etcd. Pure.
 
 Steps are not traced. A write is the step's if neither a service nor Kubernetes has made it.
 """
@@ -6,12 +6,13 @@ Steps are not traced. A write is the step's if neither a service nor Kubernetes 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 from conclave.cluster.model.trace import KUBERNETES_WRITES, Record
 from conclave.tools.explore.objects.fields import Fields, stored_fields
 from conclave.tools.explore.objects.stored import Stored
+from conclave.tools.explore.records import is_change
 
 
 class Write(NamedTuple):
@@ -35,11 +36,34 @@ def written_by_step(writes: Iterable[Write], records: Sequence[Record]) -> Count
         if stored is None or not stored.is_compared or _fields(before) == _fields(after):
             continue
         has_owner = any(it.startswith("metadata.ownerReferences") for it in _fields(stored))
-        is_finalized = "metadata.deletionTimestamp" in _fields(before)
         by_service = revision in revisions or any(_is_key_of(each, stored) for each in keys)
-        if not (by_service or has_owner or is_finalized):
+        if not (by_service or has_owner or _is_terminating(before)):
             found[stored.uid] = stored.kind.kind
     return Counter(found.values())
+
+
+def deleted_by_services(
+    writes: Iterable[Write], records: Sequence[Record]
+) -> Iterator[tuple[Stored, Record]]:
+    """Yield each object whose deletion a request has begun, with that request."""
+    sent = [each for each in records if each.verb.startswith("delete") and is_change(each)]
+    for _, before, after in writes:
+        if before and not _is_terminating(before) and (after is None or _is_terminating(after)):
+            for each in sent:
+                key = each.key if each.verb == "delete" else f"{each.key}/{before.name}"
+                if key.endswith(f"{before.namespace}/{before.name}") and _is_key_of(key, before):
+                    yield before, each
+
+
+def live_updates(writes: Iterable[Write]) -> set[int]:
+    """Return the revisions at which an object that is not being deleted has changed."""
+    return {
+        it.revision for it in writes if it.before and it.after and not _is_terminating(it.after)
+    }
+
+
+def _is_terminating(stored: Stored | None) -> bool:
+    return "metadata.deletionTimestamp" in _fields(stored)
 
 
 def _is_key_of(key: str, stored: Stored) -> bool:

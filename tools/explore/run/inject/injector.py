@@ -6,26 +6,30 @@ The fault (`faults/`) decides what happens. This module waits for its point, and
 from __future__ import annotations
 
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from itertools import takewhile
+from math import inf
 from threading import Event, Lock, Thread
 
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.client.contents import advance
 from conclave.cluster.model.digest import whole_hash
+from conclave.cluster.model.document import Event as ClusterEvent
 from conclave.cluster.model.errors import ClusterError
+from conclave.cluster.model.trace import Record
 from conclave.tools.explore.faults.table import FAULTS
-from conclave.tools.explore.plan.planned_run import PlannedRun, is_heartbeat
+from conclave.tools.explore.plan.planned_run import is_heartbeat
 from conclave.tools.explore.plan.points import occurrences
 from conclave.tools.explore.plan.writes import CONTENTS_MAX, WriteMatch
 from conclave.tools.explore.records import is_change
 from conclave.tools.explore.result import Failed, Injection, RunResult
-from conclave.tools.explore.run.backend import Backend
+from conclave.tools.explore.run.backend import Backend, StateCheck
 from conclave.tools.explore.run.leases import Lease, Leases
 from conclave.tools.explore.run.limits import TimeLimits
 from conclave.tools.explore.run.services import Services
 from conclave.tools.explore.run.starts import Starts
 from conclave.tools.explore.run.trace import RunTrace
+from conclave.tools.explore.spec import RunSpec
 from conclave.tools.explore.waits import (
     FAULT_S,
     PAUSABLE_MS,
@@ -39,17 +43,14 @@ from conclave.tools.explore.waits import (
 
 
 class FaultInjector:
-    """The fault of one run.
+    """The fault of one run. Its `spec` has a planned run and a clean one."""
 
-    Args:
-        clean: a clean run, which tells the TTLs and how long the steps take.
-    """
+    spans_steps = False
+    """The run goes on to its next action, without any wait or check."""
 
     def __init__(
         self,
-        planned: PlannedRun,
-        match: WriteMatch | None,
-        clean: RunResult,
+        spec: RunSpec,
         client: ClusterClient,
         services: Services,
         starts: Starts,
@@ -58,6 +59,10 @@ class FaultInjector:
         backend: Backend,
         trace: RunTrace,
     ) -> None:
+        planned, match, clean = spec.planned, spec.match, spec.clean
+        assert planned is not None
+        assert clean is not None
+        self._record = spec.record
         self._backend = backend
         self._trace = trace
         self._fault = FAULTS[planned.fault]
@@ -74,7 +79,11 @@ class FaultInjector:
         self._attempted = Event()
         self._armed = True
         self._lock = Lock()
-        self._error = ""
+        self._failure: Failed | None = None
+        self._prepare()
+
+    def _prepare(self) -> None:
+        """Create the state of a subclass."""
 
     def arm(self, step: int) -> None:
         """Set the trap for a request or an event, if its count begins with this step."""
@@ -116,18 +125,21 @@ class FaultInjector:
             recover = self._fault.inject(self, replica)
             self._spawn(lambda: self._after_attempt(recover))
 
+    def after_step(self, number: int, state: StateCheck) -> None:
+        """A step has ended, and its result is not checked yet; 0 = the start of the services."""
+
     def await_end(self) -> None:
         """Wait until a fault that was injected is over. Each of its waits has a limit. A fault at a
         step ends now.
 
         Raises:
-            Failed: it could not be injected.
+            Failed: it could not be injected, or has shown a symptom itself.
         """
         if self._limits.injected.is_set():
             self._attempted.set()
             self._limits.over.wait()
-        if self._error:
-            raise Failed("unknown", "the fault could not be injected", self._error)
+        if self._failure:
+            raise self._failure
 
     def _written(self) -> list[str]:
         """The contents that the point's keys have had in this run."""
@@ -140,8 +152,11 @@ class FaultInjector:
         def run() -> None:
             try:
                 work()
+            except Failed as failure:
+                self._failure = failure
             except Exception as error:  # `await_end` reports it
-                self._error = error.message if isinstance(error, ClusterError) else repr(error)
+                text = error.message if isinstance(error, ClusterError) else repr(error)
+                self._failure = Failed("unknown", "the fault could not be injected", text)
             finally:
                 if self.injection is not None:
                     self.injection.lasted_s = time.time() - self.injection.time_ms / 1e3
@@ -161,14 +176,58 @@ class FaultInjector:
         ended = self._limits.ended
         events = takewhile(lambda _: not ended.is_set(), self._client.events(follow=True))
         held = next((each for each in events if each["type"] == "trap.held"), None)
-        if held is None:
-            return
+        if held is not None:
+            self._inject_at(held)
+
+    def _inject_at(self, held: ClusterEvent) -> None:
         replica = held["node"]
         possible = self._fault.can_begin(self, replica)
         if possible and self._begin(replica, held["time_ms"], held["key"]):
-            self._fault.inject(self, replica)()
+            self._finish(self._fault.inject(self, replica), held)
         else:
             self._client.release_trap()
+
+    def _finish(self, recover: Callable[[], object], held: ClusterEvent) -> None:
+        """End a fault that has begun at a held call."""
+        recover()
+
+    def _miss(self, reason: str) -> None:
+        """Note that the run has not tested its fault."""
+        if self.injection is not None:
+            self.injection.missed = reason
+
+    def _await(self, holds: Callable[[], object], most_s: float) -> bool:
+        """Wait for a condition, and return whether it holds."""
+        end_s = time.monotonic() + most_s
+        while not holds():
+            if time.monotonic() > end_s:
+                return False
+            self._limits.sleep(POLL_S)
+        return True
+
+    def _changes_since_fault(self) -> int:
+        """Count the service's changes of the point's keys, with the held request."""
+        since_ms = self.injection.time_ms if self.injection else inf
+        return sum(it.ended_ms > since_ms for it in self._changes_in(self._trace.records()))
+
+    def _changes_in(self, records: Iterable[Record]) -> list[Record]:
+        point, owners = self._planned.point, self._backend.scenario.owners
+        own = (it for it in records if is_change(it) and owners[it.service] == point.service)
+        return [each for each in own if point.fits(point.verb, each.key)]
+
+    def _kill_service(self) -> Callable[[], object] | None:
+        """Begin the fault by killing all replicas of the point's service. Returns the function that
+        brings them back; None = none is running."""
+        point, owners = self._planned.point, self._backend.scenario.owners
+        replicas = sorted(it for it in self._services.running() if owners[it] == point.service)
+        if not (replicas and self._begin(replicas[0], time.time() * 1e3, point.key)):
+            return None
+        try:
+            recoveries = list(map(self.kill, replicas))
+        except ClusterError:
+            self._limits.end_fault()
+            raise
+        return lambda: [recover() for recover in recoveries]
 
     def _after_attempt(self, recover: Callable[[], object]) -> None:
         self._attempted.wait(self._clean.step_seconds(self._planned.step) + STEP_GRACE_S)
@@ -218,12 +277,8 @@ class FaultInjector:
 
     def await_lease(self, replica: str) -> bool:
         """Return whether a replica can be paused past a lease."""
-        end_s = time.monotonic() + PAUSABLE_MS / 1e3
-        while not self._outlasted(replica):
-            if time.monotonic() > end_s:
-                return False
-            self._limits.sleep(POLL_S)
-        return self._services.reaches(replica, "running", PAUSABLE_MS)
+        has_lease = self._await(lambda: self._outlasted(replica), PAUSABLE_MS / 1e3)
+        return has_lease and self._services.reaches(replica, "running", PAUSABLE_MS)
 
     def _outlasted(self, replica: str) -> list[Lease]:
         """The leases for which a pause waits: the short ones, if there are any."""

@@ -1,0 +1,39 @@
+"""Ends the stream of a watch, and keeps its history. The stream stalls first, so that there is a
+backlog.
+"""
+
+from __future__ import annotations
+
+from conclave.cluster.model.point import Point, TrapFault
+from conclave.cluster.model.trace import EVENT, WATCH
+from conclave.tools.explore.faults.fault import Actions, Fault, Recover, Wording
+from conclave.tools.explore.server import Server
+
+
+class Cut(Fault):
+    """The fault `cut`."""
+
+    name = "cut"
+    cause = (
+        "A watch ends whenever a server or a load balancer restarts; the usual fix is to resume"
+        " after the revision of the last event that was handled."
+    )
+    is_default = False
+    drops_event = True
+
+    def fits(self, point: Point) -> bool:
+        return point.verb in (WATCH, EVENT) and not point.before
+
+    def trap(self, point: Point) -> TrapFault | None:
+        return "cut"
+
+    def inject(self, run: Actions, replica: str) -> Recover:
+        run.let_last()
+        return run.release
+
+    def wording(self, point: Point, server: Server) -> Wording:
+        if point.verb == WATCH:
+            return Wording("{owned} ends as soon as it is created", "created, then disconnected")
+        return Wording(
+            "a watch of {service} ends before {the}", "disconnected before the event arrived"
+        )

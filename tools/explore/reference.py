@@ -1,0 +1,30 @@
+"""Tells the result of a race from that of two steps that a controller sees at once. Pure.
+
+A controller need not see each state. One that records the first size of an object is correct,
+although a race changes its result. So a race has a second baseline, its *reference run*, in which
+the controller is down during both steps.
+"""
+
+from __future__ import annotations
+
+from conclave.tools.explore.result import RunResult
+from conclave.tools.explore.spec import RunSpec
+
+
+def reference_place(spec: RunSpec) -> tuple[str, int] | None:
+    """Return what the races with the same reference run share; None = the run is not a race."""
+    if spec.planned and spec.planned.fault == "race" and spec.clean and spec.record:
+        return spec.planned.point.service, spec.clean.action_at(spec.record.time_ms)
+    return None
+
+
+def explains(reference: RunResult, run: RunResult) -> bool:
+    """Whether each object of a failed run is as in the clean runs or as in its reference run, or
+    both runs fail the same step in the same way."""
+    if not (reference.injection and reference.symptom and run.symptom):
+        return False
+    if not (reference.mismatch and run.mismatch):
+        return run.symptom.kind == "fails" and run.symptom.identity == reference.symptom.identity
+    objects = {each.object for each in run.mismatch.differences}
+    usual = {each for each in reference.mismatch.differences if each.object in objects}
+    return run.mismatch.step == reference.mismatch.step and usual == {*run.mismatch.differences}

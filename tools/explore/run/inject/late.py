@@ -1,0 +1,85 @@
+"""Decides when the server gets a write that has timed out.
+
+The fault is over with the timeout, so that the program and the steps go on. The write arrives in
+the step in which the service next changes its key, after all those changes. Without any, it arrives
+after its own retry. It never waits longer than the server would.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from itertools import takewhile
+from threading import Lock, Thread
+
+from conclave.cluster.model.document import Event as ClusterEvent
+from conclave.cluster.model.errors import ClusterError
+from conclave.cluster.model.trace import Record
+from conclave.tools.explore.result import RunResult
+from conclave.tools.explore.run.backend import StateCheck
+from conclave.tools.explore.run.inject.injector import FaultInjector
+from conclave.tools.explore.waits import RETRY_S
+
+
+class LateInjector(FaultInjector):
+    """The fault `late`."""
+
+    def _prepare(self) -> None:
+        self._sending = Lock()
+        self._is_sent = False
+        self._overtaking = self._overtaking_writes(self._record) if self._record else []
+
+    def after_step(self, number: int, state: StateCheck) -> None:
+        """Send the write, if this step causes the ones that overtake it."""
+        last_ms = self._overtaking[-1].time_ms if self._overtaking else 0.0
+        step, began_s = self._clean.action_at(last_ms), time.monotonic()
+        if number < step or self._is_sent:
+            return
+        if number == step:
+            self._await(self._is_overtaken, self._clean.seconds_into_action(last_ms) + RETRY_S)
+        if self.injection is not None:
+            self.await_end()
+            self._trace.settle()
+            self._send()
+            self._trace.settle()
+            self.injection.lasted_s += time.monotonic() - began_s
+
+    def verify(self, run: RunResult) -> None:
+        """The write must not reach the next run."""
+        with self._sending:
+            if not self._is_sent:
+                self._miss("the run ended before the write was applied")
+            self._is_sent = True
+        super().verify(run)
+
+    def _overtaking_writes(self, point: Record) -> list[Record]:
+        """Return the clean run's write, which stands for its retry, and the later ones."""
+        clean, server = self._clean, self._backend.scenario.server
+        end_ms = min(clean.ended_ms, point.time_ms + 1e3 * server.late_write_s)
+        later = [
+            it for it in self._changes_in(clean.records) if point.time_ms < it.time_ms < end_ms
+        ]
+        if server.has_controllers:  # no precondition keeps a late create from undoing a deletion
+            later = list(takewhile(lambda it: it.verb != "delete", later))
+        steps = [clean.action_at(each.time_ms) for each in later]
+        return [point, *(it for it, step in zip(later, steps, strict=True) if step == steps[0])]
+
+    def _is_overtaken(self) -> bool:
+        has_exited = self._backend.scenario.is_one_shot
+        return has_exited or self._is_sent or self._changes_since_fault() >= len(self._overtaking)
+
+    def _finish(self, recover: Callable[[], object], held: ClusterEvent) -> None:
+        recover()
+        Thread(target=self._send_at_limit, daemon=True).start()
+
+    def _send_at_limit(self) -> None:
+        if not self._limits.ended.wait(self._backend.scenario.server.late_write_s):
+            with suppress(ClusterError):  # `verify` notes it
+                self._send()
+
+    def _send(self) -> None:
+        with self._sending:
+            if not self._is_sent:
+                self._is_sent = self._client.deliver_trap()["delivered"]
+                self._limits.end_fault()  # the time to recover begins again
