@@ -1,3 +1,4 @@
+faults: all
 setup: [conclave kv put bank/a 100, conclave kv put bank/b 0]
 services:
   bank: {run: "python3 bank.py {port}", ready: {http: "http://127.0.0.1:{port}/"}}

@@ -1,4 +1,5 @@
 kubernetes: true
+faults: all
 setup: [kubectl apply -f crd.yaml, kubectl wait --for=condition=Established -f crd.yaml]
 services:
   operator: {run: kopf run --all-namespaces operator.py}

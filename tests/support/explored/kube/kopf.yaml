@@ -1,4 +1,4 @@
-# KOPF is a version of kopf, and HANDLERS is generated_name.py or fixed_name.py.
+# KOPF is a version of kopf, and HANDLERS is generated_name.py, fixed_name.py or with_finalizer.py.
 kubernetes: true
 setup: [kubectl apply -f kopf-crd.yaml, kubectl wait --for=condition=Established -f kopf-crd.yaml]
 services:
