@@ -10,6 +10,7 @@ from __future__ import annotations
 import argparse
 import os
 import re
+import shutil
 import subprocess
 import sys
 import time
@@ -92,6 +93,14 @@ def build_election(source: Path, directory: Path) -> Path:
     return copy
 
 
+def with_default_faults(source: Path, directory: Path) -> Path:
+    """Return a copy of an example without `faults`, which an older program cannot read."""
+    shutil.copytree(source.parent, directory, dirs_exist_ok=True)
+    copy = directory / source.name
+    copy.write_text(source.read_text().replace("faults: all\n", ""))
+    return copy
+
+
 def compare(name: str, programs: Mapping[str, Path]) -> bool:
     """Print a search's result in each mode. Return whether all exit codes are as expected."""
     scenario, code = SEARCHES[name]
@@ -99,6 +108,8 @@ def compare(name: str, programs: Mapping[str, Path]) -> bool:
     with TemporaryDirectory(prefix="bench-searches-") as directory:
         if name == "election":
             scenario = build_election(scenario, Path(directory))
+        elif scenario.is_relative_to(EXAMPLES):
+            scenario = with_default_faults(scenario, Path(directory))
         for mode, program in programs.items():
             result = measure(program, scenario, MODES[mode])
             if result.code == code:
