@@ -159,8 +159,8 @@ class Rules:
             return (yield from self.survey(spec))
         if not run.was_hurried and (accepted := self._accepted(spec, symptom)):
             return accepted
-        if (yield from self._is_explained(spec, run)):
-            return RunVerdict("passed", passed=run)
+        if excused := (yield from self._by_reference(spec, run)):
+            return excused
         suspect = Suspect(spec, Evidence(run, injection, symptom, self._counts(symptom, [run])))
         if suspect.group not in self._groups:
             self._groups.add(suspect.group)
@@ -210,13 +210,17 @@ class Rules:
             self.unrepeatable += () if twice.symptom else tuple(twice.failed_retries)
         return any(each.step == step for each in self.unrepeatable)
 
-    def _is_explained(self, spec: RunSpec, run: RunResult) -> Rule[bool]:
+    def _by_reference(self, spec: RunSpec, run: RunResult) -> Rule[RunVerdict | None]:
         """A confirmation gets a reference run of its own, because load may have spoiled one."""
-        if (place := reference_place(spec)) is None:
-            return False
+        if run.symptom is None or (place := reference_place(spec)) is None:
+            return None
         if spec.confirms or place not in self._references:
             self._references[place] = yield Needed(replace(spec, is_reference=True, match=None))
-        return explains(self._references[place], run)
+        reference = self._references[place]
+        if spec.confirms and reference.symptom and not _is_test(reference):
+            note = f"{run.symptom.text}, but in its reference run, {reference.symptom.text}"
+            return RunVerdict("flaky", note, is_tested=False, hint=reference.symptom.hint)
+        return RunVerdict("passed", passed=run) if explains(reference, run) else None
 
     def _joined(self, suspect: Suspect) -> RunVerdict | None:
         """A step that was given up early may only be slow, and may hide another symptom."""
@@ -245,8 +249,8 @@ class Rules:
             return accepted
         if symptom and _has_moved(run, second):
             first = symptom
-        if symptom and (yield from self._is_explained(replace(spec, long_wait=True), second)):
-            return RunVerdict("passed", passed=second)
+        if excused := (yield from self._by_reference(replace(spec, long_wait=True), second)):
+            return excused
         if not (second.injection and symptom and symptom.repeats(first)):
             return None if run.was_hurried else _flaky(first, runs)
         if known := self._known(first):

@@ -208,6 +208,7 @@ def test_runs_decide_the_outcome_of_a_search(scripts, is_selected, outcome):
         ("passes", "passed", []),
         ("wrong-a wrong-a", "passed", [1]),
         ("fails fails", "passed", [1]),
+        ("fails unknown fails unknown", "flaky", [1, 3]),
         ("wrong-a passes wrong-a wrong-a", "passed", [1, 3]),
         ("wrong-a passes wrong-a passes wrong-a no-fault", "failed", [1, 3]),
         ("wrong-a wrong-b wrong-a wrong-b wrong-a no-fault", "failed", [1, 3]),
