@@ -160,7 +160,10 @@ class Explanation:
         rows = folded((each for each in records if each.outcome == "ok"), polls=True)
         rows += (Repeated.once(each) for each in records if each.outcome != "ok")
         timed = [(row.first.time_ms, self._line("after", row)) for row in rows]
-        timed += (each for each in self._starts_and_exits() if each[0] > self._injection.time_ms)
+        # The restart of `stale` comes before its point.
+        listed = self._at_point if self._planned.point.as_of is not None else None
+        since_ms = (listed or self._injection).time_ms
+        timed += (each for each in self._starts_and_exits() if each[0] > since_ms)
         seen, is_cut = set[str](), False
         for place, (_, line) in enumerate(sorted(timed, key=itemgetter(0))):
             kind = line.replica + without_numbers(f" {line.verb} {line.key} {line.text}")

@@ -19,12 +19,11 @@ def reference_place(spec: RunSpec) -> tuple[str, int] | None:
 
 
 def explains(reference: RunResult, run: RunResult) -> bool:
-    """Whether each object of a failed run is as in the clean runs or as in its reference run, or
+    """Whether each field of a failed run is as in the clean runs or as in its reference run, or
     both runs fail the same step in the same way."""
     if not (reference.injection and reference.symptom and run.symptom):
         return False
     if not (reference.mismatch and run.mismatch):
         return run.symptom.kind == "fails" and run.symptom.identity == reference.symptom.identity
-    objects = {each.object for each in run.mismatch.differences}
-    usual = {each for each in reference.mismatch.differences if each.object in objects}
-    return run.mismatch.step == reference.mismatch.step and usual == {*run.mismatch.differences}
+    own, usual = run.mismatch, reference.mismatch
+    return own.step == usual.step and {*own.differences} <= {*usual.differences}

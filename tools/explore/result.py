@@ -52,11 +52,14 @@ class Symptom(NamedTuple):
     """Of the kind `unknown`: how the user can make the run a test."""
     facts: str = ""
     """The whole error, or the differences with their values, for `accept`; "" = `output`."""
+    fault: str = ""
+    """The run's fault, if it has findings of its own."""
 
     @property
     def identity(self) -> tuple[str, str]:
         """Failures with the same identity are one finding. Objects may differ after any step."""
-        return self.kind if self.kind == "objects" else self.text, without_numbers(self.output)
+        title = self.kind if self.kind == "objects" else self.text
+        return self.fault + title, without_numbers(self.output)
 
     def repeats(self, other: Symptom) -> bool:
         """Whether another run of the same name has failed in this way."""

@@ -21,16 +21,17 @@ EXISTS = FailedRetry(1, "exit code 1: already exists", frozenset())
 REVOKED = LongLeases(revoked=["conclave revoked the lease of a"])
 
 
-def wrong_objects(field):
-    difference = Difference("wrong", "Secret a", field, "1", "2")
-    symptom = Symptom("objects", f"Secret a has a wrong {field}", (field,), difference.identity)
-    return run_of([], injection=INJECTED, symptom=symptom, mismatch=Mismatch(1, (difference,), 70))
+def wrong_objects(field, *others):
+    found = tuple(Difference("wrong", "Secret a", it, "1", "2") for it in (field, *others))
+    symptom = Symptom("objects", f"Secret a has a wrong {field}", (field,), found[0].identity)
+    return run_of([], injection=INJECTED, symptom=symptom, mismatch=Mismatch(1, found, 70))
 
 
 RESULTS = {
     "passes": run_of([], injection=INJECTED),
     "recovers-late": run_of([], injection=INJECTED, recovery_s=25),
     "fails": run_of([], injection=INJECTED, symptom=FAILS),
+    "race-fails": run_of([], injection=INJECTED, symptom=FAILS._replace(fault="race")),
     "fails-revoked": run_of([], injection=INJECTED, symptom=FAILS, leases=REVOKED),
     "retries-fail": run_of([], injection=INJECTED, symptom=FAILS, failed_retries=[EXISTS]),
     "unrepeatable": run_of([], failed_retries=[EXISTS]),
@@ -42,6 +43,7 @@ RESULTS = {
     "other-write": run_of([], injection=replace(INJECTED, missed="it hit another write")),
     "wrong-a": wrong_objects("a"),
     "wrong-b": wrong_objects("b"),
+    "wrong-both": wrong_objects("a", "b"),
     "no-fault": run_of([]),
     "no-fault-fails": run_of([], symptom=FAILS),
     "no-fault-revoked": run_of([], symptom=FAILS, leases=REVOKED),
@@ -207,6 +209,8 @@ def test_runs_decide_the_outcome_of_a_search(scripts, is_selected, outcome):
     [
         ("passes", "passed", []),
         ("wrong-a wrong-a", "passed", [1]),
+        ("wrong-a wrong-both", "passed", [1]),
+        ("wrong-both wrong-a wrong-both wrong-a wrong-both no-fault", "failed", [1, 3]),
         ("fails fails", "passed", [1]),
         ("fails unknown fails unknown", "flaky", [1, 3]),
         ("wrong-a passes wrong-a wrong-a", "passed", [1, 3]),
@@ -222,3 +226,11 @@ def test_race_passes_if_it_ends_as_its_reference_run(script, outcome, references
 
     assert verdict.outcome == outcome
     assert [place for place, each in enumerate(asked) if each.is_reference] == references
+
+
+def test_failure_of_a_race_does_not_join_the_finding_of_another_fault():
+    rules = Rules(lambda _: 0)
+    verdict_of(CONFIRMED, rules)
+
+    assert verdict_of("fails", rules).finding == 1
+    assert verdict_of("race-fails race-fails race-fails", rules).finding == 2

@@ -75,6 +75,8 @@ class Fault(ABC):
     """One sentence: how it happens in production, and the usual fix."""
     is_default: ClassVar[bool] = True
     """False = the user has to select it, so that an existing search keeps its result."""
+    has_own_findings: ClassVar[bool] = False
+    """Its failures need another fix than equal ones of other faults."""
     blocks: ClassVar[bool] = False
     """The next step waits for its end. A step may race with other faults."""
     rejects_retries: ClassVar[bool] = False

@@ -18,6 +18,7 @@ class Race(Fault):
         " usual fix is a precondition on the UID or the resourceVersion."
     )
     is_default = False
+    has_own_findings = True
     blocks = True
 
     def is_supported(self, server: Server) -> bool:

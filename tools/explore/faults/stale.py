@@ -18,6 +18,7 @@ class Stale(Fault):
         " to check the owner's UID, or to read the current object before a deletion."
     )
     is_default = False
+    has_own_findings = True
     blocks = True
 
     def is_supported(self, server: Server) -> bool:

@@ -105,7 +105,9 @@ class FaultInjector:
         self._spawn(self._await_trap)
 
     def verify(self, run: RunResult) -> None:
-        """Note if the planned write did not come, and the fault has hit a later one instead."""
+        """Complete the result. The fault may have hit a later write than the planned one."""
+        if run.symptom and self._fault.has_own_findings:
+            run.symptom = run.symptom._replace(fault=self._fault.name)
         last_step = self._match.last_step
         if self.injection and (step := run.action_at(self.injection.time_ms)) > last_step:
             self.injection.missed = f"the fault hit another write, in step {step}"
