@@ -146,6 +146,8 @@ class Explanation:
     def _point_line(self) -> ExcerptLine:
         point, injection = self._planned.point, self._injection
         request = self._hide_cut(request_text(self._at_point)) if self._at_point else ""
+        if self._at_point and FAULTS[self._planned.fault].shows_response:
+            request = summary(Repeated.once(hidden(self._at_point, self._hide_cut)))
         return ExcerptLine(
             role="point",
             replica=injection.replica,

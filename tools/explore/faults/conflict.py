@@ -17,6 +17,7 @@ class Conflict(Fault):
     )
     is_default = False
     blocks = True
+    shows_response = True
 
     def is_supported(self, server: Server) -> bool:
         return server.has_controllers

@@ -82,6 +82,8 @@ class Fault(ABC):
     rejects_retries: ClassVar[bool] = False
     drops_event: ClassVar[bool] = False
     """An event at the point never arrives, so the trace lacks it."""
+    shows_response: ClassVar[bool] = False
+    """The server decides the effect of the held write, so a finding shows its response."""
     kills: ClassVar[bool] = False
 
     def is_supported(self, server: Server) -> bool:

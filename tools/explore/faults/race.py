@@ -20,6 +20,7 @@ class Race(Fault):
     is_default = False
     has_own_findings = True
     blocks = True
+    shows_response = True
 
     def is_supported(self, server: Server) -> bool:
         return server.has_controllers

@@ -11,6 +11,7 @@ from collections.abc import Callable
 from functools import partial
 
 from conclave.cluster.model.document import Event as ClusterEvent
+from conclave.tools.explore.result import RunResult
 from conclave.tools.explore.run.backend import StateCheck
 from conclave.tools.explore.run.inject.injector import FaultInjector
 from conclave.tools.explore.waits import FAULT_QUIET_S, RETRY_S, STEP_GRACE_S
@@ -42,6 +43,13 @@ class RaceInjector(FaultInjector):
                 state.join_next_step()
         elif number == self._second:
             self.spans_steps = False
+
+    def verify(self, run: RunResult) -> None:
+        """A retry may replace the object that the race has damaged."""
+        if any(each.step == self._second for each in run.retries):
+            title = self._backend.scenario.title_of(self._second)
+            self._miss(f"{title} was retried after the race; move its checks to an expect")
+        super().verify(run)
 
     def _set_trap(self, step: int) -> None:
         super().arm(step)
