@@ -4,6 +4,7 @@ send."""
 from __future__ import annotations
 
 import asyncio
+import re
 import shutil
 import socket
 from collections.abc import AsyncIterator, Awaitable, Callable
@@ -160,7 +161,7 @@ def test_request_cut_anywhere_is_answered() -> None:
         protocol.feed_initial(pieces[0])
         for piece in pieces[1:]:
             protocol.data_received(piece)
-        return transport.written
+        return re.sub(rb"(?i)date: .*", b"", transport.written)
 
     async def main() -> None:
         whole = answer(raw)
