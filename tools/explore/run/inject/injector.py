@@ -43,7 +43,7 @@ from conclave.tools.explore.waits import (
 
 
 class FaultInjector:
-    """The fault of one run. Its `spec` has a planned run and a clean one."""
+    """The fault of one run. Its `spec` has a planned run."""
 
     spans_steps = False
     """The run goes on to its next action, without any wait or check."""
@@ -59,9 +59,8 @@ class FaultInjector:
         backend: Backend,
         trace: RunTrace,
     ) -> None:
-        planned, match, clean = spec.planned, spec.match, spec.clean
+        planned, match, clean = spec.planned, spec.match, spec.clean or RunResult()
         assert planned is not None
-        assert clean is not None
         self._record = spec.record
         self._backend = backend
         self._trace = trace
