@@ -21,6 +21,7 @@ from conclave.tools.explore.faults.pause import Pause
 from conclave.tools.explore.faults.race import Race
 from conclave.tools.explore.faults.reject import Reject
 from conclave.tools.explore.faults.stale import Stale
+from conclave.tools.explore.server import Server
 
 FAULTS: Final[Mapping[FaultName, Fault]] = {
     each.name: each
@@ -31,6 +32,11 @@ FAULTS: Final[Mapping[FaultName, Fault]] = {
 }
 DEFAULT_FAULTS: Final = tuple(name for name, fault in FAULTS.items() if fault.is_default)
 ALL: Final = "all"
+
+
+def faults_on(server: Server) -> list[FaultName]:
+    """Return the faults that a server supports."""
+    return [name for name, fault in FAULTS.items() if fault.is_supported(server)]
 
 
 def faults_at(point: Point) -> list[FaultName]:

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from conclave.cluster.model.trace import Record
 from conclave.tools.explore.faults.fault import FaultName
-from conclave.tools.explore.faults.table import FAULTS
+from conclave.tools.explore.faults.table import FAULTS, faults_on
 from conclave.tools.explore.plan.choice import Choice, choose_runs
 from conclave.tools.explore.plan.coverage import requests_of
 from conclave.tools.explore.plan.planned_run import PlannedRun
@@ -42,8 +42,7 @@ class Catalog:
         """Return the server's faults that a whole search lacks, each with the number of runs that
         it would have."""
         counts, tried = Counter(it.fault for it in self._possible), {it.fault for it in self.whole}
-        supported = (name for name, it in FAULTS.items() if it.is_supported(self.scenario.server))
-        return {name: counts[name] for name in supported if name not in tried}
+        return {name: counts[name] for name in faults_on(self.scenario.server) if name not in tried}
 
     def chosen(self) -> list[PlannedRun]:
         """Return the runs that the user wants, in their order."""
@@ -102,6 +101,8 @@ class Catalog:
 
     def record_of(self, planned: PlannedRun) -> Record | None:
         """Return a run's point in the first clean run; None = it has no record there."""
+        if planned.step:
+            return None
         point = replace(planned.point, before=False)
         if found := self._records.get(point) or self.points.write_at(point):
             return found
@@ -113,8 +114,10 @@ class Catalog:
         return choose_runs(self.scenario, self.clean, self._offered, choice)
 
     def _fits(self, selector: Selector, planned: PlannedRun) -> bool:
+        if planned.fault != selector.fault:
+            return False
         record = self.record_of(planned)
         is_at_record = planned.point.as_of is None
         running = self.clean.step_at(record.time_ms) if record and is_at_record else None
         is_in_step = selector.step in (None, running, self.step_of(planned))
-        return planned.fault == selector.fault and is_in_step and selector.fits_key(record)
+        return is_in_step and selector.fits_key(record)

@@ -17,6 +17,7 @@ from conclave.tools.explore.faults.table import (
     DEFAULT_FAULTS,
     FAULTS,
     faults_at,
+    faults_on,
     read_faults,
 )
 from conclave.tools.explore.plan.order import most_promising_first
@@ -78,7 +79,7 @@ class Choice:
             BadRequest: the user has named such a fault.
         """
         server, (named, is_all) = scenario.server, read_faults(scenario.drill.faults or ())
-        supported = [name for name, fault in FAULTS.items() if fault.is_supported(server)]
+        supported = faults_on(server)
         for name in (*self.named_faults, *named):
             if name not in supported:
                 raise BadRequest(
