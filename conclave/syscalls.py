@@ -47,7 +47,10 @@ def _syscall(name: str, *arguments: int | bytes) -> int:
         each if isinstance(each, bytes) else ctypes.c_long(each)
         for each in (_NUMBERS[machine][name], *arguments)
     ]
-    result: int = _libc.syscall(*words)
+    return _checked(_libc.syscall(*words))
+
+
+def _checked(result: int) -> int:
     if result < 0:
         code = ctypes.get_errno()
         raise OSError(code, os.strerror(code))
@@ -96,3 +99,16 @@ def die_with_parent() -> None:
 def adopt_orphans() -> None:
     """Become the parent of descendants whose own parent ends, if the kernel allows."""
     _libc.prctl(_PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
+
+
+def unshare(flags: int) -> None:
+    """Move this thread into new namespaces."""
+    _checked(_libc.unshare(flags))
+
+
+def mount(
+    source: str | os.PathLike[str], target: str | os.PathLike[str], kind: str, flags: int
+) -> None:
+    """Mount a file system of a kind, or with other flags a file or directory."""
+    names = map(os.fsencode, (source, target, kind))
+    _checked(_libc.mount(*names, ctypes.c_ulong(flags), None))

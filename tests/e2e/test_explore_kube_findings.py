@@ -85,7 +85,7 @@ def explore(kube, monkeypatch):
             kube,
             scenario["services"]["operator"]["run"],
             [each["exec"] for each in scenario["steps"][:steps]],
-            setup=scenario["setup"],
+            install=scenario["kubernetes"]["install"],
             **options,
         )
 

@@ -41,6 +41,7 @@ from conclave.cluster.settings.tls import ClusterTls
 from conclave.cluster.settings.tls import examine as examine_tls
 from conclave.node.kernel import LOOPBACK_FIX, loopback_refusal, needed_calls
 from conclave.tools.cli.launch_progress import find_program
+from conclave.tools.kube.stand_in import namespaces
 from conclave.tools.settings.quantity import format_bytes
 from conclave.tools.terminal.view.reach_view import OPEN_TO
 from conclave.tools.version import DISTRIBUTION
@@ -142,6 +143,14 @@ def check_loopback(refusal: str) -> Finding:
     if refusal:
         return Finding("loopback", "fail", refusal, LOOPBACK_FIX)
     return Finding("loopback", "ok", "127.0.0.1 is reachable")
+
+
+def check_namespaces(refusal: str) -> Finding:
+    """A service with `deployment` can get its own mounts and ports."""
+    if refusal:
+        detail = f"{refusal}: a service with 'deployment' gets no mounts, and only one job"
+        return Finding("namespaces", "warn", detail, namespaces.HOW_TO_ALLOW)
+    return Finding("namespaces", "ok", "user namespaces are allowed, as 'deployment' needs")
 
 
 def check_open_files(soft: int, hard: int) -> Finding:
@@ -430,6 +439,7 @@ def examine(
         check_packages(metadata.requires(DISTRIBUTION) or []),
         check_kernel(needed_calls()),
         check_loopback(loopback_refusal()),
+        check_namespaces(namespaces.refusal()),
         check_open_files(*resource.getrlimit(resource.RLIMIT_NOFILE)),
         check_memory(psutil.virtual_memory().available),
         check_shared_memory(RING_BYTES),

@@ -25,7 +25,7 @@ from typing import Final, NamedTuple, TypeAlias, TypeVar
 
 from conclave.tools.explore.idle import IdleRuns, idle_like
 from conclave.tools.explore.plan.planned_run import PlannedRun
-from conclave.tools.explore.reference import explains, reference_place
+from conclave.tools.explore.reference import explains, lacked_webhook, reference_place
 from conclave.tools.explore.report import RunOutcome, SearchOutcome
 from conclave.tools.explore.result import FailedRetry, Injection, Mismatch, RunResult, Symptom
 from conclave.tools.explore.spec import RunSpec
@@ -220,7 +220,12 @@ class Rules:
         if spec.confirms and reference.symptom and not _is_test(reference):
             note = f"{run.symptom.text}, but in its reference run, {reference.symptom.text}"
             return RunVerdict("flaky", note, is_tested=False, hint=reference.symptom.hint)
-        return RunVerdict("passed", passed=run) if explains(reference, run) else None
+        if explains(reference, run):
+            return RunVerdict("passed", passed=run)
+        if spec.confirms and lacked_webhook(reference):
+            note = f"{run.symptom.text}, but the steps of its reference run need a webhook"
+            return RunVerdict("flaky", note, is_tested=False)
+        return None
 
     def _joined(self, suspect: Suspect) -> RunVerdict | None:
         """A step that was given up early may only be slow, and may hide another symptom."""

@@ -18,6 +18,7 @@ from conclave.tools.drill.plan.variable import disguised
 from conclave.tools.drill.run.secret import program_variables, trace_variables
 from conclave.tools.drill.run.service_trace import hidden
 from conclave.tools.explore.confirm import RunCounts
+from conclave.tools.explore.denied import missing_rules
 from conclave.tools.explore.faults.table import FAULTS
 from conclave.tools.explore.plan.planned_run import PlannedRun
 from conclave.tools.explore.plan.points import occurrences
@@ -86,13 +87,15 @@ class Explanation:
         leases = dict.fromkeys([*self._run.leases.revoked, *self._run.leases.notes])
         mismatch = self._run.mismatch if symptom.kind == "objects" else None
         differences = mismatch.differences[:DIFFERENCES_MAX] if mismatch else ()
+        denied = missing_rules(self._run.records, self._clean.records)
+        detail = *list(leases)[:LEASES_MAX], *repeated, *denied, *symptom.detail
         return Finding(
             number=number,
             kind=symptom.kind,
             title=f"{self._hide(symptom.text)} if {self._wording.condition}",
             cause=FAULTS[self._planned.fault].cause,
             run=str(self._planned),
-            detail=tuple(map(self._hide, (*list(leases)[:LEASES_MAX], *repeated, *symptom.detail))),
+            detail=tuple(map(self._hide, detail)),
             excerpt=tuple(self._excerpt()),
             log=tuple(map(self._hide, self._run.log)),
             **counts._asdict(),

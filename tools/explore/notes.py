@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from conclave.cluster.model.trace import DROPPED, Record
 from conclave.tools.drill.run.secret import program_variables, trace_variables
+from conclave.tools.explore.denied import missing_rules
 from conclave.tools.explore.objects.compare import Difference
 from conclave.tools.explore.plan.choice import Choice
 from conclave.tools.explore.plan.coverage import requests_of
@@ -47,6 +48,8 @@ class Notes:
         self._disturbed: list[tuple[PlannedRun, str]] = []
         self._slow = set[str]()
         """The replicas whose start was longer than the first clean run had waited."""
+        self._denied = defaultdict[str, list[str]](list)
+        """The runs that have passed without a permission, by the missing rule."""
         self._silent = defaultdict[str, list[str]](list)
         self._explained = defaultdict[str, list[str]](list)
         """The races that have ended as their reference run, by their symptom."""
@@ -98,6 +101,8 @@ class Notes:
         """Take the run that has let a fault pass."""
         if run.symptom:
             self._explained[run.symptom.text].append(str(planned))
+        for text in missing_rules(run.records):
+            self._denied[text].append(str(planned))
         for replica in run.silent:
             self._silent[replica].append(str(planned))
         for deviation in run.deviations:
@@ -143,6 +148,7 @@ class Notes:
             *self._of_unrepeatable(),
             *self._of_unread(),
             *of_backend,
+            *self._of_permissions(clean),
             *self._of_runs(),
             *self._of_leaders(),
             *self._of_retries(),
@@ -223,6 +229,14 @@ class Notes:
                 "if such an output shows a wrong result, make it a failure with --fail-on TEXT"
                 " (fail_on in a file or in pytest), where TEXT is a part of that output"
             )
+
+    def _of_permissions(self, clean: RunResult) -> Iterator[str]:
+        usual = missing_rules(clean.records)
+        yield from (f"a request is denied without a fault: {text}" for text in usual)
+        for text, runs in self._denied.items():
+            if text not in usual:
+                count = counted(len(runs), "run")
+                yield f"a request is denied in {count} that passed, such as '{runs[0]}': {text}"
 
     def _of_runs(self) -> Iterator[str]:
         yield from first_few(

@@ -27,3 +27,8 @@ def explains(reference: RunResult, run: RunResult) -> bool:
         return run.symptom.kind == "fails" and run.symptom.identity == reference.symptom.identity
     own, usual = run.mismatch, reference.mismatch
     return own.step == usual.step and {*own.differences} <= {*usual.differences}
+
+
+def lacked_webhook(reference: RunResult) -> bool:
+    """Whether a step had to wait for the controller, so that the run shows nothing."""
+    return any("webhook" in each.output for each in reference.retries)

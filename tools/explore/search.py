@@ -26,6 +26,7 @@ from conclave.tools.explore.confirm import (
     RunVerdict,
     run_without_fault,
 )
+from conclave.tools.explore.denied import missing_rules
 from conclave.tools.explore.finding import hidden_texts
 from conclave.tools.explore.jobs.capacity import Capacity
 from conclave.tools.explore.jobs.dispatch import Dispatcher
@@ -224,6 +225,8 @@ class Search:
 
     def _hint_for(self, symptom: Symptom, run: RunResult) -> str:
         """Return the likely cause of a clean run's failure."""
+        if denied := missing_rules(run.records):
+            return f"check the manifests' roles: {denied[0]}"
         if symptom.kind == "not-ready":
             return "; ".join(filter(None, (self._backend.hint_for(run.log), READY_HINT)))
         if hint := self._backend.hint_for([*symptom.detail, *run.log]):
@@ -235,7 +238,7 @@ class Search:
         if symptom.kind == "exits":
             return f"{CLEAN_HINT}; a service that may exit needs 'restart: on-failure'"
         plans = self._scenario.drill.services.items()
-        unready = [name for name, plan in plans if plan.run and plan.ready is None]
+        unready = [name for name, plan in plans if plan.run and not (plan.ready or plan.deployment)]
         return f"{CLEAN_HINT}; {unready[0]} may need a 'ready' check" if unready else CLEAN_HINT
 
     def _follow(self, rule: Rule[Some], title: str) -> Some:

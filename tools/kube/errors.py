@@ -51,3 +51,14 @@ class BadProbe(KubeError):
 
     code = "bad-probe"
     exit_code = 2
+
+
+class BadManifest(KubeError):
+    """Manifests cannot be read or installed."""
+
+    code = "bad-manifest"
+    exit_code = 2
+
+
+class NoDeployment(BadManifest):
+    """The Deployment that a service stands in for does not exist."""

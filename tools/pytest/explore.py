@@ -43,6 +43,7 @@ from conclave.tools.explore.waits import READY_MS
 from conclave.tools.settings.service_declaration import plan_of
 
 Words: TypeAlias = str | Sequence[str | os.PathLike[str]]
+Sources: TypeAlias = str | os.PathLike[str] | Iterable[str | os.PathLike[str]]
 Use: TypeAlias = Callable[[Cluster, ServiceHandle], object]
 KubeStep: TypeAlias = str | Callable[..., object]
 KubeSteps: TypeAlias = KubeStep | Iterable[KubeStep]
@@ -109,6 +110,7 @@ def kube_scenario_of(
     kube: KubeControlPlane[Any],
     *,
     steps: KubeSteps,
+    install: Sources,
     setup: KubeSteps,
     expect: KubeStep | None,
     ignore: str | Iterable[str],
@@ -134,7 +136,9 @@ def kube_scenario_of(
     first = [step_of("setup", each) for each in _listed(setup)]
     named = {f"step {n}": step_of("a step", it) for n, it in enumerate(_listed(steps), 1)}
     check = None if expect is None else step_of("expect", expect, is_check=True)
-    kubernetes = KubernetesPlan(nodes=len(kube.nodes))
+    kubernetes = KubernetesPlan(
+        nodes=len(kube.nodes), install=tuple(map(os.fspath, _listed(install)))
+    )
     if named:
         named |= {} if check is None else {"the expectation": check}
         found = from_program(plan, named, {}, setup=first, kubernetes=kubernetes)

@@ -18,7 +18,7 @@ from conclave.tools.kube.control_plane.plane import NAMES
 if TYPE_CHECKING:
     from conclave.tools.api.handle import Duration
     from conclave.tools.explore.report import SearchReport
-    from conclave.tools.pytest.explore import KubeStep, KubeSteps, Words
+    from conclave.tools.pytest.explore import KubeStep, KubeSteps, Sources, Words
 
 FAKE_NODES: Final = 3
 NODE_TIMEOUT_MS: Final = 5_000.0
@@ -36,6 +36,7 @@ class PytestKube(KubeControlPlane[Some]):
         command: Words,
         scenario: KubeSteps = (),
         *,
+        install: Sources = (),
         setup: KubeSteps = (),
         expect: KubeStep | None = None,
         ignore: str | Iterable[str] = (),
@@ -60,6 +61,7 @@ class PytestKube(KubeControlPlane[Some]):
             command: a shell command, or a list of words.
             scenario: one step or several. Without any, the program exits by itself, and its second
                 run has to succeed.
+            install: manifests to apply before `setup`, as in a scenario's file.
             setup: steps that run once, before the first run.
             expect: a step that is repeated at the end until it succeeds. A function also fails if
                 it returns False.
@@ -74,7 +76,7 @@ class PytestKube(KubeControlPlane[Some]):
                 70 s before a failure counts.
             jobs: how many runs are performed side by side, or "auto". Each further job starts
                 a new control plane, so all steps must be commands. Default: 1.
-            service_keys: as for `Cluster.service`, such as `ready`, `env` and `replicas`.
+            service_keys: as for `Cluster.service`, such as `deployment`, `env` and `replicas`.
 
         Raises:
             AssertionError: with the text of the findings. Its attribute `report` is the report.
@@ -88,6 +90,7 @@ class PytestKube(KubeControlPlane[Some]):
             explore.service_plan(command, service_keys),
             self,
             steps=scenario,
+            install=install,
             setup=setup,
             expect=expect,
             ignore=ignore,

@@ -30,6 +30,7 @@ from conclave.cluster.model.service_settings.settings import (
 )
 from conclave.cluster.model.state import RestartPolicy
 from conclave.tools.settings.shell_command import shell_command
+from conclave.tools.settings.stand_in import as_stand_in
 
 CHECK_KEYS = ("http", "tcp", "command")
 DURATIONS = frozenset(
@@ -100,6 +101,9 @@ class ServicePlan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     container: str = ""
     """The name of a running container to use instead of a command, such as `shop-1` or
     `podman:shop-1`. The drill leaves it running."""
+    deployment: str = ""
+    """The Deployment whose container the command stands in for: `[NAMESPACE/]NAME[:CONTAINER]`. The
+    command gets its arguments, environment, volumes, ServiceAccount, ports and webhooks."""
     replicas: int = 0
     """Number of replicas, named `NAME-1`, `NAME-2` and so on. `NAME` selects all of them,
     `NAME.leader` the leader, and `NAME.followers` the others."""
@@ -147,16 +151,19 @@ class ServicePlan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
         return bool(self.run or self.container or self.group)
 
 
-def settings_of(name: str, plan: ServicePlan) -> ServiceSettings:
+def settings_of(name: str, plan: ServicePlan, words: Sequence[str] = ()) -> ServiceSettings:
     """Convert a plan to the supervisor's settings. Only commands and checks are validated here.
+
+    Args:
+        words: a command that runs without a shell, instead of `run`.
 
     Raises:
         BadRequest: a command or a check cannot be read.
     """
     ready, writes, fresh = plan.ready, plan.writes, plan.fresh
-    return ServiceSettings(
+    settings = ServiceSettings(
         name=name,
-        run=shell_command(plan.run) if plan.run else (),
+        run=shell_command(plan.run) if plan.run else tuple(words),
         container=plan.container,
         replicas=plan.replicas,
         group=plan.group,
@@ -176,6 +183,7 @@ def settings_of(name: str, plan: ServicePlan) -> ServiceSettings:
         trace=bool(plan.trace),
         budget=plan.budget,
     )
+    return as_stand_in(settings, plan.deployment, plan.env) if plan.deployment else settings
 
 
 def _check(plan: CheckPlan) -> Check:
@@ -217,12 +225,10 @@ def declare(
     """
     words = keys.get("run") if isinstance(keys.get("run"), list | tuple) else None
     plan, ready_ms = _read(name, keys if words is None else {**keys, "run": None}, milliseconds)
-    settings = settings_of(name, plan)
-    return msgspec.structs.replace(
-        settings,
-        run=tuple(words or settings.run),
-        ready_timeout_ms=plan.ready.timeout_ms if plan.ready else ready_ms,
-    )
+    settings = settings_of(name, plan, words or ())
+    if plan.ready or ready_ms == ReadyPlan().timeout_ms:
+        return settings
+    return msgspec.structs.replace(settings, ready_timeout_ms=ready_ms)
 
 
 def plan_of(

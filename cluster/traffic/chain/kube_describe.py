@@ -7,10 +7,11 @@ Headers never appear. Of a Secret, neither a patch appears nor an error that may
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 from typing import Final
 
-from conclave.cluster.model.trace import CUT, FROM_NOW, HTTP, WATCH
+from conclave.cluster.model.trace import CUT, FORBIDDEN, FROM_NOW, HTTP, LACKS_RULE, WATCH
 from conclave.cluster.traffic.chain.describe import key_text, short_text
 from conclave.cluster.traffic.kubernetes.objects import Event, Summary, encoding_of, read_body
 from conclave.cluster.traffic.kubernetes.request import ApiRequest
@@ -31,6 +32,10 @@ a custom resource with such a name probably has credentials too."""
 NEVER_QUOTE: Final = frozenset({"NotFound", "AlreadyExists", "Conflict", "Expired", "Timeout"})
 """Reasons whose messages have names and versions, but no values."""
 HIDDEN: Final = "(the message may quote a secret)"
+DENIED: Final = re.compile(
+    r'User "system:serviceaccount:([^":]+):([^"]+)" cannot (\w+) resource "([^"]+)"'
+    r' in API group ("[^"]*")(?: in the namespace "([^"]+)")?'
+)
 
 
 def describe_key(key: str) -> str:
@@ -75,6 +80,11 @@ def describe_error(request: ApiRequest, response: Response, *, injected: bool = 
 
 def describe_status(request: ApiRequest, status: Summary, *, injected: bool = False) -> str:
     """Return the words of a Status. One without a reason gets that of its code."""
+    if status.reason == "Forbidden" and (denied := DENIED.search(status.message)):
+        home, account, verb, resource, group, namespace = denied.groups()
+        rule = f"{{apiGroups: [{group}], resources: [{resource}], verbs: [{verb}]}}"
+        scope = f"in namespace {namespace}" if namespace else "in a ClusterRole"
+        return short_text(f"{FORBIDDEN}ServiceAccount {home}/{account}{LACKS_RULE}{rule} {scope}")
     reason = status.reason or REASONS.get(status.code, "Unknown").replace(" ", "")
     may_quote = is_confidential(request) and not injected and status.reason not in NEVER_QUOTE
     return short_text(f"{status.code} {reason}: {HIDDEN if may_quote else status.message}".strip())

@@ -88,7 +88,7 @@ to completion. `only` and `faults` take one or more names. `service_keys` are th
 It has all methods of a [control plane](../guide/kubernetes.md#test-suites-envtest). The controller
 is the service `app`. `scenario` and `setup` take one or more steps. A step is a shell command,
 or a function that optionally takes the control plane and the [ServiceHandle](#servicehandle).
-`ignore` and `recovery` work as in a [scenario file](../guide/explore-kubernetes.md). The other
+`ignore` and `recovery` work as in a [scenario file](kubernetes-searches.md). The other
 parameters are the same as for [PytestCluster](#pytestcluster).
 """,
     AsyncCluster: """\

@@ -1,5 +1,4 @@
-kubernetes: true
-setup: [kubectl apply -f ../crd.yaml, kubectl wait --for=condition=Established -f ../crd.yaml]
+kubernetes: {install: [../crd.yaml]}
 services:
   operator:
     run: ../../../.cache/languages/controller-runtime/controller

@@ -237,6 +237,7 @@ def explore_command(ctx: click.Context, /, file: str | None, **options: Any) -> 
 
     On Kubernetes, your controller gets a KUBECONFIG, and one control plane is restored for each
     run. After each step, the objects must converge to the state they reach without a fault.
+    `conclave kube scenario` writes FILE from an operator's manifests.
 
     Without a file, PROGRAM is a server that --scenario tests. Without --scenario, PROGRAM runs to
     completion, like a migration. It is run again after the fault, and that run must succeed.

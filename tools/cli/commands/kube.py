@@ -15,6 +15,7 @@ from conclave.tools.cli.framework.command import CONTEXT_SETTINGS, Command, Comm
 from conclave.tools.cli.framework.session import Session, pass_session
 from conclave.tools.cli.kube_pod import pod_command
 from conclave.tools.cli.kube_probe import probe_command
+from conclave.tools.cli.kube_scenario import scenario_command
 from conclave.tools.cli.own_tap import through_own_tap
 from conclave.tools.cli.shell_variables import (
     VariablesCommand,
@@ -60,6 +61,7 @@ def kube_command() -> None:
 
 kube_command.add_command(probe_command)
 kube_command.add_command(pod_command)
+kube_command.add_command(scenario_command)
 
 
 @kube_command.command("up", cls=Command, short_help="Start the control plane.")

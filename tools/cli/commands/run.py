@@ -10,7 +10,7 @@ import contextlib
 import json
 import os
 import shutil
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from shlex import join, quote
 from typing import TYPE_CHECKING, Any
 
@@ -38,6 +38,7 @@ from conclave.tools.settings.cluster_options.config import (
     up_options,
 )
 from conclave.tools.settings.service_declaration import check_keys
+from conclave.tools.settings.stand_in import stand_in_command
 from conclave.tools.terminal.view.table import printable
 
 if TYPE_CHECKING:
@@ -81,6 +82,19 @@ Tracing = contextlib.AbstractContextManager[dict[str, str] | None]
 )
 @click.option("--trace", is_flag=True, help="Print CMD's requests to stderr when it exits.")
 @click.option("--kube", is_flag=True, help="Start a Kubernetes control plane and set KUBECONFIG.")
+@click.option(
+    "--install",
+    metavar="MANIFESTS",
+    multiple=True,
+    help="Apply a file, directory, kustomization, Helm chart or a command's output first. "
+    "Implies --kube. Repeatable.",
+)
+@click.option(
+    "--deployment",
+    metavar="NAME",
+    help="Run CMD in place of this Deployment's container, with its arguments, volumes, "
+    "ServiceAccount and webhooks. Implies --kube.",
+)
 @click.argument("command", metavar="[--] CMD...", nargs=-1, required=True, type=click.UNPROCESSED)
 @click.pass_context
 def run_command(
@@ -93,6 +107,8 @@ def run_command(
     limits: tuple[str, ...],
     trace: bool,
     kube: bool,
+    install: tuple[str, ...],
+    deployment: str | None,
     **options: Any,
 ) -> None:
     """Start a cluster, run CMD with the endpoints in its environment, and stop the cluster.
@@ -113,14 +129,20 @@ def run_command(
     session = ctx.ensure_object(Session)
     if drill is None and (service or probes or limits):
         raise click.UsageError("--service, --probe and --budget require --drill")
-    judged = drill is not None and (service or probes or has_port(command))
+    kube = kube or bool(install or deployment)
+    judged = drill is not None and (service or probes or deployment or has_port(command))
     if limits and not probes and not has_port(command):
         raise click.UsageError("--budget requires --probe to measure the service's availability")
     plan = None if drill is None else find_drill(session, drill, kube=kube)
     more = ["--kube"] * kube
     if drill is not None and judged:
-        more += ["--with", service_text(command, probes, limits, trace=trace)]
-    commands = [] if judged else [list(command)]
+        more += [
+            "--with",
+            service_text(command, probes, limits, trace=trace, deployment=deployment),
+        ]
+    install_on = installer(session, install, deployment, plan) if install else None
+    words = stand_in_command(deployment, command) if deployment else list(command)
+    commands = [] if judged else [words]
     commands += [] if drill is None or plan is None else [drill_command(drill, plan, *more)]
     judges = judged or (plan is not None and bool(plan.services or plan.kubernetes))
     config = config_of(ctx, session, options, usual_leader_loss="etcd" if judges else "fast")
@@ -132,6 +154,8 @@ def run_command(
             exits.callback(stop_cluster, client)
         if kube or (plan and plan.kubernetes):
             exits.enter_context(kubernetes_of(session, client, plan))
+        if install_on is not None:
+            install_on(client, exits)
         status = client.status()
         if plan is not None:
             announce_control_plane(plan, status)
@@ -168,6 +192,33 @@ def kubernetes_of(
     plan = KubernetesPlan() if drill is None else plane_of(drill)
     require_programs(plan, client)
     return control_plane(plan, client, session.note)
+
+
+def installer(
+    session: Session, sources: tuple[str, ...], deployment: str | None, drill: Drill | None
+) -> Callable[[ClusterClient, contextlib.ExitStack], None]:
+    """Read the manifests of `--install`, and return a function that installs them.
+
+    Raises:
+        ClusterError: they cannot be read, or lack the Deployment.
+    """
+    from conclave.tools.drill.plan.drill import Drill, KubernetesPlan
+    from conclave.tools.drill.plan.service import ServicePlan
+    from conclave.tools.drill.run.kubernetes import discover_kinds
+    from conclave.tools.drill.run.manifests import installing, read_manifests
+
+    others = drill.services if drill else {}
+    services = {**others, SERVICE: ServicePlan(deployment=deployment or "")}
+    plane = KubernetesPlan(install=sources)
+    manifests = read_manifests(Drill(name="", steps=(), kubernetes=plane, services=services))
+
+    def install_on(client: ClusterClient, exits: contextlib.ExitStack) -> None:
+        with installing(
+            manifests, client, lambda it: session.note(f"note: {printable(it)}"), exits
+        ):
+            discover_kinds(client)
+
+    return install_on
 
 
 def tracing_of(
@@ -213,6 +264,7 @@ def service_text(
     limits: Sequence[str] = (),
     *,
     trace: bool = False,
+    deployment: str | None = None,
 ) -> str:
     """CMD as a service of a drill file, in JSON. It is ready when it answers its first probe.
 
@@ -225,6 +277,7 @@ def service_text(
         probes = {"": f"tcp://127.0.0.1:{PORT}"}
     service: dict[str, object] = {"run": join(command), "budget": budget_of(limits)}
     service |= {"trace": True} if trace else {}
+    service |= {"deployment": deployment} if deployment else {}
     checks = {name: check_of(text) for name, text in probes.items()}
     if checks:
         service["ready"] = {**next(iter(checks.values())), "timeout_ms": 30_000.0}

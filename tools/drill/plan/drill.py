@@ -117,7 +117,7 @@ class KubernetesPlan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_f
 
     It is ready before `setup` runs. Steps can refer to its components as the services `apiserver`,
     `controller-manager`, `scheduler` and `fake-nodes`. If the cluster already has a control plane,
-    the drill uses it unchanged.
+    the drill uses it with its nodes and flags.
     """
 
     nodes: int = 1
@@ -126,6 +126,9 @@ class KubernetesPlan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_f
     """Extra flags for kube-apiserver, such as `--feature-gates=…`."""
     bin: str = ""
     """Directory of the Kubernetes binaries. Default: the same as for `conclave kube up`."""
+    install: tuple[str, ...] = ()
+    """Manifests to apply before `setup`: files, directories, kustomizations, Helm charts, or
+    commands that print manifests."""
 
 
 class AcceptEntry(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):

@@ -17,6 +17,7 @@ def programs_of(drill: Drill) -> list[str]:
     found = [
         drill.cluster.settings.get("etcd", "") if drill.cluster else "",
         drill.kubernetes.bin if drill.kubernetes else "",
+        *(drill.kubernetes.install if drill.kubernetes else ()),
         *commands_of(drill.services),
         *(f"container {plan.container}" for plan in services if plan.container),
         *(

@@ -16,7 +16,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from functools import partial
 from math import inf
 from pathlib import Path
@@ -39,6 +39,7 @@ from conclave.tools.drill.plan.validate import validate_drill
 from conclave.tools.drill.probe import Live, Probe
 from conclave.tools.drill.report.document import Report, TargetState
 from conclave.tools.drill.run.kubernetes import control_plane, discover_kinds, plane_of
+from conclave.tools.drill.run.manifests import installing, read_manifests
 from conclave.tools.drill.run.perform import Performer, all_running
 from conclave.tools.drill.run.recorded_run import Access, Clock, RecordedRun, RunResult
 from conclave.tools.drill.run.rejudge import judge_recorded
@@ -94,19 +95,21 @@ def run_drill(
     """
     names = [node["name"] for node in client.status()["nodes"]]
     validate_drill(drill, names)
-    hide = program_variables(drill)
+    hide, manifests = program_variables(drill), read_manifests(drill)
 
     def say(at_ms: float, text: str) -> None:
         on_progress(at_ms, hide(text))
 
     def set_up() -> None:
-        _set_up(drill, client, say)
+        with installing(manifests, client, lambda note: say(0.0, f"note: {note}"), exits):
+            _set_up(drill, client, say)
         if drill.kubernetes:
             discover_kinds(client)
 
     recorded = RecordedRun.on_cluster(drill, client, directory)
     with (
         control_plane(plane_of(drill), client, partial(say, 0.0)) as has_new_plane,
+        ExitStack() as exits,
         running_services(drill.services, client, set_up, kubernetes=bool(drill.kubernetes)),
         recorded,
     ):

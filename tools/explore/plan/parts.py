@@ -32,6 +32,7 @@ def without_parts(drill: Drill) -> Drill:
             nodes=int(_option(words.get(FAKE_NODES, []), "--nodes") or usual.nodes),
             flags=(*usual.flags, *(server[server.index("--") + 1 :] if "--" in server else ())),
             bin=_option(server, "--bin") or usual.bin,
+            install=usual.install,
         )
     except ValueError as error:
         raise BadDrill(

@@ -210,6 +210,12 @@ def from_drill(drill: Drill, settings: Mapping[str, str]) -> Scenario:
         )
     for name, plan in drill.services.items():
         _check_service(name, plan)
+        if plan.deployment and not drill.kubernetes:
+            raise BadDrill(
+                f"service {name} has 'deployment', but the scenario has no control plane",
+                hint="add its manifests: 'kubernetes: {install: [config/default]}'",
+                data={"key": f"services.{name}.deployment"},
+            )
     try:
         read_faults(drill.faults or ())
     except BadRequest as error:

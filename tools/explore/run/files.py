@@ -18,10 +18,11 @@ ENTRIES_MAX: Final = 10_000
 
 
 def command_texts(scenario: Scenario) -> Iterator[str]:
-    """Yield the commands of steps and services, and the values of the services' variables."""
+    """Yield the commands of steps, services and `install`, and the services' variables."""
     drill = scenario.drill
     steps = (*drill.setup, *drill.steps, *drill.always)
     yield from (step.command for step in steps if isinstance(step, Shell))
+    yield from drill.kubernetes.install if drill.kubernetes else ()
     yield from (it for plan in drill.services.values() for it in (plan.run, *plan.env.values()))
 
 

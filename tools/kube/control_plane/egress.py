@@ -6,6 +6,7 @@ webhooks. The addresses of fake pods and of Kubernetes services may belong to ot
 this proxy never connects beyond this machine. It decides by the address:
 
 - A fake node or pod runs no containers. The proxy itself answers, with a log or an explanation.
+- A Service is offered to each stand-in (`tools.kube.stand_in`), until one accepts it.
 - An address of this machine is connected.
 - Any other address is refused with status 502.
 """
@@ -17,7 +18,8 @@ import json
 import os
 import socket
 import ssl
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from http import HTTPStatus
 from http.server import BaseHTTPRequestHandler
 from ipaddress import ip_address, ip_network
@@ -42,6 +44,9 @@ from conclave.tools.kube.fake_logs import log_of
 SOCKET: Final = "egress.sock"
 CONFIG: Final = "egress.yaml"
 CONNECT_S: Final = 10.0
+OFFER_S: Final = 4.0
+"""A stand-in may be paused. A webhook's default timeout leaves time for another replica."""
+ACCEPTED: Final = b"+"
 PIECE_BYTES: Final = 1 << 16
 TLS_HANDSHAKE: Final = b"\x16"
 """The first byte of a client that speaks TLS."""
@@ -50,8 +55,9 @@ PROXY_VARIABLES: Final = frozenset({"HTTP_PROXY", "HTTPS_PROXY", "ALL_PROXY"})
 ELSEWHERE: Final = "conclave only allows Kubernetes to connect to this machine"
 NO_SERVICE: Final = (
     "nothing is running behind this Service; to route it to this machine, "
-    "use type ExternalName with externalName localhost"
+    "start a service with 'deployment', or use type ExternalName with externalName localhost"
 )
+NOT_READY: Final = "no program behind this Service is ready"
 NO_CONTAINERS: Final = "fake nodes run no containers, so there is nothing to connect to"
 """Must have no colon: kubectl would read the answer as YAML, and print nothing."""
 LOGS: Final = "/containerLogs/"
@@ -89,11 +95,13 @@ class EgressHandler(BaseHTTPRequestHandler):
             self._speak_tls()  # the next requests are answered below
             return
         self.close_connection = True
-        if not is_here(host):
-            self._refuse(NO_SERVICE if is_service(host) else ELSEWHERE)
+        there = _connect_stand_in(self.server.files, self.path) if is_service(host) else None
+        if there is None and not is_here(host):
+            unserved = NOT_READY if self.server.files.stand_ins.exists() else NO_SERVICE
+            self._refuse(unserved if is_service(host) else ELSEWHERE)
             return
         try:
-            there = socket.create_connection((host, int(port)), CONNECT_S)
+            there = there or socket.create_connection((host, int(port)), CONNECT_S)
         except OSError as error:
             self._refuse(str(error.strerror or error))
             return
@@ -220,6 +228,30 @@ def begin(files: PlaneFiles) -> str:
 def direct_environment() -> dict[str, str]:
     """The environment of this process, without HTTP proxies."""
     return {key: text for key, text in os.environ.items() if key.upper() not in PROXY_VARIABLES}
+
+
+@contextmanager
+def socket_address(directory: Path) -> Iterator[str]:
+    """Provide a short path of the socket in a stand-in's directory."""
+    descriptor = os.open(directory, os.O_PATH | os.O_DIRECTORY)
+    try:
+        yield f"/proc/self/fd/{descriptor}/{SOCKET}"
+    finally:
+        os.close(descriptor)
+
+
+def _connect_stand_in(files: PlaneFiles, target: str) -> socket.socket | None:
+    """Return a connection to a program behind a Service's `IP:PORT`; None = none is ready."""
+    for directory in sorted(files.stand_ins.glob("*")):
+        connection = socket.socket(socket.AF_UNIX)
+        connection.settimeout(OFFER_S)
+        with suppress(OSError), socket_address(directory) as address:
+            connection.connect(address)
+            connection.sendall(f"{target}\n".encode())
+            if connection.recv(len(ACCEPTED)) == ACCEPTED:
+                return connection
+        connection.close()
+    return None
 
 
 def _socket_path(folder: Path) -> str:

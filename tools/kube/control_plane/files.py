@@ -12,6 +12,7 @@
     programs.kubeconfig            for the user's programs that conclave starts
     controller-manager.kubeconfig, scheduler.kubeconfig
     egress.yaml egress.sock        the proxy through which the API server reaches nodes and pods
+    stand-ins/NAME/                the volumes and the socket of a service with `deployment`
     chosen.json                    options that the next `kube up` remembers
     admin.token                    the admin's token, for the probe of the API server
 
@@ -47,6 +48,8 @@ SERVICE_RANGE: Final = "10.0.0.0/16"
 """Addresses of services in Kubernetes. No packet ever goes to them."""
 FRONT_PROXY: Final = "front-proxy-client"
 """The name in the API server's certificate for aggregated APIs."""
+CUT_OFF: Final = "cut-off"
+"""With this file in its directory, a stand-in reaches nothing, but still serves its webhooks."""
 API_NAMES: Final = (
     "kubernetes",
     "kubernetes.default",
@@ -67,6 +70,7 @@ class PlaneFiles:
         self.folder = directory / KUBE_FOLDER
         self.kubeconfig = self.folder / "kubeconfig"
         self.programs_kubeconfig = self.folder / PROGRAMS_KUBECONFIG
+        self.stand_ins = self.folder / "stand-ins"
 
     def path(self, name: str) -> str:
         """The path of a file, for an argument."""

@@ -1,6 +1,5 @@
-kubernetes: true
+kubernetes: {install: [crd.yaml]}
 faults: all
-setup: [kubectl apply -f crd.yaml, kubectl wait --for=condition=Established -f crd.yaml]
 services:
   operator: {run: kopf run --all-namespaces operator.py}
 steps:

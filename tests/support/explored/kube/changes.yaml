@@ -1,6 +1,5 @@
 # The controller misses a change if it has no watch at that moment.
-kubernetes: true
-setup: [kubectl apply -f crd.yaml, kubectl wait --for=condition=Established -f crd.yaml]
+kubernetes: {install: [crd.yaml]}
 services:
   operator:
     run: ../../../../.cache/kopf-1.42.2/bin/python changes.py

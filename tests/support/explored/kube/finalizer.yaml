@@ -1,6 +1,5 @@
 # The Deployment and the status follow the database, and its deletion leaves nothing.
-kubernetes: true
-setup: [kubectl apply -f crd.yaml, kubectl wait --for=condition=Established -f crd.yaml]
+kubernetes: {install: [crd.yaml]}
 services:
   operator:
     run: node finalizer.mjs

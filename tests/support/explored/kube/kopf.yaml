@@ -1,6 +1,5 @@
 # KOPF is a version of kopf, and HANDLERS is generated_name.py, fixed_name.py or with_finalizer.py.
-kubernetes: true
-setup: [kubectl apply -f kopf-crd.yaml, kubectl wait --for=condition=Established -f kopf-crd.yaml]
+kubernetes: {install: [kopf-crd.yaml]}
 services:
   operator:
     run: ../../../../.cache/kopf-${KOPF}/bin/kopf run --all-namespaces ${HANDLERS}

@@ -1,7 +1,6 @@
 # One step replaces the database. OPERATOR is `-m kopf run -A records_size.py` or `versions.py`.
-kubernetes: true
+kubernetes: {install: [crd.yaml]}
 faults: all
-setup: [kubectl apply -f crd.yaml, kubectl wait --for=condition=Established -f crd.yaml]
 services:
   operator:
     run: ../../../../.cache/kopf-1.45.2/bin/python ${OPERATOR}

@@ -13,6 +13,7 @@ from conclave.tools.api.kube import KubeControlPlane
 from conclave.tools.drill.plan.drill import KubernetesPlan
 from conclave.tools.drill.plan.step import Step
 from conclave.tools.drill.run.kubernetes import require_programs
+from conclave.tools.drill.run.manifests import installing, read_manifests
 from conclave.tools.explore.backend.kube.comparison import CleanRuns, Comparison
 from conclave.tools.explore.backend.kube.control_plane import ControlPlane, new_kube
 from conclave.tools.explore.backend.kube.elections import leases_of, release
@@ -28,6 +29,8 @@ from conclave.tools.explore.run.trace import RunTrace
 from conclave.tools.explore.run.workspace import Workspace
 from conclave.tools.explore.view.text import LISTED_MAX
 from conclave.tools.explore.waits import CLEAN_S
+from conclave.tools.kube.manifests.prepare import Manifests
+from conclave.tools.kube.stand_in.namespaces import refusal
 
 
 class KubeBackend(Backend):
@@ -54,11 +57,14 @@ class KubeBackend(Backend):
         self._plan = plan
         self._lent = kube
         self._first = first or self
+        self._manifests: Manifests = first._manifests if first else read_manifests(scenario.drill)
+        self._install_notes = list[str]()
         self._learned = CleanRuns(Expected(scenario.drill.ignore))
         self._own_values: OwnValues = {}
         self._own_config = self._new_config()
         self._started: ControlPlane | None = None
         self._exits = ExitStack()
+        self._after_restore = ExitStack()
 
     @property
     def _clean_runs(self) -> CleanRuns:
@@ -77,7 +83,8 @@ class KubeBackend(Backend):
         steps = *self.scenario.drill.setup, *self.scenario.drill.steps
         if any(isinstance(each, Function) for each in steps):
             return "a step that is a function uses the test's control plane; write it as a command"
-        return ""
+        has_stand_in = any(each.deployment for each in self.scenario.drill.services.values())
+        return refusal() if has_stand_in else ""
 
     @property
     def has_own_values(self) -> bool:
@@ -93,6 +100,7 @@ class KubeBackend(Backend):
         kube = self._lent or self._exits.enter_context(new_kube(self._own_config, self._plan))
         plane = ControlPlane(kube, self._workspace)
         if self._lent is not None:
+            self._exits.enter_context(self._after_restore)
             self._exits.callback(plane.restore)
         self._exits.enter_context(plane.declared(self._services))
         self._started = plane
@@ -112,9 +120,11 @@ class KubeBackend(Backend):
         yield self._plane.begin_run()
 
     def set_up(self, perform: Callable[[Step], None]) -> None:
-        """`setup` runs once, and later runs restore its result."""
+        """`install` and `setup` run once, and later runs restore their result."""
         if not self._plane.is_saved:
-            super().set_up(perform)
+            client, say = self._plane.kube.cluster.client, self._install_notes.append
+            with installing(self._manifests, client, say, self._after_restore):
+                super().set_up(perform)
             self._plane.save()
 
     def explores(self, record: Record) -> bool:
@@ -148,6 +158,7 @@ class KubeBackend(Backend):
 
     def notes(self, clean: RunResult) -> Iterator[str]:
         """The clean runs are the measure, so the user has to know if they look wrong."""
+        yield from self._install_notes
         if clean.other_records:
             yield "requests to etcd are not explored in a search on Kubernetes"
         writes = [it for it in clean.records if it.verb in KUBERNETES_WRITES and not is_routine(it)]

@@ -9,12 +9,15 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
+from pathlib import Path
 
 from conclave.cluster.model.document import Event as ClusterEvent
 from conclave.tools.explore.result import RunResult
 from conclave.tools.explore.run.backend import StateCheck
 from conclave.tools.explore.run.inject.injector import FaultInjector
 from conclave.tools.explore.waits import FAULT_QUIET_S, RETRY_S, STEP_GRACE_S
+from conclave.tools.kube.control_plane.files import CUT_OFF, PlaneFiles
+from conclave.tools.kube.stand_in.namespaces import refusal
 
 
 class RaceInjector(FaultInjector):
@@ -86,6 +89,14 @@ class ReferenceInjector(RaceInjector):
         if not number:
             self.before_step(number)
         super().after_step(number, state)
+
+    def kill(self, replica: str) -> Callable[[], object]:
+        """The steps may need the webhooks of a stand-in. So it is cut off now, and killed later."""
+        kill = partial(super().kill, replica)
+        if not self._backend.scenario.plan_of(replica).deployment or refusal():
+            return kill()
+        (PlaneFiles(Path(self._client.status()["directory"])).stand_ins / replica / CUT_OFF).touch()
+        return lambda: kill()()
 
     def _set_trap(self, step: int) -> None:
         """It needs none."""

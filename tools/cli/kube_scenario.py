@@ -1,0 +1,84 @@
+"""`conclave kube scenario`: write a scenario for an operator."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+
+import click
+
+from conclave.cluster.model.file_mistake import as_argument
+from conclave.tools.cli.framework.command import Command
+from conclave.tools.cli.framework.exit import Exit, Failure
+from conclave.tools.cli.framework.session import Session, pass_session
+from conclave.tools.settings.click_types import PathType
+from conclave.tools.terminal.shell_words import shell_word
+from conclave.tools.terminal.view.table import printable
+
+
+@click.command("scenario", cls=Command, short_help="Write an operator's scenario for explore.")
+@click.option(
+    "--install",
+    metavar="MANIFESTS",
+    multiple=True,
+    help="File, directory, kustomization, Helm chart, or command that prints manifests. "
+    "Repeatable.  [default: config/default]",
+)
+@click.option("--run", metavar="COMMAND", help="The operator's program.  [default: bin/manager]")
+@click.option(
+    "--deployment",
+    metavar="NAME",
+    help="Deployment that the program stands in for.  [default: the operator's in the manifests]",
+)
+@click.option(
+    "--sample",
+    "samples",
+    metavar="PATH",
+    multiple=True,
+    help="File or directory with sample objects. Repeatable.  [default: config/samples]",
+)
+@click.argument("file", type=PathType(dir_okay=False, path_type=Path), default="scenario.yaml")
+@pass_session
+def scenario_command(
+    session: Session,
+    install: tuple[str, ...],
+    run: str | None,
+    deployment: str | None,
+    samples: tuple[str, ...],
+    file: Path,
+) -> None:
+    """Write a scenario for `conclave explore` to a new FILE, by default scenario.yaml.
+
+    Its steps create each sample, change it, delete it, and create it again. Each step is first
+    tried with the operator, on a temporary control plane. A kubebuilder or operator-sdk project
+    in Go needs no options.
+    """
+    from conclave.tools.explore.scaffold.draft import Draft
+    from conclave.tools.explore.scaffold.project import find_project
+
+    other = "name another file: conclave kube scenario FILE"
+    if os.path.lexists(file):
+        raise Failure(f"{file} already exists", code=Exit.USAGE, hint=other)
+    if not os.access(file.parent, os.W_OK):
+        raise Failure(f"{file.parent} is not a writable directory", code=Exit.USAGE, hint=other)
+    draft = Draft(find_project(install, run or "", deployment or "", samples))
+    session.note("trying the steps on a temporary control plane")
+    draft.try_steps()
+    try:
+        with open(file, "x", encoding="utf-8") as new:
+            new.write(draft.text())
+    except OSError as error:
+        raise Failure(f"cannot write {file}: {error.strerror}", hint=other) from error
+    lines = [
+        *(f"assumed: {each}" for each in draft.assumed),
+        *(f"note: {each}" for each in draft.notes),
+        f"wrote {file}; next: conclave explore {shell_word(as_argument(str(file)))} --for 5m",
+    ]
+    document = {
+        "schema": "conclave/kube-scenario.v1",
+        "file": str(file),
+        "steps": draft.steps,
+        "assumed": draft.assumed,
+        "notes": draft.notes,
+    }
+    session.done(document, list(map(printable, lines)))

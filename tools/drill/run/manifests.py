@@ -1,0 +1,57 @@
+"""Reads and installs the manifests of a drill or a scenario: the key `kubernetes.install`."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
+
+from conclave.cluster.client.client import ClusterClient
+from conclave.tools.drill.plan.drill import Drill
+from conclave.tools.drill.plan.variable import for_shell, variables_in
+from conclave.tools.kube.manifests.install import Installation
+from conclave.tools.kube.manifests.prepare import Manifests, prepare
+from conclave.tools.kube.manifests.read import read_source
+from conclave.tools.kube.stand_in.namespaces import refusal
+
+
+def read_manifests(drill: Drill) -> Manifests:
+    """Return the manifests, adapted to the drill's services.
+
+    Raises:
+        ClusterError: they cannot be read, or lack the Deployment of a service.
+    """
+    sources = drill.kubernetes.install if drill.kubernetes else ()
+    objects = [each for it in sources for each in read_source(it, for_shell(it), variables_in(it))]
+    stand_ins = {it.deployment: it.replicas or 1 for it in drill.services.values() if it.deployment}
+    found = prepare(objects, stand_ins, is_complete=not drill.setup) if objects else Manifests()
+    if stand_ins and refusal():
+        found.notes.append(
+            f"{refusal()}, so a service with 'deployment' has no in-cluster configuration, no"
+            " --leader-elect and no ports of its own; see conclave doctor"
+        )
+    return found
+
+
+@contextmanager
+def installing(
+    manifests: Manifests, client: ClusterClient, say: Callable[[str], None], exits: ExitStack
+) -> Iterator[None]:
+    """Install the manifests around a block that performs `setup`.
+
+    Args:
+        say: gets the notes.
+        exits: closes when the services have stopped.
+
+    Raises:
+        ClusterError: the API server has refused an object.
+    """
+    for note in manifests.notes:
+        say(note)
+    if not manifests.objects:
+        yield
+        return
+    installation = Installation(manifests, client, say)
+    exits.callback(installation.remove_webhooks)
+    installation.apply()
+    yield
+    installation.enforce_webhooks()

@@ -1,0 +1,5 @@
+"""Writes a first scenario for an operator: `conclave kube scenario`.
+
+`project` finds the manifests, the program and the samples. `steps` proposes commands for each
+sample, and `draft` keeps those that succeed with the running operator.
+"""

@@ -1,0 +1,131 @@
+"""Drafts a scenario from the steps that succeed with the running operator.
+
+Only its webhooks and its CRDs' rules know which changes are valid.
+"""
+
+from __future__ import annotations
+
+import os
+import shlex
+from contextlib import ExitStack
+from math import inf
+from textwrap import indent
+from typing import Final
+
+import yaml
+
+from conclave.cluster.model.errors import BadRequest, StartFailed, WaitTimeout
+from conclave.tools.drill.errors import ExecFailed
+from conclave.tools.drill.plan.drill import KubernetesPlan
+from conclave.tools.drill.plan.service import ServicePlan, settings_of
+from conclave.tools.drill.run.cluster import cluster_config
+from conclave.tools.drill.run.execute import execute
+from conclave.tools.drill.run.kubernetes import require_programs
+from conclave.tools.drill.run.manifests import installing
+from conclave.tools.drill.run.services import exec_variables
+from conclave.tools.explore.backend.kube.control_plane import new_kube
+from conclave.tools.explore.plan.scenario import ONE_NODE
+from conclave.tools.explore.run.workspace import open_workspace
+from conclave.tools.explore.scaffold.project import Project, Sample
+from conclave.tools.explore.scaffold.steps import changes_of, create_command, delete_command
+from conclave.tools.kube.manifests.documents import of_kind
+from conclave.tools.settings.shell_command import shell_command
+
+SERVICE: Final = "operator"
+STEP_S: Final = 30.0
+
+
+class Draft:
+    """The scenario of one project."""
+
+    def __init__(self, project: Project) -> None:
+        self._project = project
+        self._variables = dict[str, str]()
+        self._setup = list[str]()
+        self.steps = list[str]()
+        self.assumed = list(project.assumed)
+        self.notes = list[str]()
+
+    def try_steps(self) -> None:
+        """Find the steps, on a temporary control plane.
+
+        Raises:
+            ClusterError: the operator does not start, or no sample can be created.
+        """
+        project, plan = self._project, KubernetesPlan()
+        require_programs(plan, None)
+        with ExitStack() as exits:
+            workspace = exits.enter_context(open_workspace())
+            workspace.renew()
+            own = workspace.kubernetes_variables
+            service = ServicePlan(run=project.run, deployment=project.deployment, env=own)
+            settings = settings_of(SERVICE, service)
+            config = cluster_config(ONE_NODE, f"explore-{os.getpid()}-draft")
+            client = exits.enter_context(new_kube(config, plan)).cluster.client
+            self._variables = exec_variables(client.status()) | own
+            with installing(project.manifests, client, self.notes.append, exits):
+                self._create_namespaces()
+            try:
+                client.add_service(settings)
+            except (StartFailed, WaitTimeout) as error:
+                error.hint = "check --run and --deployment, and that --install has all it needs"
+                raise
+            self._add_steps()
+
+    def text(self) -> str:
+        """Return the scenario's file."""
+        project = self._project
+        keys = {
+            "kubernetes": {"install": list(project.install)},
+            "faults": "all",
+            "jobs": "auto",
+            **({"setup": self._setup} if self._setup else {}),
+            "services": {SERVICE: {"run": project.run, "deployment": project.deployment}},
+        }
+        head = yaml.safe_dump(keys, sort_keys=False, default_flow_style=None, width=inf)
+        steps = yaml.safe_dump([{"exec": each} for each in self.steps], width=inf)
+        return f"{head}steps:\n{indent(steps, '  ')}"
+
+    def _create_namespaces(self) -> None:
+        objects = [each for sample in self._project.samples for each in sample.objects]
+        own = {"default", *(each["metadata"].get("name") for each in of_kind(objects, "Namespace"))}
+        for name in sorted({str(each["metadata"]["namespace"]) for each in objects} - own):
+            if not self._failure(command := f"kubectl create namespace {shlex.quote(name)}"):
+                self._setup.append(command)
+
+    def _add_steps(self) -> None:
+        created = self._create_samples()
+        for sample in created:
+            changes = changes_of(sample, self._project.manifests.objects)
+            if change := next((each for each in changes if not self._add(each.command)), None):
+                self.assumed.append(change.text)
+            else:
+                self.notes.append(f"{sample.path} is not changed: each attempt was refused")
+        for sample in reversed(created):
+            if failure := self._add(delete_command(sample), create_command(sample)):
+                self.notes.append(f"{sample.path} is not deleted and created again: {failure}")
+
+    def _create_samples(self) -> list[Sample]:
+        """A sample may need a later one, so each gets a second attempt."""
+        created, failures = list[Sample](), dict[str, str]()
+        for sample in (it for it in 2 * self._project.samples if it not in created):
+            failures[sample.path] = self._add(create_command(sample))
+            created += [] if failures[sample.path] else [sample]
+        texts = [f"{path} cannot be created: {it}" for path, it in failures.items() if it]
+        if not created:
+            raise BadRequest(texts[0], hint="correct the sample, or name another with --sample")
+        self.notes += texts
+        return created
+
+    def _add(self, *commands: str) -> str:
+        """Add steps if all succeed, or else return the failure."""
+        failure = next(filter(None, map(self._failure, commands)), "")
+        self.steps += () if failure else commands
+        return failure
+
+    def _failure(self, command: str) -> str:
+        try:
+            execute(shell_command(command), self._variables, STEP_S, lambda: False)
+        except ExecFailed as error:
+            return error.message
+        return ""

@@ -1,0 +1,96 @@
+"""Proposes the commands that create, change and delete a sample. Pure."""
+
+from __future__ import annotations
+
+import json
+import re
+import shlex
+from collections.abc import Iterator, Sequence
+from typing import Any, Final, NamedTuple
+
+from conclave.tools.explore.scaffold.project import Sample
+from conclave.tools.kube.client import Document
+from conclave.tools.kube.manifests.documents import DEFINITION, kind_of, of_kind, title_of
+
+COUNT: Final = re.compile("(?i)(replicas|size|count|instances)$")
+SCAFFOLD_FIELD: Final = "foo"
+"""The only field of a new kubebuilder API."""
+CHANGES_MAX: Final = 8
+FieldPath = tuple[str, ...]
+
+
+class Change(NamedTuple):
+    """A command that changes one field."""
+
+    command: str
+    text: str
+
+
+def create_command(sample: Sample) -> str:
+    """A new kubebuilder sample has `spec: null`, which its own CRD refuses."""
+    file = shlex.quote(sample.path)
+    if all(each.get("spec", {}) is None for each in sample.objects):
+        patch = _merge_patch(("spec",), {})
+        return f"kubectl patch --local -f {file} {patch} -o yaml | kubectl apply -f -"
+    return f"kubectl apply -f {file}"
+
+
+def delete_command(sample: Sample) -> str:
+    """Return a command that a search can retry."""
+    return f"kubectl delete -f {shlex.quote(sample.path)} --ignore-not-found"
+
+
+def changes_of(sample: Sample, installed: Sequence[Document]) -> Iterator[Change]:
+    """Yield changes of the sample's custom resource, the most promising first."""
+    document = max(sample.objects, key=lambda each: bool(_spec_schema(each, installed)))
+    metadata = document["metadata"]
+    named = kind_of(document).lower(), metadata.get("name", ""), "-n", metadata["namespace"]
+    target = shlex.join(named if len(sample.objects) > 1 else ("-f", sample.path))
+    values = dict(_leaves(("spec",), document.get("spec")))
+    for name, schema in (_spec_schema(document, installed).get("properties") or {}).items():
+        if schema.get("type") == "integer" and COUNT.search(name):
+            values.setdefault(("spec", name), schema.get("default", 1))
+        elif schema.get("type") == "boolean":
+            values.setdefault(("spec", name), schema.get("default", False))
+        elif name == SCAFFOLD_FIELD:
+            values.setdefault(("spec", name), name)
+    paths = sorted(values, key=lambda path: _rank(path, values[path]))
+    changes = [(path, new) for path in paths for new in _neighbours(values[path])][:CHANGES_MAX]
+    for path, new in (*changes, (("metadata", "annotations", "changed"), "yes")):
+        text = f"{title_of(document)} changes {'.'.join(path)} to {json.dumps(new)}"
+        yield Change(f"kubectl patch {target} {_merge_patch(path, new)}", text)
+
+
+def _spec_schema(document: Document, installed: Sequence[Document]) -> Document:
+    for spec in (each["spec"] for each in of_kind(installed, DEFINITION)):
+        for version in spec["versions"] if spec["names"]["kind"] == document["kind"] else ():
+            if document["apiVersion"] == f"{spec['group']}/{version['name']}":
+                fields = version["schema"]["openAPIV3Schema"].get("properties") or {}
+                return fields.get("spec") or {"type": "object"}
+    return {}
+
+
+def _leaves(path: FieldPath, value: Any) -> Iterator[tuple[FieldPath, int | str]]:
+    """Lists are left out, because a merge patch replaces them whole."""
+    if isinstance(value, dict):
+        for key, each in value.items():
+            yield from _leaves((*path, key), each)
+    elif isinstance(value, int | str):
+        yield path, value
+
+
+def _rank(path: FieldPath, value: int | str) -> tuple[int, bool, int]:
+    return (int, bool, str).index(type(value)), not COUNT.search(path[-1]), len(path)
+
+
+def _neighbours(value: int | str) -> list[int | str]:
+    """Some sizes must be odd."""
+    if isinstance(value, str):
+        return [f"{value}2"]
+    return [not value] if isinstance(value, bool) else [value + 1, value + 2, value - 1]
+
+
+def _merge_patch(path: FieldPath, value: object) -> str:
+    for key in reversed(path):
+        value = {key: value}
+    return f"--type merge -p {shlex.quote(json.dumps(value, separators=(',', ':')))}"

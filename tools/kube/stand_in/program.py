@@ -1,0 +1,78 @@
+"""Starts the program of a stand-in, passes signals to it, and exits as it does."""
+
+from __future__ import annotations
+
+import os
+import resource
+import signal
+import subprocess
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from functools import partial
+from typing import Final, NoReturn
+
+from conclave import syscalls
+from conclave.tools.kube.stand_in.network import Side
+
+SIGNALS: Final = (
+    *(signal.SIGHUP, signal.SIGINT, signal.SIGQUIT),
+    *(signal.SIGTERM, signal.SIGUSR1, signal.SIGUSR2),
+)
+
+
+class Program:
+    """A running program.
+
+    Args:
+        is_service: the supervisor sends each signal to all of its processes. A second SIGTERM
+            would end many programs without their clean-up.
+    """
+
+    def __init__(
+        self,
+        command: Sequence[str],
+        environment: Mapping[str, str],
+        inside: Side,
+        *,
+        is_service: bool,
+    ) -> None:
+        syscalls.adopt_orphans()
+        self._is_service = is_service
+        self._process = inside.call(
+            partial(
+                subprocess.Popen,
+                command,
+                env=environment,
+                start_new_session=not is_service,
+                preexec_fn=syscalls.die_with_parent,
+            )
+        )
+
+    def take_signal(self, number: int) -> None:
+        """Handle a signal that this process has received."""
+        if not self._is_service:
+            with suppress(ProcessLookupError):
+                os.killpg(self._process.pid, number)
+
+    def wait(self) -> int:
+        """Return the exit code, or minus the signal.
+
+        SIGTERM ends a shell at once, while its command still needs the API server to shut down.
+        """
+        while (exited := os.wait())[0] != self._process.pid:
+            pass
+        code = os.waitstatus_to_exitcode(exited[1])
+        with suppress(ChildProcessError):
+            while code == -signal.SIGTERM:
+                os.wait()
+        return code
+
+
+def exit_with(code: int) -> NoReturn:
+    """End this process with an exit code, or by minus a signal."""
+    if code < 0:
+        resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
+        with suppress(OSError):  # SIGKILL has no handler
+            signal.signal(-code, signal.SIG_DFL)
+        signal.raise_signal(-code)
+    os._exit(code)

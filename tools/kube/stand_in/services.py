@@ -1,0 +1,132 @@
+"""Makes a stand-in the endpoint of the Services that select its pod, once it is ready."""
+
+from __future__ import annotations
+
+import asyncio
+import ssl
+import time
+from collections.abc import Callable
+from contextlib import closing, suppress
+from typing import Final, NamedTuple
+
+from conclave.tools.kube.client import NETWORK_ERRORS, KubeClient
+from conclave.tools.kube.control_plane.egress import ACCEPTED
+from conclave.tools.kube.control_plane.kubeconfig_file import HOST
+from conclave.tools.kube.errors import KubeError
+from conclave.tools.kube.stand_in.container import selects
+from conclave.tools.kube.stand_in.network import Side
+from conclave.tools.kube.stand_in.pod import Pod
+from conclave.transport.http1_client import Http1Client
+
+ADMISSION: Final = "/apis/admissionregistration.k8s.io/v1"
+POLL_S: Final = 0.1
+PROBE_S: Final = 3.0
+PATIENCE_S: Final = 15.0
+"""After this time, a failing probe is logged, and a webhook is no longer awaited. A program may
+serve it only as the leader."""
+
+
+class Route(NamedTuple):
+    """One port of a Service."""
+
+    service: str
+    address: str
+    port: int
+    target: int
+    needs_readiness: bool
+
+
+class Endpoint:
+    """The ports of one stand-in, as the API server reaches them."""
+
+    def __init__(self, pod: Pod, client: KubeClient, inside: Side) -> None:
+        self._pod = pod
+        self._client = client
+        self._inside = inside
+        self._was_ready = False
+
+    async def accept(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        """Serve a connection of the egress proxy. Its first line is a Service's `IP:PORT`."""
+        with closing(writer), suppress(OSError, KubeError):
+            wanted = (await reader.readline()).decode().strip()
+            route = {f"{it.address}:{it.port}": it for it in await self._routes()}.get(wanted)
+            if route is None or (route.needs_readiness and await self._probe_failure()):
+                return
+            streams = await self._inside.connect(route.target)
+            writer.write(ACCEPTED)
+            await self._inside.relay((reader, writer), streams)
+
+    async def webhook_ports(self) -> set[int]:
+        """Return the container's ports to which admission webhooks lead. Raises `KubeError`."""
+        called = set[tuple[str, int]]()
+        for kind in ("mutating", "validating"):
+            listed = await self._client.get(f"{ADMISSION}/{kind}webhookconfigurations")
+            for webhook in (it for each in listed["items"] for it in each.get("webhooks") or ()):
+                service = webhook["clientConfig"].get("service") or {}
+                if service.get("namespace") == self._pod.container.namespace:
+                    called.add((service["name"], service["port"]))
+        return {it.target for it in await self._routes() if (it.service, it.port) in called} - {0}
+
+    async def wait_ready(self, webhook_ports: set[int], say: Callable[[str], None]) -> None:
+        """Wait for the readiness probe, and for the webhooks, which many probes do not cover."""
+        deadline_s = time.monotonic() + PATIENCE_S
+        while failure := await self._probe_failure():
+            if time.monotonic() > deadline_s:
+                say(f"the readiness probe fails: {failure}")
+                deadline_s += PATIENCE_S
+            await asyncio.sleep(POLL_S)
+        deadline_s = time.monotonic() + PATIENCE_S
+        while closed := webhook_ports - self._inside.listening():
+            if time.monotonic() > deadline_s:
+                say(f"the program does not listen on its webhook's port {min(closed)}")
+                return
+            await asyncio.sleep(POLL_S)
+
+    async def _routes(self) -> list[Route]:
+        container = self._pod.container
+        listed = await self._client.get(f"{self._pod.namespace_path}/services")
+        return [
+            Route(
+                service=each["metadata"]["name"],
+                address=each["spec"].get("clusterIP", ""),
+                port=port["port"],
+                target=container.port(port["targetPort"]),
+                needs_readiness=not each["spec"].get("publishNotReadyAddresses"),
+            )
+            for each in listed["items"]
+            if selects(each, container.deployment)
+            for port in each["spec"].get("ports") or ()
+        ]
+
+    async def _probe_failure(self) -> str:
+        """Return why the program is not ready; "" = it has been ready once."""
+        container = self._pod.container
+        if self._was_ready or not container.probe:
+            return ""
+        port = container.port(container.probe["port"])
+        try:
+            async with asyncio.timeout(PROBE_S):
+                status = await self._probe(port)
+        except NETWORK_ERRORS:
+            return f"port {port} does not respond"
+        self._was_ready = status < 400
+        return "" if self._was_ready else f"status {status} from port {port}"
+
+    async def _probe(self, port: int) -> int:
+        """Return the HTTP status, or 0 for a probe that only connects. Its `host` is ignored."""
+        probe = self._pod.container.probe
+        reader, writer = await self._inside.connect(port)
+        with closing(writer):
+            if "scheme" not in probe:
+                return 0
+            if probe["scheme"] == "HTTPS":
+                unchecked = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+                unchecked.check_hostname, unchecked.verify_mode = False, ssl.CERT_NONE
+                await writer.start_tls(unchecked)
+            headers = {"Host": f"{HOST}:{port}", "Connection": "close"}
+            headers |= {it["name"].title(): it["value"] for it in probe.get("httpHeaders") or ()}
+            connection, path = Http1Client(reader, writer), probe["path"].removeprefix("/")
+            status = await connection.request("GET", f"/{path}", headers, b"")
+            async for _ in connection.content():  # an unread body would cause an error in its log
+                pass
+            return status

@@ -1,0 +1,66 @@
+"""Builds the command of a *stand-in*: a program in the place of a Deployment's container."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Sequence
+from typing import Final
+
+from msgspec.structs import replace
+
+from conclave.cluster.model.errors import BadRequest
+from conclave.cluster.model.service_settings import SHELL, Check, ServiceSettings
+from conclave.start import python_command
+
+READY_PORT: Final = "podready"
+"""The name of the port that opens when the pod is ready."""
+READY_MS: Final = 60_000.0
+HAS_ARGUMENTS: Final = re.compile(r"\$\{?@")
+
+
+def stand_in_command(
+    deployment: str, command: Sequence[str], service: str = "", variables: Iterable[str] = ()
+) -> list[str]:
+    """Return the words that run a command with the container's arguments and surroundings.
+
+    Args:
+        variables: the names of those that override the manifest's.
+    """
+    own = deployment, service, "=".join(variables)
+    return python_command("conclave.tools.kube.stand_in", *own, *command)
+
+
+def as_stand_in(
+    settings: ServiceSettings, deployment: str, variables: Iterable[str]
+) -> ServiceSettings:
+    """Return the settings of a service with the key `deployment`.
+
+    Raises:
+        BadRequest: it has no command, or one that cannot take arguments.
+    """
+    command = settings.run
+    if not command:
+        raise BadRequest(
+            f"service {settings.name} has 'deployment', but no 'run'",
+            hint="add the local program, such as 'run: bin/manager'",
+        )
+    if command[:2] == (SHELL, "-c") and len(command) == 3:
+        command = SHELL, "-c", _with_arguments(command[2]), settings.name
+    if settings.ready is None:
+        ready = Check(url=f"tcp://127.0.0.1:{{port.{READY_PORT}}}")
+        settings = replace(settings, ready=ready, ready_timeout_ms=READY_MS)
+    run = stand_in_command(deployment, command, settings.name, variables)
+    return replace(settings, run=tuple(run), ports=(*settings.ports, READY_PORT))
+
+
+def _with_arguments(text: str) -> str:
+    """After `;` or `&`, the shell would run the manifest's arguments as a command."""
+    if HAS_ARGUMENTS.search(text):
+        return text
+    text = text.rstrip()
+    if re.search(r"([;&)]|[;\n]\s*(done|fi|esac|\})|\s(#|\|\s).*)$", text):
+        raise BadRequest(
+            f"cannot append the container's arguments to the command {text!r}",
+            hint='write "$@" where they belong',
+        )
+    return f'{text} "$@"'
