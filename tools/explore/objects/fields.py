@@ -95,6 +95,14 @@ def stored_fields(kind: GroupKind, text: str) -> Fields:
     }
 
 
+@lru_cache(maxsize=512)
+def without_schemas(definition: str) -> str:
+    """Return a CRD with a digest for its versions, which may have megabytes of text."""
+    document = json.loads(definition)
+    spec = document.get("spec") or {}
+    return json.dumps(document | {"spec": spec | {"versions": _digest(spec.get("versions"))}})
+
+
 def _is_counter(path: str, value: str) -> bool:
     return bool(NUMBER.fullmatch(value) and COUNTER.search(path.removesuffix("]")))
 

@@ -18,7 +18,7 @@ from functools import partial
 from typing import Final, NamedTuple, TypeAlias
 
 from conclave.cluster.model.point import ANY
-from conclave.tools.explore.objects.fields import Fields, fields_of
+from conclave.tools.explore.objects.fields import Fields, fields_of, without_schemas
 from conclave.tools.explore.objects.kinds import GroupKind, KindNames
 from conclave.tools.explore.objects.stored import Stored
 
@@ -96,7 +96,8 @@ class Snapshot(NamedTuple):
             if each.is_compared or each.kind.kind in kinds:
                 title = _title(each, names, plain)
                 if each.is_compared or title in also:
-                    found[title].append(fields_of(each.kind, plain(each.text, _in_json)))
+                    text = without_schemas(each.text) if each.is_definition else each.text
+                    found[title].append(fields_of(each.kind, plain(text, _in_json)))
         return dict(found)
 
     def creations(
