@@ -104,6 +104,9 @@ class Record(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, gc=F
     changes: str = ""
     """The fields that a write to Kubernetes changes, in words. They depend on what the service has
     received before, so they do not identify a request."""
+    ranges: tuple[tuple[str, str], ...] = ()
+    """The keys that a write to etcd may change, unless that is only `key`. Each range has its first
+    key, and the first key after it. Many ranges are merged into one."""
 
     @property
     def ended_ms(self) -> float:

@@ -51,11 +51,11 @@ def explore(tmp_path):
     home = ConclaveHome(tmp_path)
     path = f"{Path(sys.executable).parent}:{home.environment['PATH']}"
 
-    def run(file, only="", **variables):
+    def run(file, only="", *more, **variables):
         options = ("--only", only) if only else ()
         words = [file.name] if file.suffix == ".yaml" else ["--", f"./{file.name}"]
         done = subprocess.run(
-            home.command("explore", "--json", *options, *words),
+            home.command("explore", "--json", *options, *more, *words),
             env=home.environment | {"PATH": path, "LIMIT": LONG} | variables,
             cwd=file.parent,
             capture_output=True,
@@ -153,6 +153,39 @@ def test_late_put_overwrites_the_next_one(explore):
     finding = only_finding(report)
     assert finding["title"] == "step 1 fails if app's put of state times out, and is applied late"
     assert "a transaction on the revision" in finding["cause"]
+
+
+@pytest.mark.parametrize(
+    ("first", "only"),
+    [
+        (r"printf '\nput k/a 1\nput k/b 1\n\n\n' | etcdctl txn", "late at app txn k/a"),
+        ("etcdctl del --prefix k/", "late at app delete k/"),
+    ],
+)
+def test_late_write_waits_for_a_change_of_any_of_its_keys(explore, tmp_path, first, only):
+    run = (
+        f"until {first}; do :; done; until [ -e $TMPDIR/go ]; do sleep .1; done; etcdctl put k/b 2"
+    )
+    scenario = {
+        "recovery": "2s",
+        "setup": "etcdctl put k/a 0",
+        "services": {"app": {"run": f"{run}; sleep 600"}},
+        "steps": [{"exec": "touch $TMPDIR/go"}, {"expect": "etcdctl get k/b | grep -x 2"}],
+    }
+    (tmp_path / "keys.yaml").write_text(json.dumps(scenario))
+
+    assert only_finding(explore(tmp_path / "keys.yaml", only))["title"].startswith("step 2 fails")
+
+
+def test_second_run_of_a_program_does_not_hide_a_late_write(explore, tmp_path):
+    script = tmp_path / "once.sh"
+    script.write_text("#!/bin/sh\nuntil etcdctl put a busy; do :; done; etcdctl put a ok\n")
+    script.chmod(0o700)
+    options = "--expect", "etcdctl get a | grep -x ok", "--step-timeout", SHORT
+
+    finding = only_finding(explore(script, "late at app put a", *options))
+
+    assert finding["title"].startswith("the expectation fails")
 
 
 def test_late_transaction_on_the_revision_changes_nothing(explore):

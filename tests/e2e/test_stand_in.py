@@ -196,7 +196,7 @@ def drill_with(service, *steps):
 
 
 def test_second_replica_takes_the_webhooks_over_in_a_drill(home, plane):
-    probe = {"http": "http://127.0.0.1:{port}/readyz", "timeout": "30s"}
+    probe = {"http": "http://127.0.0.1:{port}/readyz", "timeout": "10s"}
     steps = {"exec": CREATE}, {"kill": "operator-1"}, {"exec": IS_REFUSED}, {"exec": IS_CONVERTED}
     file = drill_with({"replicas": 2, "probe": probe}, *steps)
 

@@ -50,6 +50,7 @@ class Notes:
         """The replicas whose start was longer than the first clean run had waited."""
         self._denied = defaultdict[str, list[str]](list)
         """The runs that have passed without a permission, by the missing rule."""
+        self._shortfalls = defaultdict[str, list[str]](list)
         self._silent = defaultdict[str, list[str]](list)
         self._explained = defaultdict[str, list[str]](list)
         """The races that have ended as their reference run, by their symptom."""
@@ -103,6 +104,8 @@ class Notes:
             self._explained[run.symptom.text].append(str(planned))
         for text in missing_rules(run.records):
             self._denied[text].append(str(planned))
+        if run.injection and run.injection.shortfall:
+            self._shortfalls[run.injection.shortfall].append(str(planned))
         for replica in run.silent:
             self._silent[replica].append(str(planned))
         for deviation in run.deviations:
@@ -247,6 +250,8 @@ class Notes:
                 f"{text} in {counted(len(runs), 'run')}, such as '{runs[0]}', but also if the"
                 " controller is down during both steps; this is not a finding"
             )
+        for text, runs in self._shortfalls.items():
+            yield f"in {counted(len(runs), 'run')}, such as '{runs[0]}', {text}"
         for name, runs in self._exits.items():
             yield (
                 f"{name} exited on its own and was restarted in {counted(len(runs), 'run')},"

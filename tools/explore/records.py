@@ -67,6 +67,12 @@ def is_change(record: Record) -> bool:
     return is_write and record.outcome == "ok" and not record.unchanged
 
 
+def overlaps(first: Record, second: Record) -> bool:
+    """Whether two writes may change the same key."""
+    own, others = (it.ranges or ((it.key, f"{it.key}\0"),) for it in (first, second))
+    return any(a[0] < b[1] and b[0] < a[1] for a in own for b in others)
+
+
 def is_refused_write(record: Record) -> bool:
     """Whether the API server has refused a write."""
     return bool(resource_of(record)) and record.verb in CHANGES and record.outcome == "error"

@@ -97,6 +97,8 @@ class Injection:
     lasted_s: float = 0.0
     missed: str = ""
     """How the request differs from the planned one; "" = it is the planned one."""
+    shortfall: str = ""
+    """The fault was weaker than usual in this way."""
 
 
 class OwnExit(NamedTuple):
@@ -198,6 +200,8 @@ class RunResult:
     """Later requests are not points."""
     records: list[Record] = field(default_factory=list)
     marks: list[Mark] = field(default_factory=list)
+    holds_after_first_run: bool = False
+    """The expectation of a program that exits by itself does not need its second run."""
     final_checks: tuple[int, ...] = ()
     """Of a clean run: the numbers of the last `expect` steps that still hold at its end."""
     recovery_s: float = 0.0

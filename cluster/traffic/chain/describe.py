@@ -8,8 +8,9 @@ Only the fields that are named here appear, so passwords and tokens cannot.
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import lru_cache
+from itertools import islice
 from typing import Any, Final, NamedTuple
 
 from conclave.cluster.model.trace import CUT, FROM_NOW, HTTP, KEEP_ALIVE
@@ -18,6 +19,8 @@ from conclave.node.proto import kv, rpc
 
 VALUE_BYTES_MAX: Final = 48
 KEY_BYTES_MAX: Final = 512
+WRITES_MAX: Final = 256
+LAST_KEY: Final = "\U0010ffff"
 ITEMS_MAX: Final = 4
 """Comparisons, operations or keys of one message that are shown."""
 VERBS: Final = {
@@ -105,6 +108,31 @@ def describe_response(method: str, response: Any, key: bytes) -> Words:
     """Return the words of a response. `key` is that of the request, and is not repeated."""
     describe = RESPONSES.get(method)
     return Words() if describe is None else describe(response, key)
+
+
+def written_ranges(method: str, request: Any) -> tuple[tuple[str, str], ...]:
+    """Return `Record.ranges` for a request; None = it is not decoded."""
+    if request is None or method not in ("KV/DeleteRange", "KV/Txn"):
+        return ()
+    writes = _writes_in(request) if method == "KV/Txn" else [request]
+    pairs = {(it.key, getattr(it, "range_end", b"")) for it in islice(writes, WRITES_MAX)}
+    if len(pairs) <= 1 and not any(end for _, end in pairs):
+        return ()
+    ranges = sorted(
+        (key_text(key), LAST_KEY if end == b"\0" else key_text(end or key + b"\0"))
+        for key, end in pairs
+    )
+    merged = ranges[0][0], max(end for _, end in ranges)
+    return (merged,) if len(ranges) > ITEMS_MAX else tuple(ranges)
+
+
+def _writes_in(txn: Any) -> Iterator[Any]:
+    for each in (*txn.success[:WRITES_MAX], *txn.failure[:WRITES_MAX]):
+        kind = each.WhichOneof("request")
+        if kind in ("request_put", "request_delete_range"):
+            yield getattr(each, kind)
+        elif kind == "request_txn":
+            yield from _writes_in(each.request_txn)
 
 
 def describe_watch(create: Any) -> Words:

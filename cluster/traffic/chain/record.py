@@ -28,6 +28,7 @@ from conclave.cluster.traffic.chain.describe import (
     short_text,
     undecoded,
     verb_of,
+    written_ranges,
 )
 from conclave.cluster.traffic.chain.traces import Exchange, Traces, now_ms
 from conclave.cluster.traffic.writes.etcd import content_of, is_unchanged
@@ -81,6 +82,7 @@ class Sent:
             "verb": verb_of(method),
             "request": words.text,
             "content": content_of(method, self.message, words.key),
+            "ranges": written_ranges(method, self.message.content),
             "undecoded": self._call.upgrades if is_page else self.message.content is None,
             **_subject(words),
         }

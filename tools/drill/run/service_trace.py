@@ -96,6 +96,7 @@ def hidden(record: Record, hide: Callable[[str], str]) -> Record:
         request=hide(record.request),
         response=hide(record.response),
         changes=hide(record.changes),
+        ranges=(),  # the end of a range may be almost a secret
     )
 
 

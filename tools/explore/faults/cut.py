@@ -15,8 +15,8 @@ class Cut(Fault):
 
     name = "cut"
     cause = (
-        "A watch ends whenever a server or a load balancer restarts; the usual fix is to resume"
-        " after the revision of the last event that was handled."
+        "A watch ends whenever a server or a load balancer restarts; the usual fix is to watch"
+        " from the revision after the last read or event that was handled."
     )
     is_default = False
     drops_event = True
@@ -33,7 +33,9 @@ class Cut(Fault):
 
     def wording(self, point: Point, server: Server) -> Wording:
         if point.verb == WATCH:
-            return Wording("{owned} ends as soon as it is created", "created, then disconnected")
+            return Wording(
+                "{owned} ends as soon as it is created", "delayed, created, then disconnected"
+            )
         return Wording(
             "a watch of {service} ends before {the}", "disconnected before the event arrived"
         )

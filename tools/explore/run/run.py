@@ -228,7 +228,20 @@ class Run:
         self._leases.outlast(self._leases.left_by(step.service, all_are_sessions=True), ended_ms)
         if self._fault and (injection := self._fault.injection):  # this wait is a part of the fault
             injection.lasted_s += time.monotonic() - began_s
+        self._check_first_run(step)
         return True
+
+    def _check_first_run(self, step: OneShot) -> None:
+        """A late write may spoil a run that has succeeded, and the second run would hide that."""
+        spec, steps = self._spec, self._scenario.drill.steps
+        if not is_wait(steps[-1]):
+            return
+        if spec.clean is None:
+            self._result.holds_after_first_run = self._steps.holds(steps[-1])
+        elif spec.clean.holds_after_first_run and spec.planned and spec.planned.fault == "late":
+            ended = self._services.row(step.service)["exit"]
+            if ended and ended["code"] == 0:
+                self._steps.perform(steps[-1], len(steps))
 
     def _is_injected(self, wait_s: float) -> bool:
         """Wait for the fault a last time."""

@@ -21,7 +21,7 @@ from conclave.tools.explore.faults.table import FAULTS
 from conclave.tools.explore.plan.planned_run import is_heartbeat
 from conclave.tools.explore.plan.points import occurrences
 from conclave.tools.explore.plan.writes import CONTENTS_MAX, WriteMatch
-from conclave.tools.explore.records import is_change
+from conclave.tools.explore.records import is_change, overlaps
 from conclave.tools.explore.result import Failed, Injection, RunResult
 from conclave.tools.explore.run.backend import Backend, StateCheck
 from conclave.tools.explore.run.leases import Lease, Leases
@@ -214,7 +214,10 @@ class FaultInjector:
     def _changes_in(self, records: Iterable[Record]) -> list[Record]:
         point, owners = self._planned.point, self._backend.scenario.owners
         own = (it for it in records if is_change(it) and owners[it.service] == point.service)
-        return [each for each in own if point.fits(point.verb, each.key)]
+        write = self._record
+        return [
+            it for it in own if point.fits(point.verb, it.key) or (write and overlaps(write, it))
+        ]
 
     def _kill_service(self) -> Callable[[], object] | None:
         """Begin the fault by killing all replicas of the point's service. Returns the function that

@@ -1,8 +1,8 @@
 """Decides when the server gets a write that has timed out.
 
 The fault is over with the timeout, so that the program and the steps go on. The write arrives in
-the step in which the service next changes its key, after all those changes. Without any, it arrives
-after its own retry. It never waits longer than the server would.
+the step in which the service next changes one of its keys, after all those changes. Without any, it
+arrives after its own retry. It never waits longer than the server would.
 """
 
 from __future__ import annotations
@@ -28,6 +28,8 @@ class LateInjector(FaultInjector):
     def _prepare(self) -> None:
         self._sending = Lock()
         self._is_sent = False
+        self._is_early = False
+        """The server's limit ends before the next change."""
         self._overtaking = self._overtaking_writes(self._record) if self._record else []
 
     def after_step(self, number: int, state: StateCheck) -> None:
@@ -51,19 +53,25 @@ class LateInjector(FaultInjector):
             if not self._is_sent:
                 self._miss("the run ended before the write was applied")
             self._is_sent = True
+        if self._is_early and self.injection:
+            limit_s = self._backend.scenario.server.late_write_s
+            self.injection.shortfall = (
+                f"a late write had to arrive within {limit_s:g} s, before its key changed again"
+            )
         super().verify(run)
 
     def _overtaking_writes(self, point: Record) -> list[Record]:
         """Return the clean run's write, which stands for its retry, and the later ones."""
         clean, server = self._clean, self._backend.scenario.server
-        end_ms = min(clean.ended_ms, point.time_ms + 1e3 * server.late_write_s)
-        later = [
-            it for it in self._changes_in(clean.records) if point.time_ms < it.time_ms < end_ms
-        ]
+        changes = self._changes_in(clean.records)
+        later = [each for each in changes if point.time_ms < each.time_ms < clean.ended_ms]
         if server.has_controllers:  # no precondition keeps a late create from undoing a deletion
             later = list(takewhile(lambda it: it.verb != "delete", later))
-        steps = [clean.action_at(each.time_ms) for each in later]
-        return [point, *(it for it, step in zip(later, steps, strict=True) if step == steps[0])]
+        timely = [it for it in later if it.time_ms < point.time_ms + 1e3 * server.late_write_s]
+        self._is_early = bool(later) and not timely
+        unlike = [it for it in timely if (it.key, it.content) != (point.key, point.content)]
+        step = min((clean.action_at(each.time_ms) for each in unlike or timely), default=0)
+        return [point, *(each for each in timely if clean.action_at(each.time_ms) <= step)]
 
     def _is_overtaken(self) -> bool:
         has_exited = self._backend.scenario.is_one_shot
@@ -76,6 +84,7 @@ class LateInjector(FaultInjector):
     def _send_at_limit(self) -> None:
         if not self._limits.ended.wait(self._backend.scenario.server.late_write_s):
             with suppress(ClusterError):  # `verify` notes it
+                self._is_early |= len(self._overtaking) > 1 and not self._is_overtaken()
                 self._send()
 
     def _send(self) -> None:
