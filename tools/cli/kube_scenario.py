@@ -37,6 +37,7 @@ from conclave.tools.terminal.view.table import printable
     multiple=True,
     help="File or directory with sample objects. Repeatable.  [default: config/samples]",
 )
+@click.option("--no-check", is_flag=True, help="Write the steps without trying them.")
 @click.argument("file", type=PathType(dir_okay=False, path_type=Path), default="scenario.yaml")
 @pass_session
 def scenario_command(
@@ -45,6 +46,7 @@ def scenario_command(
     run: str | None,
     deployment: str | None,
     samples: tuple[str, ...],
+    no_check: bool,
     file: Path,
 ) -> None:
     """Write a scenario for `conclave explore` to a new FILE, by default scenario.yaml.
@@ -62,8 +64,11 @@ def scenario_command(
     if not os.access(file.parent, os.W_OK):
         raise Failure(f"{file.parent} is not a writable directory", code=Exit.USAGE, hint=other)
     draft = Draft(find_project(install, run or "", deployment or "", samples))
-    session.note("trying the steps on a temporary control plane")
-    draft.try_steps()
+    if no_check:
+        draft.guess_steps()
+    else:
+        session.note("trying the steps on a temporary control plane")
+        draft.try_steps()
     try:
         with open(file, "x", encoding="utf-8") as new:
             new.write(draft.text())

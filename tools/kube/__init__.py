@@ -16,3 +16,8 @@ A drill file can start the same services:
 `apiserver` comes first: it writes the kubeconfig of the others, and `kube/kubeconfig` below the
 cluster's directory for kubectl. `conclave kube env` names that file.
 """
+
+from pathlib import Path
+
+NOWHERE = Path(__file__).with_name("nowhere.yaml")
+"""A kubeconfig that leads to no cluster."""

@@ -96,6 +96,7 @@ DOCUMENTS = (
     Document("health", "health", keys_of(document.HealthDocument)),
     Document("wait", "wait", keys_of(document.ConditionMet)),
     Document("env", "env", "variables? unset?"),
+    Document("kube scenario", "kube-scenario", "file steps assumed notes"),
     Document("kube up", "kube-up", "cluster version server kubeconfig services"),
     Document("kube down", "kube-down", "removed"),
     Document("kube env", "kube-env", "variables? unset?"),

@@ -24,6 +24,7 @@ from conclave.tools.cli.shell_variables import (
     unset_line,
     unset_option,
 )
+from conclave.tools.kube import NOWHERE
 from conclave.tools.kube.control_plane.part import APISERVER, FAKE_NODES, FAKE_NODES_MAX, PARTS
 from conclave.tools.settings.click_types import PathType, duration
 
@@ -34,7 +35,6 @@ if TYPE_CHECKING:
     from conclave.tools.kube.control_plane.plane import Started, Wanted
 
 VARIABLE = "KUBECONFIG"
-NOWHERE = Path(__file__).parents[2] / "kube" / "nowhere.yaml"
 
 bin_option = click.option(
     "--bin",

@@ -40,6 +40,7 @@ from conclave.tools.explore.run.steps import Steps
 from conclave.tools.explore.run.trace import RunTrace
 from conclave.tools.explore.spec import RunSpec
 from conclave.tools.explore.waits import LINGER_S, NOTICE_S, STARVED_MAX_S
+from conclave.tools.kube.errors import BadManifest
 from conclave.tools.terminal.view.trace_marks import Mark, marks_of
 
 
@@ -155,6 +156,8 @@ class Run:
                 raise
         except Failed as failure:
             return failure.symptom
+        except BadManifest:
+            raise
         except ClusterError as error:
             return Symptom("unknown", "conclave could not perform the run", (error.message,))
         return None

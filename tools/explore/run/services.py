@@ -31,6 +31,7 @@ from conclave.tools.explore.waits import (
     START_S,
     START_SLOWDOWN,
 )
+from conclave.tools.settings.stand_in import READY_MS
 from conclave.tools.terminal.view.trace_marks import time_ms_of
 
 LOG_LINES: Final = 8
@@ -215,11 +216,12 @@ class Services:
 
     def _ready_limit_s(self, replica: str) -> float:
         """After the fault, the usual time of a start is added to that for the recovery."""
-        given_ms = given_timeout_ms(self._plans[self._owners[replica]].ready or ReadyPlan())
+        plan = self._plans[self._owners[replica]]
+        given_ms = given_timeout_ms(plan.ready or ReadyPlan())
         if given_ms is not None:
             return given_ms / 1e3
         if not self._limits.injected.is_set():
-            return START_S
+            return READY_MS / 1e3 if plan.deployment else START_S
         return self._limits.usual_s + START_SLOWDOWN * self._usual_ready_s.get(replica, 0.0)
 
     def _check_exit(self, replica: str, ended: Exit) -> None:

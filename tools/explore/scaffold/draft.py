@@ -41,6 +41,7 @@ class Draft:
     def __init__(self, project: Project) -> None:
         self._project = project
         self._variables = dict[str, str]()
+        """Those of the control plane. Without one, no command is run."""
         self._setup = list[str]()
         self.steps = list[str]()
         self.assumed = list(project.assumed)
@@ -68,9 +69,16 @@ class Draft:
             try:
                 client.add_service(settings)
             except (StartFailed, WaitTimeout) as error:
-                error.hint = "check --run and --deployment, and that --install has all it needs"
+                error.hint = "check --run and --deployment, or add --no-check and edit the file"
                 raise
             self._add_steps()
+
+    def guess_steps(self) -> None:
+        """Take the first proposal for each step, and start nothing."""
+        self.notes += self._project.manifests.notes
+        self.assumed.append("each step succeeds")
+        self._create_namespaces()
+        self._add_steps()
 
     def text(self) -> str:
         """Return the scenario's file."""
@@ -88,7 +96,9 @@ class Draft:
 
     def _create_namespaces(self) -> None:
         objects = [each for sample in self._project.samples for each in sample.objects]
-        own = {"default", *(each["metadata"].get("name") for each in of_kind(objects, "Namespace"))}
+        installed = self._project.manifests.objects
+        own = {it["metadata"].get("name") for it in of_kind([*installed, *objects], "Namespace")}
+        own |= {"default", "kube-system", *(each["metadata"]["namespace"] for each in installed)}
         for name in sorted({str(each["metadata"]["namespace"]) for each in objects} - own):
             if not self._failure(command := f"kubectl create namespace {shlex.quote(name)}"):
                 self._setup.append(command)
@@ -124,6 +134,8 @@ class Draft:
         return failure
 
     def _failure(self, command: str) -> str:
+        if not self._variables:
+            return ""
         try:
             execute(shell_command(command), self._variables, STEP_S, lambda: False)
         except ExecFailed as error:

@@ -15,6 +15,7 @@ from threading import Timer
 from typing import Final
 
 from conclave.cluster.settings.variables import with_cluster
+from conclave.tools.kube import NOWHERE
 from conclave.tools.kube.client import Document
 from conclave.tools.kube.control_plane.programs import folders, require
 from conclave.tools.kube.errors import BadManifest
@@ -24,7 +25,6 @@ from conclave.transport.text_file import BadText, decode_text, read_text
 
 SUFFIXES: Final = (".yaml", ".yml", ".json")
 KUSTOMIZATIONS: Final = ("kustomization.yaml", "kustomization.yml", "Kustomization")
-NOWHERE: Final = Path(__file__).parents[1] / "nowhere.yaml"
 HELM_NAMESPACE: Final = re.compile(r"\bhelm\s[^|;&]*?(?<=\s)(?:-n|--namespace)[=\s]+['\"]?([\w-]+)")
 BYTES_MAX: Final = 256 << 20
 COMMAND_S: Final = 300.0

@@ -117,7 +117,8 @@ def find_container(reference: str, deployments: Iterable[Document]) -> Container
         )
     default = (template["metadata"].get("annotations") or {}).get(DEFAULT_CONTAINER)
     likely = wanted, default, "manager", *sorted(containers, key=lambda each: "proxy" in each)
-    return Container(known[keys[0]], [containers[it] for it in likely if it in containers][0])  # noqa: RUF015
+    specs = [containers[each] for each in likely if each in containers]
+    return Container(known[keys[0]], specs[0])
 
 
 def selects(service: Document, deployment: Document) -> bool:

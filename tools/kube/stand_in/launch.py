@@ -74,7 +74,12 @@ class Launch:
     def environment(self) -> dict[str, str]:
         """All variables of the program."""
         kubeconfig = {"KUBECONFIG": str(self._directory / "kubeconfig")}
-        return {**os.environ, "HOSTNAME": self._host_name, **self._variables, **kubeconfig}
+        inherited = dict(os.environ)
+        if self._pod.container.ports and not re.search(
+            r"\bPORT\b", " ".join([*self._command, *self._own])
+        ):
+            inherited.pop("PORT", None)  # many programs would prefer it to the container's port
+        return {**inherited, "HOSTNAME": self._host_name, **self._variables, **kubeconfig}
 
     def write_files(self, authority: bytes) -> None:
         """Write the volumes, and a kubeconfig for programs that prefer one."""

@@ -22,8 +22,8 @@ ADMISSION: Final = "/apis/admissionregistration.k8s.io/v1"
 POLL_S: Final = 0.1
 PROBE_S: Final = 3.0
 PATIENCE_S: Final = 15.0
-"""After this time, a failing probe is logged, and a webhook is no longer awaited. A program may
-serve it only as the leader."""
+"""After this time, the log says what is awaited. The webhook of one of several replicas is then
+no longer awaited, because it may serve that only as the leader."""
 
 
 class Route(NamedTuple):
@@ -69,18 +69,18 @@ class Endpoint:
 
     async def wait_ready(self, webhook_ports: set[int], say: Callable[[str], None]) -> None:
         """Wait for the readiness probe, and for the webhooks, which many probes do not cover."""
+        has_rivals = self._pod.container.deployment["spec"]["replicas"] > 1
         deadline_s = time.monotonic() + PATIENCE_S
-        while failure := await self._probe_failure():
+        while reason := await self._probe_failure() or self._webhook_failure(webhook_ports):
             if time.monotonic() > deadline_s:
-                say(f"the readiness probe fails: {failure}")
+                say(reason)
                 deadline_s += PATIENCE_S
+                webhook_ports = set() if has_rivals else webhook_ports
             await asyncio.sleep(POLL_S)
-        deadline_s = time.monotonic() + PATIENCE_S
-        while closed := webhook_ports - self._inside.listening():
-            if time.monotonic() > deadline_s:
-                say(f"the program does not listen on its webhook's port {min(closed)}")
-                return
-            await asyncio.sleep(POLL_S)
+
+    def _webhook_failure(self, ports: set[int]) -> str:
+        closed = ports - self._inside.listening()
+        return f"the program does not listen on its webhook's port {min(closed)}" if closed else ""
 
     async def _routes(self) -> list[Route]:
         container = self._pod.container
@@ -108,9 +108,9 @@ class Endpoint:
             async with asyncio.timeout(PROBE_S):
                 status = await self._probe(port)
         except NETWORK_ERRORS:
-            return f"port {port} does not respond"
+            return f"the readiness probe gets no response from port {port}"
         self._was_ready = status < 400
-        return "" if self._was_ready else f"status {status} from port {port}"
+        return "" if self._was_ready else f"the readiness probe gets status {status}"
 
     async def _probe(self, port: int) -> int:
         """Return the HTTP status, or 0 for a probe that only connects. Its `host` is ignored."""

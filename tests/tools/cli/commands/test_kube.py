@@ -11,5 +11,5 @@ def test_help_lists_commands_for_drill_files_separately(run: RunConclave) -> Non
         for section in listing.split("Commands for drill files:\n")
     )
 
-    assert usual == ["down", "env", "kubectl", "pod", "up"]
+    assert usual == ["down", "env", "kubectl", "pod", "scenario", "up"]
     assert for_drills == ["exec", "probe"]

@@ -60,7 +60,8 @@ def sections_of(text: str) -> dict[str, list[str]]:
         (
             "run",
             {
-                "Options": "nodes data ephemeral timeout ports from-snapshot trace kube",
+                "Options": "nodes data ephemeral timeout ports from-snapshot trace kube"
+                " install deployment",
                 "Drill": "drill service probe budget",
             },
         ),

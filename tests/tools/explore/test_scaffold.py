@@ -1,0 +1,55 @@
+"""A first scenario follows from an operator's manifests and samples."""
+
+import shutil
+from pathlib import Path
+
+import pytest
+
+from conclave.cluster.model.errors import BadRequest
+from conclave.tools.drill.plan.file import read_drill
+from conclave.tools.explore.scaffold.draft import Draft
+from conclave.tools.explore.scaffold.project import find_project
+
+SHOP = Path(__file__).parents[2] / "support" / "explored" / "shop"
+SAMPLE = Path("config/samples/shelf.yaml")
+
+
+@pytest.fixture(autouse=True)
+def project(tmp_path, monkeypatch):
+    monkeypatch.chdir(shutil.copytree(SHOP, tmp_path / "shop"))
+    Path("config/default/kustomization.yaml").unlink()  # it would need kubectl
+
+
+def guessed():
+    draft = Draft(find_project((), "", "", ()))
+    draft.guess_steps()
+    drill = read_drill(draft.text(), "scenario.yaml", {})
+    return [each.command for each in (*drill.setup, *drill.steps)]
+
+
+def test_sample_without_values_gets_an_empty_spec_and_a_change_from_its_crd():
+    SAMPLE.write_text(SAMPLE.read_text().replace("{size: 1}", ""))
+
+    create, change, *_ = guessed()
+
+    assert """-p '{"spec":{}}' -o yaml | kubectl apply -f -""" in create
+    assert change.endswith("""'{"spec":{"size":2}}'""")
+
+
+def test_namespace_of_a_sample_is_created_first():
+    SAMPLE.write_text(SAMPLE.read_text().replace("mine", "mine, namespace: team"))
+
+    assert guessed()[:2] == ["kubectl create namespace team", f"kubectl apply -f {SAMPLE}"]
+
+
+def test_second_sample_of_the_same_object_is_left_out():
+    shutil.copy(SAMPLE, SAMPLE.with_name("a shelf: #1.yaml"))
+
+    assert ["'config/samples/a shelf: #1.yaml'" in each for each in guessed()] == 4 * [True]
+
+
+def test_missing_program_is_explained():
+    Path("bin/manager").unlink()
+
+    with pytest.raises(BadRequest, match="bin/manager does not exist"):
+        guessed()
