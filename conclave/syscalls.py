@@ -91,9 +91,9 @@ eventfd_read: Callable[[int], int] = getattr(os, "eventfd_read", _eventfd_read)
 eventfd_write: Callable[[int, int], None] = getattr(os, "eventfd_write", _eventfd_write)
 
 
-def die_with_parent() -> None:
+def die_with_parent(number: int = signal.SIGKILL) -> None:
     """Let the kernel kill this process when the thread that has created it ends, if it allows."""
-    _libc.prctl(_PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
+    _libc.prctl(_PR_SET_PDEATHSIG, number, 0, 0, 0)
 
 
 def adopt_orphans() -> None:

@@ -33,6 +33,18 @@ NO_NAMESPACES = (
     *("sh", "-c"),
     *('echo 0 > /proc/sys/user/max_user_namespaces && exec "$@"', "sh"),
 )
+BROKEN_WEBHOOK = """
+apiVersion: admissionregistration.k8s.io/v1
+kind: MutatingWebhookConfiguration
+metadata: {name: broken}
+webhooks:
+  - name: broken.example.com
+    admissionReviewVersions: [v1]
+    sideEffects: None
+    failurePolicy: Ignore
+    clientConfig: {service: {namespace: default, name: missing}}
+    rules: [{apiGroups: ["*"], apiVersions: [v1], resources: [shelves], operations: [CREATE]}]
+"""
 POD = """
 apiVersion: apps/v1
 kind: Deployment
@@ -79,6 +91,7 @@ subjects: [{kind: ServiceAccount, name: default, namespace: mine}]
 LOOK = """
 echo "$1|$2|$MY_color|$POD|$MEMORY|$(cat /etc/look/color)"
 touch ../host/written
+touch /etc/look/new && echo writable
 kubectl patch configmap settings -p '{"data":{"color":"blue"}}' >&2
 kubectl create secret generic late --from-literal key=new >&2
 (cd /etc/look; timeout 60 sh -c 'until grep -q blue color && [ -e late/key ]; do sleep .1; done')
@@ -140,7 +153,9 @@ def test_scenario_is_never_overwritten(home, scenario):
 
 
 def test_search_finds_the_permission_that_only_a_recovery_needs(home, scenario):
-    file = scenario | {"steps": scenario["steps"][:1], "recovery": "1s"}
+    (home.directory / "shop" / "broken.yaml").write_text(BROKEN_WEBHOOK)
+    plane = {"install": ["config/default", "broken.yaml"]}
+    file = scenario | {"kubernetes": plane, "steps": scenario["steps"][:1], "recovery": "2s"}
 
     result = run(home, "explore", "file.yaml", "--only", CRASH, file=file)
 
@@ -150,6 +165,7 @@ def test_search_finds_the_permission_that_only_a_recovery_needs(home, scenario):
         " verbs: [get]} in namespace default"
     ) in result.stdout
     assert "ServiceMonitor shop is skipped" in result.stdout
+    assert "the webhook broken.example.com fails without a fault" in result.stdout
 
 
 def test_search_passes_with_that_permission_in_two_jobs(home, scenario):

@@ -10,6 +10,7 @@ from conclave.tools.kube.errors import BadManifest
 from conclave.tools.kube.manifests.documents import parse_objects
 from conclave.tools.kube.manifests.prepare import prepare
 from conclave.tools.kube.manifests.read import manifest_files, read_source
+from tests.support.control_plane import SEARCH_PATH, needs
 
 SHOP = Path(__file__).parents[2] / "support" / "explored" / "shop" / "config" / "default"
 MAP = "{apiVersion: v1, kind: ConfigMap, metadata: {name: a}}"
@@ -34,6 +35,21 @@ def test_source_is_a_path_a_pattern_or_a_command(tmp_path, monkeypatch, source, 
     Path("my dir/a.yaml").write_text(f"---\r\n---\r\nkind: List\r\nitems: [{MAP}]", encoding)
 
     assert [it["metadata"] for it in read_source(source)] == [{"name": "a", "namespace": "default"}]
+
+
+@needs("helm", "kube-apiserver")
+@pytest.mark.parametrize(
+    ("source", "namespace"), [("ch", "default"), ('helm template ch -n "$NS"', "mine")]
+)
+def test_objects_of_a_chart_get_its_namespace(tmp_path, monkeypatch, source, namespace):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("PATH", SEARCH_PATH)
+    monkeypatch.setenv("NS", "mine")
+    Path("ch/templates").mkdir(parents=True)
+    Path("ch/Chart.yaml").write_text("{apiVersion: v2, name: ch, version: 1.0.0}")
+    Path("ch/templates/a.yaml").write_text(MAP)
+
+    assert [each["metadata"]["namespace"] for each in read_source(source)] == [namespace]
 
 
 def test_command_cannot_find_the_users_cluster(monkeypatch):

@@ -140,7 +140,7 @@ def run_command(
             "--with",
             service_text(command, probes, limits, trace=trace, deployment=deployment),
         ]
-    install_on = installer(session, install, deployment, plan) if install else None
+    install_on = installer(ctx, install, deployment, plan) if install else None
     words = stand_in_command(deployment, command) if deployment else list(command)
     commands = [] if judged else [words]
     commands += [] if drill is None or plan is None else [drill_command(drill, plan, *more)]
@@ -195,7 +195,7 @@ def kubernetes_of(
 
 
 def installer(
-    session: Session, sources: tuple[str, ...], deployment: str | None, drill: Drill | None
+    ctx: click.Context, sources: tuple[str, ...], deployment: str | None, drill: Drill | None
 ) -> Callable[[ClusterClient, contextlib.ExitStack], None]:
     """Read the manifests of `--install`, and return a function that installs them.
 
@@ -207,10 +207,13 @@ def installer(
     from conclave.tools.drill.run.kubernetes import discover_kinds
     from conclave.tools.drill.run.manifests import installing, read_manifests
 
+    session = ctx.ensure_object(Session)
     others = drill.services if drill else {}
     services = {**others, SERVICE: ServicePlan(deployment=deployment or "")}
     plane = KubernetesPlan(install=sources)
-    manifests = read_manifests(Drill(name="", steps=(), kubernetes=plane, services=services))
+    manifests = read_manifests(
+        Drill(name="", steps=(), kubernetes=plane, services=services), has_objects=named_here(ctx)
+    )
 
     def install_on(client: ClusterClient, exits: contextlib.ExitStack) -> None:
         with installing(

@@ -14,8 +14,11 @@ from conclave.tools.kube.manifests.read import read_source
 from conclave.tools.kube.stand_in.namespaces import refusal
 
 
-def read_manifests(drill: Drill) -> Manifests:
+def read_manifests(drill: Drill, *, has_objects: bool = False) -> Manifests:
     """Return the manifests, adapted to the drill's services.
+
+    Args:
+        has_objects: the control plane may have Deployments already.
 
     Raises:
         ClusterError: they cannot be read, or lack the Deployment of a service.
@@ -23,7 +26,8 @@ def read_manifests(drill: Drill) -> Manifests:
     sources = drill.kubernetes.install if drill.kubernetes else ()
     objects = [each for it in sources for each in read_source(it, for_shell(it), variables_in(it))]
     stand_ins = {it.deployment: it.replicas or 1 for it in drill.services.values() if it.deployment}
-    found = prepare(objects, stand_ins, is_complete=not drill.setup) if objects else Manifests()
+    is_complete = not (drill.setup or has_objects)
+    found = prepare(objects, stand_ins, is_complete=is_complete) if objects else Manifests()
     if stand_ins and refusal():
         found.notes.append(
             f"{refusal()}, so a service with 'deployment' has no in-cluster configuration, no"

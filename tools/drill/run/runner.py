@@ -54,6 +54,7 @@ from conclave.tools.drill.run.service_health import (
 from conclave.tools.drill.run.services import exec_variables, running_services
 from conclave.tools.drill.run.undo import Guardian, undo
 from conclave.tools.drill.run.watchdog import Watchdog
+from conclave.tools.kube.control_plane.plane import part_names
 from conclave.transport.tls import ClientFiles
 
 POLL_S = 0.25
@@ -93,9 +94,11 @@ def run_drill(
         StepFailed: `setup` failed, or the cluster ended during the drill.
         KeyboardInterrupt, Terminated: interrupted again. The faults are undone.
     """
-    names = [node["name"] for node in client.status()["nodes"]]
+    status = client.status()
+    names = [node["name"] for node in status["nodes"]]
     validate_drill(drill, names)
-    hide, manifests = program_variables(drill), read_manifests(drill)
+    hide = program_variables(drill)
+    manifests = read_manifests(drill, has_objects=bool(part_names(status)))
 
     def say(at_ms: float, text: str) -> None:
         on_progress(at_ms, hide(text))

@@ -66,6 +66,7 @@ class Installation:
         for path in self._new_webhooks if self._manifests.served else ():
             with suppress(ClusterError):
                 self._run(partial(self._api.delete, path))
+                self._say(f"the webhooks of {path.rpartition('/')[2]} end with their stand-in")
 
     def _run(self, work: Callable[[], Awaitable[object]]) -> None:
         """The caller's thread may have an event loop already."""
@@ -84,7 +85,9 @@ class Installation:
             except Refused as error:
                 raise BadManifest(
                     f"cannot install {title_of(document)}: {error.message}",
-                    hint="correct the manifest; an object that needs a webhook belongs in a step",
+                    hint="create it in a step"
+                    if re.search("(calling|conversion) webhook", error.message)
+                    else "correct the manifest, or delete an earlier object with that name",
                 ) from error
 
     async def _install(self, document: Document) -> None:

@@ -17,7 +17,7 @@ from typing import Final
 from conclave.cluster.settings.variables import with_cluster
 from conclave.tools.kube import NOWHERE
 from conclave.tools.kube.client import Document
-from conclave.tools.kube.control_plane.programs import folders, require
+from conclave.tools.kube.control_plane.programs import examine, folders, require
 from conclave.tools.kube.errors import BadManifest
 from conclave.tools.kube.manifests.documents import parse_objects
 from conclave.tools.settings.shell_command import shell_command
@@ -56,7 +56,9 @@ def read_source(
             f"{source} has no Kubernetes objects",
             hint="use manifests, a kustomization, a chart, or a command that prints manifests",
         )
-    namespace = found[1] if (found := HELM_NAMESPACE.search(source)) else "default"
+    namespace = (
+        found[1] if (found := HELM_NAMESPACE.search(os.path.expandvars(source))) else "default"
+    )
     for each in objects:
         each["metadata"]["namespace"] = each["metadata"].get("namespace") or namespace
     return objects
@@ -81,7 +83,9 @@ def _read_path(path: Path) -> list[Document]:
         return _read_output([kubectl, "kustomize", whole], f"kubectl kustomize {path}", {})
     if os.path.exists(path / "Chart.yaml"):
         release = re.sub("[^a-z0-9]+", "-", path.resolve().name.lower()).strip("-")
-        command = "helm", "template", release, whole, "--include-crds"
+        version = examine(require("kube-apiserver", folders())).version
+        server = f"--kube-version={version}", "--api-versions=cert-manager.io/v1"
+        command = "helm", "template", release, whole, "--include-crds", *server
         return _read_output(command, f"helm template {path}", {})
     if path.is_dir():
         inner = (it for it in sorted(path.glob("[!.]*")) if it.is_dir() and not it.is_symlink())

@@ -17,6 +17,7 @@ import sys
 from collections.abc import Sequence
 from pathlib import Path
 
+from conclave import syscalls
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.model.document import ServiceDocument
 from conclave.cluster.model.errors import ClusterError
@@ -115,6 +116,8 @@ def main(deployment: str, service: str, variables: str, *command: str) -> None:
             say(f"{reason}, so the program has no in-cluster configuration; see conclave doctor")
         else:
             namespaces.enter_user_namespace()
+        if not service:
+            syscalls.die_with_parent(signal.SIGTERM)
         # `asyncio.run` would wait for the program after an error.
         work = stand_in.run(deployment, variables.split("="), command)
         asyncio.new_event_loop().run_until_complete(work)

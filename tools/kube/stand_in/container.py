@@ -17,6 +17,8 @@ DEFAULT_CONTAINER: Final = "kubectl.kubernetes.io/default-container"
 LAUNCHER: Final = re.compile(r"tini(-static)?|dumb-init|catatonit|env")
 SHELL: Final = re.compile(r"(a|ba|da|z)?sh")
 INTERPRETER: Final = re.compile(rf"python[\d.]*|node|java|ruby|perl|dotnet|{SHELL.pattern}")
+PROGRAM_PATH: Final = re.compile(r"(/\S+)?/bin/[^/]+|/\S+\.sh")
+"""An image without an entry point has its program in `args`."""
 WITH_VALUE: Final = frozenset({"-cp", "-classpath", "--class-path", "-W", "-X", "-r", "--require"})
 """Options of interpreters whose value is the next word."""
 SUPPORTED_VOLUMES: Final = frozenset(
@@ -49,7 +51,9 @@ class Container:
     @property
     def arguments(self) -> list[str] | None:
         """The words after the image's program; None = they are hidden in a script."""
-        return _after_program(self.words) if self.spec.get("command") else self.words
+        words = self.words
+        has_program = self.spec.get("command") or (words and PROGRAM_PATH.fullmatch(words[0]))
+        return _after_program(words) if has_program else words
 
     @property
     def probe(self) -> Document:

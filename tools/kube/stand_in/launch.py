@@ -19,7 +19,7 @@ from conclave.tools.kube.stand_in.mounts import TMP, hides_program, link_into, p
 from conclave.tools.kube.stand_in.namespaces import HOW_TO_ALLOW, change_root, isolate_thread
 from conclave.tools.kube.stand_in.network import Side, Streams
 from conclave.tools.kube.stand_in.pod import Pod
-from conclave.tools.kube.stand_in.volumes import Volumes
+from conclave.tools.kube.stand_in.volumes import ACCOUNT, Volumes
 
 HOST_NAME_MAX: Final = 63
 HTTPS_PORT: Final = 443
@@ -84,7 +84,10 @@ class Launch:
     def write_files(self, authority: bytes) -> None:
         """Write the volumes, and a kubeconfig for programs that prefer one."""
         self.volumes.write(self._variables | self._own, authority)
-        document = new_document("pod", self._api_port, authority, self._pod.tokens[""])
+        token = self._pod.tokens[""] if ACCOUNT in self.volumes.places else "none"
+        if ACCOUNT not in self.volumes.places:
+            say("the program has no token, because automountServiceAccountToken is false")
+        document = new_document("pod", self._api_port, authority, token)
         document["contexts"][0]["context"]["namespace"] = self._pod.container.namespace
         replace_document(self._directory / "kubeconfig", document)
 
@@ -144,7 +147,9 @@ class Launch:
                 say(f"the volume at {path} is not mounted, because the program needs those files")
         root = self._directory / "root"
         root.mkdir()
-        self.inside.call(partial(change_root, root, mounts, [TMP.resolve()]))
+        self.inside.call(
+            partial(change_root, root, mounts, self.volumes.read_only, [TMP.resolve()])
+        )
 
     async def _forward_outward(self, other_ports: Collection[int]) -> None:
         """Only the user's own words open a port of this machine to the program."""

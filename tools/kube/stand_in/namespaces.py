@@ -25,6 +25,10 @@ CLONE_NEWNS: Final = 0x20000
 CLONE_NEWUTS: Final = 0x4000000
 CLONE_NEWUSER: Final = 0x10000000
 CLONE_NEWNET: Final = 0x40000000
+MS_RDONLY: Final = 1
+MS_REMOUNT: Final = 0x20
+LOCKED: Final = 2 | 4 | 8
+"""nosuid, nodev and noexec, in mount(2) and in statvfs(3). A remount has to repeat them."""
 MS_BIND: Final = 0x1000
 MS_REC: Final = 0x4000
 MS_UNBINDABLE: Final = 0x20000
@@ -71,7 +75,9 @@ def isolate_thread(host_name: str) -> None:
         Path("/proc/sys/net/ipv4/ip_unprivileged_port_start").write_text("0")
 
 
-def change_root(root: Path, mounts: Mapping[Path, Path], private: Collection[Path]) -> None:
+def change_root(
+    root: Path, mounts: Mapping[Path, Path], read_only: Collection[Path], private: Collection[Path]
+) -> None:
     """Let an isolated thread see this machine's files, with some paths replaced.
 
     Mount points must not be created on this machine. So each directory above one is rebuilt in
@@ -80,6 +86,7 @@ def change_root(root: Path, mounts: Mapping[Path, Path], private: Collection[Pat
     Args:
         root: an empty directory.
         mounts: real paths, each with its replacement.
+        read_only: some of these replacements.
         private: further real paths of directories that are rebuilt. New files stay in memory.
     """
     here = Path.cwd()
@@ -89,6 +96,9 @@ def change_root(root: Path, mounts: Mapping[Path, Path], private: Collection[Pat
     _rebuild(Path("/"), root, rebuilt, mounts)
     for path, source in sorted(mounts.items()):
         _bind(source, root / path.relative_to("/"))
+    for path in (each for each in mounts if mounts[each] in read_only):
+        flags = MS_REMOUNT | MS_BIND | MS_RDONLY | os.statvfs(mounts[path]).f_flag & LOCKED
+        syscalls.mount("", root / path.relative_to("/"), "", flags)
     os.chroot(root)
     os.chdir(here)
 

@@ -48,6 +48,8 @@ class Pod:
     """The Secrets and ConfigMaps that exist, by paths such as `secrets/NAME`."""
     tokens: dict[str, str] = field(default_factory=dict)
     """The ServiceAccount's tokens by their audience; "" = the API server."""
+    automounts: bool = True
+    """It gets its token without a volume of its own."""
 
     @property
     def account(self) -> str:
@@ -177,11 +179,15 @@ def _variable_sources(spec: Document) -> Iterator[Document]:
 
 
 async def _request_tokens(client: KubeClient, pod: Pod) -> None:
-    path = f"{pod.namespace_path}/serviceaccounts/{pod.account}/token"
+    path = f"{pod.namespace_path}/serviceaccounts/{pod.account}"
+    settings = await client.get(path) | pod.container.template["spec"]
+    pod.automounts = settings.get("automountServiceAccountToken", True)
     wanted = (it.get("serviceAccountToken", {}).get("audience", "") for it in pod.volume_sources())
     for audience in {"", *wanted}:
         spec = {"audiences": [audience] if audience else [], "expirationSeconds": TOKEN_S}
-        pod.tokens[audience] = (await client.create(path, {"spec": spec}))["status"]["token"]
+        pod.tokens[audience] = (await client.create(f"{path}/token", {"spec": spec}))["status"][
+            "token"
+        ]
 
 
 def _quantity(text: str) -> Fraction:

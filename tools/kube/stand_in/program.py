@@ -65,6 +65,7 @@ class Program:
         with suppress(ChildProcessError):
             while code == -signal.SIGTERM:
                 os.wait()
+        self.take_signal(signal.SIGKILL)  # as with a container, no process outlives the first
         return code
 
 

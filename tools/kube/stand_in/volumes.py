@@ -38,19 +38,24 @@ class Volumes:
         self._written: dict[Path, Files] = {}
         self.places: dict[Path, Path] = {}
         """Each path in the container, with its path on this machine."""
+        self.read_only = set[Path]()
+        """Those paths on this machine that the program cannot change."""
 
     def write(self, variables: Mapping[str, str], authority: bytes) -> None:
         """Write all volumes, and the ServiceAccount's files."""
         pod = self._pod
         for mount, volume in pod.container.mounts():
             place = self.add(mount["mountPath"])
+            has_files = any(map(_has_files, sources_of(volume)))
+            if has_files or mount.get("readOnly"):
+                self.read_only.add(place)
             if part := mount.get("subPath") or expand(mount.get("subPathExpr", ""), variables):
                 _write_part(place, self._files_of(volume), Path(part))
-            elif any(map(_has_files, sources_of(volume))):
+            elif has_files:
                 self._updated[place] = volume
             else:
                 place.mkdir(exist_ok=True)
-        if ACCOUNT not in self.places:
+        if pod.automounts and ACCOUNT not in self.places:
             texts = {"token": pod.tokens[""], "namespace": pod.container.namespace}
             files = {name: text.encode() for name, text in texts.items()}
             _write_files(self.add(str(ACCOUNT)), files | {"ca.crt": authority})

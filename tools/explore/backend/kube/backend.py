@@ -57,7 +57,11 @@ class KubeBackend(Backend):
         self._plan = plan
         self._lent = kube
         self._first = first or self
-        self._manifests: Manifests = first._manifests if first else read_manifests(scenario.drill)
+        self._manifests: Manifests = (
+            first._manifests
+            if first
+            else read_manifests(scenario.drill, has_objects=kube is not None)
+        )
         self._install_notes = list[str]()
         self._learned = CleanRuns(Expected(scenario.drill.ignore))
         self._own_values: OwnValues = {}
@@ -159,6 +163,8 @@ class KubeBackend(Backend):
     def notes(self, clean: RunResult) -> Iterator[str]:
         """The clean runs are the measure, so the user has to know if they look wrong."""
         yield from self._install_notes
+        for name in self._clean_runs.failing_webhooks:
+            yield f"the webhook {name} fails without a fault, and its failurePolicy hides that"
         if clean.other_records:
             yield "requests to etcd are not explored in a search on Kubernetes"
         writes = [it for it in clean.records if it.verb in KUBERNETES_WRITES and not is_routine(it)]

@@ -24,6 +24,7 @@ from conclave.tools.explore.backend.kube.step_writes import (
 )
 from conclave.tools.explore.backend.kube.store import Store
 from conclave.tools.explore.backend.kube.wait import Wait
+from conclave.tools.explore.backend.kube.webhooks import ignored_failures
 from conclave.tools.explore.objects.compare import Difference
 from conclave.tools.explore.objects.expected import Expected, OwnValues
 from conclave.tools.explore.objects.history import has_template_with
@@ -61,6 +62,8 @@ class CleanRuns:
     """The objects that the step itself has written in each of them, by kind."""
     job_fields: set[tuple[int, str, str]] = field(default_factory=set)
     """The fields that have another value in each job, as in `OwnValues`."""
+    failing_webhooks: Counter[str] = field(default_factory=Counter)
+    """The ignored failures during the steps of the first one."""
     lock: RLock = field(default_factory=RLock)
     """Guards `objects`, which all jobs use."""
 
@@ -104,6 +107,8 @@ class Comparison(StateCheck):
         self._kept: tuple[float, Snapshot] | None = None
         """The time and the objects of `keep_objects`."""
         self._definitions = _definitions_in(store.snapshot())
+        self._ignored_failures = partial(ignored_failures, run.client)
+        self._failures_at_start = Counter[str]()
 
     def before_idle(self, step: int) -> None:
         """Let the services look at their objects again, as they would in time."""
@@ -122,6 +127,8 @@ class Comparison(StateCheck):
 
     def after_step(self, step: int) -> None:
         """Compare the objects. A clean run learns them."""
+        if self._spec.clean is None and not step:
+            self._failures_at_start = self._ignored_failures()
         if not self._scenario.compares_after(step):
             return
         without_fault = self._learn if self._spec.objects == "learn" else self._check_job
@@ -137,6 +144,8 @@ class Comparison(StateCheck):
         """Check again after a late fault, and compare how often the objects were created."""
         if self._spec.planned and self._seen_over_s != self._limits.over_s:
             self._check(len(self._scenario.drill.steps))
+        if self._spec.clean is None:
+            self._clean.failing_webhooks = self._ignored_failures() - self._failures_at_start
         expected, snapshot = self._clean.objects, self._store.snapshot()
         with self._clean.lock:
             if self._spec.planned:
