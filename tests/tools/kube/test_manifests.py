@@ -76,6 +76,14 @@ def test_bad_source_is_explained(source, message):
         read_source(source)
 
 
+@pytest.mark.parametrize("pod", ["null", "{containers: []}", "{containers: [{image: a}]}"])
+def test_missing_field_is_named_with_its_file_and_object(pod):
+    text = "apiVersion: apps/v1\nkind: Deployment\nmetadata: {name: a}\nspec:\n  template:\n"
+
+    with pytest.raises(BadManifest, match=r"a\.yaml .* Deployment a lacks .*containers\.name"):
+        parse_objects(f"{text}    metadata: {{}}\n    spec: {pod}", "a.yaml")
+
+
 def test_values_are_read_as_by_kubectl():
     (found,) = parse_objects(MAP[:-1] + ", data: [2024-01-02, =, 12:30, 0644]}", "a")
 
@@ -133,7 +141,7 @@ def test_unknown_deployment_lists_the_known_ones(shop):
 
 
 def test_malformed_object_is_explained(shop):
-    del shop["Certificate"]["spec"]["secretName"]
+    del shop["ValidatingWebhookConfiguration"]["webhooks"][0]["clientConfig"]
 
-    with pytest.raises(BadManifest, match="lacks the field 'secretName'"):
+    with pytest.raises(BadManifest, match="lacks the field 'clientConfig'"):
         prepared(shop)

@@ -14,6 +14,14 @@ from conclave.tools.kube.errors import BadManifest
 
 DEFINITION: Final = "CustomResourceDefinition.apiextensions.k8s.io"
 DEPLOYMENT: Final = "Deployment.apps"
+WORKLOADS: Final = (DEPLOYMENT, "StatefulSet.apps", "DaemonSet.apps")
+REQUIRED: Final = {
+    **dict.fromkeys(WORKLOADS, ("spec.template.metadata", "spec.template.spec.containers.name")),
+    DEFINITION: ("spec.names.kind",),
+    "Service": ("spec",),
+    "Certificate.cert-manager.io": ("spec.secretName",),
+}
+"""Fields that conclave reads before the API server can validate them."""
 VALUES_MAX: Final = 1_000_000
 """In one object. YAML's aliases can make a small file endless."""
 TAG: Final = "tag:yaml.org,2002:"
@@ -84,9 +92,21 @@ def _objects_in(document: Any) -> Iterator[Document]:
             "metadata": {"name": str()} | {"generateName": str()},
         }:
             _require_finite(document)
+            for path in REQUIRED.get(kind_of(document), ()):
+                if not _has_field(document, path):
+                    raise ValueError(f"{title_of(document)} lacks the field {path}")
             yield json.loads(json.dumps(document))  # aliases become copies
         case _ if document:
             raise ValueError("each document needs apiVersion, kind and metadata.name")
+
+
+def _has_field(value: Any, path: str) -> bool:
+    if not path:
+        return value is not None
+    if isinstance(value, list):
+        return bool(value) and all(_has_field(each, path) for each in value)
+    name, _, rest = path.partition(".")
+    return isinstance(value, dict) and _has_field(value.get(name), rest)
 
 
 def _require_finite(document: Document) -> None:

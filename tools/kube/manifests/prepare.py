@@ -12,17 +12,13 @@ from conclave.tools.kube.manifests.certificates import issue_certificates
 from conclave.tools.kube.manifests.documents import (
     DEFINITION,
     DEPLOYMENT,
+    WORKLOADS,
     annotations_of,
     kind_of,
     of_kind,
     title_of,
 )
-from conclave.tools.kube.manifests.webhooks import (
-    ADMISSION,
-    API_SERVICE,
-    WORKLOADS,
-    without_unserved,
-)
+from conclave.tools.kube.manifests.webhooks import ADMISSION, API_SERVICE, without_unserved
 from conclave.tools.kube.stand_in.container import find_container
 
 RANKS: Final = {

@@ -11,7 +11,7 @@ from conclave.tools.kube.control_plane.egress import is_here
 from conclave.tools.kube.informer import key_of
 from conclave.tools.kube.manifests.documents import (
     DEFINITION,
-    DEPLOYMENT,
+    WORKLOADS,
     kind_of,
     of_kind,
     title_of,
@@ -23,7 +23,6 @@ ADMISSION: Final = tuple(
     for kind in ("Mutating", "Validating")
 )
 API_SERVICE: Final = "APIService.apiregistration.k8s.io"
-WORKLOADS: Final = (DEPLOYMENT, "StatefulSet.apps", "DaemonSet.apps")
 
 
 def client_configs(document: Document) -> list[Document]:

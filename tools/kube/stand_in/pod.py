@@ -185,9 +185,8 @@ async def _request_tokens(client: KubeClient, pod: Pod) -> None:
     wanted = (it.get("serviceAccountToken", {}).get("audience", "") for it in pod.volume_sources())
     for audience in {"", *wanted}:
         spec = {"audiences": [audience] if audience else [], "expirationSeconds": TOKEN_S}
-        pod.tokens[audience] = (await client.create(f"{path}/token", {"spec": spec}))["status"][
-            "token"
-        ]
+        response = await client.create(f"{path}/token", {"spec": spec})
+        pod.tokens[audience] = response["status"]["token"]
 
 
 def _quantity(text: str) -> Fraction:
