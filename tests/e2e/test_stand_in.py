@@ -5,6 +5,7 @@ import shutil
 import subprocess
 from pathlib import Path
 
+import psutil
 import pytest
 import yaml
 
@@ -87,6 +88,16 @@ kind: RoleBinding
 metadata: {name: look, namespace: mine}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: cluster-admin}
 subjects: [{kind: ServiceAccount, name: default, namespace: mine}]
+"""
+NO_TOKEN = """
+apiVersion: apps/v1
+kind: Deployment
+metadata: {name: bare}
+spec:
+  selector: {matchLabels: {app: bare}}
+  template:
+    metadata: {labels: {app: bare}}
+    spec: {automountServiceAccountToken: false, containers: [{name: main, image: a}]}
 """
 LOOK = """
 echo "$1|$2|$MY_color|$POD|$MEMORY|$(cat /etc/look/color)"
@@ -199,6 +210,33 @@ def test_program_gets_its_pod_without_root_and_without_touching_the_machine(home
     assert "resources: [nodes], verbs: [list]} in a ClusterRole" in result.stderr
     traces = here / "ran", home.directory / "host/written", Path("/etc/look"), Path("/look.txt")
     assert not [each for each in traces if each.exists()]
+
+
+@pytest.fixture
+def in_bare_pod(home, plane):
+    file = home.directory / "bare.yaml"
+    file.write_text(NO_TOKEN)
+    return "run", "-c", "default", "--install", str(file), "--deployment", "bare", "--", "sh", "-c"
+
+
+def test_pod_that_mounts_no_token_cannot_authenticate(home, in_bare_pod):
+    script = "ls /var/run/secrets/kubernetes.io/serviceaccount; kubectl get --raw /api"
+
+    result = run(home, *in_bare_pod, script)
+
+    assert (result.returncode, result.stdout) == (1, "")
+    assert "automountServiceAccountToken is false" in result.stderr
+    assert "You must be logged in" in result.stderr
+
+
+def test_program_does_not_outlive_a_killed_conclave_run(home, in_bare_pod):
+    command = home.command(*in_bare_pod, "sleep 120 & echo $!; wait")
+    with subprocess.Popen(command, env=home.environment, stdout=subprocess.PIPE) as process:
+        child = psutil.Process(int(process.stdout.readline()))
+
+        process.kill()
+
+    assert psutil.wait_procs([child], 30) == ([child], [])
 
 
 def drill_with(service, *steps):

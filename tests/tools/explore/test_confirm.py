@@ -7,7 +7,14 @@ import pytest
 from conclave.tools.explore.confirm import Inconclusive, Rules, RunCounts, Suspect, search_outcome
 from conclave.tools.explore.objects.compare import Difference
 from conclave.tools.explore.plan.planned_run import PlannedRun, read_name
-from conclave.tools.explore.result import FailedRetry, Injection, LongLeases, Mismatch, Symptom
+from conclave.tools.explore.result import (
+    FailedRetry,
+    Injection,
+    LongLeases,
+    Mismatch,
+    Retry,
+    Symptom,
+)
 from conclave.tools.explore.spec import RunSpec
 from conclave.tools.explore.waits import IDLE_MARGIN_S
 from tests.tools.explore.recorded import record, run_of
@@ -34,6 +41,7 @@ RESULTS = {
     "race-fails": run_of([], injection=INJECTED, symptom=FAILS._replace(fault="race")),
     "fails-revoked": run_of([], injection=INJECTED, symptom=FAILS, leases=REVOKED),
     "retries-fail": run_of([], injection=INJECTED, symptom=FAILS, failed_retries=[EXISTS]),
+    "no-webhook": run_of([], injection=INJECTED, retries=[Retry(1, "failed calling webhook")]),
     "unrepeatable": run_of([], failed_retries=[EXISTS]),
     "expect-2": run_of([], injection=INJECTED, symptom=Symptom("fails", "2", ("expect: a",))),
     "expect-4": run_of([], injection=INJECTED, symptom=Symptom("fails", "4", ("expect: a",))),
@@ -213,6 +221,7 @@ def test_runs_decide_the_outcome_of_a_search(scripts, is_selected, outcome):
         ("wrong-both wrong-a wrong-both wrong-a wrong-both no-fault", "failed", [1, 3]),
         ("fails fails", "passed", [1]),
         ("fails unknown fails unknown", "flaky", [1, 3]),
+        ("wrong-a no-webhook wrong-a no-webhook", "flaky", [1, 3]),
         ("wrong-a passes wrong-a wrong-a", "passed", [1, 3]),
         ("wrong-a passes wrong-a passes wrong-a no-fault", "failed", [1, 3]),
         ("wrong-a wrong-b wrong-a wrong-b wrong-a no-fault", "failed", [1, 3]),
