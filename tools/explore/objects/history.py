@@ -14,13 +14,14 @@ from __future__ import annotations
 import re
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from functools import lru_cache
 from typing import Final, NamedTuple
 
 from conclave.tools.explore.objects.certificates import renewed_keys
 from conclave.tools.explore.objects.compare import CHANGED, KEPT, UID, Difference
 from conclave.tools.explore.objects.fields import path_to, stored_fields
 from conclave.tools.explore.objects.kinds import CLAIM, CORE, DEFINITION, SECRET, GroupKind
-from conclave.tools.explore.objects.snapshot import Snapshot
+from conclave.tools.explore.objects.snapshot import TEXTS_MAX, Snapshot
 from conclave.tools.explore.objects.stored import Stored
 
 HOLDS_DATA: Final = frozenset(
@@ -56,7 +57,7 @@ def history_of(snapshot: Snapshot, title_of: Callable[[Stored], str]) -> History
     )
     found = dict[tuple[str, str], Change]()
     for title, present in after.items():
-        found |= {(title, path): it for path, it in _changes(before[title], present)}
+        found |= _history_of_title(title, tuple(before[title]), tuple(present))
         if present[0].kind in HOLDS_DATA:
             old = {each.uid for each in before[title]}
             is_replaced = any(each.uid in old or _is_bound(each) for each in dropped[title])
@@ -66,7 +67,7 @@ def history_of(snapshot: Snapshot, title_of: Callable[[Stored], str]) -> History
 
 def deviations(found: History, clean: Sequence[History]) -> Iterator[tuple[Difference, bool]]:
     """Yield where a run does the opposite of all clean runs, and whether that is damage."""
-    for place, change in sorted(found.items()):
+    for place, change in sorted(found.items() - clean[0].items()):
         if all(place in it and it[place].has_changed != change.has_changed for it in clean):
             values = (CHANGED, KEPT) if change.has_changed else (KEPT, CHANGED)
             yield Difference("wrong", *place, *values), change.is_damage
@@ -77,6 +78,11 @@ def has_template_with(stored: Stored, texts: Sequence[str]) -> bool:
     fields = stored_fields(stored.kind, stored.text)
     templates = _templates(fields)
     return any(text in fields[it] for it in fields if it.startswith(templates) for text in texts)
+
+
+@lru_cache(maxsize=TEXTS_MAX)
+def _history_of_title(title: str, before: tuple[Stored, ...], after: tuple[Stored, ...]) -> History:
+    return {(title, path): change for path, change in _changes(before, after)}
 
 
 def _changes(before: Sequence[Stored], after: Sequence[Stored]) -> Iterator[tuple[str, Change]]:

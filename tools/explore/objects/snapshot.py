@@ -14,7 +14,7 @@ import json
 import re
 from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-from functools import partial
+from functools import lru_cache, partial
 from typing import Final, NamedTuple, TypeAlias
 
 from conclave.cluster.model.point import ANY
@@ -31,6 +31,8 @@ TIME: Final = re.compile(
 )
 TOKEN_VOLUME: Final = re.compile(r"(?<=kube-api-access-)[a-z0-9]{5}")
 """The volume that the API server adds to each pod."""
+TEXTS_MAX: Final = 4_096
+"""A run takes many snapshots, and most objects are the same in all. So their texts are cached."""
 Objects: TypeAlias = Mapping[str, Sequence[Fields]]
 """By title. Objects with generated names may share one."""
 
@@ -88,9 +90,9 @@ class Snapshot(NamedTuple):
         }
 
         def plain(text: str, escape: Callable[[str], str] = str) -> str:
-            text = UID_OR_ADDRESS.sub(lambda it: escape(titles.get(it[0], it[0])), rename(text))
-            text = TIME.sub(lambda it: "a time" if it["day"] in self.days else it[0], text)
-            return TOKEN_VOLUME.sub(ANY, text)
+            text = rename(text)
+            words = tuple(escape(titles.get(each, each)) for each in _signs_in(text))
+            return _with_words(text, words, frozenset(self.days))
 
         for each in self.present:
             if each.is_compared or each.kind.kind in kinds:
@@ -119,7 +121,22 @@ class Snapshot(NamedTuple):
             return str
         longest_first = "|".join(map(re.escape, sorted(prefixes, key=len, reverse=True)))
         pattern = re.compile(f"(?<![A-Za-z0-9])(?:{longest_first})(?![A-Za-z0-9])")
-        return partial(pattern.sub, lambda found: prefixes[found[0]] + ANY)
+        rename = partial(pattern.sub, lambda found: prefixes[found[0]] + ANY)
+        return lambda text: rename(text) if any(each in text for each in prefixes) else text
+
+
+@lru_cache(maxsize=TEXTS_MAX)
+def _signs_in(text: str) -> Sequence[str]:
+    return UID_OR_ADDRESS.findall(text)
+
+
+@lru_cache(maxsize=TEXTS_MAX)
+def _with_words(text: str, words: tuple[str, ...], days: frozenset[str]) -> str:
+    """`words` replace the text's UIDs and addresses, in their order."""
+    remaining = iter(words)
+    text = UID_OR_ADDRESS.sub(lambda _: next(remaining), text)
+    text = TIME.sub(lambda it: "a time" if it["day"] in days else it[0], text)
+    return TOKEN_VOLUME.sub(ANY, text)
 
 
 def _prefixes(
