@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Iterator, Sequence
 from itertools import product, takewhile
 from typing import Final, Literal
@@ -22,6 +23,11 @@ CONTEXT: Final = 24
 """A long value is shown from this many characters before the place where it differs."""
 PAIRS_MAX: Final = 2_500
 """More objects with one title are paired in the order of their fields."""
+TRANSIENT: Final = re.compile(
+    r"status\.conditions\[type=(?:Progressing|Reconciling|Stalled|Degraded|\w*InProgress)\]"
+)
+"""Many controllers add such a condition only when it becomes true, and a run may skip that state.
+So a false one equals an absent one."""
 
 
 class Difference(msgspec.Struct, frozen=True, order=True):
@@ -102,6 +108,8 @@ def differences(
     result = set[Difference]()
     for title in found.keys() | clean.keys():
         has, had = found.get(title, ()), clean.get(title, ())
+        if has == had:
+            continue
         if len(has) != len(had):
             kind: Literal["extra", "missing"] = "extra" if len(has) > len(had) else "missing"
             result.update(filter(counts, [Difference(kind, title, "", *_sizes(has, had))]))
@@ -131,4 +139,11 @@ def _of_pairs(
 
 def _of_fields(title: str, found: Fields, clean: Fields) -> Iterator[Difference]:
     for path in {path for path, _ in found.items() ^ clean.items()}:
-        yield Difference("wrong", title, path, found.get(path), clean.get(path))
+        if not _is_of_skipped_state(path, found, clean):
+            yield Difference("wrong", title, path, found.get(path), clean.get(path))
+
+
+def _is_of_skipped_state(path: str, *sides: Fields) -> bool:
+    if (condition := TRANSIENT.match(path)) is None:
+        return False
+    return {each.get(f"{condition[0]}.status") for each in sides} == {None, '"False"'}

@@ -484,3 +484,22 @@ def test_bare_kind_that_matches_in_one_group_has_no_note():
     expected = taught(services(1, None), ignore=["Service spec.size"])
 
     assert expected.ambiguous_entries() == []
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "is_equal"),
+    [
+        ("Progressing False Done", "", True),
+        ("UpdateInProgress False Done", "", True),
+        ("Progressing True Waiting", "", False),
+        ("Progressing False Done", "Progressing False DeadlineExceeded", False),
+        ("Ready False Failed", "", False),
+    ],
+)
+def test_false_condition_of_a_transient_state_equals_an_absent_one(first, second, is_equal):
+    def database(words):
+        condition = dict(zip(("type", "status", "reason"), words.split(), strict=False))
+        return thing("Database", "mine", status={"conditions": [condition] if words else []})
+
+    for clean, found in ((first, second), (second, first)):
+        assert (differences(taught([database(clean)]), database(found)) == []) == is_equal
