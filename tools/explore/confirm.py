@@ -222,9 +222,10 @@ class Rules:
             return RunVerdict("flaky", note, is_tested=False, hint=reference.symptom.hint)
         if explains(reference, run):
             return RunVerdict("passed", passed=run)
-        if spec.confirms and lacked_webhook(reference):
+        if lacked_webhook(reference):
+            del self._references[place]
             note = f"{run.symptom.text}, but the steps of its reference run need a webhook"
-            return RunVerdict("flaky", note, is_tested=False)
+            return RunVerdict("not-reached", note, is_tested=False)
         return None
 
     def _joined(self, suspect: Suspect) -> RunVerdict | None:
