@@ -114,6 +114,15 @@ def test_harmless_differences_are_masks_and_notes_and_a_dead_leader_is_replaced(
     assert config_maps() == before
 
 
+def test_exec_into_a_fake_pod_is_noted(kube):
+    setup = "kubectl run web --image a && kubectl wait pod/web --for condition=Ready"
+    run = f"kubectl exec web -- true; exec {controller()}"
+
+    report = kube.explore(run, CREATE, setup=setup, only=CRASH, recovery=LONG)
+
+    assert "pods/web/exec fails without a fault, because fake nodes" in str(report.notes)
+
+
 def test_change_that_a_resync_brings_too_is_a_mask_and_not_a_finding(kube):
     report = kube.explore(controller("phase"), CREATE, only=CRASH, recovery="5s")
 

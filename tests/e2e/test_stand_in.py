@@ -131,6 +131,7 @@ def plane(home):
 def scenario(home):
     result = run(home, "kube", "scenario")
     assert "assumed: Shelf mine changes spec.size to 3" in result.stdout, result.stderr
+    assert "end with their stand-in" not in result.stdout
     return yaml.safe_load((home.directory / "shop" / "scenario.yaml").read_text())
 
 

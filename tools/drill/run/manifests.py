@@ -38,13 +38,16 @@ def read_manifests(drill: Drill, *, has_objects: bool = False) -> Manifests:
 
 @contextmanager
 def installing(
-    manifests: Manifests, client: ClusterClient, say: Callable[[str], None], exits: ExitStack
+    manifests: Manifests,
+    client: ClusterClient,
+    say: Callable[[str], None],
+    exits: ExitStack | None = None,
 ) -> Iterator[None]:
     """Install the manifests around a block that performs `setup`.
 
     Args:
         say: gets the notes.
-        exits: closes when the services have stopped.
+        exits: closes when the services have stopped; None = the control plane ends with them.
 
     Raises:
         ClusterError: the API server has refused an object.
@@ -55,7 +58,8 @@ def installing(
         yield
         return
     installation = Installation(manifests, client, say)
-    exits.callback(installation.remove_webhooks)
+    if exits is not None:
+        exits.callback(installation.remove_webhooks)
     installation.apply()
     yield
     installation.enforce_webhooks()

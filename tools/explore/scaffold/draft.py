@@ -64,7 +64,7 @@ class Draft:
             config = cluster_config(ONE_NODE, f"explore-{os.getpid()}-draft")
             client = exits.enter_context(new_kube(config, plan)).cluster.client
             self._variables = exec_variables(client.status()) | own
-            with installing(project.manifests, client, self.notes.append, exits):
+            with installing(project.manifests, client, self.notes.append):
                 self._create_namespaces()
             try:
                 client.add_service(settings)

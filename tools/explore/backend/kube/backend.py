@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
-from typing import Any
+from typing import Any, Final
 
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.model.errors import ClusterError
@@ -31,6 +32,8 @@ from conclave.tools.explore.view.text import LISTED_MAX
 from conclave.tools.explore.waits import CLEAN_S
 from conclave.tools.kube.manifests.prepare import Manifests
 from conclave.tools.kube.stand_in.namespaces import refusal
+
+INTO_CONTAINER: Final = re.compile(r"/pods/[^/]+/(exec|attach|portforward)$")
 
 
 class KubeBackend(Backend):
@@ -167,11 +170,7 @@ class KubeBackend(Backend):
             yield f"the webhook {name} fails without a fault, and its failurePolicy hides that"
         if clean.other_records:
             yield "requests to etcd are not explored in a search on Kubernetes"
-        writes = [it for it in clean.records if it.verb in KUBERNETES_WRITES and not is_routine(it)]
-        if not any(each.outcome == "ok" for each in writes):
-            yield "the services write no objects in a clean run, so only `expect` can check them"
-        for each in _failed_writes(writes)[:LISTED_MAX]:
-            yield f"a write fails without a fault: {each.verb} {each.key}: {each.response}"
+        yield from _notes_on_requests(clean.records)
         if any(not it.field or ABSENT in it.values for it in self._clean_runs.objects.masks):
             yield (
                 "an object or a field exists in only some clean runs, so its absence cannot be"
@@ -186,6 +185,19 @@ class KubeBackend(Backend):
         for entry in [] if self.scenario.is_one_shot else self._clean_runs.objects.unused_entries():
             yield f"ignore: {entry!r} matches no object or field"
         yield from self._clean_runs.objects.ambiguous_entries()
+
+
+def _notes_on_requests(records: Sequence[Record]) -> Iterator[str]:
+    writes = [each for each in records if each.verb in KUBERNETES_WRITES and not is_routine(each)]
+    if not any(each.outcome == "ok" for each in writes):
+        yield "the services write no objects in a clean run, so only `expect` can check them"
+    for each in _failed_writes(writes)[:LISTED_MAX]:
+        yield f"a write fails without a fault: {each.verb} {each.key}: {each.response}"
+    if refused := next((each for each in records if INTO_CONTAINER.search(each.key)), None):
+        yield (
+            f"{refused.key} fails without a fault, because fake nodes run no containers; the"
+            f" search does not test what {refused.service} does after it succeeds"
+        )
 
 
 def _failed_writes(writes: Sequence[Record]) -> list[Record]:
