@@ -36,6 +36,16 @@ def test_sample_without_values_gets_an_empty_spec_and_a_change_from_its_crd():
     assert change.endswith("""'{"spec":{"size":2}}'""")
 
 
+def test_sample_with_a_generated_name_gets_a_fixed_one():
+    SAMPLE.write_text(SAMPLE.read_text().replace("name: mine", "generateName: mine-"))
+
+    create, change, delete, _ = guessed()
+
+    assert create.endswith("""'{"metadata":{"name":"mine-1"}}' -o yaml | kubectl apply -f -""")
+    assert change.startswith("kubectl patch shelf.shop.example.com mine-1 -n default ")
+    assert delete == "kubectl delete shelf.shop.example.com mine-1 -n default --ignore-not-found"
+
+
 def test_namespace_of_a_sample_is_created_first():
     SAMPLE.write_text(SAMPLE.read_text().replace("mine", "mine, namespace: team"))
 

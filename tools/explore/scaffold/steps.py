@@ -29,23 +29,24 @@ class Change(NamedTuple):
 def create_command(sample: Sample) -> str:
     """A new kubebuilder sample has `spec: null`, which its own CRD refuses."""
     file = shlex.quote(sample.path)
-    if all(each.get("spec", {}) is None for each in sample.objects):
+    if _needs_name(sample):
+        patch = _merge_patch(("metadata", "name"), _name_of(sample.objects[0]))
+    elif all(each.get("spec", {}) is None for each in sample.objects):
         patch = _merge_patch(("spec",), {})
-        return f"kubectl patch --local -f {file} {patch} -o yaml | kubectl apply -f -"
-    return f"kubectl apply -f {file}"
+    else:
+        return f"kubectl apply -f {file}"
+    return f"kubectl patch --local -f {file} {patch} -o yaml | kubectl apply -f -"
 
 
 def delete_command(sample: Sample) -> str:
     """Return a command that a search can retry."""
-    return f"kubectl delete -f {shlex.quote(sample.path)} --ignore-not-found"
+    return f"kubectl delete {_words_for_all(sample)} --ignore-not-found"
 
 
 def changes_of(sample: Sample, installed: Sequence[Document]) -> Iterator[Change]:
     """Yield changes of the sample's custom resource, the most promising first."""
     document = max(sample.objects, key=lambda each: bool(_spec_schema(each, installed)))
-    metadata = document["metadata"]
-    named = kind_of(document).lower(), metadata.get("name", ""), "-n", metadata["namespace"]
-    target = shlex.join(named if len(sample.objects) > 1 else ("-f", sample.path))
+    target = _words_for(document) if len(sample.objects) > 1 else _words_for_all(sample)
     values = dict(_leaves(("spec",), document.get("spec")))
     for name, schema in (_spec_schema(document, installed).get("properties") or {}).items():
         if schema.get("type") == "integer" and COUNT.search(name):
@@ -59,6 +60,24 @@ def changes_of(sample: Sample, installed: Sequence[Document]) -> Iterator[Change
     for path, new in (*changes, (("metadata", "annotations", "changed"), "yes")):
         text = f"{title_of(document)} changes {'.'.join(path)} to {json.dumps(new)}"
         yield Change(f"kubectl patch {target} {_merge_patch(path, new)}", text)
+
+
+def _needs_name(sample: Sample) -> bool:
+    """Later steps could not find an object with a generated name."""
+    return len(sample.objects) == 1 and "name" not in sample.objects[0]["metadata"]
+
+
+def _name_of(document: Document) -> str:
+    return document["metadata"].get("name") or f"{document['metadata']['generateName']}1"
+
+
+def _words_for(document: Document) -> str:
+    namespace = document["metadata"]["namespace"]
+    return shlex.join([kind_of(document).lower(), _name_of(document), "-n", namespace])
+
+
+def _words_for_all(sample: Sample) -> str:
+    return _words_for(sample.objects[0]) if _needs_name(sample) else shlex.join(["-f", sample.path])
 
 
 def _spec_schema(document: Document, installed: Sequence[Document]) -> Document:
