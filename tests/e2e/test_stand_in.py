@@ -46,6 +46,18 @@ webhooks:
     clientConfig: {service: {namespace: default, name: missing}}
     rules: [{apiGroups: ["*"], apiVersions: [v1], resources: [shelves], operations: [CREATE]}]
 """
+AGGREGATED_API = """
+apiVersion: apiregistration.k8s.io/v1
+kind: APIService
+metadata: {name: v1.stock.example.com}
+spec:
+  group: stock.example.com
+  version: v1
+  groupPriorityMinimum: 100
+  versionPriority: 100
+  insecureSkipTLSVerify: true
+  service: {namespace: shop-system, name: shop-webhook}
+"""
 POD = """
 apiVersion: apps/v1
 kind: Deployment
@@ -261,14 +273,17 @@ def test_second_replica_takes_the_webhooks_over_in_a_drill(home, plane):
     assert home.done("kube", "kubectl", "get", "validatingwebhookconfigurations") == ""
 
 
-def test_webhooks_work_without_user_namespaces(home):
+def test_webhooks_and_aggregated_apis_work_without_user_namespaces(home):
+    (home.directory / "shop" / "api.yaml").write_text(AGGREGATED_API)
     service = {"run": "bin/manager --only-webhooks"}
-    file = drill_with(service, {"exec": CREATE}, {"exec": IS_REFUSED}) | {"cluster": {"nodes": 1}}
+    steps = "kubectl get --raw /apis/stock.example.com/v1", CREATE, IS_REFUSED
+    file = drill_with(service, *({"exec": each} for each in steps)) | {"cluster": {"nodes": 1}}
+    file["kubernetes"]["install"].append("api.yaml")
 
     result = run(home, "drill", "run", "file.yaml", file=file, within=NO_NAMESPACES)
 
     assert result.returncode == 0, result.stdout + result.stderr
-    assert "user namespaces are not allowed here" in result.stderr
+    assert "user namespaces are not allowed here (a limit in /proc/sys/user" in result.stderr
 
 
 def test_doctor_says_whether_user_namespaces_are_allowed(home):

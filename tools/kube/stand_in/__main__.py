@@ -97,6 +97,7 @@ class StandIn:
 
     async def _report_readiness(self, endpoint: Endpoint, webhook_ports: set[int]) -> None:
         await endpoint.wait_ready(webhook_ports, say)
+        await endpoint.wait_apis(say)
         if self._is_service:
             await asyncio.start_server(lambda _, writer: writer.close(), HOST, self._ready_port)
         else:

@@ -6,6 +6,7 @@ files and network, so one process can connect both sides. See user_namespaces(7)
 
 from __future__ import annotations
 
+import errno
 import fcntl
 import os
 import socket
@@ -135,4 +136,5 @@ if __name__ == "__main__":
         syscalls.mount("tmpfs", "/dev", "tmpfs", 0)
         os.chroot("/dev")
     except OSError as failure:
-        sys.exit(failure.strerror)
+        is_limit = failure.errno == errno.ENOSPC  # its text would blame the disk
+        sys.exit("a limit in /proc/sys/user is reached" if is_limit else failure.strerror)

@@ -9,17 +9,20 @@ from collections.abc import Callable
 from contextlib import closing, suppress
 from typing import Final, NamedTuple
 
-from conclave.tools.kube.client import NETWORK_ERRORS, KubeClient
+from conclave.tools.kube.client import MERGE, NETWORK_ERRORS, KubeClient
 from conclave.tools.kube.control_plane.egress import ACCEPTED
 from conclave.tools.kube.control_plane.kubeconfig_file import HOST
 from conclave.tools.kube.errors import KubeError
+from conclave.tools.kube.fake_nodes.node import conditions_of
 from conclave.tools.kube.stand_in.container import selects
 from conclave.tools.kube.stand_in.network import Side
 from conclave.tools.kube.stand_in.pod import Pod
 from conclave.transport.http1_client import Http1Client
 
 ADMISSION: Final = "/apis/admissionregistration.k8s.io/v1"
+API_SERVICES: Final = "/apis/apiregistration.k8s.io/v1/apiservices"
 POLL_S: Final = 0.1
+API_POLL_S: Final = 0.5
 PROBE_S: Final = 3.0
 PATIENCE_S: Final = 15.0
 """After this time, the log says what is awaited. The webhook of one of several replicas is then
@@ -77,6 +80,31 @@ class Endpoint:
                 deadline_s += PATIENCE_S
                 webhook_ports = set() if has_rivals else webhook_ports
             await asyncio.sleep(POLL_S)
+
+    async def wait_apis(self, say: Callable[[str], None]) -> None:
+        """Wait for the program's aggregated APIs, but not longer than `PATIENCE_S`.
+
+        The API server checks a failed one again only after up to 30 s, or when it changes.
+        """
+        deadline_s, unknown = time.monotonic() + PATIENCE_S, {"status": {"conditions": None}}
+        with suppress(KubeError):  # a drill may have stopped the API server
+            while names := await self._unavailable_apis():
+                if time.monotonic() > deadline_s:
+                    say(f"APIService {names[0]} is not available")
+                    return
+                for name in names:
+                    await self._client.patch(f"{API_SERVICES}/{name}/status", unknown, MERGE)
+                await asyncio.sleep(API_POLL_S)
+
+    async def _unavailable_apis(self) -> list[str]:
+        namespace, routes = self._pod.container.namespace, await self._routes()
+        own = [{"namespace": namespace, "name": it.service, "port": it.port} for it in routes]
+        return [
+            each["metadata"]["name"]
+            for each in (await self._client.get(API_SERVICES))["items"]
+            if each["spec"].get("service") in own
+            and conditions_of(each).get("Available", {}).get("status") != "True"
+        ]
 
     def _webhook_failure(self, ports: set[int]) -> str:
         closed = ports - self._inside.listening()
