@@ -26,7 +26,7 @@ from conclave.tools.explore.confirm import (
     RunVerdict,
     run_without_fault,
 )
-from conclave.tools.explore.denied import missing_rules
+from conclave.tools.explore.denied import BLOCKED_HINT, blocking_rules, missing_rules
 from conclave.tools.explore.finding import hidden_texts
 from conclave.tools.explore.jobs.capacity import Capacity
 from conclave.tools.explore.jobs.dispatch import Dispatcher
@@ -179,6 +179,8 @@ class Search:
         hint = self._backend.hint_for(clean.log) or self._scenario.server.hint
         if not requests_of(clean):
             raise Inconclusive(unseen, hint)
+        if rules := blocking_rules(self._scenario, clean.records):
+            raise Inconclusive("a write is denied without a fault", BLOCKED_HINT, rules)
         runs[1:] = map(self._count_clean, runs[1:])
         while len(runs) < CLEAN_RUNS:
             title = f"clean run {len(runs) + 1} of {CLEAN_RUNS}"

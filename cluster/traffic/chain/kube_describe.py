@@ -36,6 +36,9 @@ DENIED: Final = re.compile(
     r'User "system:serviceaccount:([^":]+):([^"]+)" cannot (\w+) resource "([^"]+)"'
     r' in API group ("[^"]*")(?: in the namespace "([^"]+)")?'
 )
+ESCALATION: Final = re.compile(
+    r'user "system:serviceaccount:([^":]+):([^"]+)" .* permissions not currently held:\n(.+)'
+)
 
 
 def describe_key(key: str) -> str:
@@ -85,6 +88,10 @@ def describe_status(request: ApiRequest, status: Summary, *, injected: bool = Fa
         rule = f"{{apiGroups: [{group}], resources: [{resource}], verbs: [{verb}]}}"
         scope = f"in namespace {namespace}" if namespace else "in a ClusterRole"
         return short_text(f"{FORBIDDEN}ServiceAccount {home}/{account}{LACKS_RULE}{rule} {scope}")
+    if status.reason == "Forbidden" and (denied := ESCALATION.search(status.message)):
+        home, account, rule = denied.groups()
+        subject = f"ServiceAccount {home}/{account}"
+        return short_text(f"{FORBIDDEN}{subject}{LACKS_RULE}{rule}, so it cannot grant that rule")
     reason = status.reason or REASONS.get(status.code, "Unknown").replace(" ", "")
     may_quote = is_confidential(request) and not injected and status.reason not in NEVER_QUOTE
     return short_text(f"{status.code} {reason}: {HIDDEN if may_quote else status.message}".strip())

@@ -126,6 +126,16 @@ def test_error_begins_with_status_and_reason(path, code, reason, words):
     assert describe_error(request(f"POST {path}"), response) == words
 
 
+def test_role_that_grants_too_much_names_the_missing_rule():
+    message = (
+        'user "system:serviceaccount:a:b" (groups=[]) is attempting to grant RBAC permissions not'
+        " currently held:\n{first}\n{second}"
+    )
+    response = failure(JSON, Summary(code=403, reason="Forbidden", message=message))
+
+    assert "a/b lacks the rule {first}, so" in describe_error(request(f"POST {PODS}"), response)
+
+
 def test_error_in_plain_text_is_quoted():
     words = describe_error(request(f"GET {PODS}"), TOO_MANY_REQUESTS)
     assert words == "429 TooManyRequests: Too many requests, please try again later."
