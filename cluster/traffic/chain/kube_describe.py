@@ -83,18 +83,25 @@ def describe_error(request: ApiRequest, response: Response, *, injected: bool = 
 
 def describe_status(request: ApiRequest, status: Summary, *, injected: bool = False) -> str:
     """Return the words of a Status. One without a reason gets that of its code."""
-    if status.reason == "Forbidden" and (denied := DENIED.search(status.message)):
-        home, account, verb, resource, group, namespace = denied.groups()
-        rule = f"{{apiGroups: [{group}], resources: [{resource}], verbs: [{verb}]}}"
-        scope = f"in namespace {namespace}" if namespace else "in a ClusterRole"
-        return short_text(f"{FORBIDDEN}ServiceAccount {home}/{account}{LACKS_RULE}{rule} {scope}")
-    if status.reason == "Forbidden" and (denied := ESCALATION.search(status.message)):
-        home, account, rule = denied.groups()
-        subject = f"ServiceAccount {home}/{account}"
-        return short_text(f"{FORBIDDEN}{subject}{LACKS_RULE}{rule}, so it cannot grant that rule")
+    if status.reason == "Forbidden" and (denial := _denial_in(status.message)):
+        return short_text(FORBIDDEN + denial)
     reason = status.reason or REASONS.get(status.code, "Unknown").replace(" ", "")
     may_quote = is_confidential(request) and not injected and status.reason not in NEVER_QUOTE
     return short_text(f"{status.code} {reason}: {HIDDEN if may_quote else status.message}".strip())
+
+
+def _denial_in(message: str) -> str:
+    """Return which rule a ServiceAccount lacks; "" = the message names none."""
+    if denied := DENIED.search(message):
+        home, account, verb, resource, group, namespace = denied.groups()
+        scope = f"in namespace {namespace}" if namespace else "in a ClusterRole"
+        rule = f"{{apiGroups: [{group}], resources: [{resource}], verbs: [{verb}]}} {scope}"
+    elif denied := ESCALATION.search(message):
+        home, account, granted = denied.groups()
+        rule = f"{granted}, so it cannot grant that rule"
+    else:
+        return ""
+    return f"ServiceAccount {home}/{account}{LACKS_RULE}{rule}"
 
 
 def _request_words(request: ApiRequest) -> Iterator[str]:
