@@ -16,7 +16,8 @@ from __future__ import annotations
 import os
 import signal
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-from contextlib import suppress
+from contextlib import ExitStack, contextmanager, suppress
+from threading import Event, Thread, get_ident
 from typing import Any
 
 from conclave.tools.cli.framework.exit import Exit, Failure
@@ -33,6 +34,8 @@ CHANGED = frozenset({signal.SIGINT, signal.SIGPIPE, signal.SIGXFSZ})
 shell ignores SIGINT for the background jobs of a script."""
 SI_USER = 0
 """`si_code` up to this value: a process sent the signal. Above: the kernel did, as for Ctrl-C."""
+WAKE_S = 0.2
+"""The longest delay of a signal that another thread has received."""
 
 
 def run_together(
@@ -53,11 +56,10 @@ def run_together(
     Raises:
         Failure: a command cannot be executed.
     """
-    before = signal.pthread_sigmask(signal.SIG_BLOCK, BLOCKED)
     leads = len(commands) == 1 and is_job()
     running: dict[int, int] = {}
     codes = [0] * len(commands)
-    try:
+    with queued_signals() as before:
         for number, command in enumerate(commands):
             own = own_variables if own_variables and number == 0 else {}
             pid = spawn(command, {**environment, **own}, before, aside=number > 0, leads=leads)
@@ -68,8 +70,7 @@ def run_together(
             received = signal.sigwaitinfo(AWAITED)
             if received.si_signo != signal.SIGCHLD:
                 for pid in running:
-                    if must_forward(received, pid):
-                        os.kill(pid, received.si_signo)
+                    forward(received, pid)
                 continue
             for pid, status in changed_children():
                 if pid not in running:
@@ -83,9 +84,33 @@ def run_together(
                     pass_terminal(pid, os.getpgrp())
                 if list(running.values()) == [0]:
                     on_alone()
-        return codes
-    finally:
-        signal.pthread_sigmask(signal.SIG_SETMASK, before)
+    return codes
+
+
+@contextmanager
+def queued_signals() -> Iterator[Collection[signal.Signals | int]]:
+    """Keep signals pending for `sigwaitinfo`, and yield the earlier signal mask.
+
+    A mask applies to one thread, so another thread, such as a progress bar's, may receive a signal.
+    Python runs the handler when the main thread wakes, and the handler raises the signal again.
+    """
+    waiter, done = get_ident(), Event()
+
+    def wake() -> None:
+        # Python's `sigtimedwait` returns garbage if the process is stopped beyond the timeout.
+        while not done.wait(WAKE_S):
+            signal.pthread_kill(waiter, signal.SIGCHLD)
+
+    with ExitStack() as exits:
+        before = signal.pthread_sigmask(signal.SIG_BLOCK, BLOCKED)
+        exits.callback(signal.pthread_sigmask, signal.SIG_SETMASK, before)
+        for number in FORWARDED:
+            if signal.getsignal(number) is not signal.SIG_IGN:  # commands inherit that of `nohup`
+                handler = signal.signal(number, lambda arrived, _: signal.raise_signal(arrived))
+                exits.callback(signal.signal, number, handler)
+        exits.callback(done.set)
+        Thread(target=wake, daemon=True).start()
+        yield before
 
 
 def is_job() -> bool:
@@ -152,15 +177,20 @@ def stop() -> bool:
     return signal.sigtimedwait({signal.SIGCONT}, 0) is not None
 
 
-def must_forward(received: signal.struct_siginfo, pid: int) -> bool:
-    """Whether a signal has to be forwarded, because the command has not received it too.
+def forward(received: signal.struct_siginfo, pid: int) -> None:
+    """Send a signal to a command, unless the command has received it too.
 
     Signals of a terminal's keys reach the whole process group. SIGHUP of a closed terminal reaches
     only the session leader, which is this process in `ssh -t HOST conclave run`.
     """
-    if received.si_code <= SI_USER or os.getpgid(pid) != os.getpgrp():
-        return True
-    return received.si_signo == signal.SIGHUP and os.getsid(0) == os.getpid()
+    number, group = received.si_signo, os.getpgid(pid)
+    from_terminal = received.si_code > SI_USER
+    is_raised_again = received.si_pid == os.getpid()  # its sender is unknown
+    for_leader = number == signal.SIGHUP and os.getsid(0) == os.getpid()
+    if group == pid and (from_terminal or is_raised_again):
+        os.killpg(group, number)
+    elif not from_terminal or group != os.getpgrp() or for_leader:
+        os.kill(pid, number)
 
 
 def spawn(

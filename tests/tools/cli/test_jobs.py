@@ -12,6 +12,7 @@ from shlex import join
 import pytest
 
 from tests.support.conclave_process import DEADLINE_S
+from tests.support.process_end import wait_ended
 from tests.support.terminal import Terminal
 
 RUN = """
@@ -20,6 +21,18 @@ from conclave.tools.cli.jobs import run_together
 sys.exit(run_together([sys.argv[1:]], os.environ, lambda: None)[0])
 """
 RUNNER = (sys.executable, "-P", "-c", RUN)
+DELAY = """
+import os, time
+def delayed(*words, spawn=os.posix_spawnp, **options):
+    pid = spawn(*words, **options)
+    input()
+    time.sleep(0.1)  # lets another thread run
+    return pid
+os.posix_spawnp = delayed
+"""
+"""As on a busy machine, the command runs before its parent goes on: here, after a line of input."""
+THREAD = "import threading; threading.Thread(target=threading.Event().wait, daemon=True).start()"
+SLEEPER = "import time; print('begun', flush=True); [time.sleep(0.01) for _ in range(60_000)]"
 UPPER = "print('reading', flush=True); print(input().upper())"
 LEAVER = (
     "import os; os.setpgid(0, 0); print('left', flush=True); os.execvp('sleep', ['sleep', '600'])"
@@ -72,6 +85,28 @@ def test_ctrl_c_reaches_a_command_in_a_pipeline_that_has_left_its_group() -> Non
     terminal.interrupt()
 
     terminal.close()
+
+
+@pytest.mark.parametrize("thread", ["", THREAD], ids=["alone", "with a thread"])
+def test_ctrl_c_reaches_the_children_of_a_command_that_lacks_the_terminal_yet(thread: str) -> None:
+    script = f"trap 'exit 7' INT; {join([sys.executable, '-c', SLEEPER])}"
+    terminal = Terminal("sh", "-c", script, command=(*RUNNER[:-1], thread + DELAY + RUN))
+    terminal.read_until("begun")
+
+    terminal.interrupt()
+    terminal.read_until("^C")
+    terminal.answer("go on")
+
+    assert terminal.close() == 7
+
+
+def test_early_exit_is_noticed_if_another_thread_receives_its_signal() -> None:
+    terminal = Terminal("sh", "-c", "echo $$; exit 7", command=(*RUNNER[:-1], THREAD + DELAY + RUN))
+    wait_ended([int(terminal.read_until("\n"))])
+
+    terminal.answer("go on")
+
+    assert terminal.close() == 7
 
 
 def test_command_that_would_leave_its_group_reads_the_terminal() -> None:
