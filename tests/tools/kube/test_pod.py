@@ -6,7 +6,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from conclave.tools.kube.fake_nodes.node import conditions_of, node_address, timestamp
+from conclave.tools.kube.api import conditions_of
+from conclave.tools.kube.fake_nodes.node import node_address, timestamp
 from conclave.tools.kube.fake_nodes.pod import (
     Evict,
     Look,

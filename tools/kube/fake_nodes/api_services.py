@@ -13,10 +13,10 @@ import re
 from http import HTTPStatus
 from typing import Final
 
+from conclave.tools.kube.api import condition_status, conditions_of
 from conclave.tools.kube.client import Document, KubeClient
 from conclave.tools.kube.errors import Refused
 from conclave.tools.kube.fake_nodes.events import Events
-from conclave.tools.kube.fake_nodes.node import conditions_of
 from conclave.tools.kube.fake_nodes.reconciler import Later, Reconciler
 
 DISCOVERY_FAILURE: Final = "NamespaceDeletionDiscoveryFailure"
@@ -36,7 +36,7 @@ class ApiServices:
         self.reconcilers = (self._apis, Reconciler("Namespace", self._finish, events))
 
     async def _warn(self, api: Document) -> None:
-        is_down = conditions_of(api).get("Available", {}).get("status") == "False"
+        is_down = condition_status(api, "Available") == "False"
         if is_down and api["spec"].get("service") and not await self._may_be_served(api):
             message = (
                 f"APIService {api['metadata']['name']} stays unavailable, because fake nodes run "

@@ -13,6 +13,7 @@ from datetime import UTC, datetime
 from http import HTTPStatus
 from typing import Final
 
+from conclave.tools.kube.api import condition_status
 from conclave.tools.kube.client import MERGE, Document, KubeClient
 from conclave.tools.kube.errors import KubeError, Refused
 from conclave.tools.kube.fake_nodes.events import Events
@@ -20,7 +21,6 @@ from conclave.tools.kube.fake_nodes.machines import Machines
 from conclave.tools.kube.fake_nodes.node import (
     LEASES,
     NODES,
-    conditions_of,
     is_ours,
     lease_object,
     lost_status,
@@ -115,7 +115,7 @@ class Heartbeats:
             await self._beat(name, node, now)
         elif self._machines.is_lost(name) and node is not None:
             self._reported.discard(name)
-            if conditions_of(node).get("Ready", {}).get("status") != "Unknown":
+            if condition_status(node, "Ready") != "Unknown":
                 await self._client.patch(f"{NODES}/{name}/status", {"status": lost_status(now)})
 
     async def _beat(self, name: str, node: Document | None, now: datetime) -> None:

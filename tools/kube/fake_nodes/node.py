@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from datetime import UTC, datetime
 from typing import Any, Final
 
+from conclave.tools.kube.api import condition_status, conditions_of
 from conclave.tools.kube.client import Document
 from conclave.tools.kube.fake_addresses import KUBELET_PORT, NODE_POOL
 
@@ -132,14 +133,9 @@ def is_ours(node: Document) -> bool:
     return name.startswith(PREFIX) and info.get("osImage") == SYSTEM
 
 
-def conditions_of(thing: Document) -> dict[str, Document]:
-    """Return the conditions of a node or pod, by type."""
-    return {each["type"]: each for each in thing.get("status", {}).get("conditions") or ()}
-
-
 def is_ready(node: Document) -> bool:
     """Return whether Kubernetes considers a node ready."""
-    return conditions_of(node).get("Ready", {}).get("status") == "True"
+    return condition_status(node, "Ready") == "True"
 
 
 def is_unreachable(node: Document) -> bool:

@@ -15,6 +15,7 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import Final
 
+from conclave.tools.kube.api import condition_status, conditions_of
 from conclave.tools.kube.client import Document
 from conclave.tools.kube.fake_behaviour import (
     BadAnnotation,
@@ -35,7 +36,7 @@ from conclave.tools.kube.fake_nodes.container import (
     Role,
     containers_of,
 )
-from conclave.tools.kube.fake_nodes.node import UNREACHABLE, conditions_of, time_of
+from conclave.tools.kube.fake_nodes.node import UNREACHABLE, time_of
 from conclave.tools.kube.fake_nodes.placement import tolerates
 from conclave.tools.kube.fake_nodes.pod_status import (
     TERMINAL,
@@ -360,9 +361,7 @@ def _is_outdated(pod: Document, status: Document, node_is_ready: bool) -> bool:
     seen = pod.get("status", {}).get("observedGeneration")  # absent before Kubernetes 1.34
     if status["phase"] in TERMINAL or seen not in {None, status.get("observedGeneration")}:
         return True
-    has, due = (
-        conditions_of(each).get("Ready", {}).get("status") for each in (pod, {"status": status})
-    )
+    has, due = (condition_status(each, "Ready") for each in (pod, {"status": status}))
     by_hand = _is_set_by_hand(pod, "conditions", 'k:{"type":"Ready"}', "status")
     return has != due and node_is_ready and not by_hand
 

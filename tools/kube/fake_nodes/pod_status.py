@@ -7,6 +7,7 @@ from collections.abc import Iterator, Sequence
 from datetime import datetime
 from typing import Final
 
+from conclave.tools.kube.api import condition_status, conditions_of
 from conclave.tools.kube.client import Document
 from conclave.tools.kube.fake_nodes.container import (
     KILLED,
@@ -16,7 +17,7 @@ from conclave.tools.kube.fake_nodes.container import (
     Role,
     containers_of,
 )
-from conclave.tools.kube.fake_nodes.node import conditions_of, node_address, timestamp
+from conclave.tools.kube.fake_nodes.node import node_address, timestamp
 
 TERMINAL: Final = frozenset({"Succeeded", "Failed"})
 
@@ -169,8 +170,7 @@ def _conditions(
     elif names := " ".join(each.name for each in serving if not each.status.get("ready")):
         reason, message = "ContainersNotReady", f"containers with unready status: [{names}]"
     yield condition(pod, now, "ContainersReady", not reason, reason, message)
-    found = conditions_of(pod)
     gates = [each["conditionType"] for each in pod["spec"].get("readinessGates") or ()]
-    if not reason and any(found.get(each, {}).get("status") != "True" for each in gates):
+    if not reason and any(condition_status(pod, each) != "True" for each in gates):
         reason = "ReadinessGatesNotReady"
     yield condition(pod, now, "Ready", not reason, reason, message)

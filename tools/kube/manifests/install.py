@@ -19,11 +19,11 @@ from urllib.parse import quote
 
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.model.errors import ClusterError
+from conclave.tools.kube.api import conditions_of
 from conclave.tools.kube.client import MERGE, Document, KubeClient
 from conclave.tools.kube.control_plane.address import own_server
 from conclave.tools.kube.control_plane.files import PlaneFiles
 from conclave.tools.kube.errors import BadManifest, Refused
-from conclave.tools.kube.fake_nodes.node import conditions_of
 from conclave.tools.kube.manifests.certificates import GROUP
 from conclave.tools.kube.manifests.documents import DEFINITION, kind_of, of_kind, title_of
 from conclave.tools.kube.manifests.pods import children_of

@@ -10,8 +10,9 @@ from collections.abc import Iterable
 from datetime import datetime
 from typing import Final
 
+from conclave.tools.kube.api import conditions_of
 from conclave.tools.kube.client import Document
-from conclave.tools.kube.fake_nodes.node import conditions_of, time_of
+from conclave.tools.kube.fake_nodes.node import time_of
 from conclave.tools.kube.fake_nodes.placement import waits_for_node
 from conclave.tools.kube.fake_nodes.pod_status import TERMINAL
 from conclave.tools.kube.informer import key_of

@@ -21,17 +21,15 @@ from typing import Final
 
 from conclave.cluster.model.document import ServiceDocument
 from conclave.cluster.model.errors import WaitTimeout
+from conclave.tools.kube.api import API_SERVICES, DEFINITIONS, condition_status, conditions_of
 from conclave.tools.kube.client import Document
 from conclave.tools.kube.control_plane.part import APISERVER, CONTROLLER_MANAGER
 from conclave.tools.kube.errors import KubeError, Refused, Unavailable
-from conclave.tools.kube.fake_nodes.node import conditions_of
 from conclave.tools.kube.rest.access import OBJECTS, Access
 from conclave.tools.kube.rest.look import NAMES_ONLY, POLL_S, is_starting
 
 DEFINITION_KEYS: Final = f"{OBJECTS}api"
 """The prefix of the groups apiextensions.k8s.io and apiregistration.k8s.io."""
-API_SERVICES: Final = "/apis/apiregistration.k8s.io/v1/apiservices"
-DEFINITIONS: Final = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 DISCOVERY: Final = ",".join(
     f"application/json;g=apidiscovery.k8s.io;v={version};as=APIGroupDiscoveryList"
     for version in ("v2", "v2beta1")
@@ -168,7 +166,7 @@ def kinds_of(definition: Document) -> Iterator[Kind]:
 
 def aggregated_kinds(api: Document, served: Iterable[str]) -> list[Kind]:
     """Return the kinds of an APIService that a program serves."""
-    spec, is_up = api["spec"], conditions_of(api).get("Available", {}).get("status") == "True"
+    spec, is_up = api["spec"], condition_status(api, "Available") == "True"
     if not is_up or not spec.get("service"):
         return []
     prefix = f"/apis/{spec['group']}/{spec['version']}/"

@@ -16,6 +16,7 @@ from typing import Final
 
 from conclave.cluster.model.document import ServiceDocument
 from conclave.cluster.model.errors import WaitTimeout
+from conclave.tools.kube.api import ADMISSION, API_SERVICES, DEFINITIONS
 from conclave.tools.kube.client import Document
 from conclave.tools.kube.control_plane.part import (
     APISERVER,
@@ -35,10 +36,9 @@ START_S: Final = 60.0
 NAMED_MAX: Final = 5
 RENEWED: Final = ("events/", "leases/", "masterleases/", "peerserverleases/")
 """Prefixes of the keys that change in a control plane at rest."""
-ADMISSION: Final = "/apis/admissionregistration.k8s.io/v1"
 CACHES: Final = {
-    "apiextensions.k8s.io/": "/apis/apiextensions.k8s.io/v1/customresourcedefinitions",
-    "apiregistration.k8s.io/": "/apis/apiregistration.k8s.io/v1/apiservices",
+    "apiextensions.k8s.io/": DEFINITIONS,
+    "apiregistration.k8s.io/": API_SERVICES,
     "mutatingwebhookconfigurations/": f"{ADMISSION}/mutatingwebhookconfigurations",
     "validatingwebhookconfigurations/": f"{ADMISSION}/validatingwebhookconfigurations",
     "namespaces/": "/api/v1/namespaces",

@@ -9,18 +9,16 @@ from collections.abc import Callable
 from contextlib import closing, suppress
 from typing import Final, NamedTuple
 
+from conclave.tools.kube.api import ADMISSION, API_SERVICES, condition_status
 from conclave.tools.kube.client import MERGE, NETWORK_ERRORS, KubeClient
 from conclave.tools.kube.control_plane.egress import ACCEPTED
 from conclave.tools.kube.control_plane.kubeconfig_file import HOST
 from conclave.tools.kube.errors import KubeError
-from conclave.tools.kube.fake_nodes.node import conditions_of
 from conclave.tools.kube.stand_in.container import selects
 from conclave.tools.kube.stand_in.network import Side
 from conclave.tools.kube.stand_in.pod import Pod
 from conclave.transport.http1_client import Http1Client
 
-ADMISSION: Final = "/apis/admissionregistration.k8s.io/v1"
-API_SERVICES: Final = "/apis/apiregistration.k8s.io/v1/apiservices"
 POLL_S: Final = 0.1
 API_POLL_S: Final = 0.5
 PROBE_S: Final = 3.0
@@ -102,8 +100,7 @@ class Endpoint:
         return [
             each["metadata"]["name"]
             for each in (await self._client.get(API_SERVICES))["items"]
-            if each["spec"].get("service") in own
-            and conditions_of(each).get("Available", {}).get("status") != "True"
+            if each["spec"].get("service") in own and condition_status(each, "Available") != "True"
         ]
 
     def _webhook_failure(self, ports: set[int]) -> str:
