@@ -36,6 +36,15 @@ def test_sample_without_values_gets_an_empty_spec_and_a_change_from_its_crd():
     assert change.endswith("""'{"spec":{"size":2}}'""")
 
 
+def test_count_in_a_list_is_changed_by_a_json_patch():
+    spec = "{size: large, a/b: [{port: 80, minReplicas: 1, replicas: 2}]}"
+    SAMPLE.write_text(SAMPLE.read_text().replace("{size: 1}", spec))
+
+    assert guessed()[1].endswith(
+        """--type json -p '[{"op":"add","path":"/spec/a~1b/0/replicas","value":3}]'"""
+    )
+
+
 def test_sample_with_a_generated_name_gets_a_fixed_one():
     SAMPLE.write_text(SAMPLE.read_text().replace("name: mine", "generateName: mine-"))
 

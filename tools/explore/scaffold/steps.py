@@ -16,7 +16,8 @@ COUNT: Final = re.compile("(?i)(replicas|size|count|instances)$")
 SCAFFOLD_FIELD: Final = "foo"
 """The only field of a new kubebuilder API."""
 CHANGES_MAX: Final = 8
-FieldPath = tuple[str, ...]
+FieldPath = tuple[str | int, ...]
+"""Names of fields, and indexes of lists."""
 
 
 class Change(NamedTuple):
@@ -30,9 +31,9 @@ def create_command(sample: Sample) -> str:
     """A new kubebuilder sample has `spec: null`, which its own CRD refuses."""
     file = shlex.quote(sample.path)
     if _needs_name(sample):
-        patch = _merge_patch(("metadata", "name"), _name_of(sample.objects[0]))
+        patch = _patch(("metadata", "name"), _name_of(sample.objects[0]))
     elif all(each.get("spec", {}) is None for each in sample.objects):
-        patch = _merge_patch(("spec",), {})
+        patch = _patch(("spec",), {})
     else:
         return f"kubectl apply -f {file}"
     return f"kubectl patch --local -f {file} {patch} -o yaml | kubectl apply -f -"
@@ -58,8 +59,8 @@ def changes_of(sample: Sample, installed: Sequence[Document]) -> Iterator[Change
     paths = sorted(values, key=lambda path: _rank(path, values[path]))
     changes = [(path, new) for path in paths for new in _neighbours(values[path])][:CHANGES_MAX]
     for path, new in (*changes, (("metadata", "annotations", "changed"), "yes")):
-        text = f"{title_of(document)} changes {'.'.join(path)} to {json.dumps(new)}"
-        yield Change(f"kubectl patch {target} {_merge_patch(path, new)}", text)
+        text = f"{title_of(document)} changes {'.'.join(map(str, path))} to {json.dumps(new)}"
+        yield Change(f"kubectl patch {target} {_patch(path, new)}", text)
 
 
 def _needs_name(sample: Sample) -> bool:
@@ -90,16 +91,24 @@ def _spec_schema(document: Document, installed: Sequence[Document]) -> Document:
 
 
 def _leaves(path: FieldPath, value: Any) -> Iterator[tuple[FieldPath, int | str]]:
-    """Lists are left out, because a merge patch replaces them whole."""
+    """In lists, only counts are taken: most other values there are names and ports."""
     if isinstance(value, dict):
         for key, each in value.items():
             yield from _leaves((*path, key), each)
+    elif isinstance(value, list):
+        for index, each in enumerate(value):
+            yield from (leaf for leaf in _leaves((*path, index), each) if _is_count(*leaf))
     elif isinstance(value, int | str):
         yield path, value
 
 
-def _rank(path: FieldPath, value: int | str) -> tuple[int, bool, int]:
-    return (int, bool, str).index(type(value)), not COUNT.search(path[-1]), len(path)
+def _is_count(path: FieldPath, value: int | str) -> bool:
+    return type(value) is int and bool(COUNT.search(str(path[-1])))
+
+
+def _rank(path: FieldPath, value: int | str) -> tuple[int, bool, bool, int]:
+    is_bound = str(path[-1]).startswith(("min", "max"))  # a change of it may have no effect
+    return (int, bool, str).index(type(value)), not _is_count(path, value), is_bound, len(path)
 
 
 def _neighbours(value: int | str) -> list[int | str]:
@@ -109,7 +118,13 @@ def _neighbours(value: int | str) -> list[int | str]:
     return [not value] if isinstance(value, bool) else [value + 1, value + 2, value - 1]
 
 
-def _merge_patch(path: FieldPath, value: object) -> str:
-    for key in reversed(path):
-        value = {key: value}
-    return f"--type merge -p {shlex.quote(json.dumps(value, separators=(',', ':')))}"
+def _patch(path: FieldPath, value: object) -> str:
+    """Return kubectl's options that set a field. A merge patch would replace a list whole."""
+    if any(isinstance(key, int) for key in path):
+        pointer = "".join("/" + str(key).replace("~", "~0").replace("/", "~1") for key in path)
+        kind, value = "json", [{"op": "add", "path": pointer, "value": value}]
+    else:
+        kind = "merge"
+        for key in reversed(path):
+            value = {key: value}
+    return f"--type {kind} -p {shlex.quote(json.dumps(value, separators=(',', ':')))}"
