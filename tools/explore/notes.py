@@ -71,7 +71,8 @@ class Notes:
         choice = self._choice
         for each in () if choice.only else points.left_out:
             if each.changes and each.reason in ("similar-key", "too-many", "not-in-all-runs"):
-                self.add(f"no fault is injected at {counted(each.changes, 'write')} ({each.text})")
+                count, writes = counted(each.changes, "write"), ", ".join(first_few(each.writes))
+                self.add(f"no fault is injected at {count} ({each.text}): {writes}")
         used = {each.fault for each in chosen}
         for name in dict.fromkeys(choice.faults):
             if name not in used:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import reduce
 from operator import or_
@@ -62,6 +62,8 @@ class LeftOut(msgspec.Struct, frozen=True):
     count: int
     changes: int
     """How many of them are writes that change the store."""
+    writes: tuple[str, ...] = ()
+    """The verbs and resources of those writes, such as `update pods`."""
 
 
 def fixed_reason(record: Record, run: RunResult) -> Reason | None:
@@ -92,18 +94,24 @@ def count_left_out(
     found += ((it, why) for it in _sent(first.records) if (why := fixed_reason(it, first)))
     found += ((it, "other-server") for it in _sent(first.other_records))
     counts = Counter(reason for _, reason in found)
-    changes = Counter(reason for record, reason in found if is_change(record))
-    kinds = [Counter(map(_kind, requests_of(run))) for run in runs]
-    for (_, is_write), more in (reduce(or_, kinds) - kinds[0]).items():
+    changes = defaultdict[Reason, Counter[str]](Counter)
+    for record, reason in found:
+        if is_change(record):
+            changes[reason][_title(record)] += 1
+    kinds = [Counter((_title(it), is_change(it)) for it in requests_of(run)) for run in runs]
+    for (title, is_write), more in (reduce(or_, kinds) - kinds[0]).items():
         counts["not-in-all-runs"] += more
-        changes["not-in-all-runs"] += more if is_write else 0
+        if is_write:
+            changes["not-in-all-runs"][title] += more
     return [
-        LeftOut(it, text, counts[it], changes[it]) for it, text in REASONS.items() if counts[it]
+        LeftOut(it, text, counts[it], changes[it].total(), tuple(changes[it]))
+        for it, text in REASONS.items()
+        if counts[it]
     ]
 
 
-def _kind(record: Record) -> tuple[str, bool]:
-    return f"{record.verb} {resource_of(record)}", is_change(record)
+def _title(record: Record) -> str:
+    return f"{record.verb} {resource_of(record)}".strip()
 
 
 def _sent(records: Iterable[Record]) -> Iterator[Record]:

@@ -111,6 +111,13 @@ def test_write_that_is_not_a_point_has_a_reason(scripts, expected):
     assert left_out(points_of(*scripts)) == expected
 
 
+@pytest.mark.parametrize("scripts", [["a b", "a"], ["a", "a b"]])
+def test_write_that_a_clean_run_lacks_is_named(scripts):
+    assert [(it.changes, it.writes) for it in points_of(*scripts).left_out] == [
+        (1, ("update pods",))
+    ]
+
+
 @pytest.mark.parametrize(("contents", "expected"), [("aaaaa", {"repeated": 2}), ("ababa", {})])
 def test_put_is_a_repetition_only_if_its_key_has_that_value(contents, expected):
     clean = run_of(record(at, "put", "k", content=each) for at, each in enumerate(contents))

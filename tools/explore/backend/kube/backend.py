@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.model.errors import ClusterError
-from conclave.cluster.model.trace import KUBERNETES, KUBERNETES_WRITES, Record
+from conclave.cluster.model.trace import KUBERNETES, KUBERNETES_WRITES, LACKS_RULE, Record
 from conclave.tools.api.kube import KubeControlPlane
 from conclave.tools.drill.plan.drill import KubernetesPlan
 from conclave.tools.drill.plan.step import Step
@@ -191,7 +191,8 @@ def _notes_on_requests(records: Sequence[Record]) -> Iterator[str]:
     writes = [each for each in records if each.verb in KUBERNETES_WRITES and not is_routine(each)]
     if not any(each.outcome == "ok" for each in writes):
         yield "the services write no objects in a clean run, so only `expect` can check them"
-    for each in _failed_writes(writes)[:LISTED_MAX]:
+    # A missing RBAC rule has its own note.
+    for each in [it for it in _failed_writes(writes) if LACKS_RULE not in it.response][:LISTED_MAX]:
         yield f"a write fails without a fault: {each.verb} {each.key}: {each.response}"
     if refused := next((each for each in records if INTO_CONTAINER.search(each.key)), None):
         yield (
