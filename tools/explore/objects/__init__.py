@@ -1,6 +1,7 @@
 """Compares the objects of Kubernetes with those of clean runs. Pure.
 
 kinds       a kind with its API group, and its name in titles
+helm        the objects that store the revisions of a Helm release
 stored      one object as etcd has it, and whether it is compared
 fields      an object as paths and values, without the fields that always differ
 snapshot    all objects at one moment, with names for what is generated

@@ -17,6 +17,7 @@ from functools import lru_cache
 from hashlib import sha256
 from typing import Any, Final, TypeAlias
 
+from conclave.tools.explore.objects.helm import REVISION_FIELDS, release_prefix
 from conclave.tools.explore.objects.kinds import (
     CLAIM,
     CORE,
@@ -114,6 +115,8 @@ def _all_fields(kind: GroupKind, text: str) -> dict[str, str]:
     elif kind == DEFINITION:  # too large to show
         document["spec"] = _digests(document.get("spec"))
     masked = frozenset((*ALWAYS_MASKED, *MASKED.get(kind, ())))
+    if release_prefix(kind, document["metadata"].get("name", "")):
+        masked |= {*REVISION_FIELDS}
     found, generation = dict[str, str](), document["metadata"].get("generation", 0)
     for path, value in _flat("", document, masked):
         key, number = path.removesuffix("]"), NUMBER.fullmatch(value)

@@ -19,6 +19,7 @@ from typing import Final, NamedTuple, TypeAlias
 
 from conclave.cluster.model.point import ANY
 from conclave.tools.explore.objects.fields import Fields, fields_of, without_schemas
+from conclave.tools.explore.objects.helm import release_prefix
 from conclave.tools.explore.objects.kinds import GroupKind, KindNames
 from conclave.tools.explore.objects.stored import Stored
 
@@ -94,7 +95,7 @@ class Snapshot(NamedTuple):
             words = tuple(escape(titles.get(each, each)) for each in _signs_in(text))
             return _with_words(text, words, frozenset(self.days))
 
-        for each in self.present:
+        for each in _without_old_revisions(self.present):
             if each.is_compared or each.kind.kind in kinds:
                 title = _title(each, names, plain)
                 if each.is_compared or title in also:
@@ -137,6 +138,15 @@ def _with_words(text: str, words: tuple[str, ...], days: frozenset[str]) -> str:
     text = UID_OR_ADDRESS.sub(lambda _: next(remaining), text)
     text = TIME.sub(lambda it: "a time" if it["day"] in days else it[0], text)
     return TOKEN_VOLUME.sub(ANY, text)
+
+
+def _without_old_revisions(stored: Sequence[Stored]) -> list[Stored]:
+    """Keep only the newest revision of each Helm release."""
+    revisions = {each for each in stored if release_prefix(each.kind, each.name)}
+    by_number = sorted(revisions, key=lambda each: (len(each.name), each.name))
+    newest = {(each.kind, each.namespace, each.prefix): each for each in by_number}
+    old = revisions.difference(newest.values())
+    return [each for each in stored if each not in old]
 
 
 def _prefixes(

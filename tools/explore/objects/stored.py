@@ -8,6 +8,7 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
+from conclave.tools.explore.objects.helm import release_prefix
 from conclave.tools.explore.objects.kinds import (
     CLAIM,
     CORE,
@@ -81,7 +82,7 @@ def read_stored(value: bytes) -> Stored | None:
             namespace=metadata.get("namespace", ""),
             name=name,
             uid=metadata.get("uid", ""),
-            prefix=prefix if is_generated else "",
+            prefix=release_prefix(kind, name) or (prefix if is_generated else ""),
             address=_address_of(kind, document),
             text=value.decode(),
             is_compared=_is_compared(kind, metadata),
