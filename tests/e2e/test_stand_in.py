@@ -208,12 +208,13 @@ def test_search_passes_with_that_permission_in_two_jobs(home, scenario):
     file = scenario | {"kubernetes": fixed, "steps": scenario["steps"][:2], "jobs": 2}
     own_pod = "reject at operator get pods/shop-system/shop-controller-manager-local-1"
     race = "race at operator event shelves/default/mine"
-    only = [f"--only={each}" for each in (CRASH, own_pod, race)]
+    only = [f"--only={each}" for each in (CRASH, own_pod, race, "down at operator step 2")]
 
     result = run(home, "explore", "file.yaml", "--json", *only, file=file)
 
     report = json.loads(result.stdout)
-    assert [each["outcome"] for each in report["runs"]] == 3 * ["passed"], report
+    assert [each["outcome"] for each in report["runs"]] == 4 * ["passed"], report
+    assert "refused a step until its webhook was back" in str(report["notes"])
     assert "also if the controller is down during both steps" in str(report["notes"])
     assert not [each for each in report["notes"] if "one job" in each]
 

@@ -24,6 +24,7 @@ from conclave.tools.explore.run.backend import Backend
 from conclave.tools.explore.spec import RunSpec
 from conclave.tools.explore.view.text import LISTED_MAX, counted, first_few
 from conclave.tools.explore.waits import SETTLE_S
+from conclave.tools.kube.control_plane.egress import NOT_READY
 from conclave.tools.settings.quantity import format_measured
 
 RETRIES_MAX: Final = 20
@@ -219,13 +220,22 @@ class Notes:
     def _of_retries(self) -> Iterator[str]:
         """Rare outputs come first: most failures only report the injected error."""
         texts, hide = list[str](), program_variables(self._scenario.drill)
+        refused = dict[str, None]()
         for rows in sorted(self._retries.values(), key=len):
             run, retry = rows[0]
+            if "failed calling webhook" in retry.output and NOT_READY in retry.output:
+                refused |= dict.fromkeys(name for name, _ in rows)
+                continue
             first, *others = hide(retry.output).splitlines() or [""]
             texts.append(
                 f"{self._scenario.title_of(retry.step)} passed only when retried in"
                 f" {counted(len(rows), 'run')}, such as '{run}', after:"
                 f" {' | '.join([first, *others[-OUTPUT_LINES:]])}"
+            )
+        if refused:
+            yield (
+                f"in {counted(len(refused), 'run')}, such as '{min(refused)}', the API server"
+                " refused a step until its webhook was back; such a run tests no missed change"
             )
         yield from first_few(texts, RETRIES_MAX)
         if texts:
