@@ -53,7 +53,7 @@ def scenario_command(
 
     Its steps create each sample, change it, delete it, and create it again. Each step is first
     tried with the operator, on a temporary control plane. A kubebuilder or operator-sdk project
-    in Go needs no options.
+    needs no options if it uses Go or Helm. The Deployment's arguments are appended to --run.
     """
     from conclave.tools.explore.scaffold.draft import Draft
     from conclave.tools.explore.scaffold.project import find_project

@@ -67,6 +67,19 @@ def test_second_sample_of_the_same_object_is_left_out():
     assert ["'config/samples/a shelf: #1.yaml'" in each for each in guessed()] == 4 * [True]
 
 
+@pytest.mark.parametrize(
+    ("directory", "run"), [("bin", "bin/helm-operator"), ("path", "helm-operator")]
+)
+def test_helm_project_of_operator_sdk_runs_its_usual_program(monkeypatch, directory, run):
+    for each in ("helm-charts", "path"):
+        Path(each).mkdir()
+    Path("watches.yaml").touch()
+    Path("bin/manager").rename(f"{directory}/helm-operator")
+    monkeypatch.setenv("PATH", str(Path("path").resolve()))
+
+    assert find_project((), "", "", ()).run == f"{run} run"
+
+
 def test_missing_program_is_explained():
     Path("bin/manager").unlink()
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shutil
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -54,6 +55,13 @@ def find_project(
 
     elsewhere = "change to the project's root, or name its parts: --install, --run and --sample"
     install = install or [usual("config/default", "the manifests", elsewhere)]
+    if not run and os.path.exists("watches.yaml") and os.path.isdir("helm-charts"):
+        # `make helm-operator` downloads nothing if the program is on PATH.
+        if shutil.which("helm-operator") and not os.path.exists("bin/helm-operator"):
+            assumed.append("helm-operator is the program")
+            run = "helm-operator run"
+        else:
+            run = f"{usual('bin/helm-operator', 'the program', 'make helm-operator')} run"
     run = run or usual("bin/manager", "the program", "make build, or add --run COMMAND")
     samples = samples or [usual("config/samples", "the samples", "add --sample FILE")]
     objects = [each for source in install for each in read_source(source)]
