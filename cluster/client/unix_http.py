@@ -77,7 +77,8 @@ class HttpAnswer:
         return self
 
     def __exit__(self, _: object, error: BaseException | None, __: object) -> None:
-        with self._connection as connection, self._stream:
+        # The garbage collector may have closed the stream already, and `with` refuses a closed one.
+        with self._connection as connection, closing(self._stream):
             if isinstance(error, TimeoutError):
                 waited_s = connection.gettimeout() or 0.0
                 raise unresponsive(self._path, listening_pid(connection), waited_s) from None
