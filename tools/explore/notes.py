@@ -220,11 +220,11 @@ class Notes:
     def _of_retries(self) -> Iterator[str]:
         """Rare outputs come first: most failures only report the injected error."""
         texts, hide = list[str](), program_variables(self._scenario.drill)
-        refused = dict[str, None]()
+        refused = set[str]()
         for rows in sorted(self._retries.values(), key=len):
             run, retry = rows[0]
             if "failed calling webhook" in retry.output and NOT_READY in retry.output:
-                refused |= dict.fromkeys(name for name, _ in rows)
+                refused.update(name for name, _ in rows)
                 continue
             first, *others = hide(retry.output).splitlines() or [""]
             texts.append(
