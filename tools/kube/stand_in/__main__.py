@@ -86,11 +86,16 @@ class StandIn:
         )
 
     async def _run_program(self, launch: Launch) -> None:
+        def take_signal(number: int) -> None:
+            program.take_signal(number)
+
+        # The handlers come first, or an early signal would leave the program's children running.
+        # The loop calls them only at the next `await`, when the program exists.
+        for number in SIGNALS:
+            asyncio.get_running_loop().add_signal_handler(number, take_signal, number)
         program = Program(
             launch.command, launch.environment, launch.inside, is_service=self._is_service
         )
-        for number in SIGNALS:
-            asyncio.get_running_loop().add_signal_handler(number, program.take_signal, number)
         code = await asyncio.to_thread(program.wait)
         shutil.rmtree(self._directory, ignore_errors=True)
         exit_with(code)
