@@ -21,7 +21,7 @@ from typing import Final
 
 from conclave.cluster.model.document import ServiceDocument
 from conclave.cluster.model.errors import WaitTimeout
-from conclave.tools.kube.api import API_SERVICES, DEFINITIONS, condition_status, conditions_of
+from conclave.tools.kube.api import API_SERVICES, DEFINITIONS, condition_status
 from conclave.tools.kube.client import Document
 from conclave.tools.kube.control_plane.part import APISERVER, CONTROLLER_MANAGER
 from conclave.tools.kube.errors import KubeError, Refused, Unavailable
@@ -154,8 +154,8 @@ class Kinds:
 def kinds_of(definition: Document) -> Iterator[Kind]:
     """Yield the kinds that a definition has, or will have in a moment."""
     metadata, spec = definition["metadata"], definition["spec"]
-    status = {name: each["status"] for name, each in conditions_of(definition).items()}
-    is_refused = status.get("NamesAccepted") == "False" and status.get("Established") != "True"
+    is_established = condition_status(definition, "Established") == "True"
+    is_refused = condition_status(definition, "NamesAccepted") == "False" and not is_established
     if is_refused or metadata.get("deletionTimestamp"):
         return
     for version in spec["versions"]:
