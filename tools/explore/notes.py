@@ -24,7 +24,7 @@ from conclave.tools.explore.run.backend import Backend
 from conclave.tools.explore.spec import RunSpec
 from conclave.tools.explore.view.text import LISTED_MAX, counted, first_few
 from conclave.tools.explore.waits import SETTLE_S
-from conclave.tools.kube.control_plane.egress import NOT_READY
+from conclave.tools.kube.errors import NOT_READY
 from conclave.tools.settings.quantity import format_measured
 
 RETRIES_MAX: Final = 20

@@ -2,7 +2,12 @@
 
 from __future__ import annotations
 
+from typing import Final
+
 from conclave.cluster.model.errors import ClusterError
+
+NOT_READY: Final = "no program behind this Service is ready"
+"""A part of the API server's error if it calls a stand-in that is down."""
 
 
 class KubeError(ClusterError):

@@ -37,7 +37,7 @@ from conclave.node.kernel import name_process
 from conclave.tools.kube.client import KubeClient
 from conclave.tools.kube.control_plane.address import own_server
 from conclave.tools.kube.control_plane.files import SERVICE_RANGE, PlaneFiles
-from conclave.tools.kube.errors import KubeError
+from conclave.tools.kube.errors import NOT_READY, KubeError
 from conclave.tools.kube.fake_addresses import KUBELET_PORT, POOL
 from conclave.tools.kube.fake_logs import log_of
 
@@ -57,7 +57,6 @@ NO_SERVICE: Final = (
     "nothing is running behind this Service; to route it to this machine, "
     "start a service with 'deployment', or use type ExternalName with externalName localhost"
 )
-NOT_READY: Final = "no program behind this Service is ready"
 NO_CONTAINERS: Final = "fake nodes run no containers, so there is nothing to connect to"
 """Must have no colon: kubectl would read the answer as YAML, and print nothing."""
 LOGS: Final = "/containerLogs/"
