@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterable, Iterator
-from contextlib import suppress
 from typing import Any, Final
 
 import yaml
 
 from conclave.tools.kube.client import Document
 from conclave.tools.kube.errors import BadManifest
+from conclave.tools.kube.manifests.values import read_values
 
 DEFINITION: Final = "CustomResourceDefinition.apiextensions.k8s.io"
 DEPLOYMENT: Final = "Deployment.apps"
@@ -24,20 +24,6 @@ REQUIRED: Final = {
 """Fields that conclave reads before the API server can validate them."""
 VALUES_MAX: Final = 1_000_000
 """In one object. YAML's aliases can make a small file endless."""
-TAG: Final = "tag:yaml.org,2002:"
-
-
-class Loader(getattr(yaml, "CSafeLoader", yaml.SafeLoader)):  # type: ignore[misc]
-    """Reads dates, `=` and `12:30` as text, as kubectl does."""
-
-    def construct_number(self, node: yaml.ScalarNode) -> Any:
-        """Return a whole number, unless it has base 60."""
-        return node.value if ":" in node.value else self.construct_yaml_int(node)
-
-
-Loader.add_constructor(f"{TAG}int", Loader.construct_number)
-for _name in ("timestamp", "value", "binary"):
-    Loader.add_constructor(TAG + _name, Loader.construct_yaml_str)
 
 
 def parse_objects(text: str, source: str) -> list[Document]:
@@ -47,7 +33,7 @@ def parse_objects(text: str, source: str) -> list[Document]:
         BadManifest: it has something else.
     """
     try:
-        return [each for document in _documents(text) for each in _objects_in(document)]
+        return [each for document in read_values(text) for each in _objects_in(document)]
     except (yaml.YAMLError, ValueError, TypeError, RecursionError) as error:
         reason = " ".join(str(error).replace('in "<unicode string>",', "at").split())
         hint = "name the chart's directory" if "{{" in text else "correct it, or leave it out"
@@ -73,12 +59,6 @@ def title_of(document: Document) -> str:
 def annotations_of(document: Document) -> Document:
     """Return an object's annotations."""
     return document["metadata"].get("annotations") or {}
-
-
-def _documents(text: str) -> Iterable[Any]:
-    with suppress(ValueError):  # JSON may have tabs, unlike YAML
-        return [json.loads(text)]
-    return yaml.load_all(text, Loader)
 
 
 def _objects_in(document: Any) -> Iterator[Document]:
