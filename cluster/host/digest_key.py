@@ -1,4 +1,4 @@
-"""The secret key of the digests in traces. Without it, a guessed password cannot be tested.
+"""The secret key of the digests of writes and Secrets. Without it, no guess can be tested.
 
 It exists only in memory. A launcher passes its key to each supervisor, and the proxy inherits it.
 So digests are comparable between the clusters of one program, such as those of a search.

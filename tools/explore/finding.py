@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from operator import itemgetter
-from typing import Final, Literal, TypeVar
-
-import msgspec
+from typing import Final, Literal
 
 from conclave.cluster.model.point import escaped, pastable
 from conclave.cluster.model.trace import (
@@ -14,8 +12,7 @@ from conclave.cluster.model.trace import (
     EVENT,
     Record,
 )
-from conclave.tools.drill.plan.variable import disguised
-from conclave.tools.drill.run.secret import program_variables, trace_variables
+from conclave.tools.drill.plan.hiding import hidden_texts
 from conclave.tools.drill.run.service_trace import hidden
 from conclave.tools.explore.confirm import RunCounts
 from conclave.tools.explore.denied import missing_rules
@@ -39,7 +36,6 @@ TRACE_BEFORE: Final = 200
 TRACE_AFTER: Final = 300
 STARTS: Final = "starts"
 EXITS: Final = "exits"
-Some = TypeVar("Some", bound=msgspec.Struct)
 
 
 class Explanation:
@@ -63,8 +59,8 @@ class Explanation:
         self._run = run
         self._injection = injection
         self._clean = clean
-        self._hide = program_variables(scenario.drill)
-        self._hide_cut = trace_variables(scenario.drill)
+        self._hide = (run.secrets | clean.secrets).hide
+        """For the records and the differences. The other texts of a run are hidden already."""
         title = scenario.title_of(planned.step)
         self._wording = planned.wording(injection.replica, title, scenario.server)
         self._in_clean = write or self._record_at_point(clean)
@@ -92,12 +88,12 @@ class Explanation:
         return Finding(
             number=number,
             kind=symptom.kind,
-            title=f"{self._hide(symptom.text)} if {self._wording.condition}",
+            title=f"{symptom.text} if {self._wording.condition}",
             cause=FAULTS[self._planned.fault].cause,
             run=str(self._planned),
             detail=tuple(map(self._hide, detail)),
             excerpt=tuple(self._excerpt()),
-            log=tuple(map(self._hide, self._run.log)),
+            log=self._run.log,
             **counts._asdict(),
             command=command,
             trace=self._trace(self._run, self._at_point, self._injection.time_ms),
@@ -148,9 +144,11 @@ class Explanation:
 
     def _point_line(self) -> ExcerptLine:
         point, injection = self._planned.point, self._injection
-        request = self._hide_cut(request_text(self._at_point)) if self._at_point else ""
-        if self._at_point and FAULTS[self._planned.fault].shows_response:
-            request = summary(Repeated.once(hidden(self._at_point, self._hide_cut)))
+        request = ""
+        if self._at_point:
+            record = hidden(self._at_point, self._hide)
+            shows_response = FAULTS[self._planned.fault].shows_response
+            request = summary(Repeated.once(record)) if shows_response else request_text(record)
         return ExcerptLine(
             role="point",
             replica=injection.replica,
@@ -185,12 +183,11 @@ class Explanation:
         for at_ms, name in self._run.starts:
             yield at_ms, ExcerptLine(role="after", replica=name, verb=STARTS, key="")
         for at_ms, name, reason, _ in self._run.exits:
-            text = self._hide(reason)
-            yield at_ms, ExcerptLine(role="after", replica=name, verb=EXITS, key="", text=text)
+            yield at_ms, ExcerptLine(role="after", replica=name, verb=EXITS, key="", text=reason)
 
     def _key(self, key: str) -> str:
         """A key as in the name of a point, so that binary keys stay distinct."""
-        return pastable(escaped(self._hide_cut(key)))
+        return pastable(escaped(self._hide(key)))
 
     def _never(self) -> list[Record]:
         if not FAULTS[self._planned.fault].kills or self._in_clean is None:
@@ -198,7 +195,7 @@ class Explanation:
         return [*unsent_writes(self._clean, self._in_clean, self._run, self._injection)][:NEVER_MAX]
 
     def _line(self, role: Literal["before", "after"], row: Repeated) -> ExcerptLine:
-        record = hidden(row.first, self._hide_cut)
+        record = hidden(row.first, self._hide)
         text = summary(row._replace(first=record))
         return ExcerptLine(
             role=role,
@@ -212,17 +209,12 @@ class Explanation:
         middle = sum(each.time_ms < time_ms for each in run.records)
         kept = run.records[max(0, middle - TRACE_BEFORE) : middle + TRACE_AFTER]
         return Trace(
-            records=tuple(hidden(each, self._hide_cut) for each in kept),
-            marks=tuple(TraceMark(each.time_ms, self._hide(each.text)) for each in run.marks),
+            records=tuple(hidden(each, self._hide) for each in kept),
+            marks=tuple(TraceMark(each.time_ms, each.text) for each in run.marks),
             point=_index_of(at_point, kept),
             time_ms=time_ms,
             omitted=len(run.records) - len(kept),
         )
-
-
-def hidden_texts(value: Some, hide: Callable[[str], str]) -> Some:
-    """Return a structure of the report without the values of variables."""
-    return msgspec.convert(disguised(msgspec.to_builtins(value), hide, ["kind"]), type(value))
 
 
 def _index_of(record: Record | None, records: Sequence[Record]) -> int | None:

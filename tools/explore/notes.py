@@ -10,7 +10,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from conclave.cluster.model.trace import DROPPED, Record
-from conclave.tools.drill.run.secret import program_variables, trace_variables
+from conclave.tools.drill.run.secret import secrets_of
 from conclave.tools.explore.denied import missing_rules
 from conclave.tools.explore.objects.compare import Difference
 from conclave.tools.explore.plan.choice import Choice
@@ -158,7 +158,9 @@ class Notes:
             *self._of_leaders(),
             *self._of_retries(),
         )
-        return list(map(trace_variables(self._scenario.drill), texts))
+        # Notes also quote records, the names of objects, and the scenario.
+        secrets = secrets_of(self._scenario.drill) | clean.secrets
+        return list(map(secrets.hide, texts))
 
     def _of_plan(self, clean: RunResult) -> Iterator[str]:
         if unused := self._scenario.unused:
@@ -186,11 +188,10 @@ class Notes:
             )
 
     def _of_unrepeatable(self) -> Iterator[str]:
-        hide = program_variables(self._scenario.drill)
-        for step, output in ((it.step, hide(it.output)) for it in self._unrepeatable.values()):
+        for step, retry in self._unrepeatable.items():
             yield (
                 f"{self._scenario.title_of(step)} cannot be repeated even without a fault"
-                f" ({output.splitlines()[-1]}), so an equal failure is not a finding;"
+                f" ({retry.output.splitlines()[-1]}), so an equal failure is not a finding;"
                 f" to make it repeatable, {self._scenario.server.repeat_hint}"
             )
 
@@ -219,14 +220,14 @@ class Notes:
 
     def _of_retries(self) -> Iterator[str]:
         """Rare outputs come first: most failures only report the injected error."""
-        texts, hide = list[str](), program_variables(self._scenario.drill)
+        texts = list[str]()
         refused = set[str]()
         for rows in sorted(self._retries.values(), key=len):
             run, retry = rows[0]
             if "failed calling webhook" in retry.output and NOT_READY in retry.output:
                 refused.update(name for name, _ in rows)
                 continue
-            first, *others = hide(retry.output).splitlines() or [""]
+            first, *others = retry.output.splitlines() or [""]
             texts.append(
                 f"{self._scenario.title_of(retry.step)} passed only when retried in"
                 f" {counted(len(rows), 'run')}, such as '{run}', after:"

@@ -1,6 +1,6 @@
 """The report of a search, as `conclave explore --json` prints it.
 
-No text in it has the value of a variable of the scenario's file. Texts are not escaped.
+No text in it has a secret (`tools.drill.plan.hiding`). Texts are not escaped.
 """
 
 from __future__ import annotations
@@ -60,6 +60,8 @@ class RunRow(msgspec.Struct, frozen=True, kw_only=True):
     """The controllers that have panicked or exited after a fault other than `crash`."""
     symptom: str = ""
     """If it is failed, a suspect or accepted: the text with which `accept` is compared."""
+    short_symptom: str = ""
+    """The same with shortened values, for entries of version 0.6.0; "" = none is shortened."""
     step: int | None = None
     """The step that has caused its point; null = it was not run."""
     performed: str = ""
@@ -102,6 +104,8 @@ class AcceptResult(msgspec.Struct, frozen=True):
     """`obsolete`: each of its runs has another result, or no longer exists."""
     runs: tuple[str, ...]
     """The runs that it has accepted."""
+    replacement: tuple[AcceptEntry, ...] = ()
+    """If it has the weaker form of version 0.6.0: the entries to write instead."""
 
 
 class TraceMark(msgspec.Struct, frozen=True):

@@ -14,6 +14,7 @@ import msgspec
 from conclave.cluster.model.trace import (
     Record,
 )
+from conclave.tools.drill.plan.hiding import Secrets
 from conclave.tools.explore.objects.compare import Difference
 from conclave.tools.explore.records import count_requests, without_numbers
 from conclave.tools.explore.start import Start
@@ -54,6 +55,10 @@ class Symptom(NamedTuple):
     """The whole error, or the differences with their values, for `accept`; "" = `output`."""
     fault: str = ""
     """The run's fault, if it has findings of its own."""
+    short_facts: str = ""
+    """The differences with shortened values, as entries of version 0.6.0 have them."""
+    secrets: Secrets = Secrets()
+    """The values that were hidden in it. An entry of version 0.6.0 may still have them."""
 
     @property
     def identity(self) -> tuple[str, str]:
@@ -81,9 +86,10 @@ class Failed(Exception):
         output: str = "",
         hint: str = "",
         facts: str = "",
+        short_facts: str = "",
     ) -> None:
         super().__init__(text)
-        self.symptom = Symptom(kind, text, detail, output, hint, facts)
+        self.symptom = Symptom(kind, text, detail, output, hint, facts, short_facts=short_facts)
 
 
 @dataclass(slots=True)
@@ -183,7 +189,7 @@ class LongLeases:
 
 @dataclass(slots=True, kw_only=True)
 class RunResult:
-    """One run. Its texts may contain the values of variables."""
+    """One run. `run.hidden` removes the secrets from its texts."""
 
     symptom: Symptom | None = None
     """None = it has passed, or its fault was not injected."""
@@ -237,6 +243,8 @@ class RunResult:
     """Of a clean run: the revisions at which an object that is not being deleted has changed."""
     other_records: list[Record] = field(default_factory=list)
     """Requests to a server that the search does not explore. They are not among `records`."""
+    secrets: Secrets = field(default_factory=Secrets)
+    """The values that `records` and `mismatch` may contain, and that a report must not."""
 
     def step_at(self, time_ms: float) -> int:
         """Return the number of the step that was running; 0 = the services were starting."""

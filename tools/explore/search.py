@@ -17,7 +17,7 @@ from typing import Any, Final, TypeVar, cast
 from msgspec.structs import replace
 
 from conclave.cluster.host.event import rfc3339
-from conclave.tools.drill.run.secret import program_variables, trace_variables
+from conclave.tools.drill.run.secret import secrets_of
 from conclave.tools.explore.baseline import first_runs
 from conclave.tools.explore.confirm import (
     Inconclusive,
@@ -27,7 +27,6 @@ from conclave.tools.explore.confirm import (
     run_without_fault,
 )
 from conclave.tools.explore.denied import BLOCKED_HINT, blocking_rules, missing_rules
-from conclave.tools.explore.finding import hidden_texts
 from conclave.tools.explore.jobs.capacity import Capacity
 from conclave.tools.explore.jobs.dispatch import Dispatcher
 from conclave.tools.explore.jobs.machine import Machine
@@ -47,8 +46,10 @@ from conclave.tools.explore.report import (
     SearchReport,
 )
 from conclave.tools.explore.result import RunResult, Symptom
-from conclave.tools.explore.resume.takeover import FRESH, Origin
+from conclave.tools.explore.resume.takeover import FRESH, Origin, hidden_row
 from conclave.tools.explore.run.backend import Backend
+from conclave.tools.explore.run.control import RunControl
+from conclave.tools.explore.run.hidden import hidden_run
 from conclave.tools.explore.run.run import perform_run
 from conclave.tools.explore.schedule import Order, Schedule, Task
 from conclave.tools.explore.spec import RunSpec
@@ -94,7 +95,8 @@ class Search:
         self._backend = backend
         self._choice = choice
         self._listener = listener or Listener()
-        self._hide = program_variables(scenario.drill)
+        self._secrets = secrets_of(scenario.drill)
+        self._perform = perform
         self._began_s = time.monotonic()
         self._clean = RunResult()
         self._command_for = command_for
@@ -104,7 +106,7 @@ class Search:
         """None until the clean runs have passed."""
         extra_wait_s = 0.0 if scenario.recovery_s else scenario.server.long_wait_s - SHORT_WAIT_S
         self._rules = Rules(backend.count_masked, extra_wait_s, self._accept_reason)
-        self._pool = Pool(backend, perform, machine or Machine())
+        self._pool = Pool(backend, self._perform_hidden, machine or Machine())
         self._capacity = Capacity(self._pool.machine, scenario.server, scenario.drill.jobs or "1")
         self._dispatcher = Dispatcher(self._pool, self._capacity, self._notes)
         self._head = SearchReport(
@@ -115,7 +117,7 @@ class Search:
             source=scenario.source,
             scenario_digest=self._origin.scenario_digest,
             program_digest=self._origin.program_digest,
-            other_runs=tuple(self._origin.rows),
+            other_runs=tuple(hidden_row(row, self._secrets.hide) for row in self._origin.rows),
         )
 
     @property
@@ -123,7 +125,7 @@ class Search:
         """The report so far."""
         return replace(
             self._with_results(self._head),
-            masks=tuple(hidden_texts(each, self._hide) for each in self._backend.masks),
+            masks=tuple(self._backend.masks),
             notes=tuple(self._notes.texts(self._clean)),
         )
 
@@ -151,9 +153,14 @@ class Search:
             self._end("listed" if only_list else outcome_of(tally, verdicts, self._notes))
         except Inconclusive as error:
             # The names of points have no values of variables, and must stay exact.
-            detail = tuple(map(str if error.hint == LIST else self._hide, error.detail))
+            detail = tuple(map(str if error.hint == LIST else self._secrets.hide, error.detail))
             self._end("inconclusive", reason=error.reason, hint=error.hint, detail=detail)
         return self.report
+
+    def _perform_hidden(self, backend: Backend, spec: RunSpec, control: RunControl) -> RunResult:
+        """Each job has its own value of `${TMPDIR}`, so the job's scenario counts."""
+        run = self._perform(backend, spec, control)
+        return hidden_run(run, secrets_of(backend.scenario.drill), is_reference=spec.is_reference)
 
     def _end(self, outcome: SearchOutcome, **fields: Any) -> None:
         self._head = replace(self._head, outcome=outcome, exit_code=EXIT_CODES[outcome], **fields)
@@ -191,7 +198,7 @@ class Search:
         clean.final_checks = tuple(
             each for each in clean.final_checks if all(each in run.final_checks for run in runs)
         )
-        points = find_points(runs, self._scenario.owners, trace_variables(self._scenario.drill))
+        points = find_points(runs, self._scenario.owners, self._secrets.hide)
         self._head = replace(
             self._head,
             requests=len(requests_of(clean)),

@@ -11,10 +11,9 @@ from typing import Any
 from msgspec.structs import replace
 
 from conclave.cluster.host.event import rfc3339
-from conclave.tools.drill.run.secret import program_variables
 from conclave.tools.explore.accept import Acceptance, proposed_entries, symptom_text
 from conclave.tools.explore.confirm import Evidence, RunVerdict
-from conclave.tools.explore.finding import Explanation, hidden_texts
+from conclave.tools.explore.finding import Explanation
 from conclave.tools.explore.notes import Notes
 from conclave.tools.explore.plan.catalog import Catalog
 from conclave.tools.explore.plan.planned_run import PlannedRun
@@ -64,7 +63,6 @@ class Tally:
         self._notes = notes
         self._command_for = command_for
         self._listener = listener
-        self._hide = program_variables(catalog.scenario.drill)
         self._acceptance = Acceptance(catalog.scenario.drill.accept, catalog)
         self._findings: list[Finding] = []
         self._patterns: dict[int, str] = {}
@@ -94,7 +92,10 @@ class Tally:
 
     def accept_reason(self, planned: PlannedRun, symptom: Symptom) -> str:
         """Return why the scenario accepts a failure; "" = it does not."""
-        entries = self._acceptance.entries_for(planned, self._text_of(symptom))
+        self._acceptance.learn(symptom.secrets)
+        entries = self._acceptance.entries_for(
+            planned, self._text_of(symptom), self._short_text_of(symptom)
+        )
         return entries[0].reason if entries else ""
 
     def take(self, task: Task) -> None:
@@ -110,11 +111,14 @@ class Tally:
                 self._listener.suspected(self._explain(task.planned, 0, suspect.evidence))
 
     def _text_of(self, symptom: Symptom) -> str:
-        hide = self._hide
-        hidden = symptom._replace(
-            text=hide(symptom.text), facts=hide(symptom.facts or symptom.output)
-        )
-        return symptom_text(hidden, self._directory)
+        return symptom_text(symptom, self._directory)
+
+    def _short_text_of(self, symptom: Symptom) -> str:
+        """Return `RunRow.short_symptom`."""
+        if not symptom.short_facts:
+            return ""
+        text = self._text_of(symptom._replace(facts=symptom.short_facts))
+        return "" if text == self._text_of(symptom) else text
 
     def _with_its_runs(self, finding: Finding) -> Finding:
         rows = [row for row in self.rows.values() if row.finding == finding.number]
@@ -125,7 +129,7 @@ class Tally:
 
     def _take_verdict(self, task: Task, verdict: RunVerdict) -> None:
         planned, retries = task.planned, verdict.passed.retries if verdict.passed else []
-        self._set_row(task, verdict, retries=tuple(hidden_texts(it, self._hide) for it in retries))
+        self._set_row(task, verdict, retries=tuple(retries))
         if verdict.passed is not None:
             self._notes.take_passed(planned, verdict.passed)
             if task.discarded and task.discarded.outcome == "flaky":
@@ -153,7 +157,7 @@ class Tally:
         return finding
 
     def _set_row(self, task: Task, verdict: RunVerdict, **more: Any) -> None:
-        planned, note = task.planned, self._hide(verdict.note)
+        planned, note = task.planned, verdict.note
         if verdict.outcome in ("flaky", "suspect"):
             note += f"\n{self._command_for(str(planned))}"
         self.rows[planned] = RunRow(
@@ -165,7 +169,8 @@ class Tally:
             finding=verdict.finding,
             duration_ms=round(1e3 * task.spent_s),
             symptom=self._text_of(verdict.symptom) if verdict.symptom else "",
-            panics=tuple(hidden_texts(each, self._hide) for each in task.panics),
+            short_symptom=self._short_text_of(verdict.symptom) if verdict.symptom else "",
+            panics=tuple(task.panics),
             step=self.catalog.step_of(planned),
             performed=rfc3339(datetime.now(UTC)),
             program_digest=self._origin.program_digest,

@@ -5,6 +5,7 @@ from math import inf
 
 import pytest
 
+from conclave.tools.drill.plan.hiding import Secrets
 from conclave.tools.explore.backend.choose import backend_for
 from conclave.tools.explore.jobs.machine import Machine
 from conclave.tools.explore.plan.choice import read_choice
@@ -23,6 +24,7 @@ class Scripted(Listener):
         self.source, self.program = "yaml", "first"
         self.records = [record(5, "put", "a/1"), record(15, "put", "b")]
         self.symptoms, self.unreached = {}, set()
+        self.secrets = self.secrets_after_fault = Secrets()
 
     def __call__(self, *only, faults=("lost",), shard=(1, 1), resume=(), for_s=inf, accept=()):
         self.performed, self.saved = [], []
@@ -42,9 +44,10 @@ class Scripted(Listener):
         self.saved.append(report)
 
     def _perform(self, _backend, spec, _control):
-        name, run = str(spec.planned), run_of(self.records, (0, 10))
+        name, run = str(spec.planned), run_of(self.records, (0, 10), secrets=self.secrets)
         if spec.planned and name not in self.unreached:
             self.performed.append(name)
+            run.secrets |= self.secrets_after_fault
             run.injection, run.symptom = Injection("app", 5), self.symptoms.get(name)
         return run
 

@@ -4,12 +4,14 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
+from conclave.tools.drill.run.secret import secrets_of
 from conclave.tools.explore.confirm import RunCounts
 from conclave.tools.explore.faults.crash import Crash
 from conclave.tools.explore.finding import TRACE_AFTER, TRACE_BEFORE, Explanation
 from conclave.tools.explore.plan.planned_run import PlannedRun, read_name
 from conclave.tools.explore.report import RunRow, SearchReport
 from conclave.tools.explore.result import Injection, LongLeases, OwnExit, Retry, StepBegin, Symptom
+from conclave.tools.explore.run.hidden import hidden_run
 from conclave.tools.explore.view.text import LISTED_MAX, finding_lines, summary_lines
 from conclave.tools.terminal.view.trace_marks import Mark
 from tests.tools.explore.recorded import SECRET, record, run_of, scenario_of
@@ -24,10 +26,12 @@ FAILS = Symptom("fails", "step 2 fails", ("expect: total", "exit code 1"))
 
 def finding_of(name, records, *, clean=CLEAN, key="bank/a", at_ms=12.2, symptom=FAILS, **more):
     run, injection = run_of(records, (10, 20), **more), Injection("app", at_ms, key)
+    run.symptom = symptom
+    run = hidden_run(run, secrets_of(SCENARIO.drill), is_reference=False)
     explained = Explanation(
         SCENARIO, PlannedRun(*read_name(name)), run, injection, run_of(clean, (10, 20))
     )
-    return explained.finding(1, symptom, RunCounts(3, 3, 0, 4), "conclave explore")
+    return explained.finding(1, run.symptom, RunCounts(3, 3, 0, 4), "conclave explore")
 
 
 def roles(finding):

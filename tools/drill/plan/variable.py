@@ -4,7 +4,7 @@
 
 The value is often a secret, and reports are made to be passed on. So reports and messages name the
 variable: a text remembers how it was written (`FilledText`), and the output of programs is searched
-for the values (`disguise`). A replay reads the variables again.
+for the values (`hiding`). A replay reads the variables again.
 
 `$${NAME}` is the text `${NAME}`. A variable that a shell command sets itself needs no such escape:
 
@@ -16,30 +16,15 @@ stands for itself there (`LATE`), and the program's shell replaces it.
 
 from __future__ import annotations
 
-import json
 import re
-from base64 import b64encode
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from typing import Any, Final
-from urllib.parse import quote, quote_plus
 
 import msgspec
 
 VARIABLE: Final = re.compile(r"(?<!\$)\$\{([A-Za-z_][A-Za-z0-9_]*)\}")
 ESCAPED: Final = re.compile(r"\$(\$\{[A-Za-z_][A-Za-z0-9_]*\})")
 LATE: Final = {"KUBECONFIG": "${KUBECONFIG}"}
-CHARACTERS_MIN: Final = 4
-"""Shorter values are not searched for: they occur everywhere by chance."""
-WORD_MAX: Final = 7
-"""Values up to this length are found only as whole words."""
-PLAIN_WORD: Final = re.compile("[A-Za-z][a-z]{,14}|[A-Z]{,15}")
-"""Such a value also occurs in other words, as `finalizer` does in `finalizers`."""
-SECRET_NAME: Final = re.compile("AUTH|CRED|KEY|PASS|PRIVATE|PW|SALT|SECRET|TOKEN", re.IGNORECASE)
-LETTER: Final = "[A-Za-z]"
-AFTER_ESCAPE: Final = (
-    r"(?<=\\[a-z])|(?<=\\x[0-9a-f]{2})|(?<=\\u[0-9a-f]{4})|(?<=%[0-9a-f]{2})|(?<=[0-9[]m)"
-)
-"""A word also begins after an escaped character or a terminal's colour code."""
 
 
 class FilledText(str):
@@ -150,94 +135,4 @@ def refilled(value: Any, changes: Mapping[str, str]) -> Any:
         return {key: refilled(each, changes) for key, each in value.items()}
     elif type(value) in (tuple, list):
         return type(value)(refilled(each, changes) for each in value)
-    return value
-
-
-def disguise(variables: Mapping[str, str]) -> Callable[[str], str]:
-    """Return a function that replaces the values of variables in a text by `${NAME}`."""
-    names = {form: name for name, value in variables.items() for form in _forms(value)}
-    if not names:
-        return lambda text: text
-    forms, words = sorted(names, key=len, reverse=True), _plain_words(variables)
-    values = (f"({_pattern(form, words)})" for form in forms)
-    replaced = (re.escape(f"${{{name}}}") for name in variables)
-    pattern = re.compile("|".join([*values, *replaced]), re.IGNORECASE)
-
-    def name_of(match: re.Match[str]) -> str:
-        return f"${{{names[forms[match.lastindex - 1]]}}}" if match.lastindex else match[0]
-
-    return lambda text: pattern.sub(name_of, text)
-
-
-def disguise_cut(variables: Mapping[str, str], sign: str) -> Callable[[str], str]:
-    """Return a function like `disguise` that also replaces a part of a value next to `sign`,
-    which marks where a text was cut. A text without its beginning has a quote before `sign`."""
-    hide = disguise(variables)
-    names = {form.lower(): name for name, value in variables.items() for form in _forms(value)}
-    words = _plain_words(variables)
-    inside_words = [form for form in names if form not in words]
-    word_start = re.compile(f"(?<!{LETTER})|{AFTER_ESCAPE}", re.IGNORECASE)
-
-    def without_beginning(text: str) -> str:
-        longest = min(len(text), max(map(len, names)))
-        for length in range(longest, CHARACTERS_MIN - 1, -1):
-            end = text[-length:].lower()
-            forms = names if word_start.match(text, len(text) - length) else inside_words
-            if name := next((names[form] for form in forms if form.startswith(end)), ""):
-                return f"{text[:-length]}${{{name}}}"
-        return text
-
-    def without_end(text: str) -> str:
-        piece = text.partition(sign)[0].lower()
-        for length in range(min(len(piece), max(map(len, names))), CHARACTERS_MIN - 1, -1):
-            has = str.__contains__ if length == len(piece) else str.endswith
-            forms = inside_words if re.match(LETTER, piece[length:]) else names
-            if name := next((names[form] for form in forms if has(form, piece[:length])), ""):
-                return f"${{{name}}}{text[length:]}"
-        return text
-
-    def hide_all(text: str) -> str:
-        first, *others = text.split(f'"{sign}')
-        *cut, rest = f'"{sign}'.join([first, *map(without_end, others)]).split(sign)
-        return hide(sign.join([*map(without_beginning, cut), rest]))
-
-    return hide_all if names else hide
-
-
-def _forms(value: str) -> Iterator[str]:
-    """Yield the forms in which programs may print a value."""
-    encoded = b64encode(value.encode(errors="surrogateescape")).decode()
-    plain = value.encode(errors="replace")
-    forms = {value, quote(plain, safe=""), quote_plus(plain), json.dumps(value)[1:-1], encoded}
-    lines = value.splitlines() if "\n" in value else []  # such as a private key
-    yield from (form for form in forms if len(form) >= CHARACTERS_MIN)
-    yield from (line for line in lines if len(line) > WORD_MAX)
-
-
-def _plain_words(variables: Mapping[str, str]) -> set[str]:
-    """Return the values that stay readable inside other words, in small letters."""
-    secrets = {value.lower() for name, value in variables.items() if SECRET_NAME.search(name)}
-    return {value.lower() for value in variables.values() if PLAIN_WORD.fullmatch(value)} - secrets
-
-
-def _pattern(form: str, words: Collection[str]) -> str:
-    text = re.escape(form)
-    if len(form) > WORD_MAX and form.lower() not in words:
-        return text
-    part = LETTER if len(form) > WORD_MAX else r"\w"
-    # The lookahead saves the slower tests at most positions.
-    return f"(?={text})(?:(?<!{part})|{AFTER_ESCAPE}){text}(?!{part})"
-
-
-def disguised(value: Any, hide: Callable[[str], str], without: Collection[str] = ()) -> Any:
-    """Return plain values with `hide` applied to all texts but those with a key in `without`."""
-    if isinstance(value, str):
-        return hide(value)
-    if isinstance(value, Mapping):
-        return {
-            key: each if key in without else disguised(each, hide, without)
-            for key, each in value.items()
-        }
-    if isinstance(value, tuple | list):
-        return type(value)(disguised(each, hide, without) for each in value)
     return value

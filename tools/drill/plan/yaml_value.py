@@ -15,8 +15,9 @@ import yaml
 
 from conclave.spelling import meant
 from conclave.tools.drill.errors import BadDrill
+from conclave.tools.drill.plan.hiding import hide_variables
 from conclave.tools.drill.plan.toml_tree import parse_toml
-from conclave.tools.drill.plan.variable import VARIABLE, disguise, fill
+from conclave.tools.drill.plan.variable import VARIABLE, fill
 from conclave.tools.settings.yaml_tree import BadYaml, line_of, parse_yaml
 
 
@@ -38,7 +39,7 @@ class YamlValue:
     def wrong(self, text: str, hint: str = "") -> BadDrill:
         """Return an error with the position of this value. It names variables, not their values."""
         where = f"{self.path}: " if self.path else ""
-        hide = disguise(self.used)
+        hide = hide_variables(self.used)
         return BadDrill(
             f"{self.file}:{self.line}: {where}{hide(text)}",
             hint=hide(hint),

@@ -33,11 +33,13 @@ from conclave.tools.drill.judge.promise import PromiseRun
 from conclave.tools.drill.judge.service import ServiceRun
 from conclave.tools.drill.plan.drill import Drill
 from conclave.tools.drill.plan.file import write_drill
+from conclave.tools.drill.plan.hiding import Hide, Secrets
 from conclave.tools.drill.plan.step import At, Step
 from conclave.tools.drill.probe import Probe, Recording
+from conclave.tools.drill.run.cluster_secrets import SecretWatch
 from conclave.tools.drill.run.environment import Logs, engine_of, environment, leader_loss_of
 from conclave.tools.drill.run.injections import DoneStep, clock_rates, injections
-from conclave.tools.drill.run.secret import program_variables, trace_variables, without_values
+from conclave.tools.drill.run.secret import secrets_of, without_secrets
 from conclave.tools.drill.run.service_trace import TraceCopy
 from conclave.tools.drill.run.services import budget_of, recording_promises, rows_of, service_run
 from conclave.transport.tls import ClientFiles
@@ -146,6 +148,7 @@ class RecordedRun:
         self._logs = Logs(client.logs() if client else {})
         self._earlier = list(client.events()) if client else []
         """Events before the run. They show clock faults that are still active."""
+        self._watch = SecretWatch(client, secrets_of(drill)) if client else None
         self._exits = ExitStack()
 
     @classmethod
@@ -163,6 +166,9 @@ class RecordedRun:
         """
         drill, (endpoints, tls, token, login) = self._drill, self._access
         with ExitStack() as exits:
+            if self._watch is not None:
+                exits.callback(self._watch.close)
+                self._watch.start()
             self.probe = exits.enter_context(
                 Probe.start(
                     drill.workload, endpoints, self._directory, drill.seed, tls, token, login
@@ -185,6 +191,9 @@ class RecordedRun:
         recording = self.probe.stop(1.0 if result.void else self._patience_s())
         _record_compactions(recording, result.compactions)
         earlier, events = self._events()
+        if self._watch is not None:
+            self._watch.read_again()
+        hide = self.secrets().hide
         members = [node["name"] for node in status["nodes"]] if status else []
         done = injections(result.done_steps, events, members)
         if status is not None and "target" in status:
@@ -212,11 +221,15 @@ class RecordedRun:
             refused=result.refused,
             void=result.void,
             slow=result.slow,
-            services=self._services(earlier, events, result, recording),
+            services=self._services(earlier, events, result, recording, hide),
             endpoints={node["client"]: node["name"] for node in status["nodes"]} if status else {},
             exec_failed=result.exec_failed,
         )
-        return without_values(run, drill)
+        return without_secrets(run, drill, hide)
+
+    def secrets(self) -> Secrets:
+        """Return the secrets that are known so far."""
+        return self._watch.secrets() if self._watch else secrets_of(self._drill)
 
     def _patience_s(self) -> float:
         """Return the time limit of the final read. It is short if a member of a target (an etcd
@@ -241,18 +254,13 @@ class RecordedRun:
         events: Sequence[Event],
         result: RunResult,
         recording: Recording,
+        hide: Hide,
     ) -> tuple[ServiceRun, ...]:
-        plans, client, hide = self._drill.services, self._client, program_variables(self._drill)
+        plans, client = self._drill.services, self._client
         if client is None or not plans:
             return ()
         found = []
-        traces = TraceCopy(
-            client,
-            recording.began_at_ms,
-            self.clock.offset_ms,
-            earlier,
-            trace_variables(self._drill),
-        )
+        traces = TraceCopy(client, recording.began_at_ms, self.clock.offset_ms, earlier, hide)
         for name, row in rows_of(plans, client.status()).items():
             run = service_run(
                 client, row, events, self.clock.offset_ms, recording.began_at_ms, hide

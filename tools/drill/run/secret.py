@@ -1,64 +1,77 @@
-"""Keeps the values of a drill's variables out of its report and its messages. Pure.
+"""Collects the secrets of a drill or a search, and keeps them out of a drill's report.
 
 A variable is a `${NAME}` in a drill file. The plan in the report already shows the names
-(`tools.drill.plan.variable`). This module searches the output of programs for the values: logs of
-services, their traces, errors of probes, output of commands.
+(`tools.drill.plan.variable`). The output of programs is searched for the values
+(`tools.drill.plan.hiding`): logs of services, their traces, errors of probes, output of commands.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+import os
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
+from typing import Any
 
 from msgspec.structs import replace
 
 from conclave.cluster.model.errors import ClusterError
-from conclave.cluster.model.trace import CUT
 from conclave.tools.drill.judge.judge import Run
 from conclave.tools.drill.plan.drill import ClusterPlan, Drill
+from conclave.tools.drill.plan.hiding import (
+    CREDENTIAL_NAME,
+    Hide,
+    Secrets,
+    hidden_values,
+    hide_variables,
+)
 from conclave.tools.drill.plan.step import SHELL_STEPS, Command, Wait
-from conclave.tools.drill.plan.variable import disguise, disguise_cut, disguised, variables_in
+from conclave.tools.drill.plan.variable import variables_in
 
 NAMES = ("type", "node", "ts")
 """Fields of events that do not come from programs, and are not searched."""
-Hide = Callable[[str], str]
+
+
+def secrets_of(drill: Drill) -> Secrets:
+    """Return the variables that programs were given, and the credentials that they inherit. Names
+    of nodes and settings of the cluster are no secrets, and stay readable."""
+    variables = variables_in(drill, without=(Command, Wait, ClusterPlan))
+    return Secrets(tuple(variables.items())) | _inherited()
+
+
+def _inherited() -> Secrets:
+    found = {(name, value) for name, value in os.environ.items() if CREDENTIAL_NAME.search(name)}
+    _, _, password = os.environ.get("ETCDCTL_USER", "").partition(":")
+    return Secrets(values=frozenset({*found, ("password", password)}))
 
 
 def program_variables(drill: Drill) -> Hide:
-    """Return a function that replaces the values of variables that programs were given by their
-    names. Names of nodes and settings of the cluster are no secrets, and stay readable."""
-    return disguise(_given_to_programs(drill))
+    """Return a function that hides the secrets which are known before a drill begins."""
+    return secrets_of(drill).hide
 
 
-def trace_variables(drill: Drill) -> Hide:
-    """Return a function like `program_variables` for a trace, which cuts long values short."""
-    return disguise_cut(_given_to_programs(drill), CUT)
-
-
-def _given_to_programs(drill: Drill) -> dict[str, str]:
-    return variables_in(drill, without=(Command, Wait, ClusterPlan))
-
-
-def without_values(run: Run, drill: Drill) -> Run:
-    """Return the recording of a drill with variables instead of their values."""
-    hide = program_variables(drill)
-    settings = disguise(variables_in(drill.cluster))
+def without_secrets(run: Run, drill: Drill, hide: Hide) -> Run:
+    """Return the recording of a drill without secrets. Its services are hidden already."""
+    settings = hide_variables(variables_in(drill.cluster))
     return replace(
         run,
-        environment=disguised(run.environment, settings),
+        environment=hidden_values(run.environment, settings),
         injections=tuple(
             replace(each, text=hide(each.text)) if each.verb in SHELL_STEPS else each
             for each in run.injections
         ),
-        events=tuple(
-            disguised(event, hide, NAMES) if event["type"].startswith("service.") else event
-            for event in run.events
-        ),
-        logs=disguised(run.logs, hide),
+        events=tuple(_hidden_event(each, hide) for each in run.events),
+        logs=hidden_values(run.logs, hide),
         exec_failed=hide(run.exec_failed),
         aborted=hide(run.aborted),
         void=hide(run.void),
     )
+
+
+def _hidden_event(event: Mapping[str, Any], hide: Hide) -> dict[str, Any]:
+    if event["type"].startswith("service."):
+        return dict(hidden_values(event, hide, NAMES))
+    # A variable may also name a node, so only the output of a target's commands is searched.
+    return dict(hidden_values(event, hide, event.keys() - {"reason", "detail"}))
 
 
 @contextmanager
@@ -68,9 +81,9 @@ def naming_variables(*drills: Drill) -> Iterator[None]:
     try:
         yield
     except ClusterError as error:
-        hide = disguise(variables_in(drills))
+        hide = (Secrets(tuple(variables_in(drills).items())) | _inherited()).hide
         position = f"{error.data['file']}:" if "file" in error.data else ""
         kept = position if error.message.startswith(position) else ""
         error.message, error.hint = kept + hide(error.message.removeprefix(kept)), hide(error.hint)
-        error.data, error.args = disguised(error.data, hide, ["file"]), (error.message,)
+        error.data, error.args = hidden_values(error.data, hide, ["file"]), (error.message,)
         raise

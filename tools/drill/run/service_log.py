@@ -1,4 +1,4 @@
-"""Reads the logs of services for a report, without the values of the drill's variables."""
+"""Reads the logs of services for a report, without secrets."""
 
 from __future__ import annotations
 

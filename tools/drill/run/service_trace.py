@@ -1,5 +1,4 @@
-"""Copies the traces of a drill's services to the directory of its run, without the values of the
-drill's variables."""
+"""Copies the traces of a drill's services to the directory of its run, without secrets."""
 
 from __future__ import annotations
 
@@ -32,7 +31,7 @@ class TraceCopy:
         began_at_ms: when the load began, in milliseconds since the epoch.
         started_ms: when the supervisor started, on the report's clock.
         earlier: the events before the run, with `at_ms`.
-        hide: removes secrets from a text that may be cut short.
+        hide: removes secrets from a text.
     """
 
     def __init__(

@@ -11,7 +11,8 @@ from contextlib import suppress
 from conclave.cluster.client.permission import KEYS, LOCK_KEY
 from conclave.cluster.engine.target_access import delete_own_keys
 from conclave.node.client.etcd_client import ClientError
-from conclave.tools.drill.plan.variable import disguise, variables_in
+from conclave.tools.drill.plan.hiding import hide_variables
+from conclave.tools.drill.plan.variable import variables_in
 from conclave.tools.drill.report.document import MemberState, TargetState
 from conclave.tools.drill.target.commands import commands_of
 from conclave.tools.drill.target.file import LOCAL, Target
@@ -62,7 +63,7 @@ def state_of(
         repairs += [
             etcdctl(target, f"del --prefix {each}") for each in sorted({*map(folder_of, left)})
         ]
-    hide = disguise(variables_in(target))
+    hide = hide_variables(variables_in(target))
     return TargetState(
         members=tuple(MemberState(name=each.name, role=each.role) for each in after),
         alarms=tuple(alarms) if any(member.id for member in after) else None,

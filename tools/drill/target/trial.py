@@ -15,7 +15,8 @@ import msgspec
 from conclave.cluster.process.attendant import NO_ANSWER
 from conclave.cluster.process.remedy import Remedy
 from conclave.cluster.process.shell import CommandFailed, Shell
-from conclave.tools.drill.plan.variable import disguise, variables_in
+from conclave.tools.drill.plan.hiding import hide_variables
+from conclave.tools.drill.plan.variable import variables_in
 from conclave.tools.drill.target.commands import own_commands, preset_of, shell_of, with_sudo
 from conclave.tools.drill.target.file import Member, Target
 from conclave.tools.drill.target.preset import ACTIONS, UNDO, Preset
@@ -43,7 +44,7 @@ def try_commands(target: Target) -> list[Trial]:
     async def all_members() -> list[Trial]:
         return await asyncio.gather(*(_try_member(target, name) for name in target.members))
 
-    hide = disguise(variables_in(target))
+    hide = hide_variables(variables_in(target))
     return [
         msgspec.structs.replace(trial, failures={k: hide(why) for k, why in trial.failures.items()})
         for trial in asyncio.run(all_members())

@@ -6,6 +6,7 @@ stored      one object as etcd has it, and whether it is compared
 fields      an object as paths and values, without the fields that always differ
 snapshot    all objects at one moment, with names for what is generated
 compare     the differences between two snapshots
+whole       all places at which a long value differs, for `accept`
 history     what a step does to the values that masks hide; `certificates` may be renewed
 ignore      the user's masks
 expected    the snapshots of the clean runs, and the masks that they teach

@@ -18,6 +18,8 @@ CHANGED: Final = '"changed by the step"'
 KEPT: Final = '"kept by the step"'
 """The values of a difference in a field's history."""
 UID: Final = "metadata.uid"
+LINE_BREAK: Final = r"\n"
+"""As JSON writes it."""
 SHOWN_MAX: Final = 80
 CONTEXT: Final = 24
 """A long value is shown from this many characters before the place where it differs."""
@@ -73,6 +75,8 @@ class Difference(msgspec.Struct, frozen=True, order=True):
             usual = "change" if self.clean == CHANGED else "keep"
             return f"{self.summary}{how}, but the clean runs {usual} it"
         found, clean = shown([self.found, self.clean])
+        if self.field and self.found == self.clean:
+            return f"{self.object}: {self.field} differs in a hidden value: {found}"
         if self.field:
             return f"{self.object}: {self.field} is {found}, but {clean} in the clean runs"
         if {found, clean} == {"0", "1"}:
@@ -81,7 +85,8 @@ class Difference(msgspec.Struct, frozen=True, order=True):
 
 
 def shown(values: Sequence[str | None]) -> list[str]:
-    """Return values of one field for a reader. Long ones are cut around their first difference."""
+    """Return values of one field for a reader. Long ones are cut around their first difference,
+    so their secrets have to be hidden already."""
     texts = [each for each in values if each is not None]
     is_long = len(set(texts)) > 1 and max(map(len, texts)) > SHOWN_MAX
     begin = max(0, len(common_start(texts)) - CONTEXT) if is_long else 0
@@ -93,6 +98,11 @@ def _excerpt(text: str, begin: int) -> str:
     before = CUT if begin else ""
     after = CUT if len(text) > end else ""
     return before + text[begin:end] + after
+
+
+def lines_of(value: str) -> list[str]:
+    """Return the lines of a value in JSON."""
+    return value.strip('"').split(LINE_BREAK)
 
 
 def common_start(texts: Sequence[str]) -> str:

@@ -21,7 +21,15 @@ from typing import Final
 import msgspec
 
 from conclave.cluster.model.point import ANY
-from conclave.tools.explore.objects.compare import UID, Difference, common_start, differences, shown
+from conclave.tools.drill.plan.hiding import Secrets
+from conclave.tools.explore.objects.compare import (
+    UID,
+    Difference,
+    common_start,
+    differences,
+    lines_of,
+    shown,
+)
 from conclave.tools.explore.objects.fields import CURRENT_GENERATION, OLD_GENERATION
 from conclave.tools.explore.objects.history import History, deviations, history_of
 from conclave.tools.explore.objects.ignore import rules_of
@@ -30,8 +38,6 @@ from conclave.tools.explore.objects.snapshot import Objects, RandomName, Snapsho
 from conclave.tools.explore.objects.stored import Stored
 
 NAME: Final = "metadata.name"
-LINE_BREAK: Final = r"\n"
-"""As JSON writes it."""
 VALUES_MAX: Final = 4
 Values = dict[str | None, None]
 """In the order in which they were seen."""
@@ -76,6 +82,8 @@ class Expected:
         self._bare_matches = defaultdict[tuple[str, str], set[GroupKind]](set)
         """By entry of `ignore` and name of a kind: the kinds that it matched without a group."""
         self._names = KindNames()
+        self.secrets = Secrets()
+        """Those of the clean runs. `masks` hides them."""
 
     def knows(self, step: int) -> bool:
         """Whether a clean run has reached this step."""
@@ -163,15 +171,23 @@ class Expected:
             values.setdefault((title, field), seen)
         for (kind, prefix, _), seen in self._random.items():
             values[self._names.title(kind, "", prefix + ANY), NAME] |= seen
-        return [
-            Mask(
-                object=title,
-                field=field,
-                values=tuple(shown(list(seen)[:VALUES_MAX])),
-                steps=tuple(steps[title, field]),
+        masks, hide = list[Mask](), self.secrets.hide
+        for (title, field), seen in sorted(values.items()):
+            some = [each and hide(each) for each in list(seen)[:VALUES_MAX]]
+            masks.append(
+                Mask(
+                    object=hide(title),
+                    field=hide(field),
+                    values=tuple(shown(some)),
+                    steps=tuple(steps[title, field]),
+                )
             )
-            for (title, field), seen in sorted(values.items())
-        ]
+        return masks
+
+    def varying_values(self, step: int, difference: Difference) -> list[str]:
+        """Return the clean runs' values of a field with a learned mask; [] = it has none."""
+        seen = self._varying.get((step, difference.object, difference.field), ())
+        return [each for each in seen if each is not None]
 
     def unused_entries(self) -> list[str]:
         """Return the entries of `ignore` that have fitted nothing in any run."""
@@ -243,9 +259,9 @@ class Expected:
         if difference.field and difference.found is None:
             return None in seen
         if difference.field:
-            lines = [set(each.strip('"').split(LINE_BREAK)) for each in seen if each is not None]
+            lines = [set(lines_of(each)) for each in seen if each is not None]
             common = set.intersection(*lines) if len(lines) > 1 else set()
-            return common <= {*str(difference.found).strip('"').split(LINE_BREAK)}
+            return common <= set(lines_of(str(difference.found)))
         counts = [int(each or 0) for each in seen]
         return min(counts) <= int(difference.found or 0) <= max(counts)
 

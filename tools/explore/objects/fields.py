@@ -10,13 +10,15 @@ order does not count, except in `ORDERED`. An empty list or mapping is the same 
 
 from __future__ import annotations
 
+import hmac
 import json
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import lru_cache
 from hashlib import sha256
 from typing import Any, Final, TypeAlias
 
+from conclave.cluster.host.digest_key import digest_key
 from conclave.tools.explore.objects.helm import REVISION_FIELDS, release_prefix
 from conclave.tools.explore.objects.kinds import (
     CLAIM,
@@ -111,9 +113,9 @@ def _is_counter(path: str, value: str) -> bool:
 def _all_fields(kind: GroupKind, text: str) -> dict[str, str]:
     document = json.loads(text)
     if kind.kind == SECRET.kind:  # in any group, because a custom Secret may hold passwords too
-        document["data"] = _digests(document.get("data"))
+        document["data"] = _digests(document.get("data"), _keyed_digest)
     elif kind == DEFINITION:  # too large to show
-        document["spec"] = _digests(document.get("spec"))
+        document["spec"] = _digests(document.get("spec"), _digest)
     masked = frozenset((*ALWAYS_MASKED, *MASKED.get(kind, ())))
     if release_prefix(kind, document["metadata"].get("name", "")):
         masked |= {*REVISION_FIELDS}
@@ -124,7 +126,7 @@ def _all_fields(kind: GroupKind, text: str) -> dict[str, str]:
             found[path] = OLD_GENERATION if int(number[1]) < generation else CURRENT_GENERATION
         elif kind.kind == SECRET.kind and path.startswith(ANNOTATIONS) and "{" in value:
             # kubectl and kopf keep a copy of the data there.
-            found[path] = _json(_digest(value))
+            found[path] = _json(_keyed_digest(value))
         else:
             found[path] = value
     return found
@@ -168,11 +170,17 @@ def _json(value: object) -> str:
     return json.dumps(value, ensure_ascii=False, sort_keys=True)
 
 
-def _digests(value: object) -> object:
+def _digests(value: object, digest: Callable[[object], str]) -> object:
     """Hide a field's content. The keys of a mapping stay readable."""
     if isinstance(value, dict):
-        return {key: _digest(each) for key, each in value.items()}
-    return None if value in (None, []) else _digest(value)
+        return {key: digest(each) for key, each in value.items()}
+    return None if value in (None, []) else digest(value)
+
+
+def _keyed_digest(value: object) -> str:
+    """Without the key, a guessed password cannot be checked. All jobs of a search share it."""
+    digest = hmac.digest(digest_key(), _json(value).encode(errors="replace"), "sha256")
+    return f"sha256:{digest.hex()[:8]}"
 
 
 def _digest(value: object) -> str:

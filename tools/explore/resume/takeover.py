@@ -18,7 +18,8 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from conclave.tools.explore.accept import Acceptance
+from conclave.tools.drill.plan.hiding import Hide, hidden_texts
+from conclave.tools.explore.accept import Acceptance, without_hashes
 from conclave.tools.explore.plan.catalog import Catalog
 from conclave.tools.explore.plan.planned_run import PlannedRun
 from conclave.tools.explore.report import RunRow
@@ -37,12 +38,24 @@ class Origin:
     """The results of earlier searches."""
 
 
+def hidden_row(row: RunRow, hide: Hide) -> RunRow:
+    """Return an earlier result without the secrets and hashes that version 0.6.0 has left in it."""
+    return replace(
+        row,
+        note=without_hashes(hide(row.note)),
+        symptom=without_hashes(hide(row.symptom)),
+        retries=tuple(hidden_texts(each, hide) for each in row.retries),
+        panics=tuple(hidden_texts(each, hide) for each in row.panics),
+    )
+
+
 class Takeover:
     """The rows with which a search begins."""
 
     def __init__(self, origin: Origin, catalog: Catalog, acceptance: Acceptance) -> None:
         self._program_digest = origin.program_digest
         self._acceptance = acceptance
+        self._hide = catalog.clean.secrets.hide
         choice, identity = catalog.choice, catalog.identity
         by_age = sorted(origin.rows, key=lambda row: row.performed)
         earlier = {identity(row.planned): self._taken_over(row) for row in by_age}
@@ -86,10 +99,12 @@ class Takeover:
 
     def _taken_over(self, row: RunRow) -> RunRow:
         changed = row.program_digest != self._program_digest
-        row = replace(row, taken_over=True, program_changed=changed, finding=0)
+        row = replace(
+            hidden_row(row, self._hide), taken_over=True, program_changed=changed, finding=0
+        )
         if row.outcome not in ("failed", "suspect", "accepted"):
             return row
-        if entries := self._acceptance.entries_for(row.planned, row.symptom):
+        if entries := self._acceptance.entries_for(row.planned, row.symptom, row.short_symptom):
             return replace(row, outcome="accepted", note=entries[0].reason)
         note = f"it failed in an earlier search, and was not repeated yet: {row.symptom}"
         return replace(row, outcome="suspect", note=note)

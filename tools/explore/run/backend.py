@@ -15,6 +15,7 @@ from msgspec import structs
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.model.trace import Record
 from conclave.cluster.settings.config import ClusterConfig
+from conclave.tools.drill.plan.hiding import Secrets
 from conclave.tools.drill.plan.step import Step
 from conclave.tools.drill.plan.validate import validate_new_cluster
 from conclave.tools.drill.plan.variable import refilled
@@ -68,6 +69,10 @@ class StateCheck:
     def at_end(self) -> None:
         """The steps and the fault are over. Wait for the last requests."""
         self._trace.settle()
+
+    def secrets(self) -> Secrets | None:
+        """Return the Secrets that the server has stored so far; None = they were not followed."""
+        return None
 
     def close(self) -> None:
         """The run has ended."""

@@ -14,7 +14,9 @@ from itertools import dropwhile
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.host.trace_file import settled
 from conclave.cluster.model.errors import ClusterError
+from conclave.tools.drill.plan.hiding import Secrets
 from conclave.tools.drill.plan.step import Expect, Restart, Sleep, Stop
+from conclave.tools.drill.run.cluster_secrets import credentials_of, read_secrets
 from conclave.tools.explore.faults.table import FAULTS
 from conclave.tools.explore.plan.planned_run import is_heartbeat
 from conclave.tools.explore.plan.scenario import (
@@ -330,6 +332,7 @@ class Run:
         """Add the trace. A failure gets the affected replica's log, and that of one that exited."""
         result, owners = self._result, self._scenario.owners
         result.records, result.other_records = self._trace.records(), settled(self._trace.others)
+        result.secrets |= self._secrets()
         result.starts, result.exits = self._services.starts(), self._services.exits()
         result.panics = list(panics_of(self._scenario, self._spec, result, self._services))
         events = dropwhile(lambda it: it["type"] != "service.starting", self._client.events())
@@ -350,6 +353,12 @@ class Run:
             if other and result.symptom.kind not in ("exits", "not-ready"):  # those have its log
                 lines = (f"{other} | {line}" for line in self._services.log_of(other))
                 result.symptom = result.symptom._replace(detail=(*result.symptom.detail, *lines))
+
+    def _secrets(self) -> Secrets:
+        stored = self._state.secrets()
+        if stored is None:
+            stored = read_secrets(self._client) if self._scenario.drill.kubernetes else Secrets()
+        return stored | credentials_of(self._client)
 
     def _clean_up(self) -> None:
         """Run the commands of `always`, whether or not they fail, and stop the services."""

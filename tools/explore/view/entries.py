@@ -6,19 +6,36 @@ import json
 import re
 import shlex
 from collections.abc import Iterator, Sequence
+from typing import Final
 
 import msgspec
 
 from conclave.tools.drill.plan.drill import AcceptEntry
 from conclave.tools.explore.report import SearchReport
 
+WEAK: Final = (
+    "this entry of 'accept' has the weaker form of version 0.6.0, which may accept a second bug in"
+    " a long field, or contain a part or the hash of a secret"
+)
+PLAIN_REASON: Final = re.compile(r"[A-Za-z]+,? [\w ,.-]*\w")
+"""YAML reads such a text without quotes."""
+
 
 def entry_lines(report: SearchReport, entries: Sequence[AcceptEntry]) -> Iterator[str]:
     """Yield the place for these entries, and then the entries."""
-    if not entries:
-        return
-    noun = "findings" if report.findings[1:] else "finding"
-    begin = f"To accept the {noun}, add this, with your reason,"
+    if entries:
+        noun = "findings" if report.findings[1:] else "finding"
+        yield from _lines(report, entries, f"To accept the {noun}, add this, with your reason,")
+
+
+def replacement_lines(report: SearchReport, entries: Sequence[AcceptEntry]) -> Iterator[str]:
+    """Yield the entries that replace a weak one."""
+    if entries:
+        yield f"note: {WEAK}"
+        yield from _lines(report, entries, "Remove that entry, and add this")
+
+
+def _lines(report: SearchReport, entries: Sequence[AcceptEntry], begin: str) -> Iterator[str]:
     mappings = [_json(each) for each in entries]
     match report.source:
         case "pytest":
@@ -40,7 +57,8 @@ def entry_lines(report: SearchReport, entries: Sequence[AcceptEntry]) -> Iterato
 
 
 def _yaml(entry: AcceptEntry) -> Iterator[str]:
-    yield f"  - reason: {entry.reason}"
+    is_plain = PLAIN_REASON.fullmatch(entry.reason)
+    yield f"  - reason: {entry.reason if is_plain else _json(entry.reason)}"
     yield f"    symptom: {_json(entry.symptom)}"
     yield "    runs:"
     yield from (f"      - {_json(name)}" for name in entry.runs)

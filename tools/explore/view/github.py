@@ -8,6 +8,7 @@ from typing import Final
 from conclave.tools.drill.view.markdown import FINDINGS_MAX, fenced, plain
 from conclave.tools.drill.view.word import clipped
 from conclave.tools.explore.report import SearchReport
+from conclave.tools.explore.view.entries import replacement_lines
 from conclave.tools.explore.view.extent import partial_text
 from conclave.tools.explore.view.page import tone_of
 from conclave.tools.explore.view.text import (
@@ -41,6 +42,9 @@ def annotation_lines(report: SearchReport, file: str) -> Iterator[str]:
         yield command("warning", "A controller panics or exits after a fault", panics)
     for text in obsolete_texts(report):
         yield command("warning", "An accepted finding is obsolete", [text])
+    for each in report.accepted:
+        if lines := list(replacement_lines(report, each.replacement)):
+            yield command("warning", "An entry of 'accept' is weak", lines)
     if partial := partial_text(report):
         yield command("notice", "The search is partial", [partial])
 

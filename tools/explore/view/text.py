@@ -12,7 +12,7 @@ from conclave.tools.explore.finding import EXITS, STARTS
 from conclave.tools.explore.records import without_numbers
 from conclave.tools.explore.report import ExcerptLine, Finding, RunOutcome, SearchReport
 from conclave.tools.explore.result import Panic
-from conclave.tools.explore.view.entries import entry_lines
+from conclave.tools.explore.view.entries import entry_lines, replacement_lines
 from conclave.tools.explore.view.extent import origin_lines, partial_text, untried_lines
 from conclave.tools.terminal.view.colour import PLAIN, Paint
 from conclave.tools.terminal.view.table import columns, printable
@@ -144,6 +144,7 @@ def accept_lines(report: SearchReport, paint: Paint = PLAIN) -> Iterator[str]:
         yield f"{paint('ACCEPTED', 'yellow')}  {_entry_text(each.entry)}"
         yield from _some([f"seen: {text}" for text in seen if text != each.entry.symptom])
         yield from _some(each.runs)
+        yield from replacement_lines(report, each.replacement)
     yield from (f"{paint('OBSOLETE', 'yellow')}  {text}" for text in obsolete_texts(report))
     if report.findings and report.accepted:
         yield "note: if a finding is an accepted one, write * for the text that varies in its entry"

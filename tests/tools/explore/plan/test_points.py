@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from conclave.cluster.model.point import escaped
 from conclave.cluster.traffic.chain.describe import KEY_BYTES_MAX, key_text
-from conclave.tools.drill.plan.variable import disguise
+from conclave.tools.drill.plan.hiding import hide_variables
 from conclave.tools.explore.plan.planned_run import PlannedRun, read_name
 from conclave.tools.explore.plan.points import find_points, occurrences
 from conclave.tools.terminal.view.table import printable
@@ -59,7 +59,7 @@ def test_generated_part_of_a_key_becomes_a_wildcard(kind):
     ],
 )
 def test_name_has_no_secret(secret, key, pattern):
-    assert names(puts([key]), hide=disguise({"TOKEN": secret})) == [f"app put {pattern}"]
+    assert names(puts([key]), hide=hide_variables({"TOKEN": secret})) == [f"app put {pattern}"]
 
 
 @given(st.lists(st.binary(max_size=8) | st.text(max_size=8).map(str.encode), max_size=6))
@@ -104,7 +104,7 @@ def test_name_without_escapes_selects_the_same_point(key):
 
 def test_wildcard_in_a_name_with_a_step_selects_the_only_key_that_fits():
     run = puts(["finalizers/a", "finalizers/b"])
-    points = find_points([run] * 3, OWNERS, disguise({"STEP": "finalizer"}))
+    points = find_points([run] * 3, OWNERS, hide_variables({"STEP": "finalizer"}))
     step = run.step_at(run.records[0].time_ms)
 
     assert points.write_at(read_name(f"app put */a in step {step}")[1]) is run.records[0]

@@ -9,13 +9,16 @@ from __future__ import annotations
 
 import time
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from threading import RLock
 from typing import Any, Final
 
 from conclave.tools.api.kube import KubeControlPlane
+from conclave.tools.drill.plan.hiding import Hide, Secrets, hidden_texts
+from conclave.tools.drill.run.cluster_secrets import credentials_of
+from conclave.tools.drill.run.secret import secrets_of
 from conclave.tools.explore.backend.kube.activity import Activity, Watch, Watches
 from conclave.tools.explore.backend.kube.step_writes import (
     deleted_by_services,
@@ -29,6 +32,7 @@ from conclave.tools.explore.objects.compare import Difference
 from conclave.tools.explore.objects.expected import Expected, OwnValues
 from conclave.tools.explore.objects.history import has_template_with
 from conclave.tools.explore.objects.snapshot import Snapshot
+from conclave.tools.explore.objects.whole import whole_text
 from conclave.tools.explore.plan.scenario import Scenario
 from conclave.tools.explore.result import Failed, Mismatch
 from conclave.tools.explore.run.backend import RunParts, StateCheck
@@ -44,7 +48,8 @@ from conclave.tools.explore.waits import (
 )
 
 DETAIL_LINES: Final = 8
-FACTS_MAX: Final = 100
+SHORT_FACTS_MAX: Final = 100
+"""An entry of `accept` from version 0.6.0 has at most this many differences."""
 
 
 @dataclass(slots=True)
@@ -91,6 +96,7 @@ class Comparison(StateCheck):
         self._masked = 0
         """As in `Mismatch`, for the last comparison."""
         self._kube = kube
+        self._given_secrets = secrets_of(scenario.drill) | credentials_of(run.client)
         self._store = store = Store(run.client)
         self._new_activity = partial(Activity, run.services, run.trace, scenario.owners)
         self._spec = run.spec
@@ -153,6 +159,9 @@ class Comparison(StateCheck):
             elif self._spec.objects == "learn":
                 expected.learn_creations(snapshot)
 
+    def secrets(self) -> Secrets:
+        return self._given_secrets | self._store.secrets()
+
     def close(self) -> None:
         """Stop following the objects."""
         self._store.close()
@@ -163,6 +172,7 @@ class Comparison(StateCheck):
         wait = self._await_rest(step)
         with clean.lock:
             clean.objects.learn(step, wait.snapshot)
+            clean.objects.secrets |= self.secrets()
         clean.watches[step] = clean.watches.get(step, wait.activity.watches) & wait.activity.watches
         clean.took_s[step] = max(clean.took_s.get(step, 0.0), wait.active_s - began_s)
         clean.written.setdefault(step, []).append(self._written())
@@ -329,16 +339,36 @@ class Comparison(StateCheck):
 
     def _failure(self, step: int, found: Sequence[Difference], waited_s: float) -> Failed:
         self._result.mismatch = Mismatch(step, tuple(found), waited_s, self._masked)
-        first, lines = found[0], first_few([str(each) for each in found], DETAIL_LINES)
-        when = self._scenario.comparison_title(step)
-        return Failed(
-            "objects",
-            f"{first.summary} after {when}",
-            *lines,
-            f"waited {waited_s:.0f} s for the objects to match the clean runs",
-            output="\n".join(dict.fromkeys(each.identity for each in found)),
-            facts="; ".join(first_few([str(each) for each in found], FACTS_MAX)),
-        )
+        with self._clean.lock:
+            # A difference has a value of a clean run, which had other random passwords.
+            self._result.secrets = secrets = self._clean.objects.secrets | self.secrets()
+            varying = {each: self._clean.objects.varying_values(step, each) for each in found}
+        return wrong_objects(varying, secrets.hide, self._scenario.comparison_title(step), waited_s)
+
+
+def wrong_objects(
+    found: Mapping[Difference, Sequence[str]], hide: Hide, when: str, waited_s: float
+) -> Failed:
+    """Return the failure of a comparison. Its values are hidden before they are shortened. Pure.
+
+    Args:
+        found: the differences, each with its `Expected.varying_values`.
+    """
+    shown, whole = list[str](), list[str]()
+    for each, clean_values in found.items():
+        hidden = hidden_texts(each, hide)
+        shown.append(str(hidden))
+        whole.append(whole_text(hidden, list(map(hide, clean_values))))
+    return Failed(
+        "objects",
+        f"{next(iter(found)).summary} after {when}",
+        *first_few(shown, DETAIL_LINES),
+        f"waited {waited_s:.0f} s for the objects to match the clean runs",
+        output="\n".join(dict.fromkeys(each.identity for each in found)),
+        facts="; ".join(whole),
+        # Version 0.6.0 cut a value before it hid it. Only the same cut matches its entries.
+        short_facts="; ".join(first_few([str(each) for each in found], SHORT_FACTS_MAX)),
+    )
 
 
 def _no_watch(service: str, resource: str, waited_s: float) -> Failed:

@@ -11,6 +11,8 @@ from typing import Final
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.model.errors import ClusterError, WaitTimeout
 from conclave.tools.api.kv import KeyValues
+from conclave.tools.drill.plan.hiding import Secrets
+from conclave.tools.drill.run.cluster_secrets import SECRETS, secrets_in
 from conclave.tools.explore.backend.kube.step_writes import Write
 from conclave.tools.explore.objects.snapshot import Snapshot
 from conclave.tools.explore.objects.stored import Stored, read_stored
@@ -28,7 +30,10 @@ class Store:
         self._kv = kv = KeyValues(client)
         # Changes after this revision may be in the first read too. They are then applied twice.
         self._watcher = kv.watch(prefix=OBJECTS, since=kv.revision())
-        read = ((key, _object_in(value)) for key, value in kv.get_prefix(OBJECTS).items())
+        first = kv.get_prefix(OBJECTS)
+        self._seen = {_for_secrets(key, value) for key, value in first.items()}
+        """The key of each object so far, and each version of each Secret."""
+        read = ((key, _object_in(value)) for key, value in first.items())
         self._present = {key: stored for key, stored in read if stored}
         self._created = deque[Stored](maxlen=HISTORY_MAX)
         self._deleted = deque[Stored](maxlen=HISTORY_MAX)
@@ -77,6 +82,11 @@ class Store:
         with self._lock:
             return list(self._writes)
 
+    def secrets(self) -> Secrets:
+        """Return all values that Secrets have had."""
+        with self._lock:
+            return secrets_in(self._seen)
+
     def resync(self) -> None:
         """Write the objects that this run has created again, unchanged. Controllers get an event
         for each, as at their periodic resync.
@@ -110,6 +120,7 @@ class Store:
             before = self._present.pop(key, None)
             if stored is not None:
                 self._present[key] = stored
+                self._seen.add(_for_secrets(key, value or b""))
                 if before is None:
                     self._created.append(stored)
             elif before is not None:
@@ -117,6 +128,10 @@ class Store:
             if stored or before:
                 self._writes.append(Write(revision, before, stored))
                 self._snapshot = None
+
+
+def _for_secrets(key: bytes, value: bytes) -> tuple[bytes, bytes]:
+    return key, value if key.startswith(SECRETS) else b""
 
 
 def _near_days() -> set[str]:

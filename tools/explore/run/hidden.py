@@ -1,0 +1,45 @@
+"""Hides the secrets in a run's result, before a search compares, shortens or reports its texts."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from conclave.tools.drill.plan.hiding import Secrets, hidden_texts
+from conclave.tools.explore.result import RunResult, Symptom
+
+
+def hidden_run(run: RunResult, known: Secrets, *, is_reference: bool) -> RunResult:
+    """Return a result without secrets, but with its exact `records` and `mismatch`. The search
+    needs those, and hides the ones that it reports.
+
+    Args:
+        known: the secrets of the scenario.
+    """
+    secrets = known | run.secrets
+    hide = secrets.hide
+    # The retries of a reference run are never reported, and are searched for the server's words.
+    retries = run.retries if is_reference else [hidden_texts(it, hide) for it in run.retries]
+    return replace(
+        run,
+        secrets=secrets,
+        symptom=run.symptom and _hidden_symptom(run.symptom, secrets),
+        retries=retries,
+        failed_retries=[it._replace(output=hide(it.output)) for it in run.failed_retries],
+        exits=[it._replace(reason=hide(it.reason), log=(*map(hide, it.log),)) for it in run.exits],
+        panics=[hidden_texts(it, hide) for it in run.panics],
+        log=tuple(map(hide, run.log)),
+        marks=[it._replace(text=hide(it.text)) for it in run.marks],
+    )
+
+
+def _hidden_symptom(symptom: Symptom, secrets: Secrets) -> Symptom:
+    hide = secrets.hide
+    return symptom._replace(
+        text=hide(symptom.text),
+        detail=tuple(map(hide, symptom.detail)),
+        output=hide(symptom.output),
+        hint=hide(symptom.hint),
+        facts=hide(symptom.facts),
+        short_facts=hide(symptom.short_facts),
+        secrets=secrets,
+    )
