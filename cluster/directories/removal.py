@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import re
+import stat
 from collections.abc import Collection
 from contextlib import suppress
 from pathlib import Path
@@ -108,6 +109,21 @@ def remove_data(directory: Path, keep: Collection[str] = ()) -> bool:
     with suppress(OSError):  # not empty: other files are the user's
         directory.rmdir()
     return True
+
+
+def remove_tree(directory: Path) -> None:
+    """Delete a directory in which a user's program has worked. It may have read-only parts."""
+    import shutil  # only a deletion needs it
+
+    if directory.is_symlink():
+        directory.unlink()
+        return
+    for parent, names, _ in os.walk(directory):
+        for path in (Path(parent, name) for name in ("", *names)):
+            if not path.is_symlink():
+                with suppress(OSError):
+                    path.chmod(stat.S_IRWXU)
+    shutil.rmtree(directory, ignore_errors=True)
 
 
 def own_paths(directory: Path) -> list[Path]:

@@ -11,7 +11,9 @@ from conclave.cluster.model.file_mistake import as_argument
 from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session, pass_session
+from conclave.tools.cli.options.file_options import file_option, unmounted_option
 from conclave.tools.settings.click_types import PathType
+from conclave.tools.settings.stand_in import FileOptions
 from conclave.tools.terminal.shell_words import shell_word
 from conclave.tools.terminal.view.table import printable
 
@@ -28,7 +30,8 @@ from conclave.tools.terminal.view.table import printable
 @click.option(
     "--deployment",
     metavar="NAME",
-    help="Deployment that the program stands in for.  [default: the operator's in the manifests]",
+    help="Deployment, StatefulSet or DaemonSet that the program stands in for.  "
+    "[default: the operator's in the manifests]",
 )
 @click.option(
     "--sample",
@@ -37,6 +40,8 @@ from conclave.tools.terminal.view.table import printable
     multiple=True,
     help="File or directory with sample objects. Repeatable.  [default: config/samples]",
 )
+@file_option
+@unmounted_option
 @click.option("--no-check", is_flag=True, help="Write the steps without trying them.")
 @click.argument("file", type=PathType(dir_okay=False, path_type=Path), default="scenario.yaml")
 @pass_session
@@ -46,6 +51,8 @@ def scenario_command(
     run: str | None,
     deployment: str | None,
     samples: tuple[str, ...],
+    files: dict[str, str],
+    unmounted: tuple[str, ...],
     no_check: bool,
     file: Path,
 ) -> None:
@@ -63,7 +70,8 @@ def scenario_command(
         raise Failure(f"{file} already exists", code=Exit.USAGE, hint=other)
     if not os.access(file.parent, os.W_OK):
         raise Failure(f"{file.parent} is not a writable directory", code=Exit.USAGE, hint=other)
-    draft = Draft(find_project(install, run or "", deployment or "", samples))
+    project = find_project(install, run or "", deployment or "", samples)
+    draft = Draft(project, FileOptions(files, unmounted))
     if no_check:
         draft.guess_steps()
     else:

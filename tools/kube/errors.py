@@ -66,4 +66,4 @@ class BadManifest(KubeError):
 
 
 class NoDeployment(BadManifest):
-    """The Deployment that a service stands in for does not exist."""
+    """The workload that a service stands in for does not exist."""

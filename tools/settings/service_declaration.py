@@ -30,7 +30,7 @@ from conclave.cluster.model.service_settings.settings import (
 )
 from conclave.cluster.model.state import RestartPolicy
 from conclave.tools.settings.shell_command import shell_command
-from conclave.tools.settings.stand_in import as_stand_in
+from conclave.tools.settings.stand_in import FileOptions, as_stand_in
 
 CHECK_KEYS = ("http", "tcp", "command")
 DURATIONS = frozenset(
@@ -102,8 +102,15 @@ class ServicePlan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     """The name of a running container to use instead of a command, such as `shop-1` or
     `podman:shop-1`. The drill leaves it running."""
     deployment: str = ""
-    """The Deployment whose container the command stands in for: `[NAMESPACE/]NAME[:CONTAINER]`. The
-    command gets its arguments, environment, volumes, ServiceAccount, ports and webhooks."""
+    """The Deployment, StatefulSet or DaemonSet whose container the command stands in for:
+    `[NAMESPACE/]NAME[:CONTAINER]`. The command gets its arguments, environment, volumes,
+    ServiceAccount, ports and webhooks."""
+    files: dict[str, str] = {}
+    """With `deployment`: paths in the container, each with a local file or directory that is copied
+    there. They replace the work of an init container."""
+    unmounted: tuple[str, ...] = ()
+    """With `deployment`: the paths of volumes that are not mounted. There, the program sees the
+    files of this machine, and can change them."""
     replicas: int = 0
     """Number of replicas, named `NAME-1`, `NAME-2` and so on. `NAME` selects all of them,
     `NAME.leader` the leader, and `NAME.followers` the others."""
@@ -183,7 +190,15 @@ def settings_of(name: str, plan: ServicePlan, words: Sequence[str] = ()) -> Serv
         trace=bool(plan.trace),
         budget=plan.budget,
     )
-    return as_stand_in(settings, plan.deployment, plan.env) if plan.deployment else settings
+    if plan.deployment:
+        options = FileOptions(plan.files, plan.unmounted)
+        return as_stand_in(settings, plan.deployment, options, plan.env)
+    if plan.files or plan.unmounted:
+        raise BadRequest(
+            f"service {name} has 'files' or 'unmounted', but no 'deployment'",
+            hint="add the name of the Deployment whose container it stands in for",
+        )
+    return settings
 
 
 def _check(plan: CheckPlan) -> Check:

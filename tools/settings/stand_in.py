@@ -6,6 +6,7 @@ import re
 from collections.abc import Iterable, Sequence
 from typing import Final
 
+import msgspec
 from msgspec.structs import replace
 
 from conclave.cluster.model.errors import BadRequest
@@ -15,23 +16,37 @@ from conclave.start import python_command
 READY_PORT: Final = "podready"
 """The name of the port that opens when the pod is ready."""
 READY_MS: Final = 60_000.0
+OPTIONS: Final = "--options="
 HAS_ARGUMENTS: Final = re.compile(r"\$\{?@")
 
 
+class FileOptions(msgspec.Struct, frozen=True, omit_defaults=True):
+    """The keys `files` and `unmounted` of a service."""
+
+    files: dict[str, str] = {}
+    unmounted: tuple[str, ...] = ()
+
+
 def stand_in_command(
-    deployment: str, command: Sequence[str], service: str = "", variables: Iterable[str] = ()
+    deployment: str,
+    command: Sequence[str],
+    options: FileOptions,
+    service: str = "",
+    variables: Iterable[str] = (),
 ) -> list[str]:
     """Return the words that run a command with the container's arguments and surroundings.
 
     Args:
         variables: the names of those that override the manifest's.
     """
-    own = deployment, service, "=".join(variables)
+    own = [deployment, service, "=".join(variables)]
+    if options != FileOptions():
+        own.insert(0, OPTIONS + msgspec.json.encode(options).decode())
     return python_command("conclave.tools.kube.stand_in", *own, *command)
 
 
 def as_stand_in(
-    settings: ServiceSettings, deployment: str, variables: Iterable[str]
+    settings: ServiceSettings, deployment: str, options: FileOptions, variables: Iterable[str]
 ) -> ServiceSettings:
     """Return the settings of a service with the key `deployment`.
 
@@ -49,7 +64,7 @@ def as_stand_in(
     if settings.ready is None:
         ready = Check(url=f"tcp://127.0.0.1:{{port.{READY_PORT}}}")
         settings = replace(settings, ready=ready, ready_timeout_ms=READY_MS)
-    run = stand_in_command(deployment, command, settings.name, variables)
+    run = stand_in_command(deployment, command, options, settings.name, variables)
     return replace(settings, run=tuple(run), ports=(*settings.ports, READY_PORT))
 
 

@@ -9,6 +9,7 @@ from conclave.cluster.model.errors import BadRequest
 from conclave.tools.drill.plan.file import read_drill
 from conclave.tools.explore.scaffold.draft import Draft
 from conclave.tools.explore.scaffold.project import find_project
+from conclave.tools.settings.stand_in import FileOptions
 
 SHOP = Path(__file__).parents[2] / "support" / "explored" / "shop"
 SAMPLE = Path("config/samples/shelf.yaml")
@@ -21,7 +22,7 @@ def project(tmp_path, monkeypatch):
 
 
 def guessed():
-    draft = Draft(find_project((), "", "", ()))
+    draft = Draft(find_project((), "", "", ()), FileOptions())
     draft.guess_steps()
     drill = read_drill(draft.text(), "scenario.yaml", {})
     return [each.command for each in (*drill.setup, *drill.steps)]

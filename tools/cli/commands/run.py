@@ -30,6 +30,7 @@ from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import STEPS, Session
 from conclave.tools.cli.jobs import run_together
 from conclave.tools.cli.launch_progress import launch_cluster
+from conclave.tools.cli.options.file_options import file_option, unmounted_option
 from conclave.tools.cli.options.probe_option import budget_of, probe_option
 from conclave.tools.cli.own_tap import ENDPOINTS, TRACED
 from conclave.tools.settings.cluster_options.config import (
@@ -38,7 +39,7 @@ from conclave.tools.settings.cluster_options.config import (
     up_options,
 )
 from conclave.tools.settings.service_declaration import check_keys
-from conclave.tools.settings.stand_in import stand_in_command
+from conclave.tools.settings.stand_in import FileOptions, stand_in_command
 from conclave.tools.terminal.view.table import printable
 
 if TYPE_CHECKING:
@@ -92,9 +93,11 @@ Tracing = contextlib.AbstractContextManager[dict[str, str] | None]
 @click.option(
     "--deployment",
     metavar="NAME",
-    help="Run CMD in place of this Deployment's container, with its arguments, volumes, "
-    "ServiceAccount and webhooks. Implies --kube.",
+    help="Run CMD in place of the container of this Deployment, StatefulSet or DaemonSet, with its "
+    "arguments, volumes, ServiceAccount and webhooks. Implies --kube.",
 )
+@file_option
+@unmounted_option
 @click.argument("command", metavar="[--] CMD...", nargs=-1, required=True, type=click.UNPROCESSED)
 @click.pass_context
 def run_command(
@@ -109,6 +112,8 @@ def run_command(
     kube: bool,
     install: tuple[str, ...],
     deployment: str | None,
+    files: dict[str, str],
+    unmounted: tuple[str, ...],
     **options: Any,
 ) -> None:
     """Start a cluster, run CMD with the endpoints in its environment, and stop the cluster.
@@ -129,6 +134,9 @@ def run_command(
     session = ctx.ensure_object(Session)
     if drill is None and (service or probes or limits):
         raise click.UsageError("--service, --probe and --budget require --drill")
+    if (files or unmounted) and not deployment:
+        raise click.UsageError("--file and --unmounted require --deployment")
+    file_options = FileOptions(files, unmounted)
     kube = kube or bool(install or deployment)
     judged = drill is not None and (service or probes or deployment or has_port(command))
     if limits and not probes and not has_port(command):
@@ -136,12 +144,10 @@ def run_command(
     plan = None if drill is None else find_drill(session, drill, kube=kube)
     more = ["--kube"] * kube
     if drill is not None and judged:
-        more += [
-            "--with",
-            service_text(command, probes, limits, trace=trace, deployment=deployment),
-        ]
+        keys = {"deployment": deployment, **msgspec.to_builtins(file_options)} if deployment else {}
+        more += ["--with", service_text(command, probes, limits, trace=trace, keys=keys)]
     install_on = installer(ctx, install, deployment, plan) if install else None
-    words = stand_in_command(deployment, command) if deployment else list(command)
+    words = stand_in_command(deployment, command, file_options) if deployment else list(command)
     commands = [] if judged else [words]
     commands += [] if drill is None or plan is None else [drill_command(drill, plan, *more)]
     judges = judged or (plan is not None and bool(plan.services or plan.kubernetes))
@@ -267,9 +273,12 @@ def service_text(
     limits: Sequence[str] = (),
     *,
     trace: bool = False,
-    deployment: str | None = None,
+    keys: Mapping[str, object] | None = None,
 ) -> str:
     """CMD as a service of a drill file, in JSON. It is ready when it answers its first probe.
+
+    Args:
+        keys: further keys of the service.
 
     Raises:
         BadRequest, click.BadParameter: the probe or a limit of its budget cannot be read.
@@ -280,7 +289,7 @@ def service_text(
         probes = {"": f"tcp://127.0.0.1:{PORT}"}
     service: dict[str, object] = {"run": join(command), "budget": budget_of(limits)}
     service |= {"trace": True} if trace else {}
-    service |= {"deployment": deployment} if deployment else {}
+    service |= keys or {}
     checks = {name: check_of(text) for name, text in probes.items()}
     if checks:
         service["ready"] = {**next(iter(checks.values())), "timeout_ms": 30_000.0}

@@ -12,6 +12,7 @@ from conclave.tools.kube.manifests.install import Installation
 from conclave.tools.kube.manifests.prepare import Manifests, prepare
 from conclave.tools.kube.manifests.read import read_source
 from conclave.tools.kube.stand_in.namespaces import refusal
+from conclave.tools.kube.stand_in.report import read_report
 
 
 def read_manifests(drill: Drill, *, has_objects: bool = False) -> Manifests:
@@ -34,6 +35,15 @@ def read_manifests(drill: Drill, *, has_objects: bool = False) -> Manifests:
             " --leader-elect and no ports of its own; see conclave doctor"
         )
     return found
+
+
+def stand_in_notes(drill: Drill, client: ClusterClient) -> list[str]:
+    """Return how the last start of each service with `deployment` differed from a pod's."""
+    replicas = []
+    for name, plan in drill.services.items():
+        if plan.deployment:
+            replicas += [name, *(f"{name}-{number + 1}" for number in range(plan.replicas))]
+    return read_report(client.status(), *replicas).notes if replicas else []
 
 
 @contextmanager

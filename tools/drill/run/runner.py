@@ -39,12 +39,11 @@ from conclave.tools.drill.plan.validate import validate_drill
 from conclave.tools.drill.probe import Live, Probe
 from conclave.tools.drill.report.document import Report, TargetState
 from conclave.tools.drill.run.kubernetes import control_plane, discover_kinds, plane_of
-from conclave.tools.drill.run.manifests import installing, read_manifests
+from conclave.tools.drill.run.manifests import installing, read_manifests, stand_in_notes
 from conclave.tools.drill.run.perform import Performer, all_running
 from conclave.tools.drill.run.recorded_run import Access, Clock, RecordedRun, RunResult
 from conclave.tools.drill.run.rejudge import judge_recorded
 from conclave.tools.drill.run.script import Script, act_out
-from conclave.tools.drill.run.secret import program_variables
 from conclave.tools.drill.run.service_health import (
     ended_service,
     service_trouble,
@@ -97,11 +96,10 @@ def run_drill(
     status = client.status()
     names = [node["name"] for node in status["nodes"]]
     validate_drill(drill, names)
-    hide = program_variables(drill)
     manifests = read_manifests(drill, has_objects=bool(part_names(status)))
 
     def say(at_ms: float, text: str) -> None:
-        on_progress(at_ms, hide(text))
+        on_progress(at_ms, recorded.secrets().hide(text))
 
     def set_up() -> None:
         with installing(manifests, client, lambda note: say(0.0, f"note: {note}"), exits):
@@ -116,6 +114,8 @@ def run_drill(
         running_services(drill.services, client, set_up, kubernetes=bool(drill.kubernetes)),
         recorded,
     ):
+        for note in stand_in_notes(drill, client):
+            say(0.0, f"note: {note}")
         guard = partial(Guardian, client, drill, names, has_new_plane=has_new_plane)
         result = _run_steps(drill, client, names, recorded.clock, recorded.probe, say, guard)
         _require_cluster(client)

@@ -43,6 +43,7 @@ from conclave.tools.drill.run.service_log import lines_around, timed_lines
 from conclave.tools.kube.control_plane.files import PlaneFiles
 from conclave.tools.kube.control_plane.part import APISERVER, FAKE_NODES, FAKE_NODES_PATTERN
 from conclave.tools.kube.control_plane.plane import last_port
+from conclave.tools.kube.stand_in.report import read_report
 
 RECORD_MS: Final = 24 * 3_600_000
 """The supervisor ends a recording after a day if neither the drill nor its guardian does."""
@@ -133,7 +134,8 @@ def _add(client: ClusterClient, settings: ServiceSettings) -> None:
         client.add_service(settings)
     except (StartFailed, WaitTimeout) as error:
         # The log may be deleted with the cluster of the drill. The error has its last lines.
-        error.hint = "check its command and its 'ready' check"
+        cause = read_report(client.status(), settings.name, f"{settings.name}-1").hint
+        error.hint = cause or "check its command and its 'ready' check"
         raise
 
 

@@ -31,6 +31,7 @@ from conclave.tools.explore.waits import (
     START_S,
     START_SLOWDOWN,
 )
+from conclave.tools.kube.stand_in.report import read_report
 from conclave.tools.settings.stand_in import READY_MS
 from conclave.tools.terminal.view.trace_marks import time_ms_of
 
@@ -235,6 +236,7 @@ class Services:
                 "exits",
                 f"{self._owners[replica]} exits without a fault",
                 self._exit_line(replica, ended),
+                *self._start_hint(replica),
             )
 
     def _exit_line(self, replica: str, ended: Exit) -> str:
@@ -246,4 +248,12 @@ class Services:
             f"{self._owners[replica]} does not become ready",
             f"{replica} is {row['state']} after {limit_s:.3g} s",
             *self.log_of(replica),
+            *self._start_hint(replica),
         )
+
+    def _start_hint(self, replica: str) -> list[str]:
+        """A stand-in knows what its pod lacks. After a fault, that is not the cause."""
+        if self._limits.injected.is_set():
+            return []
+        hint = read_report(self._client.status(), replica).hint
+        return [] if hint is None else [hint]

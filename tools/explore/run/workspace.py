@@ -12,6 +12,7 @@ from pathlib import Path
 from tempfile import gettempdir, mkdtemp
 from typing import Final
 
+from conclave.cluster.directories.removal import remove_tree
 from conclave.cluster.host.ownership import SAFE, is_foreign, open_new
 from conclave.cluster.settings.config import ClusterConfig, paths_of
 from conclave.cluster.settings.variables import CLUSTER_VARIABLES, TLS_VARIABLES
@@ -53,7 +54,7 @@ class Workspace:
 
     def renew(self) -> None:
         """Remove what the last run has left."""
-        _remove(self._temporary)
+        remove_tree(self._temporary)
         self._temporary.mkdir(mode=0o700)
         if self._saved.exists():
             _copy(self._saved, self._temporary)
@@ -109,24 +110,11 @@ def _remove_workspace(root: Path) -> None:
     with suppress(OSError):
         directories = [path for path in root.iterdir() if path.is_dir()]
         for directory in directories:
-            _remove(directory)
+            remove_tree(directory)
         if not any(directory.exists() for directory in directories):
-            _remove(root)
+            remove_tree(root)
 
 
 def _copy(source: Path, target: Path) -> None:
     with suppress(shutil.Error):  # sockets and pipes are left out
         shutil.copytree(source, target, symlinks=True, dirs_exist_ok=True)
-
-
-def _remove(directory: Path) -> None:
-    """Programs may leave directories that they have made read-only."""
-    if directory.is_symlink():
-        directory.unlink()
-        return
-    for parent, names, _ in os.walk(directory):
-        for path in (Path(parent, name) for name in ("", *names)):
-            if not path.is_symlink():
-                with suppress(OSError):
-                    path.chmod(stat.S_IRWXU)
-    shutil.rmtree(directory, ignore_errors=True)

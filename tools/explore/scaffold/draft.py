@@ -12,6 +12,7 @@ from math import inf
 from textwrap import indent
 from typing import Final
 
+import msgspec
 import yaml
 
 from conclave.cluster.model.errors import BadRequest, StartFailed, WaitTimeout
@@ -29,7 +30,9 @@ from conclave.tools.explore.run.workspace import open_workspace
 from conclave.tools.explore.scaffold.project import Project, Sample
 from conclave.tools.explore.scaffold.steps import changes_of, create_command, delete_command
 from conclave.tools.kube.manifests.documents import of_kind
+from conclave.tools.kube.stand_in.report import read_report
 from conclave.tools.settings.shell_command import shell_command
+from conclave.tools.settings.stand_in import FileOptions
 
 SERVICE: Final = "operator"
 STEP_S: Final = 30.0
@@ -38,8 +41,10 @@ STEP_S: Final = 30.0
 class Draft:
     """The scenario of one project."""
 
-    def __init__(self, project: Project) -> None:
+    def __init__(self, project: Project, options: FileOptions) -> None:
         self._project = project
+        self._service = {"run": project.run, "deployment": project.deployment}
+        self._service |= msgspec.to_builtins(options)
         self._variables = dict[str, str]()
         """Those of the control plane. Without one, no command is run."""
         self._setup = list[str]()
@@ -59,7 +64,7 @@ class Draft:
             workspace = exits.enter_context(open_workspace())
             workspace.renew()
             own = workspace.kubernetes_variables
-            service = ServicePlan(run=project.run, deployment=project.deployment, env=own)
+            service = msgspec.convert({**self._service, "env": own}, ServicePlan)
             settings = settings_of(SERVICE, service)
             config = cluster_config(ONE_NODE, f"explore-{os.getpid()}-draft")
             client = exits.enter_context(new_kube(config, plan)).cluster.client
@@ -69,8 +74,10 @@ class Draft:
             try:
                 client.add_service(settings)
             except (StartFailed, WaitTimeout) as error:
-                error.hint = "check --run and --deployment, or add --no-check and edit the file"
+                usual = "check --run and --deployment, or add --no-check and edit the file"
+                error.hint = read_report(client.status(), SERVICE).hint or usual
                 raise
+            self.notes += read_report(client.status(), SERVICE).notes
             self._add_steps()
 
     def guess_steps(self) -> None:
@@ -88,7 +95,7 @@ class Draft:
             "faults": "all",
             "jobs": "auto",
             **({"setup": self._setup} if self._setup else {}),
-            "services": {SERVICE: {"run": project.run, "deployment": project.deployment}},
+            "services": {SERVICE: self._service},
         }
         head = yaml.safe_dump(keys, sort_keys=False, default_flow_style=None, width=inf)
         steps = yaml.safe_dump([{"exec": each} for each in self.steps], width=inf)

@@ -11,11 +11,18 @@ from typing import Final, NamedTuple
 
 from conclave.cluster.model.errors import BadRequest
 from conclave.tools.kube.client import Document
-from conclave.tools.kube.manifests.documents import DEPLOYMENT, kind_of, of_kind, title_of
+from conclave.tools.kube.manifests.documents import (
+    DEPLOYMENT,
+    WORKLOADS,
+    kind_of,
+    of_kind,
+    title_of,
+)
 from conclave.tools.kube.manifests.prepare import Manifests, prepare
 from conclave.tools.kube.manifests.read import manifest_files, read_source
 
 SAMPLES_MAX: Final = 20
+OPERATOR_NAMES: Final = ("manager", "controller", "operator")
 
 
 class Sample(NamedTuple):
@@ -66,8 +73,9 @@ def find_project(
     samples = samples or [usual("config/samples", "the samples", "add --sample FILE")]
     objects = [each for source in install for each in read_source(source)]
     if not deployment:
-        deployment = _operator_among(objects)
-        assumed.append(f"the program stands in for Deployment {deployment}")
+        operator = _operator_among(objects)
+        deployment = _name_of(operator)
+        assumed.append(f"the program stands in for {title_of(operator)}")
     manifests = prepare(objects, {deployment: 1}, is_complete=True)
     found = list(_samples(samples, assumed))
     if not 0 < len(found) <= SAMPLES_MAX:
@@ -78,17 +86,24 @@ def find_project(
     return Project(tuple(install), manifests, run, deployment, found, assumed)
 
 
-def _operator_among(objects: Sequence[Document]) -> str:
-    names = [str(each["metadata"].get("name")) for each in of_kind(objects, DEPLOYMENT)]
-    likely = [it for it in names if it.endswith(("manager", "controller", "operator"))] or names
+def _operator_among(objects: Sequence[Document]) -> Document:
+    """Beside a Deployment, a StatefulSet or a DaemonSet is usually a database or an agent."""
+    workloads = of_kind(objects, DEPLOYMENT) or of_kind(objects, *WORKLOADS)
+    likely = [each for each in workloads if _name_of(each).endswith(OPERATOR_NAMES)] or workloads
     if len(likely) != 1:
+        names = [_name_of(each) for each in of_kind(objects, *WORKLOADS)]
         raise BadRequest(
-            f"the manifests have {len(names)} Deployments, so the operator's is unknown",
+            f"the manifests have {len(names)} Deployments, StatefulSets and DaemonSets, so the"
+            " operator's is unknown",
             hint=f"add --deployment with one of: {', '.join(names)}"
             if names
             else "add its manifest with another --install",
         )
     return likely[0]
+
+
+def _name_of(workload: Document) -> str:
+    return str(workload["metadata"].get("name"))
 
 
 def _samples(paths: Sequence[str], assumed: list[str]) -> Iterator[Sample]:

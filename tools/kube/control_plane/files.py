@@ -12,7 +12,9 @@
     programs.kubeconfig            for the user's programs that conclave starts
     controller-manager.kubeconfig, scheduler.kubeconfig
     egress.yaml egress.sock        the proxy through which the API server reaches nodes and pods
-    stand-ins/NAME/                the volumes and the socket of a service with `deployment`
+    stand-ins/NAME/                the files and the socket of a service with `deployment`
+    stand-ins/NAME.json            how its last start differed from a pod's
+    volumes/                       the writable volumes of these services
     chosen.json                    options that the next `kube up` remembers
     admin.token                    the admin's token, for the probe of the API server
 
@@ -71,6 +73,7 @@ class PlaneFiles:
         self.kubeconfig = self.folder / "kubeconfig"
         self.programs_kubeconfig = self.folder / PROGRAMS_KUBECONFIG
         self.stand_ins = self.folder / "stand-ins"
+        self.volumes = self.folder / "volumes"
 
     def path(self, name: str) -> str:
         """The path of a file, for an argument."""

@@ -140,10 +140,13 @@ class Installation:
                 with suppress(Refused):  # it exists, or the object's own request will fail
                     await self._api.create(path, {"metadata": {"name": each}})
 
-    async def _create_pods(self, deployment: Document) -> None:
-        with suppress(Refused):  # the Deployment exists, or its own request will fail
-            path = (await self._path_of(deployment)).rpartition("/")[0]
-            for child in children_of(await self._api.create(f"{path}?dryRun=All", deployment)):
+    async def _create_pods(self, workload: Document) -> None:
+        listed = await self._api.get("/api/v1/nodes")
+        nodes = [each["metadata"]["name"] for each in listed["items"]]
+        with suppress(Refused):  # the workload exists, or its own request will fail
+            path = (await self._path_of(workload)).rpartition("/")[0]
+            complete = await self._api.create(f"{path}?dryRun=All", workload)
+            for child in children_of(complete, nodes):
                 await self._api.create((await self._path_of(child)).rpartition("/")[0], child)
 
     async def _wait_served(self, definition: Document) -> None:

@@ -11,7 +11,6 @@ from conclave.tools.kube.errors import BadManifest, NoDeployment
 from conclave.tools.kube.manifests.certificates import issue_certificates
 from conclave.tools.kube.manifests.documents import (
     DEFINITION,
-    DEPLOYMENT,
     WORKLOADS,
     annotations_of,
     kind_of,
@@ -38,7 +37,7 @@ class Manifests:
 
     objects: list[Document] = field(default_factory=list)
     served: list[Document] = field(default_factory=list)
-    """The Deployments among them that have a stand-in."""
+    """The workloads among them that have a stand-in."""
     notes: list[str] = field(default_factory=list)
     """How the installation differs from one on a real cluster."""
 
@@ -50,31 +49,31 @@ def prepare(
 
     Args:
         stand_ins: the values of the key `deployment`, each with its number of replicas.
-        is_complete: nothing else will create a Deployment.
+        is_complete: nothing else will create a workload.
 
     Raises:
-        BadManifest: an object is malformed, or a Deployment is missing.
+        BadManifest: an object is malformed, or a workload is missing.
     """
     found = Manifests()
     try:
         objects = _installed(objects)
         for reference, replicas in stand_ins.items():
             try:
-                container = find_container(reference, of_kind(objects, DEPLOYMENT))
+                container = find_container(reference, of_kind(objects, *WORKLOADS))
             except NoDeployment:
                 if is_complete:
                     raise
                 continue
-            container.deployment["spec"]["replicas"] = replicas
-            found.served.append(container.deployment)
-            found.notes += (f"Deployment {reference}: {it}" for it in container.left_out())
+            if container.workload["kind"] != "DaemonSet":
+                container.workload["spec"]["replicas"] = replicas
+            found.served.append(container.workload)
         found.notes += (f"{title_of(it)} runs no container" for it in of_kind(objects, "Job.batch"))
         objects = list(without_unserved(objects, found.served, found.notes))
         objects = _installed([*objects, *issue_certificates(objects, found.notes)])
     except (LookupError, TypeError, AttributeError, ValueError) as error:
         reason = f"it lacks the field {error}" if isinstance(error, KeyError) else error
         raise BadManifest(
-            f"a Deployment, Service, webhook or Certificate in 'install' is malformed: {reason}",
+            f"a workload, Service, webhook or Certificate in 'install' is malformed: {reason}",
             hint="conclave run --kube -- kubectl apply --dry-run=server -f FILE",
         ) from error
     found.objects = sorted(objects, key=lambda each: RANKS.get(kind_of(each), 0))

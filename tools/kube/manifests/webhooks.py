@@ -40,7 +40,7 @@ def client_configs(document: Document) -> list[Document]:
 def without_unserved(
     objects: Sequence[Document], served: Sequence[Document], notes: list[str]
 ) -> Iterator[Document]:
-    """Yield the objects without such webhooks. `served` are the Deployments with a stand-in."""
+    """Yield the objects without such webhooks. `served` are the workloads with a stand-in."""
 
     def is_kept(name: str, config: Document) -> bool:
         if reason := _obstacle(config, objects, served):

@@ -1,8 +1,9 @@
 """Runs a program as a stand-in. `tools.settings.stand_in` builds the command line.
 
-    DEPLOYMENT SERVICE VARIABLES PROGRAM [ARGUMENT...]
+    [--options=JSON] DEPLOYMENT SERVICE VARIABLES PROGRAM [ARGUMENT...]
 
 SERVICE is empty for the command of `conclave run`. VARIABLES are names, separated by `=`.
+A cluster stores the commands of its services, so earlier forms must keep working.
 """
 
 from __future__ import annotations
@@ -10,15 +11,16 @@ from __future__ import annotations
 import asyncio
 import os
 import shlex
-import shutil
 import signal
 import socket
 import sys
-from collections.abc import Sequence
 from pathlib import Path
+
+import msgspec
 
 from conclave import syscalls
 from conclave.cluster.client.client import ClusterClient
+from conclave.cluster.directories.removal import remove_tree
 from conclave.cluster.model.document import ServiceDocument
 from conclave.cluster.model.errors import ClusterError
 from conclave.tools.kube.client import KubeClient
@@ -28,11 +30,15 @@ from conclave.tools.kube.control_plane.files import PlaneFiles
 from conclave.tools.kube.control_plane.kubeconfig_file import HOST
 from conclave.tools.kube.kubeconfig import load_kubeconfig
 from conclave.tools.kube.stand_in import namespaces
-from conclave.tools.kube.stand_in.launch import Launch, say
-from conclave.tools.kube.stand_in.pod import read_pod
+from conclave.tools.kube.stand_in.files.storage import Storage
+from conclave.tools.kube.stand_in.launch import Launch, Request
+from conclave.tools.kube.stand_in.network import Side
+from conclave.tools.kube.stand_in.pod import Pod, read_pod
 from conclave.tools.kube.stand_in.program import SIGNALS, Program, exit_with
+from conclave.tools.kube.stand_in.report import report_path, say
 from conclave.tools.kube.stand_in.services import Endpoint
-from conclave.tools.settings.stand_in import READY_PORT
+from conclave.tools.kube.stand_in.wiring import Wiring
+from conclave.tools.settings.stand_in import OPTIONS, READY_PORT, FileOptions
 
 
 class StandIn:
@@ -46,6 +52,7 @@ class StandIn:
         self._files = PlaneFiles(Path(status["directory"]))
         self._client = KubeClient(own_server(self._files, status["cluster"]))
         self._directory = self._files.stand_ins / name
+        self._report_path = report_path(self._files, name) if is_service else None
         rows = {each["name"]: each for each in status["services"]}
         self._ports = _ports_of(rows[name]) if is_service else {}
         self._ready_port = self._ports.pop(READY_PORT, 0)
@@ -55,49 +62,66 @@ class StandIn:
         listened = (port for row in rows.values() for port in _ports_of(row).values())
         self._other_ports = {*announced, *listened} - {0, *self._ports.values()}
 
-    async def run(self, deployment: str, variables: Sequence[str], command: Sequence[str]) -> None:
+    async def run(self, deployment: str, request: Request) -> None:
         """Run the program, and exit as it does.
 
         Raises:
             ClusterError, OSError: it cannot start.
         """
+        if self._report_path is not None:
+            self._report_path.unlink(missing_ok=True)
         pod = await read_pod(self._client, deployment, self._replica)
-        for text in pod.container.left_out():
-            say(f"Deployment {deployment}: {text}")
-        shutil.rmtree(self._directory, ignore_errors=True)
+        remove_tree(self._directory)
         self._directory.mkdir(parents=True, exist_ok=True)
         api_port = load_kubeconfig(Path(os.environ["KUBECONFIG"])).port
-        launch = Launch(pod, command, variables, self._directory, api_port)
-        launch.write_files(Path(self._files.path("ca.crt")).read_bytes())
-        endpoint = Endpoint(pod, self._client, launch.inside)
+        authority = Path(self._files.path("ca.crt")).read_bytes()
+        launch = Launch(pod, request, self._directory, self._storage_of(pod), api_port, authority)
+        wiring = Wiring(pod, self._directory, api_port, launch.report)
+        endpoint = Endpoint(pod, self._client, wiring.inside)
         webhook_ports = await endpoint.webhook_ports()
         if namespaces.refusal():
-            launch.share_machine(webhook_ports, self._replica)
+            wiring.share_machine(webhook_ports, self._replica)
+            launch.share_machine()
         else:
-            await launch.isolate(self._ports, self._other_ports - webhook_ports)
+            await wiring.isolate(launch.named_ports, self._other_ports - webhook_ports, self._ports)
+            launch.mount(wiring.inside, wiring.hosts)
+        subject = f"{pod.container.workload['kind']} {deployment}"
+        launch.report.publish(subject, self._report_path)
         listener = socket.socket(socket.AF_UNIX)
         with socket_address(self._directory) as address:
             listener.bind(address)
         await asyncio.start_unix_server(endpoint.accept, sock=listener)
         await asyncio.gather(
-            self._run_program(launch),
+            self._run_program(launch, wiring.inside),
             launch.volumes.follow(self._client),
             self._report_readiness(endpoint, webhook_ports),
         )
 
-    async def _run_program(self, launch: Launch) -> None:
+    def _storage_of(self, pod: Pod) -> Storage:
+        """Only a service is restarted, so only its pod outlives this process."""
+        volumes = self._files.volumes
+        own = volumes / "pods" / self._directory.name if self._is_service else self._directory
+        return Storage(pod, volumes, own)
+
+    async def _run_program(self, launch: Launch, inside: Side) -> None:
         def take_signal(number: int) -> None:
             program.take_signal(number)
 
+        ignored = [each for each in SIGNALS if signal.getsignal(each) is signal.SIG_IGN]
         # The handlers come first, or an early signal would leave the program's children running.
         # The loop calls them only at the next `await`, when the program exists.
         for number in SIGNALS:
             asyncio.get_running_loop().add_signal_handler(number, take_signal, number)
         program = Program(
-            launch.command, launch.environment, launch.inside, is_service=self._is_service
+            launch.command,
+            launch.environment,
+            launch.working_directory,
+            inside,
+            is_service=self._is_service,
+            ignored=ignored,
         )
         code = await asyncio.to_thread(program.wait)
-        shutil.rmtree(self._directory, ignore_errors=True)
+        remove_tree(self._directory)
         exit_with(code)
 
     async def _report_readiness(self, endpoint: Endpoint, webhook_ports: set[int]) -> None:
@@ -113,8 +137,12 @@ def _ports_of(row: ServiceDocument) -> dict[str, int]:
     return {"": row["port"], **{name: it["listen"] for name, it in row.get("ports", {}).items()}}
 
 
-def main(deployment: str, service: str, variables: str, *command: str) -> None:
+def main(words: list[str]) -> None:
     """Run the stand-in, or say why it cannot start."""
+    options = FileOptions()
+    if words[0].startswith(OPTIONS):
+        options = msgspec.json.decode(words.pop(0).removeprefix(OPTIONS), type=FileOptions)
+    deployment, service, variables, *command = words
     signal.signal(signal.SIGINT, signal.SIG_DFL)
     try:
         stand_in = StandIn(is_service=bool(service))
@@ -125,15 +153,15 @@ def main(deployment: str, service: str, variables: str, *command: str) -> None:
         if not service:
             syscalls.die_with_parent(signal.SIGTERM)
         # `asyncio.run` would wait for the program after an error.
-        work = stand_in.run(deployment, variables.split("="), command)
+        work = stand_in.run(deployment, Request(command, variables.split("="), options))
         asyncio.new_event_loop().run_until_complete(work)
     except ClusterError as error:
         say("; ".join(filter(None, (error.message, error.hint))))
         exit_with(error.exit_code)
     except OSError as error:
-        say(f"cannot stand in for Deployment {deployment}: {error}")
+        say(f"cannot stand in for {deployment}: {error}")
         exit_with(1)
 
 
 if __name__ == "__main__":
-    main(*sys.argv[1:])
+    main(sys.argv[1:])

@@ -12,6 +12,7 @@ from typing import Final
 from conclave.tools.kube.client import Document
 from conclave.tools.kube.errors import BadManifest, NoDeployment
 from conclave.tools.kube.informer import key_of
+from conclave.tools.kube.stand_in.workload import KINDS
 
 DEFAULT_CONTAINER: Final = "kubectl.kubernetes.io/default-container"
 LAUNCHER: Final = re.compile(r"tini(-static)?|dumb-init|catatonit|env")
@@ -21,27 +22,26 @@ PROGRAM_PATH: Final = re.compile(r"(/\S+)?/bin/[^/]+|/\S+\.sh")
 """An image without an entry point has its program in `args`."""
 WITH_VALUE: Final = frozenset({"-cp", "-classpath", "--class-path", "-W", "-X", "-r", "--require"})
 """Options of interpreters whose value is the next word."""
-SUPPORTED_VOLUMES: Final = frozenset(
-    {"secret", "configMap", "projected", "downwardAPI", "emptyDir"}
-)
+WITH_FILES: Final = frozenset({"secret", "configMap", "projected", "downwardAPI"})
+"""The kinds of volumes whose content comes from the API server."""
 
 
 @dataclass(frozen=True, slots=True)
 class Container:
-    """One container of a Deployment."""
+    """One container of a Deployment, a StatefulSet or a DaemonSet."""
 
-    deployment: Document
+    workload: Document
     spec: Document
 
     @property
     def namespace(self) -> str:
-        """The Deployment's namespace."""
-        return str(self.deployment["metadata"]["namespace"])
+        """The workload's namespace."""
+        return str(self.workload["metadata"]["namespace"])
 
     @property
     def template(self) -> Document:
-        """The Deployment's pod template."""
-        return dict(self.deployment["spec"]["template"])
+        """The workload's pod template."""
+        return dict(self.workload["spec"]["template"])
 
     @property
     def words(self) -> list[str]:
@@ -78,59 +78,68 @@ class Container:
         for mount in self.spec.get("volumeMounts") or ():
             yield mount, volumes.get(mount["name"], {})
 
-    def left_out(self) -> Iterator[str]:
-        """Yield the parts of the pod that a stand-in lacks."""
-        pod = self.template["spec"]
-        for other in (*(pod.get("initContainers") or ()), *pod["containers"]):
-            if other["name"] != self.spec["name"]:
-                yield f"the container {other['name']} does not run"
-        if self.arguments is None:
-            yield "its command is a script, which does not run; add the arguments to your command"
-        if "exec" in (self.spec.get("readinessProbe") or {}):
-            yield "its readiness probe is a command, which does not run"
-        if self.spec.get("lifecycle"):
-            yield "its lifecycle hooks do not run"
-        for mount, volume in self.mounts():
-            for kind in volume.keys() - {"name", *SUPPORTED_VOLUMES}:
-                yield f"an empty directory replaces the {kind} volume at {mount['mountPath']}"
+
+def kind_of_volume(volume: Document) -> str:
+    """Return the field with a volume's source, such as `emptyDir`."""
+    return next(key for key in volume if key != "name")
 
 
-def find_container(reference: str, deployments: Iterable[Document]) -> Container:
-    """Return the container for `[NAMESPACE/]NAME[:CONTAINER]`.
+def is_file(volume: Document) -> bool:
+    """Whether a volume is a single file of its node."""
+    return volume.get("hostPath", {}).get("type") in ("File", "FileOrCreate")
+
+
+def find_container(reference: str, workloads: Iterable[Document]) -> Container:
+    """Return the container for `[NAMESPACE/][KIND/]NAME[:CONTAINER]`.
 
     Raises:
-        NoDeployment: no Deployment has this name.
+        NoDeployment: no workload has this name.
         BadManifest: several have it, or the container does not exist.
     """
     name, _, wanted = reference.partition(":")
-    known = {key_of(each): each for each in deployments}
-    keys = [key for key in known if name in (key, key.partition("/")[2])]
-    if not keys:
-        hint = f"use one of: {', '.join(known)}" if known else "add its manifests to 'install'"
-        raise NoDeployment(f"Deployment {name!r} not found", hint=hint)
-    if len(keys) > 1:
-        raise BadManifest(
-            f"several namespaces have a Deployment {name!r}", hint=f"use one of: {', '.join(keys)}"
-        )
-    template = known[keys[0]]["spec"]["template"]
+    workload = _find_workload(name, list(workloads))
+    template = workload["spec"]["template"]
     containers = {each["name"]: each for each in template["spec"]["containers"]}
     if wanted and wanted not in containers:
         raise BadManifest(
-            f"Deployment {name} has no container {wanted!r}",
+            f"{workload['kind']} {name} has no container {wanted!r}",
             hint=f"use one of: {', '.join(f'{name}:{each}' for each in containers)}",
         )
     default = (template["metadata"].get("annotations") or {}).get(DEFAULT_CONTAINER)
     likely = wanted, default, "manager", *sorted(containers, key=lambda each: "proxy" in each)
     specs = [containers[each] for each in likely if each in containers]
-    return Container(known[keys[0]], specs[0])
+    return Container(workload, specs[0])
 
 
-def selects(service: Document, deployment: Document) -> bool:
-    """Whether a Service leads to the pods of a Deployment."""
+def selects(service: Document, workload: Document) -> bool:
+    """Whether a Service leads to the pods of a workload."""
     selector = service["spec"].get("selector") or {}
-    labels = deployment["spec"]["template"]["metadata"].get("labels") or {}
-    is_near = service["metadata"]["namespace"] == deployment["metadata"]["namespace"]
+    labels = workload["spec"]["template"]["metadata"].get("labels") or {}
+    is_near = service["metadata"]["namespace"] == workload["metadata"]["namespace"]
     return bool(is_near and selector and selector.items() <= labels.items())
+
+
+def _find_workload(name: str, workloads: Sequence[Document]) -> Document:
+    for kind in KINDS:
+        found = [each for each in workloads if each["kind"] == kind and name in _names_of(each)]
+        if len(found) > 1:
+            raise BadManifest(
+                f"several namespaces have a {kind} {name!r}",
+                hint=f"use one of: {', '.join(map(key_of, found))}",
+            )
+        if found:
+            return found[0]
+    known = ", ".join(map(key_of, workloads))
+    raise NoDeployment(
+        f"Deployment, StatefulSet or DaemonSet {name!r} not found",
+        hint=f"use one of: {known}" if known else "add its manifests to 'install'",
+    )
+
+
+def _names_of(workload: Document) -> set[str]:
+    name, namespace = workload["metadata"]["name"], workload["metadata"]["namespace"]
+    names = {name, f"{workload['kind'].lower()}/{name}"}
+    return names | {f"{namespace}/{each}" for each in names}
 
 
 def _after_program(words: Sequence[str]) -> list[str] | None:

@@ -1,69 +1,104 @@
-"""Prepares the files, variables, arguments and ports with which a stand-in starts."""
+"""Prepares the files, variables and arguments with which a stand-in's program starts."""
 
 from __future__ import annotations
 
 import os
 import re
-import sys
-from collections.abc import Collection, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Collection, Sequence
 from functools import partial
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
-from conclave.cluster.model.errors import Conflict
-from conclave.tools.kube.control_plane.files import API_NAMES, CUT_OFF
 from conclave.tools.kube.control_plane.kubeconfig_file import HOST, new_document, replace_document
-from conclave.tools.kube.stand_in.environment import OF_THIS_MACHINE, expand, variables_of
-from conclave.tools.kube.stand_in.mounts import TMP, hides_program, link_into, paths_in, relocate
-from conclave.tools.kube.stand_in.namespaces import HOW_TO_ALLOW, change_root, isolate_thread
-from conclave.tools.kube.stand_in.network import Side, Streams
+from conclave.tools.kube.stand_in.differences import left_out, missing_content, of_empty_volume
+from conclave.tools.kube.stand_in.environment import (
+    OF_THIS_MACHINE,
+    expand,
+    for_other_home,
+    service_variables,
+    variables_of,
+)
+from conclave.tools.kube.stand_in.files.mounts import (
+    OWN,
+    TMP,
+    container_path,
+    needed_paths,
+    relocate,
+)
+from conclave.tools.kube.stand_in.files.root import change_root
+from conclave.tools.kube.stand_in.files.storage import Storage
+from conclave.tools.kube.stand_in.files.view import View
+from conclave.tools.kube.stand_in.files.volumes import ACCOUNT, Volumes
+from conclave.tools.kube.stand_in.files.working_directory import (
+    for_modules,
+    link_project,
+    with_whole_paths,
+)
+from conclave.tools.kube.stand_in.namespaces import refusal
+from conclave.tools.kube.stand_in.network import Side
 from conclave.tools.kube.stand_in.pod import Pod
-from conclave.tools.kube.stand_in.volumes import ACCOUNT, Volumes
+from conclave.tools.kube.stand_in.ports import PROXY_VARIABLE, named_ports
+from conclave.tools.kube.stand_in.report import Report
+from conclave.tools.settings.stand_in import FileOptions
 
-HOST_NAME_MAX: Final = 63
-HTTPS_PORT: Final = 443
-LOCAL_ADDRESS: Final = re.compile(r"(?:localhost|127\.0\.0\.1):(\d{1,5})\b")
 ELECTION: Final = re.compile(r"(--?(?:leader-elect|enable-leader-election))(=true)?")
+WRITABLE: Final = re.compile(r"TMPDIR|KUBECACHEDIR|HOME|XDG_\w+|CONCLAVE_SOCKET|ETCDCTL_\w+")
+"""Variables with paths of this machine that conclave or the user's tools need."""
 
 
-def say(text: str) -> None:
-    """Write a line into the program's log."""
-    sys.stderr.write(f"conclave: {text}\n")
+class Request(NamedTuple):
+    """The user's part of a stand-in."""
+
+    command: Sequence[str]
+    variables: Collection[str]
+    """The names of those that the user has set. They override the manifest's."""
+    options: FileOptions
 
 
 class Launch:
-    """One start of a program. Call `write_files`, and then `isolate` or `share_machine`.
+    """One start of a program. Call `mount` or `share_machine`, and then read the attributes.
 
     Args:
-        own_variables: the names of those that the user has set. They override the manifest's.
         directory: an empty one, for the pod's files.
         api_port: the port of the API server, or of the proxy that traces the program.
+        authority: the API server's CA.
+
+    Raises:
+        BadManifest: a volume cannot be at its path.
     """
 
     def __init__(
         self,
         pod: Pod,
-        command: Sequence[str],
-        own_variables: Collection[str],
+        request: Request,
         directory: Path,
+        storage: Storage,
         api_port: int,
+        authority: bytes,
     ) -> None:
         self._pod = pod
-        self._command = command
+        self._request = request
         self._directory = directory
-        self._api_port = api_port
-        self._own = {name: os.environ[name] for name in own_variables if name in os.environ}
-        self._variables = variables_of(pod, self._own)
-        self._arguments = [
-            expand(each, self._variables | self._own) for each in pod.container.arguments or ()
-        ]
+        self._is_isolated = not refusal()
+        self.report = Report(list(left_out(pod.container)))
+        self.named_ports = named_ports(request.command, os.environ, request.variables)
+        self._own = {name: os.environ[name] for name in request.variables if name in os.environ}
+        self._inherited = self._shell_variables()
+        self._announced = self._service_variables(api_port)
+        self._variables = variables_of(pod, self._own, self._announced)
+        self.volumes = Volumes(pod, directory / "volumes", storage)
+        self._view = self._write_volumes(authority)
+        self._keep_writable_paths()
+        self._add_home()
+        self._arguments = [expand(each, self._known()) for each in pod.container.arguments or ()]
         for name in list(filter(OF_THIS_MACHINE.fullmatch, self._variables)):
-            say(f"the manifest's variable {name} is ignored; to set it, use the service's 'env'")
+            self.report.note(f"the variable {name} is ignored; to set it, use the service's 'env'")
             del self._variables[name]
-        self._host_name = pod.metadata["name"][:HOST_NAME_MAX]
-        self._outside, self.inside = Side(), Side()
-        self.volumes = Volumes(pod, directory / "files")
+        self._command = list(request.command)
+        self.working_directory = self._view.outside(Path.cwd())
+        self._enter_working_directory()
+        self._add_temporary()
+        self._write_kubeconfig(api_port, authority)
 
     @property
     def command(self) -> list[str]:
@@ -73,98 +108,156 @@ class Launch:
     @property
     def environment(self) -> dict[str, str]:
         """All variables of the program."""
-        kubeconfig = {"KUBECONFIG": str(self._directory / "kubeconfig")}
-        inherited = dict(os.environ)
-        if self._pod.container.ports and not re.search(
-            r"\bPORT\b", " ".join([*self._command, *self._own])
-        ):
-            inherited.pop("PORT", None)  # many programs would prefer it to the container's port
-        return {**inherited, "HOSTNAME": self._host_name, **self._variables, **kubeconfig}
+        return {**self._announced, **self._inherited, **self._variables}
 
-    def write_files(self, authority: bytes) -> None:
-        """Write the volumes, and a kubeconfig for programs that prefer one."""
-        self.volumes.write(self._variables | self._own, authority)
-        token = self._pod.tokens[""] if ACCOUNT in self.volumes.places else "none"
-        if ACCOUNT not in self.volumes.places:
-            say("the program has no token, because automountServiceAccountToken is false")
-        document = new_document("pod", self._api_port, authority, token)
-        document["contexts"][0]["context"]["namespace"] = self._pod.container.namespace
-        replace_document(self._directory / "kubeconfig", document)
-
-    async def isolate(self, own_ports: Mapping[str, int], other_ports: Collection[int]) -> None:
-        """Give the program its mounts and its network.
+    def mount(self, inside: Side, hosts: str) -> None:
+        """Give an isolated thread the pod's files.
 
         Args:
-            own_ports: the service's ports on this machine, by name; "" = `{port}`.
-            other_ports: those of the other services.
+            hosts: the content of /etc/hosts.
         """
-        names = " ".join(["localhost", self._host_name, *API_NAMES[:-1]])
-        self.volumes.add("/etc/hosts").write_text(f"{HOST} {names}\n")
-        self._set_temporary(TMP)
-        self.inside.call(partial(isolate_thread, self._host_name))
-        self._mount()
-        self._variables["KUBERNETES_SERVICE_HOST"] = HOST
-        self._variables["KUBERNETES_SERVICE_PORT"] = str(self._api_port)
-        await self._forward_outward(other_ports)
-        for name, port in own_ports.items():
-            await self._outside.forward(port, partial(self._connect_inward, name, port))
-
-    def share_machine(self, webhook_ports: Collection[int], replica: int) -> None:
-        """Do without namespaces.
-
-        Raises:
-            Conflict: a port of the container is in use.
-        """
-        ports = {*self._pod.container.ports, *webhook_ports}
-        for port in ports if replica > 1 else ports & self._outside.listening():
-            raise Conflict(
-                f"another program or replica uses the container's port {port}",
-                hint=f"stop it, or allow user namespaces; {HOW_TO_ALLOW}",
+        (self._directory / "hosts").write_text(hosts)
+        self._view.add_own(Path("/etc/hosts"), self._directory / "hosts")
+        root = self._directory / "root"
+        root.mkdir()
+        inside.call(partial(change_root, root, self._view.mounts()))
+        for path in self._view.kept_in_tmp():
+            self.report.note(
+                f"the volume at {TMP} also has {path}, read-only, because the command needs it"
             )
-        moved = partial(relocate, places=self.volumes.places)
+        self._report_volumes()
+
+    def share_machine(self) -> None:
+        """Do without namespaces."""
+        self._view.link_nested_volumes()
+        moved = partial(relocate, places=self._view.places())
         self._variables = {name: moved(text) for name, text in self._variables.items()}
         self._arguments = list(map(moved, self._arguments))
         for number, word in enumerate(self._arguments):
             if flag := ELECTION.fullmatch(word):
-                say(f"{flag[1]} is turned off, because it needs the pod's namespace file")
+                self.report.note(f"{flag[1]} is turned off: it needs the pod's namespace file")
                 self._arguments[number] = f"{flag[1]}=false"
-        tmp = self.volumes.add(str(TMP))
-        tmp.mkdir(exist_ok=True)
-        self._set_temporary(tmp)
+        if paths := [str(each) for each in self._view.places() if self._has_volume(each)]:
+            self.report.note(
+                f"nothing is mounted at {', '.join(paths)}; the manifest's arguments and variables"
+                " name writable directories of conclave instead"
+            )
+        self._report_volumes()
 
-    def _set_temporary(self, tmp: Path) -> None:
-        if "TMPDIR" in self._own:  # the steps of a search share it
-            link_into(Path(self._own["TMPDIR"]), self.volumes.places, tmp)
-        else:
-            self._variables["TMPDIR"] = str(tmp)
+    def _known(self) -> dict[str, str]:
+        """Return the variables to which the manifest may refer."""
+        return self._announced | self._variables | self._own
 
-    def _mount(self) -> None:
-        needed = self._directory, Path(self.environment["TMPDIR"]), *paths_in(self._command)
-        mounts = {path.resolve(): place for path, place in self.volumes.places.items()}
-        for path in [each for each in mounts if hides_program(each, needed)]:
-            del mounts[path]
-            if path != TMP:
-                say(f"the volume at {path} is not mounted, because the program needs those files")
-        root = self._directory / "root"
-        root.mkdir()
-        self.inside.call(
-            partial(change_root, root, mounts, self.volumes.read_only, [TMP.resolve()])
+    def _shell_variables(self) -> dict[str, str]:
+        found = dict(os.environ) | {"HOSTNAME": self._pod.host_name}
+        words = " ".join([*self._request.command, *self._own])
+        if self._pod.container.ports and not re.search(r"\bPORT\b", words):
+            found.pop("PORT", None)  # many programs would prefer it to the container's port
+        if self._is_isolated:  # the program cannot reach the shell's proxy
+            for name in {*filter(PROXY_VARIABLE.fullmatch, found)} - self._own.keys():
+                del found[name]
+        return found
+
+    def _service_variables(self, api_port: int) -> dict[str, str]:
+        if not self._is_isolated:  # the addresses would be those of real machines
+            if self._pod.services:
+                self.report.note("the program gets no variables for Services")
+            return {}
+        ports = [{"name": "https", "port": api_port}]
+        api = {"metadata": {"name": "kubernetes"}, "spec": {"clusterIP": HOST, "ports": ports}}
+        of_api = service_variables([api])
+        for name in of_api:  # the shell may have those of another cluster
+            self._inherited.pop(name, None)
+        return service_variables(self._pod.services) | of_api
+
+    def _write_volumes(self, authority: bytes) -> View:
+        needed = needed_paths(self._request.command, self._own)
+        options = self._request.options
+        view = View(
+            self.volumes.write(self._known(), authority, options.unmounted),
+            self._directory / "view",
+            needed,
+            self.report,
+            is_isolated=self._is_isolated,
         )
+        for wanted, local in options.files.items():
+            view.supply(wanted, local)
+        return view
 
-    async def _forward_outward(self, other_ports: Collection[int]) -> None:
-        """Only the user's own words open a port of this machine to the program."""
-        texts = " ".join([*self._command, *os.environ.values()])
-        named = {*map(int, LOCAL_ADDRESS.findall(texts))} & self._outside.listening()
-        targets = {port: port for port in (*named, *other_ports, self._api_port)}
-        targets[HTTPS_PORT] = self._api_port  # for https://kubernetes.default.svc
-        for port in targets.keys() - self._pod.container.ports:
-            connect = partial(self._outside.connect, targets[port])
-            with suppress(PermissionError):
-                await self.inside.forward(port, connect, self._directory / CUT_OFF)
+    def _keep_writable_paths(self) -> None:
+        """A volume may hide this machine's /tmp, and with it paths such as the search's TMPDIR."""
+        places = {}
+        for name, value in self._inherited.items():
+            if WRITABLE.fullmatch(name) and TMP in Path(value).parents:
+                places[Path(value)] = self._view.outside(Path(value))
+        for name, value in self._inherited.items():
+            if WRITABLE.fullmatch(name) or name in self._own:
+                self._inherited[name] = relocate(value, places)
 
-    async def _connect_inward(self, name: str, port: int) -> Streams:
-        """The program may listen on the service's port itself."""
+    def _add_home(self) -> None:
+        """Programs clear the caches below HOME, so it must not be the user's."""
+        if "HOME" not in self._variables:
+            return
+        wanted = container_path(self._variables["HOME"])
+        home = self._view.add_directory(wanted, "HOME")
+        if home != wanted:  # other variables may refer to it
+            self._variables = variables_of(
+                self._pod, self._own | {"HOME": str(home)}, self._announced
+            )
+        self._variables["HOME"] = str(home)
+        own = {name: self._inherited[name] for name in self._own}
+        self._inherited = for_other_home(self._inherited, os.path.expanduser("~")) | own
+
+    def _enter_working_directory(self) -> None:
+        project = self.working_directory
+        wanted = self._pod.container.spec.get("workingDir")
+        if wanted and self._view.outside(container_path(wanted)) != project:
+            around = self._view.mount_at(container_path(wanted))
+            path = self._view.add_directory(container_path(wanted), "workingDir")
+            source = self._view.source_of(path)
+            assert source is not None
+            if around is None or around.volume is None:
+                link_project(source, project, without=self._view.entries_with_mounts(path))
+            else:
+                self.report.note(f"it starts in the volume at {path}, and $OLDPWD is your project")
+                self._inherited |= for_modules(self._command, self._inherited, project)
+            self._command = with_whole_paths(self._command, source, project)
+            self.working_directory = path if self._is_isolated else source
+            self._inherited["OLDPWD"] = str(project)
+        self._inherited["PWD"] = str(self.working_directory)
+
+    def _add_temporary(self) -> None:
+        if "TMPDIR" in self._own:
+            # The steps of a search share it. controller-runtime seeks its certificate there.
+            self._view.link_volumes(TMP, Path(self._own["TMPDIR"]))
+        else:
+            self._inherited["TMPDIR"] = str(self._view.add_temporary())
+
+    def _write_kubeconfig(self, api_port: int, authority: bytes) -> None:
+        """Some programs prefer it to the in-cluster configuration."""
+        token = self._pod.tokens[""]
+        if not self._pod.automounts and not self._has_volume(ACCOUNT):
+            self.report.note("it has no token, because automountServiceAccountToken is false")
+            token = "none"  # noqa: S105  the API server refuses it
+        document = new_document("pod", api_port, authority, token)
+        document["contexts"][0]["context"]["namespace"] = self._pod.container.namespace
+        file = self._directory / "kubeconfig"
+        replace_document(file, document)
+        self._inherited["KUBECONFIG"] = str(self._view.add_own(OWN / file.name, file))
+
+    def _has_volume(self, path: Path) -> bool:
+        mount = self._view.mount_at(path)
+        return mount is not None and mount.path == path and mount.volume is not None
+
+    def _report_volumes(self) -> None:
         container = self._pod.container
-        with suppress(OSError):
-            return await self.inside.connect(port)
-        return await self.inside.connect(container.port(name or container.probe.get("port", 0)))
+        supplied = [container_path(each) for each in self._request.options.files]
+        for mount, volume in container.mounts():
+            path = container_path(mount["mountPath"])
+            if not self._has_volume(path):
+                self.report.note(f"the volume at {path} is not mounted, as 'unmounted' asks")
+            elif not any(each.is_relative_to(path) for each in supplied):
+                self.report.notes += of_empty_volume(volume, path)
+                if hint := missing_content(container, volume, path):
+                    self.report.note(hint)
+                    self.report.hint = "; ".join(filter(None, (self.report.hint, hint)))

@@ -20,9 +20,14 @@ Some = TypeVar("Some")
 
 
 class Side:
-    """A thread, with the namespaces that it is in. A socket stays in its creator's network."""
+    """A thread, with the namespaces that it is in. A socket stays in its creator's network.
 
-    def __init__(self) -> None:
+    Args:
+        address: on which it listens.
+    """
+
+    def __init__(self, address: str = HOST) -> None:
+        self._address = address
         self._thread = ThreadPoolExecutor(1)
         self._relays = set[object]()
         """The event loop does not keep its tasks alive."""
@@ -57,7 +62,7 @@ class Side:
 
         listener = self.call(_new_socket)
         listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        listener.bind((HOST, port))
+        listener.bind((self._address, port))
         await asyncio.start_server(accept, sock=listener, backlog=socket.SOMAXCONN)
 
     async def relay(self, first: Streams, second: Streams, cut: Path | None = None) -> None:

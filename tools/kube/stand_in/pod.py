@@ -9,21 +9,27 @@ import re
 import time
 from base64 import b64decode
 from collections.abc import Iterator
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
+from datetime import datetime
 from fractions import Fraction
 from http import HTTPStatus
 from math import ceil
 from typing import Final
+from urllib.parse import quote
 
 from conclave.tools.kube.client import Document, KubeClient
 from conclave.tools.kube.control_plane.kubeconfig_file import HOST
 from conclave.tools.kube.errors import BadManifest, Refused, Unavailable
 from conclave.tools.kube.fake_nodes.references import first_missing, of_environment, of_volumes
+from conclave.tools.kube.stand_in import workload
 from conclave.tools.kube.stand_in.container import Container, find_container
 
 REFERENCES_S: Final = 10.0
 """Another service may still have to create a Secret that the pod needs."""
+SCHEDULED_S: Final = 5.0
+"""For this long after the creation of a workload, a stand-in waits for its pod to get a node."""
 POLL_S: Final = 0.2
+HOST_NAME_MAX: Final = 63
 TOKEN_S: Final = 365 * 24 * 3_600
 KINDS: Final = {
     **dict.fromkeys(("secret", "secretRef", "secretKeyRef"), "secrets"),
@@ -39,22 +45,30 @@ UNITS: Final = {
 
 @dataclass(slots=True)
 class Pod:
-    """The Deployment's template, with the identity of one of its pods."""
+    """A workload's template, with the identity of one of its pods."""
 
     container: Container
     metadata: Document
     node: str
     objects: dict[str, Document] = field(default_factory=dict)
-    """The Secrets and ConfigMaps that exist, by paths such as `secrets/NAME`."""
+    """The Secrets, ConfigMaps and claims that exist, by paths such as `secrets/NAME`."""
     tokens: dict[str, str] = field(default_factory=dict)
     """The ServiceAccount's tokens by their audience; "" = the API server."""
     automounts: bool = True
     """It gets its token without a volume of its own."""
+    services: list[Document] = field(default_factory=list)
+    """The Services that a kubelet would announce in variables, except the API server's."""
 
     @property
     def account(self) -> str:
         """The name of its ServiceAccount."""
         return str(self.container.template["spec"].get("serviceAccountName") or "default")
+
+    @property
+    def host_name(self) -> str:
+        """The name that the program sees for its machine."""
+        name = self.container.template["spec"].get("hostname") or self.metadata["name"]
+        return str(name[:HOST_NAME_MAX].rstrip("-."))
 
     @property
     def namespace_path(self) -> str:
@@ -120,15 +134,17 @@ async def read_pod(client: KubeClient, reference: str, replica: int) -> Pod:
     """Return the pod of a replica, once the objects that it needs exist. Replicas count from 1.
 
     Raises:
-        KubeError: the Deployment or such an object is missing, or the API server does not respond.
+        KubeError: the workload or such an object is missing, or the API server does not respond.
     """
     deadline_s = time.monotonic() + REFERENCES_S
     while True:
         is_last = time.monotonic() > deadline_s
         try:
             pod = await _identify(client, reference, replica)
-            if not (missing := await _read_objects(client, pod)):
+            missing = await _read_objects(client, pod)
+            if not missing and (is_last or not _is_being_scheduled(pod)):
                 await _request_tokens(client, pod)
+                await _read_services(client, pod)
                 return pod
             if is_last:
                 raise BadManifest(
@@ -142,27 +158,44 @@ async def read_pod(client: KubeClient, reference: str, replica: int) -> Pod:
 
 
 async def _identify(client: KubeClient, reference: str, replica: int) -> Pod:
-    container = find_container(reference, (await client.get("/apis/apps/v1/deployments"))["items"])
-    name, template = container.deployment["metadata"]["name"], container.template["metadata"]
-    listed = await client.get(f"/api/v1/namespaces/{container.namespace}/pods")
-    pods = [each for each in listed["items"] if _belongs_to(each["metadata"], name)]
-    if replica > len(pods):
-        invented = {"name": f"{name}-{replica}", "namespace": container.namespace}
-        return Pod(container, template | invented, "")
-    found = pods[replica - 1]
-    return Pod(container, found["metadata"] | template, found["spec"].get("nodeName", ""))
+    container = find_container(reference, await _workloads(client))
+    owner, namespace = container.workload, container.namespace
+    listed = await client.get(f"/api/v1/namespaces/{namespace}/pods")
+    found = workload.find_pod(owner, replica, listed["items"])
+    if found is None:
+        name = workload.pod_name(owner, replica)
+        found = {"metadata": {"name": name, "namespace": namespace}, "spec": {}}
+    metadata = found["metadata"]
+    # After a change of the template, the pod may still be one of the earlier revision.
+    for key in ("labels", "annotations"):
+        metadata[key] = metadata.get(key, {}) | workload.template_metadata(owner).get(key, {})
+    template = container.template | {"spec": workload.pod_spec(owner, metadata["name"])}
+    own = replace(container, workload=owner | {"spec": owner["spec"] | {"template": template}})
+    return Pod(own, metadata, found["spec"].get("nodeName", ""))
 
 
-def _belongs_to(metadata: Document, deployment: str) -> bool:
-    revision = (metadata.get("labels") or {}).get("pod-template-hash")
-    owners = [each["name"] for each in metadata.get("ownerReferences") or ()]
-    return f"{deployment}-{revision}" in owners and "deletionTimestamp" not in metadata
+async def _workloads(client: KubeClient) -> list[Document]:
+    found = []
+    for kind in workload.KINDS:
+        listed = await client.get(f"/apis/apps/v1/{kind.lower()}s")
+        found += [each | {"kind": kind} for each in listed["items"]]  # a list omits the kind
+    return found
+
+
+def _is_being_scheduled(pod: Pod) -> bool:
+    """A pod may never get a node, for instance because of its node selector."""
+    created = datetime.fromisoformat(pod.container.workload["metadata"]["creationTimestamp"])
+    return not pod.node and time.time() < created.timestamp() + SCHEDULED_S
 
 
 async def _read_objects(client: KubeClient, pod: Pod) -> str:
     """Fill `objects`. Returns what is missing."""
     spec = pod.container.spec
-    for path in {*map(object_path, (*pod.volume_sources(), *_variable_sources(spec)))} - {""}:
+    paths = {*map(object_path, (*pod.volume_sources(), *_variable_sources(spec)))} - {""}
+    for source in pod.volume_sources():
+        if claim := source.get("persistentVolumeClaim"):
+            paths.add(f"persistentvolumeclaims/{quote(claim['claimName'], safe='')}")
+    for path in paths:
         try:
             pod.objects[path] = await client.get(f"{pod.namespace_path}/{path}")
         except Refused as error:
@@ -187,6 +220,12 @@ async def _request_tokens(client: KubeClient, pod: Pod) -> None:
         spec = {"audiences": [audience] if audience else [], "expirationSeconds": TOKEN_S}
         response = await client.create(f"{path}/token", {"spec": spec})
         pod.tokens[audience] = response["status"]["token"]
+
+
+async def _read_services(client: KubeClient, pod: Pod) -> None:
+    if pod.container.template["spec"].get("enableServiceLinks", True):
+        listed = await client.get(f"{pod.namespace_path}/services")
+        pod.services = [it for it in listed["items"] if it["metadata"]["name"] != "kubernetes"]
 
 
 def _quantity(text: str) -> Fraction:

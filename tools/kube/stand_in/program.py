@@ -6,9 +6,10 @@ import os
 import resource
 import signal
 import subprocess
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
+from pathlib import Path
 from typing import Final, NoReturn
 
 from conclave import syscalls
@@ -26,16 +27,24 @@ class Program:
     Args:
         is_service: the supervisor sends each signal to all of its processes. A second SIGTERM
             would end many programs without their clean-up.
+        ignored: the signals that this process ignored at its start, as under `nohup`.
     """
 
     def __init__(
         self,
         command: Sequence[str],
         environment: Mapping[str, str],
+        directory: Path,
         inside: Side,
         *,
         is_service: bool,
+        ignored: Collection[int],
     ) -> None:
+        def prepare() -> None:
+            syscalls.die_with_parent()
+            for number in ignored:
+                signal.signal(number, signal.SIG_IGN)
+
         syscalls.adopt_orphans()
         self._is_service = is_service
         self._process = inside.call(
@@ -43,8 +52,9 @@ class Program:
                 subprocess.Popen,
                 command,
                 env=environment,
+                cwd=directory,
                 start_new_session=not is_service,
-                preexec_fn=syscalls.die_with_parent,
+                preexec_fn=prepare,
             )
         )
 

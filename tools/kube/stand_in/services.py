@@ -70,7 +70,7 @@ class Endpoint:
 
     async def wait_ready(self, webhook_ports: set[int], say: Callable[[str], None]) -> None:
         """Wait for the readiness probe, and for the webhooks, which many probes do not cover."""
-        has_rivals = self._pod.container.deployment["spec"]["replicas"] > 1
+        has_rivals = self._pod.container.workload["spec"].get("replicas", 1) > 1
         deadline_s = time.monotonic() + PATIENCE_S
         while reason := await self._probe_failure() or self._webhook_failure(webhook_ports):
             if time.monotonic() > deadline_s:
@@ -119,7 +119,7 @@ class Endpoint:
                 needs_readiness=not each["spec"].get("publishNotReadyAddresses"),
             )
             for each in listed["items"]
-            if selects(each, container.deployment)
+            if selects(each, container.workload)
             for port in each["spec"].get("ports") or ()
         ]
 

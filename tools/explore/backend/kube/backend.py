@@ -14,7 +14,7 @@ from conclave.tools.api.kube import KubeControlPlane
 from conclave.tools.drill.plan.drill import KubernetesPlan
 from conclave.tools.drill.plan.step import Step
 from conclave.tools.drill.run.kubernetes import require_programs
-from conclave.tools.drill.run.manifests import installing, read_manifests
+from conclave.tools.drill.run.manifests import installing, read_manifests, stand_in_notes
 from conclave.tools.explore.backend.kube.comparison import CleanRuns, Comparison
 from conclave.tools.explore.backend.kube.control_plane import ControlPlane, new_kube
 from conclave.tools.explore.backend.kube.elections import leases_of, release
@@ -66,6 +66,7 @@ class KubeBackend(Backend):
             else read_manifests(scenario.drill, has_objects=kube is not None)
         )
         self._install_notes = list[str]()
+        self._stand_in_notes = dict[str, None]()
         self._learned = CleanRuns(Expected(scenario.drill.ignore))
         self._own_values: OwnValues = {}
         self._own_config = self._new_config()
@@ -124,7 +125,9 @@ class KubeBackend(Backend):
     @contextmanager
     def open_run(self) -> Iterator[ClusterClient]:
         self.start()
-        yield self._plane.begin_run()
+        client = self._plane.begin_run()
+        yield client
+        self._stand_in_notes |= dict.fromkeys(stand_in_notes(self.scenario.drill, client))
 
     def set_up(self, perform: Callable[[Step], None]) -> None:
         """`install` and `setup` run once, and later runs restore their result."""
@@ -166,6 +169,7 @@ class KubeBackend(Backend):
     def notes(self, clean: RunResult) -> Iterator[str]:
         """The clean runs are the measure, so the user has to know if they look wrong."""
         yield from self._install_notes
+        yield from list(self._stand_in_notes)  # a job may be adding one
         for name in self._clean_runs.failing_webhooks:
             yield f"the webhook {name} fails without a fault, and its failurePolicy hides that"
         if clean.other_records:

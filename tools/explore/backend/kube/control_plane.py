@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from conclave.cluster.client.client import ClusterClient
+from conclave.cluster.directories.removal import remove_tree
 from conclave.cluster.host.event import predecessor
 from conclave.cluster.model.errors import ClusterError
 from conclave.cluster.model.service_settings import ServiceSettings
@@ -24,6 +25,7 @@ from conclave.tools.drill.run.kubernetes import bin_directory
 from conclave.tools.explore.backend.kube.client import RunClient
 from conclave.tools.explore.objects.stored import STORES_JSON
 from conclave.tools.explore.run.workspace import Workspace
+from conclave.tools.kube.control_plane.files import PlaneFiles
 
 STATE: Final = "explore"
 
@@ -82,6 +84,7 @@ class ControlPlane:
     def begin_run(self) -> ClusterClient:
         """Undo the last run, and return the client for the next one."""
         self._workspace.renew()
+        remove_tree(PlaneFiles(Path(self._client.status()["directory"])).volumes)
         self.restore()
         for path in map(Path, self._client.traces(self._names)["paths"].values()):
             path.unlink(missing_ok=True)
