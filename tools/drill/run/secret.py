@@ -44,11 +44,6 @@ def _inherited() -> Secrets:
     return Secrets(values=frozenset({*found, ("password", password)}))
 
 
-def program_variables(drill: Drill) -> Hide:
-    """Return a function that hides the secrets which are known before a drill begins."""
-    return secrets_of(drill).hide
-
-
 def without_secrets(run: Run, drill: Drill, hide: Hide) -> Run:
     """Return the recording of a drill without secrets. Its services are hidden already."""
     settings = hide_variables(variables_in(drill.cluster))
