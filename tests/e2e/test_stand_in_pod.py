@@ -248,6 +248,39 @@ def test_working_directory_may_be_a_volume(project, within):
     assert result.stdout == "color\nsize\n", result.stderr
 
 
+@pytest.mark.parametrize(
+    ("path", "within", "seen"),
+    [("/app", AS_USER, "mine"), ("/tmp", AS_USER, "mine"), ("/app", NO_NAMESPACES, "")],
+)
+def test_working_directory_cannot_change_the_project(project, path, within, seen):
+    volumes = {"/app/cache/own": EMPTY}
+    owner = workload(volumes, workingDir=path, env=[{"name": "HOME", "value": path}])
+    script = "cat cache/keep; rm -f cache/keep ~/cache/keep; echo > m.yaml; touch new"
+
+    result = project.run(owner, script, within=within)
+
+    assert (result.returncode, result.stdout) == (0, seen), result.stderr
+    assert project.kept.exists()
+    assert "kind" in (project.directory / "m.yaml").read_text()
+
+
+def test_error_of_a_start_has_no_secret(project):
+    secret = SETTINGS | {"kind": "Secret", "data": {}, "stringData": {"key": "Zx81kQw7Lm42"}}
+    owner = workload({"/login": {"secret": {"secretName": "settings"}}})
+    project.write("m.yaml", owner, secret)
+    service = {"run": "cat /login/key; false", "deployment": owner["metadata"]["name"]}
+    service["ready"] = {"command": "false"}
+    steps = [{"sleep": "1s"}]
+    drill = {"kubernetes": {"install": ["m.yaml"]}, "services": {"op": service}, "steps": steps}
+    project.write("d.yaml", drill)
+
+    result = project.conclave("drill", "run", "d.yaml", within=())
+
+    assert "(hidden)" in result.stderr
+    assert "Zx81kQw7" not in result.stdout + result.stderr
+    assert "CONCLAVE_ENDPOINTS" not in result.stderr
+
+
 @pytest.mark.parametrize(("kind", "suffix"), [("StatefulSet", "0"), ("DaemonSet", "local-1")])
 def test_other_workloads_have_their_pods(project, kind, suffix):
     node = {"name": "NODE", "valueFrom": {"fieldRef": {"fieldPath": "spec.nodeName"}}}

@@ -131,7 +131,7 @@ def test_command_finds_the_project_from_another_directory(tmp_path, monkeypatch)
         Path(name).touch()
     command = "/bin/sh", "-c", "python op.py run other.py"
 
-    *_, text = with_whole_paths(command, tmp_path / "volume", Path("/my project"))
+    *_, text = with_whole_paths(command, Path("/my project"), (), has_project=False)
 
     assert text == "python '/my project'/op.py run other.py"
 

@@ -31,7 +31,6 @@ from conclave.tools.kube.stand_in.files.view import View
 from conclave.tools.kube.stand_in.files.volumes import ACCOUNT, Volumes
 from conclave.tools.kube.stand_in.files.working_directory import (
     for_modules,
-    link_project,
     with_whole_paths,
 )
 from conclave.tools.kube.stand_in.namespaces import refusal
@@ -216,14 +215,18 @@ class Launch:
             path = self._view.add_directory(container_path(wanted), "workingDir")
             source = self._view.source_of(path)
             assert source is not None
-            if around is None or around.volume is None:
-                link_project(source, project, without=self._view.entries_with_mounts(path))
-            else:
-                self.report.note(f"it starts in the volume at {path}, and $OLDPWD is your project")
-                self._inherited |= for_modules(self._command, self._inherited, project)
-            self._command = with_whole_paths(self._command, source, project)
+            own_entries = {*os.listdir(source), *self._view.entries_with_mounts(path)}
+            has_project = self._is_isolated and (around is None or around.volume is None)
+            if has_project:
+                self._view.show_project(path)
+            self._command = with_whole_paths(
+                self._command, project, own_entries, has_project=has_project
+            )
             self.working_directory = path if self._is_isolated else source
             self._inherited["OLDPWD"] = str(project)
+            self._inherited |= for_modules(self._command, self._inherited, project)
+            content = "has your project's files, read-only" if has_project else "lacks your files"
+            self.report.note(f"its workingDir {content}; $OLDPWD is your project")
         self._inherited["PWD"] = str(self.working_directory)
 
     def _add_temporary(self) -> None:

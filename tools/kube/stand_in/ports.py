@@ -6,11 +6,11 @@ import re
 from collections.abc import Collection, Mapping, Sequence
 from typing import Final
 
-from conclave.cluster.settings.variables import CLUSTER_VARIABLES
-
 LOCAL_ADDRESS: Final = re.compile(r"(?:localhost|127\.0\.0\.1):(\d{1,5})\b")
 PROXY_VARIABLE: Final = re.compile(r"(?i)(npm_config_)?((https?|ftp|grpc|socks|all)_)?proxy")
 """Clients read these variables by convention."""
+ABOUT_PROXY: Final = re.compile(r"(?i)proxy|socks")
+OF_CLUSTER: Final = ("CONCLAVE_", "ETCDCTL_")
 
 
 def named_ports(
@@ -26,9 +26,9 @@ def named_ports(
     """
     found, proxies = dict[int, str | None](), set[int]()
     for name, value in environment.items():
-        if "proxy" in f"{name}={value}".lower() and name.lower() != "no_proxy":
+        if ABOUT_PROXY.search(f"{name}={value}") and name.lower() != "no_proxy":
             proxies |= _ports_in(value)
-        elif name in CLUSTER_VARIABLES:
+        elif name.startswith(OF_CLUSTER):
             found |= dict.fromkeys(_ports_in(value))
         else:
             found |= dict.fromkeys(_ports_in(value), f"the variable {name}")

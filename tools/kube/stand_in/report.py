@@ -29,7 +29,7 @@ class Report(msgspec.Struct):
 
     def publish(self, subject: str, path: Path | None) -> None:
         """Write the sentences into the log, and into a file for `read_report`."""
-        self.notes = [f"{subject}: {each}" for each in self.notes]
+        self.notes = [f"{subject}: {each}" for each in dict.fromkeys(self.notes)]
         for text in self.notes:
             say(text)
         if path is not None:

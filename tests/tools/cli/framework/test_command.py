@@ -61,7 +61,7 @@ def sections_of(text: str) -> dict[str, list[str]]:
             "run",
             {
                 "Options": "nodes data ephemeral timeout ports from-snapshot trace kube"
-                " install deployment",
+                " install deployment file unmounted",
                 "Drill": "drill service probe budget",
             },
         ),

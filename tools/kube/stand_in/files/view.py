@@ -118,6 +118,19 @@ class View:
         self._mounts.append(mount)
         return mount.path
 
+    def show_project(self, directory: Path) -> None:
+        """Let the project's entries stand for the image's files in a directory of the container.
+
+        They are read-only, because the program takes them for its own. Hidden ones are left out,
+        because the directory may be HOME too.
+        """
+        for entry in Path.cwd().iterdir():
+            path = directory / entry.name
+            is_free = all(each.path != path for each in self._mounts)
+            is_free = is_free and not os.path.lexists(self.source_of(path) or path)
+            if is_free and os.path.exists(entry) and not entry.name.startswith("."):
+                self._mounts.append(Mount(path, entry.resolve(), read_only=True, is_real=True))
+
     def add_temporary(self) -> Path:
         """Return a private directory for temporary files, as the program sees it."""
         if self._is_isolated:

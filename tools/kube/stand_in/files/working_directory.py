@@ -15,17 +15,6 @@ RELATIVE_PATH: Final = re.compile(r"""(?<![^\s='"<>])[\w.+-]*[./][\w./+-]*(?![^\
 """A word without a dot or a slash is more often a subcommand than a file."""
 
 
-def link_project(directory: Path, project: Path, without: Container[str]) -> None:
-    """Fill a new directory with links to the project's files, which stand for the image's.
-
-    Args:
-        project: the current directory, as the program sees it.
-    """
-    for name in os.listdir():
-        if name not in without and not os.path.lexists(directory / name):
-            (directory / name).symlink_to(project / name)
-
-
 def for_modules(
     command: Sequence[str], variables: Mapping[str, str], project: Path
 ) -> dict[str, str]:
@@ -37,18 +26,24 @@ def for_modules(
     }
 
 
-def with_whole_paths(command: Sequence[str], directory: Path, project: Path) -> list[str]:
-    """Return a command with absolute paths for those files of the project that a directory lacks.
+def with_whole_paths(
+    command: Sequence[str], project: Path, own_entries: Container[str], *, has_project: bool
+) -> list[str]:
+    """Return a command in which the relative paths of the project's files are absolute.
 
     Args:
         project: the current directory, as the program sees it.
+        own_entries: the names in the `workingDir` that belong to the pod.
+        has_project: the `workingDir` also shows the project's entries, except hidden ones.
     """
 
     def whole(word: str, prefix: str) -> str:
-        if os.path.isabs(word) or not os.path.exists(word):
+        first = os.path.normpath(word).partition("/")[0]
+        if os.path.isabs(word) or not os.path.exists(word) or first in own_entries:
             return word
-        is_found = not word.startswith("..") and os.path.lexists(directory / word)
-        return word if is_found else f"{prefix}/{word}"
+        is_shown = has_project and (first == "." or not first.startswith("."))
+        # `go run ./cmd` needs its package below the current directory.
+        return word if is_shown and os.path.isdir(word) else f"{prefix}/{word}"
 
     words = [RELATIVE_PATH.sub(lambda it: whole(it[0], str(project)), each) for each in command]
     if tuple(command[:2]) == (SHELL, "-c") and len(command) > 2:
