@@ -201,8 +201,8 @@ class Cluster(Nodes):
             depends_on: services that are started before it, and stopped after it.
             trace: record its requests, for `ServiceHandle.trace` and `conclave trace`.
             keys: the other keys of a service in drill files: `replicas`, `group`, `ports`,
-                `deployment`, `restart`, `leads`, `writes`, `fresh` and `budget`. A check may be a
-                string.
+                `deployment`, `files`, `unmounted`, `restart`, `leads`, `writes`, `fresh` and
+                `budget`. A check may be a string.
 
         Raises:
             BadRequest, StartFailed, WaitTimeout: with the reason and the end of the log.

@@ -10,6 +10,9 @@ from math import inf
 from pathlib import Path
 from typing import Final, Self, TypeVar
 
+from msgspec.structs import replace
+
+from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.host.event import is_event, read_events
 from conclave.cluster.host.places import parse_json
 from conclave.cluster.host.trace_file import TraceReader, settled
@@ -17,6 +20,12 @@ from conclave.cluster.model.document import Event
 from conclave.cluster.model.trace import Record
 from conclave.cluster.settings.variables import KUBE_FOLDER
 from conclave.tools.cli.framework.session import Session, encode, write, write_error
+from conclave.tools.drill.run.cluster_secrets import (
+    credentials_of,
+    inherited_credentials,
+    read_secrets,
+)
+from conclave.tools.drill.run.service_trace import hidden
 from conclave.tools.terminal.view.log_view import Tail
 from conclave.tools.terminal.view.trace_lines import (
     Item,
@@ -46,8 +55,17 @@ class TraceOutput:
     """
 
     def __init__(
-        self, session: Session, directory: Path, paths: Mapping[str, Path], *, aside: bool = False
+        self,
+        session: Session,
+        client: ClusterClient,
+        directory: Path,
+        paths: Mapping[str, Path],
+        *,
+        aside: bool = False,
     ) -> None:
+        self._secrets = inherited_credentials() | credentials_of(client)
+        if (directory / KUBE_FOLDER).is_dir():
+            self._secrets |= read_secrets(client)
         self._session = session
         self._events_path = directory / "events.jsonl"
         self._files = ExitStack()
@@ -111,7 +129,13 @@ class TraceOutput:
                 self._readers[name] = self._files.enter_context(TraceReader(path))
 
     def _new_records(self) -> list[Record]:
-        return settled(each for reader in self._readers.values() for each in reader.read())
+        records = settled(each for reader in self._readers.values() for each in reader.read())
+        return list(map(self._without_secrets, records))
+
+    def _without_secrets(self, record: Record) -> Record:
+        """A program may have copied one into a key or a value. Other records keep their ranges."""
+        shown = hidden(record, self._secrets.hide)
+        return record if replace(shown, ranges=record.ranges) == record else shown
 
     def _new_events(self, until_ms: float) -> list[Event]:
         for line in self._events.raw_lines():

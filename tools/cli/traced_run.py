@@ -62,7 +62,7 @@ def printed_trace(
         with suppress(ClusterError):
             client.traces()  # writes the last records
         paths = {name: trace_path(directory, name)}
-        with TraceOutput(session, directory, paths, aside=True) as output:
+        with TraceOutput(session, client, directory, paths, aside=True) as output:
             output.print_past(began_ms)
 
 

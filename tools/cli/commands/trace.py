@@ -17,7 +17,6 @@ from conclave.tools.cli.framework.completion import complete_trace
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session, pass_session
 from conclave.tools.cli.recorded import directory_of
-from conclave.tools.cli.trace_output import TraceOutput
 from conclave.tools.cli.trace_source import HOW_TO_TRACE, find_traces, traces_on_disk
 from conclave.tools.settings.click_types import duration
 
@@ -54,6 +53,8 @@ def trace_command(
 
     To record a program's requests, pass --trace to `service add`, `run`, `env` or `kube up`.
     """
+    from conclave.tools.cli.trace_output import TraceOutput  # it loads a client of etcd
+
     client = connect(session)
     if close:
         close_traces(session, client, services)
@@ -68,7 +69,7 @@ def trace_command(
         session.note(f"note: waiting for a traced service: {HOW_TO_TRACE}")
     if follow and lines is None and since is None:
         lines = LINES_BEFORE_FOLLOWING
-    with TraceOutput(session, directory, paths) as output:
+    with TraceOutput(session, client, directory, paths) as output:
         output.print_past(-inf if since is None else time.time() * 1e3 - since, lines)
         if follow:
             output.follow(dict if services else partial(traces_on_disk, directory))

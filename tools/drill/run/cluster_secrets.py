@@ -1,4 +1,4 @@
-"""Reads the secrets that only a running cluster knows: its tokens, and the Secrets of Kubernetes.
+"""Reads the secrets that no file names: inherited credentials, a cluster's tokens, and Secrets.
 
 A program may copy them into its log or into another object.
 """
@@ -6,6 +6,7 @@ A program may copy them into its log or into another object.
 from __future__ import annotations
 
 import json
+import os
 from base64 import b64decode
 from collections.abc import Iterable
 from contextlib import suppress
@@ -18,7 +19,7 @@ from conclave.cluster.model.errors import ClusterError, WaitTimeout
 from conclave.cluster.traffic.kubernetes.protobuf import MAGIC, Fields
 from conclave.tools.api.kv import KeyValues
 from conclave.tools.api.watcher import Watcher
-from conclave.tools.drill.plan.hiding import Named, Secrets
+from conclave.tools.drill.plan.hiding import CREDENTIAL_NAME, Named, Secrets
 from conclave.tools.kube.control_plane.files import PlaneFiles
 from conclave.tools.kube.control_plane.plane import part_names
 from conclave.tools.kube.rest.access import OBJECTS
@@ -72,6 +73,13 @@ class SecretWatch:
                     for change in watcher:
                         self._watched |= secrets_in([(change.key, change.value or b"{}")])
                     return
+
+
+def inherited_credentials() -> Secrets:
+    """Return the credentials in the environment of this process."""
+    found = {(name, value) for name, value in os.environ.items() if CREDENTIAL_NAME.search(name)}
+    _, _, password = os.environ.get("ETCDCTL_USER", "").partition(":")
+    return Secrets(values=frozenset({*found, ("password", password)}))
 
 
 def credentials_of(client: ClusterClient) -> Secrets:

@@ -44,6 +44,7 @@ from conclave.tools.drill.run.perform import Performer, all_running
 from conclave.tools.drill.run.recorded_run import Access, Clock, RecordedRun, RunResult
 from conclave.tools.drill.run.rejudge import judge_recorded
 from conclave.tools.drill.run.script import Script, act_out
+from conclave.tools.drill.run.secret import hiding_secrets, secrets_of
 from conclave.tools.drill.run.service_health import (
     ended_service,
     service_trouble,
@@ -110,6 +111,7 @@ def run_drill(
     recorded = RecordedRun.on_cluster(drill, client, directory)
     with (
         control_plane(plane_of(drill), client, partial(say, 0.0)) as has_new_plane,
+        hiding_secrets(client, secrets_of(drill)),
         ExitStack() as exits,
         running_services(drill.services, client, set_up, kubernetes=bool(drill.kubernetes)),
         recorded,

@@ -7,18 +7,17 @@ A variable is a `${NAME}` in a drill file. The plan in the report already shows 
 
 from __future__ import annotations
 
-import os
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import Any
 
 from msgspec.structs import replace
 
+from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.model.errors import ClusterError
 from conclave.tools.drill.judge.judge import Run
 from conclave.tools.drill.plan.drill import ClusterPlan, Drill
 from conclave.tools.drill.plan.hiding import (
-    CREDENTIAL_NAME,
     Hide,
     Secrets,
     hidden_values,
@@ -26,6 +25,12 @@ from conclave.tools.drill.plan.hiding import (
 )
 from conclave.tools.drill.plan.step import SHELL_STEPS, Command, Wait
 from conclave.tools.drill.plan.variable import variables_in
+from conclave.tools.drill.run.cluster_secrets import (
+    credentials_of,
+    inherited_credentials,
+    read_secrets,
+)
+from conclave.tools.kube.control_plane.plane import part_names
 
 NAMES = ("type", "node", "ts")
 """Fields of events that do not come from programs, and are not searched."""
@@ -35,13 +40,7 @@ def secrets_of(drill: Drill) -> Secrets:
     """Return the variables that programs were given, and the credentials that they inherit. Names
     of nodes and settings of the cluster are no secrets, and stay readable."""
     variables = variables_in(drill, without=(Command, Wait, ClusterPlan))
-    return Secrets(tuple(variables.items())) | _inherited()
-
-
-def _inherited() -> Secrets:
-    found = {(name, value) for name, value in os.environ.items() if CREDENTIAL_NAME.search(name)}
-    _, _, password = os.environ.get("ETCDCTL_USER", "").partition(":")
-    return Secrets(values=frozenset({*found, ("password", password)}))
+    return Secrets(tuple(variables.items())) | inherited_credentials()
 
 
 def without_secrets(run: Run, drill: Drill, hide: Hide) -> Run:
@@ -76,9 +75,27 @@ def naming_variables(*drills: Drill) -> Iterator[None]:
     try:
         yield
     except ClusterError as error:
-        hide = (Secrets(tuple(variables_in(drills).items())) | _inherited()).hide
-        position = f"{error.data['file']}:" if "file" in error.data else ""
-        kept = position if error.message.startswith(position) else ""
-        error.message, error.hint = kept + hide(error.message.removeprefix(kept)), hide(error.hint)
-        error.data, error.args = hidden_values(error.data, hide, ["file"]), (error.message,)
+        _hide_in(error, Secrets(tuple(variables_in(drills).items())) | inherited_credentials())
         raise
+
+
+@contextmanager
+def hiding_secrets(client: ClusterClient, known: Secrets) -> Iterator[None]:
+    """Keep a cluster's secrets out of errors, which may quote the log of a program."""
+    try:
+        yield
+    except ClusterError as error:
+        secrets = known | credentials_of(client)
+        with suppress(ClusterError):  # the cluster has ended
+            if part_names(client.status()):
+                secrets |= read_secrets(client)
+        _hide_in(error, secrets)
+        raise
+
+
+def _hide_in(error: ClusterError, secrets: Secrets) -> None:
+    hide = secrets.hide
+    position = f"{error.data['file']}:" if "file" in error.data else ""
+    kept = position if error.message.startswith(position) else ""
+    error.message, error.hint = kept + hide(error.message.removeprefix(kept)), hide(error.hint)
+    error.data, error.args = hidden_values(error.data, hide, ["file"]), (error.message,)

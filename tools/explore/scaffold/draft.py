@@ -20,9 +20,11 @@ from conclave.tools.drill.errors import ExecFailed
 from conclave.tools.drill.plan.drill import KubernetesPlan
 from conclave.tools.drill.plan.service import ServicePlan, settings_of
 from conclave.tools.drill.run.cluster import cluster_config
+from conclave.tools.drill.run.cluster_secrets import inherited_credentials
 from conclave.tools.drill.run.execute import execute
 from conclave.tools.drill.run.kubernetes import require_programs
 from conclave.tools.drill.run.manifests import installing
+from conclave.tools.drill.run.secret import hiding_secrets
 from conclave.tools.drill.run.services import exec_variables
 from conclave.tools.explore.backend.kube.control_plane import new_kube
 from conclave.tools.explore.plan.scenario import ONE_NODE
@@ -68,6 +70,7 @@ class Draft:
             settings = settings_of(SERVICE, service)
             config = cluster_config(ONE_NODE, f"explore-{os.getpid()}-draft")
             client = exits.enter_context(new_kube(config, plan)).cluster.client
+            exits.enter_context(hiding_secrets(client, inherited_credentials()))
             self._variables = exec_variables(client.status()) | own
             with installing(project.manifests, client, self.notes.append):
                 self._create_namespaces()
