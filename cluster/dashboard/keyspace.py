@@ -3,6 +3,9 @@
 A browser cannot call a member directly: that is another origin, and may need a certificate, a user
 and a password. So the supervisor forwards requests and responses unchanged, watches included.
 Members accept the supervisor's token instead of a user.
+
+A watch ends when another member becomes the one to use, because its own may be paused or cut off.
+The page then resumes it.
 """
 
 from __future__ import annotations
@@ -21,6 +24,7 @@ from conclave.transport.http1_client import Http1Client
 WRITES: Final = frozenset({"/v3/kv/put", "/v3/kv/deleterange"})
 PATHS: Final = WRITES | {"/v3/kv/range", "/v3/watch", "/v3/lease/leases", "/v3/lease/timetolive"}
 CONNECT_S: Final = 2.0
+LOOK_S: Final = 0.5
 
 
 class Keyspace:
@@ -61,7 +65,8 @@ class Keyspace:
                 )
             if self._read_only and request.path in WRITES:
                 raise Unsafe("the dashboard cannot modify keys on a target: this etcd is shared")
-            client = await self._connect()
+            endpoint = self._endpoint()
+            client = await self._connect(endpoint)
         except ClusterError as error:
             send_error(response, error)
             return
@@ -69,6 +74,9 @@ class Keyspace:
         if self._token:
             headers["Authorization"] = self._token
         begun = False
+        guard = None
+        if request.path == "/v3/watch":
+            guard = asyncio.create_task(self._close_when_replaced(endpoint, client))
         try:
             status = await client.request("POST", request.path, headers, request.body)
             begun = True
@@ -82,10 +90,16 @@ class Keyspace:
                     response, Degraded(f"the member has disconnected: {error}", hint="try again")
                 )
         finally:
+            if guard is not None:
+                guard.cancel()
             client.close()
 
-    async def _connect(self) -> Http1Client:
-        endpoint = self._endpoint()
+    async def _close_when_replaced(self, endpoint: str, client: Http1Client) -> None:
+        while self._endpoint() in (endpoint, ""):
+            await asyncio.sleep(LOOK_S)
+        client.close()
+
+    async def _connect(self, endpoint: str) -> Http1Client:
         if not endpoint:
             raise Degraded("no member is serving", hint="conclave start all")
         address = Address.parse(endpoint)

@@ -24,6 +24,7 @@ from conclave.transport.tls.context import BadCertificate, client_context, reaso
 from conclave.transport.tls.files import ClientFiles
 
 _RECEIVE_BYTES: Final = 256 * 1024
+_REQUIRE_LEADER: Final = ((b"hasleader", b"true"),)
 
 
 class ClientError(Exception):
@@ -162,11 +163,16 @@ class Connection:
                     case CallEnded(ended, status, text) if ended == call_id:
                         return _answer_or_raise(answer, status, text)
 
-    def open_watch(self, request: rpc.WatchCreateRequest) -> None:
-        """Start a watch. The connection is used for nothing else."""
+    def ask_for_leader(self) -> int:
+        """Start a call that a member without a leader refuses as unavailable. Returns its ID."""
+        return self._grpc.unary("/etcdserverpb.Maintenance/Status", b"", _REQUIRE_LEADER)
+
+    def open_watch(self, request: rpc.WatchCreateRequest) -> int:
+        """Start a watch, and return the ID of its call. `call` must not be used afterwards."""
         call_id = self._grpc.start("/etcdserverpb.Watch/Watch")
         message = rpc.WatchRequest(create_request=request)
         self._grpc.send(call_id, message.SerializeToString())
+        return call_id
 
     def open_stream(self, method: str, request: bytes) -> None:
         """Start to read a stream of responses. The connection is used for nothing else."""

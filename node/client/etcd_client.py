@@ -6,15 +6,16 @@ It has no threads and makes one call at a time. Requests and responses are the p
 - **Endpoints** are tried in order until one accepts the connection, which is then kept. For
   https:// endpoints, the server's certificate must match the host name and be trusted.
 - **Reads** are repeated at another endpoint if the connection is lost. Writes are not, because they
-  may have been committed.
+  may have been committed. After a timeout or "unavailable", the next call uses the next endpoint.
 - **A watch** continues at another endpoint from the revision after the last one seen, as in etcd's
-  own client.
+  own client. It also leaves a member that is paused or has no leader, if another one has a leader.
 """
 
 from __future__ import annotations
 
 import time
-from collections.abc import Generator, Iterator, Sequence
+from collections.abc import Callable, Generator, Iterator, Sequence
+from contextlib import closing, suppress
 from typing import Final, Self
 
 from google.protobuf.message import Message
@@ -29,9 +30,10 @@ from conclave.node.client.connection import (
     describe_error,
     tls_context,
 )
+from conclave.node.client.watch import CHECK_S, Health, follow, health_of
 from conclave.node.proto import rpc
 from conclave.transport.errors import ConnectionLost
-from conclave.transport.grpc import CallEnded, MessageReceived, ResponseStarted, Status
+from conclave.transport.grpc import CallEnded, MessageReceived, Status
 from conclave.transport.tls.files import ClientFiles
 
 __all__ = ["Address", "AnswerLost", "CallFailed", "ClientError", "EtcdClient", "Unreachable"]
@@ -39,6 +41,7 @@ __all__ = ["Address", "AnswerLost", "CallFailed", "ClientError", "EtcdClient", "
 _PAUSE_S: Final = 0.02
 """Pause between two attempts."""
 _STALE_TOKEN: Final = ("invalid auth token", "revision of auth store is old")
+_MEMBER_IS_STUCK: Final = (Status.DEADLINE_EXCEEDED, Status.UNAVAILABLE)
 
 
 class EtcdClient:
@@ -232,7 +235,11 @@ class EtcdClient:
         self._write("Maintenance/MoveLeader", request.SerializeToString())
 
     def watch(
-        self, request: rpc.WatchCreateRequest, *, idle_s: float | None = None
+        self,
+        request: rpc.WatchCreateRequest,
+        *,
+        idle_s: float | None = None,
+        on_check: Callable[[str | None], None] = lambda _: None,
     ) -> Generator[rpc.WatchResponse, None, None]:
         """Yield watch responses until the iterator is closed. Uses a connection of its own.
 
@@ -241,7 +248,9 @@ class EtcdClient:
 
         Args:
             idle_s: yield an empty response after each such time of silence, and raise Unreachable
-                if the connection is lost. The caller then decides how to go on.
+                if the connection is lost. The caller then decides how to go on, and when to move.
+            on_check: called about once a second while there are no events. It receives why no
+                endpoint can deliver any; None = one can.
         """
         resume = rpc.WatchCreateRequest()
         resume.CopyFrom(request)
@@ -251,18 +260,22 @@ class EtcdClient:
             if started:
                 self._log_in_again(deadline)
             connection = self._reconnect(deadline) if started else self._connect(deadline)
+            responses = follow(connection, resume, deadline, idle_s)
             try:
-                for response in _follow(connection, resume, deadline, idle_s):
+                for response in self._until_stuck(responses, self._preferred, on_check):
                     if response.canceled or not (response.created and started):
                         yield response
                     if response.canceled:
                         return
                     started, deadline = True, 0.0
                     resume.start_revision = _next_revision(resume, response)
+                deadline = time.monotonic() + self._timeout
             except ConnectionLost as lost:
                 if idle_s is not None:
                     raise Unreachable("the connection was lost") from lost
-                self._preferred += 1
+                # The next endpoint may be paused, and would hold a handshake or a login.
+                healthy = self._healthy_endpoint(self._preferred + 1)
+                self._preferred = self._preferred + 1 if healthy is None else healthy
                 deadline = deadline or time.monotonic() + self._timeout
                 time.sleep(_PAUSE_S)
             finally:
@@ -276,6 +289,44 @@ class EtcdClient:
         request = rpc.SnapshotRequest().SerializeToString()
         for part in self._stream("Maintenance/Snapshot", request):
             yield rpc.SnapshotResponse.FromString(part).blob
+
+    def _until_stuck(
+        self,
+        responses: Iterator[rpc.WatchResponse | Health],
+        own: int,
+        on_check: Callable[[str | None], None],
+    ) -> Iterator[rpc.WatchResponse]:
+        """Yield the responses of a watch at the endpoint `own`, until it is stuck there while
+        another endpoint has a leader. That one is then preferred."""
+        suspect = False
+        for response in responses:
+            if not isinstance(response, Health):
+                yield response
+                continue
+            healthy = own if response.trouble is None else self._healthy_endpoint(own + 1)
+            if healthy is None:
+                suspect = False
+                on_check(f"{self._addresses[own % len(self._addresses)]}: {response.trouble}")
+                continue
+            on_check(None)
+            # One check proves little: an election may have ended between the two questions.
+            if suspect and response.trouble is not None:
+                self._preferred = healthy
+                self.close()
+                return
+            suspect = response.trouble is not None
+
+    def _healthy_endpoint(self, first: int) -> int | None:
+        """Return the number of the first endpoint from `first` on whose member has a leader."""
+        for number in range(first, first + len(self._addresses)):
+            address = self._addresses[number % len(self._addresses)]
+            with (
+                suppress(OSError, ConnectionLost, Unreachable),
+                closing(Connection(address, CHECK_S, self._context, self.token)) as connection,
+            ):
+                if health_of(connection).trouble is None:
+                    return number
+        return None
 
     def _stream(self, method: str, request: bytes) -> Iterator[bytes]:
         """Yield the responses of a call. The timeout applies to each of them."""
@@ -358,7 +409,9 @@ class EtcdClient:
             self._loss = str(lost)
             self.close()
             raise
-        except BaseException:
+        except BaseException as error:
+            if isinstance(error, CallFailed) and error.status in _MEMBER_IS_STUCK:
+                self._preferred += 1
             self.close()
             raise
 
@@ -388,37 +441,6 @@ class EtcdClient:
                 if time.monotonic() >= deadline:
                     raise
                 time.sleep(_PAUSE_S)
-
-
-def _follow(
-    connection: Connection,
-    request: rpc.WatchCreateRequest,
-    deadline: float,
-    idle_s: float | None,
-) -> Iterator[rpc.WatchResponse]:
-    """Yield the responses of a watch until its connection is lost."""
-    connection.open_watch(request)
-    waiting: float | None = deadline
-    while True:
-        idle = None if waiting or idle_s is None else time.monotonic() + idle_s
-        try:
-            events = connection.exchange(waiting or idle)
-        except CallFailed:
-            if idle is None:
-                raise
-            yield rpc.WatchResponse()
-            continue
-        for event in events:
-            match event:
-                case MessageReceived(_, message):
-                    waiting = None
-                    yield rpc.WatchResponse.FromString(message)
-                case CallEnded(_, Status.UNAVAILABLE):
-                    raise ConnectionLost
-                case CallEnded(_, status, text):
-                    raise CallFailed(status, text)
-                case ResponseStarted():
-                    pass
 
 
 def _next_revision(request: rpc.WatchCreateRequest, response: rpc.WatchResponse) -> int:

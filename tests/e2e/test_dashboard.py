@@ -230,6 +230,23 @@ def test_prefix_is_watched_and_a_key_changed(page: Page, cluster: LiveCluster) -
     assert found.value == b"two"
 
 
+def test_watch_of_a_prefix_leaves_a_leader_that_is_paused(page: Page, cluster: LiveCluster) -> None:
+    leader = cluster.leader
+    put(cluster, b"moving", b"zero")
+    page.get_by_role("link", name="Keys").click()
+    with page.expect_response("**/v3/watch"):
+        page.get_by_role("button", name="Watch").first.click()
+    put(cluster, b"moving", b"one")
+    expect(page.locator("#changes")).to_contain_text("moving one")
+
+    cluster.client.pause([leader])
+    with EtcdClient([cluster.endpoint(cluster.new_leader(leader))], timeout_s=30) as client:
+        client.put(rpc.PutRequest(key=b"moving", value=b"two"))
+
+    expect(page.locator("#changes")).to_contain_text("moving two")
+    expect(page.locator("#changes li")).to_have_count(2)
+
+
 def test_open_page_reconnects_after_a_restart_of_the_cluster(
     browser: Browser, fresh: Callable[..., LiveCluster]
 ) -> None:

@@ -19,6 +19,7 @@ from conclave.node.proto import kv_pb2, rpc
 from conclave.tools.cli.framework.exit import Exit
 from conclave.tools.mirror.plan import RESERVED, prefix_end
 from tests.support.dropin import CONCLAVE, ETCD, Fixture, Seat, Started, Trio, put
+from tests.support.live_cluster import LiveCluster
 from tests.support.polling import until
 
 MIRROR = (sys.executable, "-P", "-m", "conclave.tools.cli", "mirror")
@@ -242,6 +243,34 @@ def test_leader_of_the_destination_may_die(ground: Ground) -> None:
         torn = torn_pairs(client)
     assert torn == []
     assert mirror.started.process.poll() is None
+
+
+@pytest.mark.e2e
+def test_mirror_leaves_nodes_that_are_cut_off_at_both_ends(
+    ground: Ground, cluster: LiveCluster
+) -> None:
+    stuck, leader = cluster.followers[0], cluster.endpoint(cluster.leader)
+    ends = f"{cluster.endpoint(stuck)},{leader}"
+    ground.mirror(ends, ends, "--prefix", "from/", "--dest-prefix", "to/").follows()
+
+    cluster.client.partition([[stuck]])
+    with EtcdClient([leader], timeout_s=30) as client:
+        put(client, "from/a", "1")
+
+        cluster.await_true(lambda: state(client, b"to/") == {b"a": b"1"}, "the copy")
+
+
+@pytest.mark.e2e
+def test_mirror_exits_if_its_source_has_no_leader_for_too_long(
+    ground: Ground, cluster: LiveCluster
+) -> None:
+    stuck = cluster.followers[0]
+    ends = cluster.endpoint(stuck), ground.single(CONCLAVE).endpoint
+    mirror = ground.mirror(*ends, "--timeout", "1s").follows()
+
+    cluster.client.partition([[stuck]])
+
+    assert "no endpoint of the source has a leader" in str(mirror.failure())
 
 
 def reached(client: EtcdClient, wanted: State) -> bool:

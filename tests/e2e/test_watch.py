@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import json
+import time
 from base64 import b64decode
 from collections.abc import Sequence
+from contextlib import closing
 
 import pytest
 
 from conclave.node.client.etcd_client import EtcdClient
 from conclave.node.proto import rpc
+from tests.e2e.conftest import on_every_engine
 from tests.support.etcdctl import Etcdctl
 from tests.support.live_cluster import LiveCluster
 from tests.support.watchers import Change, Watcher
@@ -89,3 +92,37 @@ def decoded(line: str) -> list[tuple[int, bytes]]:
     """Revision and key of the events in one line of etcdctl's JSON."""
     events = json.loads(line).get("Events") or []
     return [(event["kv"]["mod_revision"], b64decode(event["kv"]["key"])) for event in events]
+
+
+@on_every_engine
+@pytest.mark.parametrize("fault", ["partition", "pause"])
+def test_watch_leaves_a_node_that_cannot_deliver_events(cluster: LiveCluster, fault: str) -> None:
+    stuck, leader, key = cluster.followers[0], cluster.endpoint(cluster.leader), fault.encode()
+    with (
+        EtcdClient([cluster.endpoint(stuck), leader], timeout_s=30) as reader,
+        EtcdClient([leader], timeout_s=30) as writer,
+        closing(reader.watch(rpc.WatchCreateRequest(key=key), on_check=Patience())) as watch,
+    ):
+        assert next(watch).created
+        written = [writer.put(rpc.PutRequest(key=key)).header.revision]
+        seen = [event.kv.mod_revision for event in next(watch).events]
+
+        if fault == "pause":
+            cluster.client.pause([stuck])
+        else:
+            cluster.client.partition([[stuck]])
+        written += [writer.put(rpc.PutRequest(key=key)).header.revision for _ in range(3)]
+        while seen[-1] < written[-1]:
+            seen += [event.kv.mod_revision for event in next(watch).events]
+
+    assert seen == written
+
+
+class Patience:
+    """Ends a watch that is stuck, as its `on_check`."""
+
+    def __init__(self) -> None:
+        self._deadline = time.monotonic() + 60
+
+    def __call__(self, _: str | None) -> None:
+        assert time.monotonic() < self._deadline, "the watch is silent"

@@ -10,7 +10,7 @@ from threading import Lock
 from typing import Final, Self
 
 from conclave.cluster.client.client import ClusterClient
-from conclave.cluster.client.etcd_access import CALL_S, cluster_errors, connect
+from conclave.cluster.client.etcd_access import CALL_S, cluster_errors, connect, serving_endpoints
 from conclave.cluster.model.errors import ClusterError, Conflict, Degraded, WaitTimeout
 from conclave.node.proto import rpc
 from conclave.tools.api.diagnostics import with_diagnostics
@@ -18,8 +18,8 @@ from conclave.tools.api.diagnostics import with_diagnostics
 POLL_S: Final = 0.1
 """Time within which a waiting iterator notices `close` and its timeout."""
 SILENCE_S: Final = 1.0
-"""Time without a change after which the watcher looks for another leader: the former one may be
-paused or cut off."""
+"""Time without a change after which the watcher looks for a better node: its own may be paused, or
+cut off from its peers or its clients."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,8 +49,8 @@ class Watcher:
         self._reading = Lock()
         """Protects the fields below."""
         self._responses: Generator[rpc.WatchResponse, None, None] | None = None
-        self._leader: str | None = None
-        """The leader when the connection was made."""
+        self._endpoint: str | None = None
+        """The best endpoint when the connection was made."""
         self._look_at = 0.0
 
     def __iter__(self) -> Self:
@@ -113,8 +113,15 @@ class Watcher:
             self._look_at = time.monotonic() + SILENCE_S
         elif time.monotonic() >= self._look_at:
             self._look_at = time.monotonic() + SILENCE_S
-            if self._cluster.status()["leader"] != self._leader:
+            if not self._is_at_best_endpoint():
                 self._disconnect()
+
+    def _is_at_best_endpoint(self) -> bool:
+        status = self._cluster.status()
+        try:
+            return serving_endpoints(status)[0] == self._endpoint
+        except Degraded:
+            return False
 
     def _connect(self) -> None:
         """Watch from the revision after the last change.
@@ -123,7 +130,7 @@ class Watcher:
             Conflict: that revision is gone, because it was compacted or an earlier state restored.
         """
         status = self._cluster.status()
-        self._leader, self._look_at = status["leader"], time.monotonic() + SILENCE_S
+        self._endpoint, self._look_at = serving_endpoints(status)[0], time.monotonic() + SILENCE_S
         key, range_end = self._range
         request = rpc.WatchCreateRequest(
             key=key, range_end=range_end, start_revision=self._after + 1

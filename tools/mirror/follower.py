@@ -214,7 +214,7 @@ class Mirror:
             fragment=True,
         )
         events: list[kv_pb2.Event] = []
-        for answer in self._source.watch(request):
+        for answer in self._source.watch(request, on_check=self._on_source_checked):
             if answer.canceled:
                 if answer.compact_revision:
                     raise Compacted(self._checkpoint.revision + 1, int(answer.compact_revision))
@@ -227,6 +227,13 @@ class Mirror:
             if not answer.fragment:
                 self._apply_events(events, int(answer.header.revision))
                 events = []
+
+    def _on_source_checked(self, trouble: str | None) -> None:
+        """A watch for which no endpoint has a leader waits as long as a call would."""
+        if trouble is None:
+            self._failing_since = 0.0
+        else:
+            self._wait(Unreachable(f"no endpoint of the source has a leader ({trouble})"))
 
     def _apply_events(self, events: list[kv_pb2.Event], revision: int) -> None:
         """Apply the events of whole revisions. Only a response without events proves that there

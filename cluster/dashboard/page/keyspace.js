@@ -4,6 +4,8 @@
 import { endOf, fromBase64, toBase64 } from "./binary.js";
 
 const BATCH = 200;
+const RESUME_MS = 500;
+const UNAVAILABLE = 14; // a gRPC status
 
 export class Keyspace {
   #session;
@@ -81,16 +83,33 @@ export class Keyspace {
   // Call `listener({ type, key, value, revision })` for every change below a prefix, until aborted.
   async watch(prefix, signal, listener) {
     const create_request = { key: toBase64(prefix || "\0"), range_end: toBase64(endOf(prefix)) };
+    for (;;) {
+      await this.#follow(create_request, signal, listener);
+      await new Promise((resume) => setTimeout(resume, RESUME_MS));
+    }
+  }
+
+  // Follow a watch until its member is lost or replaced. `start_revision` stays at the next change.
+  async #follow(create_request, signal, listener) {
     const answer = await this.#session.ask("/v3/watch", { method: "POST", body: JSON.stringify({ create_request }), signal });
     const reader = answer.body.pipeThrough(new TextDecoderStream()).getReader();
     let rest = "";
     for (;;) {
       const { value, done } = await reader.read();
-      if (done) throw new Error("the member closed the watch");
+      if (done) return;
       const lines = (rest + value).split("\n");
       rest = lines.pop();
       for (const line of lines.filter(Boolean)) {
-        for (const { type = "PUT", kv } of JSON.parse(line).result?.events ?? []) {
+        const { result = {}, error } = JSON.parse(line);
+        if (error && error.code !== UNAVAILABLE) throw new Error(error.message);
+        if (result.canceled) throw new Error(result.cancel_reason || "the next changes have been compacted");
+        if (result.created) {
+          const next = Number(result.header.revision) + 1;
+          create_request.start_revision ??= next;
+          if (next < create_request.start_revision) throw new Error("the cluster is at an earlier revision; it may have been restored");
+        }
+        for (const { type = "PUT", kv } of result.events ?? []) {
+          create_request.start_revision = Number(kv.mod_revision) + 1;
           listener({ type, key: fromBase64(kv.key), value: fromBase64(kv.value), revision: Number(kv.mod_revision) });
         }
       }

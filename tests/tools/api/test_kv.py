@@ -110,6 +110,17 @@ def test_changes_arrive_in_order_although_the_leader_is_paused(either: Cluster) 
     assert list(changes) == []
 
 
+def test_watcher_leaves_a_leader_that_is_cut_off_from_its_clients(c: Cluster) -> None:
+    with c.kv.watch("k", timeout="1m") as changes:
+        c.kv.put("k", "1")
+        assert next(changes).value == b"1"
+
+        c.link(f"client-{c.leader.name}", blocked=True)
+        c.kv.put("k", "2")
+
+        assert next(changes).value == b"2"
+
+
 def test_watcher_waits_for_a_change_until_it_is_closed(c: Cluster) -> None:
     changes = c.kv.watch("k", timeout=0)
     with pytest.raises(WaitTimeout) as late:

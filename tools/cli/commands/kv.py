@@ -7,7 +7,7 @@ messages are imported on use, because `conclave --help` imports this module.
 from __future__ import annotations
 
 import sys
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from math import inf
 from typing import TYPE_CHECKING, Any
 
@@ -263,12 +263,30 @@ def watch_command(session: Session, /, **options: Any) -> None:
     )
     form = form_of(session, options)
     with connected(session, options) as client:
-        for answer in watch_responses(client, request, options["count"]):
+        for answer in watch_responses(client, request, options["count"], trouble_printer(session)):
             show_changes(session, answer, form, in_hex=options["in_hex"])
 
 
+def trouble_printer(session: Session) -> Callable[[str | None], None]:
+    """Return a function that says when a watch begins to wait for a leader, and when that ends."""
+    waiting = False
+
+    def show(trouble: str | None) -> None:
+        nonlocal waiting
+        if trouble is not None and not waiting:
+            session.note(f"note: the watch waits for an endpoint that has a leader ({trouble})")
+        elif trouble is None and waiting:
+            session.note("note: the watch continues")
+        waiting = trouble is not None
+
+    return show
+
+
 def watch_responses(
-    client: EtcdClient, request: WatchCreateRequest, events_max: int | None
+    client: EtcdClient,
+    request: WatchCreateRequest,
+    events_max: int | None,
+    on_check: Callable[[str | None], None] = lambda _: None,
 ) -> Iterator[WatchResponse]:
     """Yield the responses of a watch, up to a number of events.
 
@@ -276,7 +294,7 @@ def watch_responses(
         Failure: the server ended the watch.
     """
     left = events_max or inf
-    for answer in client.watch(request):
+    for answer in client.watch(request, on_check=on_check):
         if answer.created and not answer.canceled:
             continue
         del answer.events[int(min(left, len(answer.events))) :]

@@ -14,7 +14,7 @@ from click.testing import Result
 from conclave.node.client.etcd_client import EtcdClient
 from conclave.node.config import Limits
 from conclave.node.proto import rpc
-from conclave.tools.cli.commands.kv import show_changes, watch_responses
+from conclave.tools.cli.commands.kv import show_changes, trouble_printer, watch_responses
 from conclave.tools.cli.framework.exit import Exit
 from conclave.tools.cli.framework.session import Session
 from tests.support.api_member import ApiMember, ServedMember
@@ -171,6 +171,29 @@ def test_watch_prints_progress(
     show_changes(Session(json=as_json), answer, form, in_hex=True)
 
     assert capfdbinary.readouterr().out.decode().startswith(said)
+
+
+def test_watch_says_that_it_waits_for_a_leader_and_outlasts_that(
+    served: ServedMember, capsys: pytest.CaptureFixture[str]
+) -> None:
+    show, member = trouble_printer(Session()), served.member
+
+    def on_check(trouble: str | None) -> None:
+        show(trouble)
+        if trouble is not None:
+            served.call(lambda: setattr(member, "leader", member.identity.member_id))
+        else:
+            with EtcdClient([served.address]) as writer:
+                writer.put(rpc.PutRequest(key=b"k", value=b"later"))
+
+    served.call(member.lose_leader)
+    with EtcdClient([served.address], timeout_s=30) as client:
+        (answer,) = watch_responses(client, rpc.WatchCreateRequest(key=b"k"), 1, on_check)
+
+    assert answer.events[0].kv.value == b"later"
+    waits, continues = capsys.readouterr().err.splitlines()
+    assert waits.endswith(f"has a leader ({served.address}: etcdserver: no leader)")
+    assert continues == "note: the watch continues"
 
 
 def test_watch_before_a_compaction_names_the_revision_to_take(
