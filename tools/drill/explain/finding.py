@@ -80,7 +80,9 @@ def _weakness(service: Recorded, trial: Trial) -> Iterator[ServiceFinding]:
         yield from [each for each in certain if each.kind == symptom.kind][:1]
     elif symptom.kind != "two-leaders" and (effects := _of_kind(service.result, symptom.kind)):
         # Only the time after the faults may count.
-        yield _finding(max(effects, key=lambda each: seen.longest_ms([each])), symptom.kind)
+        yield _finding(
+            max(effects, key=lambda each: seen.longest_with_leader_ms([each])), symptom.kind
+        )
     else:
         yield from _effects(service, symptom.kind)
 

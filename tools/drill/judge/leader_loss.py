@@ -97,6 +97,11 @@ def leader_losses(injections: Sequence[Injection], events: Sequence[Event]) -> l
     return losses
 
 
+def times_without_leader(events: Sequence[Event]) -> list[tuple[float, float]]:
+    """Return from when until when the supervisor knew of no leader, whatever the cause."""
+    return [(vacancy.lost["at_ms"], vacancy.led_ms) for vacancy in _vacancies(events)]
+
+
 def _vacancies(events: Iterable[Event]) -> Iterator[Vacancy]:
     lost: Event | None = None
     campaigns: list[float] = []

@@ -2,7 +2,7 @@
 
 The drills are those of `library.weakness`. A symptom is named by what was seen, whichever fault
 caused it. In a *lasting* drill, no client could serve during the faults, so only the time after
-them counts.
+them counts. Time in which etcd had no leader never counts against the service.
 """
 
 from __future__ import annotations
@@ -14,7 +14,8 @@ from typing import Final, NamedTuple
 import msgspec
 
 from conclave.tools.drill.judge.budget import TWO_LEADERS_MS
-from conclave.tools.drill.library.weakness import ELECTION_MS, WEAKNESSES, Subject
+from conclave.tools.drill.judge.leader_loss import times_without_leader
+from conclave.tools.drill.library.weakness import WEAKNESSES, Subject
 from conclave.tools.drill.report.document import (
     FindingKind,
     Injection,
@@ -96,6 +97,12 @@ class Observation:
         }
         """The time until the election, by the numbers of the faults that took the leader."""
         self._elections_ms = [e["at_ms"] for e in report.events if e["type"] == "leader.elected"]
+        # The supervisor notices some losses late. For clients, they begin with the fault.
+        vacancies = times_without_leader(report.events)
+        for each in self.faults:
+            if (election_ms := self.election_ms(each)) is not None:
+                vacancies.append((each.at_ms, each.at_ms + election_ms))
+        self._vacancies = _merged(vacancies)
 
     def end_ms(self, part: Effect | Injection) -> float:
         """Return when an effect or a fault ended, at the end of the run at the latest."""
@@ -106,14 +113,32 @@ class Observation:
         return [each for each in self.result.spans if each.kind == kind]
 
     def longest_ms(self, effects: Sequence[Effect]) -> float:
-        """Return the longest time that counts."""
-        periods = self._after_faults() if self.weakness.lasting else [(0.0, inf)]
-        lengths = (
-            min(self.end_ms(each), hi_ms) - max(each.began_ms, lo_ms)
-            for each in effects
-            for lo_ms, hi_ms in periods
-        )
-        return max([0.0, *lengths])
+        """Return the longest time of an effect; in a lasting drill, that after the faults."""
+        return max((hi_ms - lo_ms for lo_ms, hi_ms in self._parts(effects)), default=0.0)
+
+    def longest_with_leader_ms(self, effects: Sequence[Effect]) -> float:
+        """Like `longest_ms`, without the time in which etcd had no leader."""
+        lengths = [
+            hi_ms - lo_ms - self.without_leader_ms(lo_ms, hi_ms)
+            for lo_ms, hi_ms in self._parts(effects)
+        ]
+        return max(lengths, default=0.0)
+
+    def without_leader_ms(self, began_ms: float, ended_ms: float) -> float:
+        """Return for how much of a period etcd had no leader."""
+        total_ms = 0.0
+        for lost_ms, led_ms in self._vacancies:
+            total_ms += max(0.0, min(ended_ms, led_ms) - max(began_ms, lost_ms))
+        return total_ms
+
+    def with_leader_since_ms(self, fault: Injection) -> float:
+        """Return since when etcd had a leader, without a break until the end of a fault."""
+        ended_ms = self.end_ms(fault)
+        since_ms = fault.at_ms
+        for lost_ms, led_ms in self._vacancies:
+            if lost_ms < ended_ms:
+                since_ms = max(since_ms, min(led_ms, ended_ms))
+        return since_ms
 
     def election_ms(self, fault: Injection) -> float | None:
         """Return how long the cluster had no leader; None = the fault did not take the leader."""
@@ -145,6 +170,15 @@ class Observation:
             if not {*each.replicas} & {*fault.nodes}
         )
 
+    def _parts(self, effects: Sequence[Effect]) -> Iterator[tuple[float, float]]:
+        """Yield the periods of effects; in a lasting drill, only their parts after the faults."""
+        periods = self._after_faults() if self.weakness.lasting else [(0.0, inf)]
+        for effect in effects:
+            for lo_ms, hi_ms in periods:
+                began_ms, ended_ms = max(effect.began_ms, lo_ms), min(self.end_ms(effect), hi_ms)
+                if began_ms < ended_ms:
+                    yield began_ms, ended_ms
+
     def _after_faults(self) -> list[tuple[float, float]]:
         """Return the periods after a fault in which none was active."""
         steps = self.faults or self.report.injections[-1:]  # a restore is made by commands
@@ -160,6 +194,17 @@ class Observation:
         if self.fault != "quorum" or fault.verb != "kill":
             return ended_ms
         return next((at_ms for at_ms in self._elections_ms if at_ms > fault.at_ms), ended_ms)
+
+
+def _merged(periods: Sequence[tuple[float, float]]) -> list[tuple[float, float]]:
+    """Return periods in order, with those that overlap joined."""
+    merged: list[tuple[float, float]] = []
+    for began_ms, ended_ms in sorted(periods):
+        if merged and began_ms <= merged[-1][1]:
+            merged[-1] = merged[-1][0], max(merged[-1][1], ended_ms)
+        else:
+            merged.append((began_ms, ended_ms))
+    return merged
 
 
 def symptoms(seen: Observation) -> list[Symptom]:
@@ -255,7 +300,11 @@ def _unserved(seen: Observation) -> Iterator[Symptom]:
     for probe in sorted({each.probe for each in result.phases} if weakness.in_turn else ()):
         phases = [each for each in result.phases if each.probe == probe]
         # An election fails and delays the requests of the best client, for a random time.
-        numbers = {each.number for each in _long_faults(seen) if seen.election_ms(each) is None}
+        numbers = {
+            each.number
+            for each in _long_faults(seen)
+            if not seen.without_leader_ms(each.at_ms, seen.end_ms(each))
+        }
         struck = [each for each in phases if each.phase == "during" and each.injection in numbers]
         if struck:
             worst = max(struck, key=lambda each: (each.scattered or 0, each.p99_ms))
@@ -283,11 +332,13 @@ def _too_long(
     Args:
         whole: an effect that ends only with its fault is too long, whatever its length.
     """
-    subject, weakness, longest_ms = seen.subject, seen.weakness, seen.longest_ms(effects)
-    elections_ms = seen.leaderless_ms.values() if weakness.in_turn else ()
-    late_ms = max([ELECTION_MS, *elections_ms]) - ELECTION_MS  # not the service's fault
-    if longest_ms > subject.allowed_ms * (1 + weakness.slack) + grace_ms + late_ms:
-        return f"for {format_measured(longest_ms)}{' after the fault' * weakness.lasting}"
+    subject, weakness = seen.subject, seen.weakness
+    longest_ms = seen.longest_with_leader_ms(effects)
+    if longest_ms > subject.allowed_ms * (1 + weakness.slack) + grace_ms:
+        text = f"for {format_measured(longest_ms)}"
+        if weakness.lasting:
+            return f"{text} after the fault"
+        return text if longest_ms == seen.longest_ms(effects) else f"{text} while etcd had a leader"
     if whole and weakness.in_turn and subject.tolerates_one:
         for fault in _long_faults(seen):
             if _ends_only_with(fault, effects, seen):
@@ -296,15 +347,18 @@ def _too_long(
 
 
 def _ends_only_with(fault: Injection, effects: Sequence[Effect], seen: Observation) -> bool:
-    """Return whether an effect covers the second half of a fault, while etcd has a leader."""
-    ended_ms = seen.end_ms(fault)
-    middle_ms = (fault.at_ms + ended_ms) / 2
+    """Return whether an effect covers the second half of a fault. If etcd elects a leader, only the
+    rest of the fault counts, and it has to be longer than the allowed outage."""
+    began_ms, ended_ms = seen.with_leader_since_ms(fault), seen.end_ms(fault)
+    if ended_ms - began_ms <= seen.subject.allowed_ms:
+        return False
+    middle_ms = (began_ms + ended_ms) / 2
     # The last stale response may precede the end of the fault by one interval of its check.
     last_ms = ended_ms - 0.1 * seen.subject.allowed_ms
     # A cache that polls is stale again and again, and one of those times may meet the end.
     earlier = (each for each in effects if fault.at_ms < seen.end_ms(each) <= middle_ms)
     usual_ms = max((seen.end_ms(each) - each.began_ms for each in earlier), default=0.0)
-    return fault.at_ms + (seen.election_ms(fault) or 0.0) < middle_ms and any(
+    return any(
         each.began_ms <= middle_ms
         and seen.end_ms(each) >= max(last_ms, each.began_ms + 2 * usual_ms)
         for each in effects

@@ -20,7 +20,7 @@ from conclave.tools.drill.judge.cause import busy_machine, exited_proxy
 from conclave.tools.drill.judge.symptom import Effect, Observation, Symptom, Trial, symptoms
 from conclave.tools.drill.library.weakness import ANY_KEY, LEASE_MARGIN_MS, WEAKNESSES, Subject
 from conclave.tools.drill.plan.validate import TOLERANT_SIZE
-from conclave.tools.drill.report.document import Outcome, Report
+from conclave.tools.drill.report.document import Injection, Outcome, Report
 from conclave.tools.settings.quantity import format_measured
 
 LEASE_MS_MAX: Final = 60_000.0
@@ -216,6 +216,11 @@ def _without_effect(seen: Observation) -> str:
     if seen.fault == "answer":
         met = (each.probe == "writes" and each.injection == last.number for each in result.phases)
         return "" if any(met) and not last.idle else "none of its writes lost its response"
+    for fault in faults:
+        if seen.weakness.in_turn and seen.subject.tolerates_one and _ends_too_soon(fault, seen):
+            return (
+                f"etcd had no leader for too much of '{fault.label}'; it needs a longer --allowed"
+            )
     strikes = [each for each in faults if each.verb != "link"]  # links of clients ignore roles
     if strikes and seen.weakness.in_turn and seen.subject.voters and seen.subject.tolerates_one:
         followers = {n for each in strikes if seen.election_ms(each) is None for n in each.nodes}
@@ -223,6 +228,16 @@ def _without_effect(seen: Observation) -> str:
             if node not in followers:
                 return f"no fault was injected into {node} as a follower"
     return ""
+
+
+def _ends_too_soon(fault: Injection, seen: Observation) -> bool:
+    """Return whether an election has left so little of a fault that a weakness may be hidden: the
+    service had not recovered when the fault ended, and its allowed outage was not over."""
+    since_ms, ended_ms = seen.with_leader_since_ms(fault), seen.end_ms(fault)
+    if not ended_ms - since_ms <= seen.subject.allowed_ms < ended_ms - fault.at_ms:
+        return False
+    effects: list[Effect] = [*seen.result.outages, *seen.spans("stale")]
+    return any(each.began_ms <= since_ms and seen.end_ms(each) >= ended_ms for each in effects)
 
 
 def _serves_without_leader(seen: Observation) -> bool:

@@ -1,8 +1,8 @@
 """The ready-made drills for services. Each finds one weakness of a client of etcd. Pure.
 
-All times follow from the longest outage that is allowed. A fault lasts longer than that. A service
-that turns to another member comes back in time, even if the cluster has to elect a leader first.
-A service with the weakness comes back when the fault ends, or not at all.
+All times follow from the longest outage that is allowed. A fault lasts longer than that,
+counted from the election if it takes etcd's leader. A service that turns to another member comes
+back in time. A service with the weakness comes back when the fault ends, or not at all.
 
 *Keys* are here the entries of a service's declaration, such as `probe`, not keys of etcd.
 """
@@ -35,7 +35,7 @@ from conclave.tools.drill.plan.step import (
 from conclave.tools.drill.plan.validate import TOLERANT_SIZE
 
 ALLOWED_MS: Final = 5_000.0
-"""A real etcd needs time for a new leader, and a client has to give up a request first."""
+"""A client has to give up a request before it tries another member."""
 ELECTION_MS: Final = 2_000.0
 """An election takes up to this long with etcd's defaults."""
 EFFECT_MS: Final = 5_000.0
@@ -60,7 +60,6 @@ STEADY: Final = Steady(for_ms=2_000.0, operations_min=5.0, patience_ms=60_000.0)
 CONVERGED: Final = Wait(until="converged", timeout_ms=60_000.0)
 START: Final = Start(nodes=("all",))
 """Members only. A service that has exited stays down, as it would without the drill."""
-ELECTED: Final = Wait(until=NEW_LEADER, timeout_ms=EFFECT_MS)
 
 
 class Subject(NamedTuple):
@@ -88,6 +87,11 @@ class Subject(NamedTuple):
         return Sleep(for_ms=1.4 * self.allowed_ms)
 
     @property
+    def elected(self) -> Wait:
+        """The step that waits for the successor of etcd's leader."""
+        return Wait(until=NEW_LEADER, timeout_ms=self.fault.for_ms + EFFECT_MS)
+
+    @property
     def rest(self) -> Sleep:
         """The short pause between two faults."""
         return Sleep(for_ms=0.2 * self.allowed_ms)
@@ -109,8 +113,8 @@ class Subject(NamedTuple):
 
 
 Steps = Callable[[Subject], Iterator[Step]]
-Strike = Callable[[Subject, str], Iterator[Step]]
-"""Yields the steps of a fault on one member, without its end."""
+Strike = Callable[[Subject, str, Sequence[Step]], Iterator[Step]]
+"""Yields the steps of a fault on one member, without its end. The given steps let it last."""
 
 
 class Weakness(NamedTuple):
@@ -156,14 +160,18 @@ def _in_turn(strike: Strike, end: Step, *, by_role: bool = True) -> Steps:
 
     def steps(subject: Subject) -> Iterator[Step]:
         roles = subject.voters if by_role and subject.tolerates_one else ()
+        hold = subject.fault
         if roles:
             yield Transfer(to=roles[-1])
+        elif by_role and subject.tolerates_one:  # any of the members may be the leader
+            hold = Sleep(for_ms=ELECTION_MS + hold.for_ms)
         for node in subject.nodes:
             if node in roles[-1:]:
                 yield Transfer(to=roles[0])
-            yield from (subject.rest, *strike(subject, node), end, CONVERGED)
+            yield from (subject.rest, *strike(subject, node, [hold]), end, CONVERGED)
         for node in roles[:1]:
-            yield from (subject.rest, *strike(subject, node), ELECTED, end, CONVERGED)
+            as_leader = strike(subject, node, [subject.elected, hold])
+            yield from (subject.rest, *as_leader, end, CONVERGED)
         yield subject.rest
 
     return steps
@@ -189,26 +197,26 @@ def _kill_amid_change(subject: Subject, nodes: Sequence[str], cut: str) -> Itera
         yield kill
 
 
-def _kill(subject: Subject, node: str) -> Iterator[Step]:
-    yield from (*_kill_amid_change(subject, [node], node), subject.fault)
+def _kill(subject: Subject, node: str, hold: Sequence[Step]) -> Iterator[Step]:
+    yield from (*_kill_amid_change(subject, [node], node), *hold)
 
 
-def _pause(subject: Subject, node: str) -> Iterator[Step]:
-    yield from (Pause(nodes=(node,)), subject.fault)
+def _pause(subject: Subject, node: str, hold: Sequence[Step]) -> Iterator[Step]:
+    yield from (Pause(nodes=(node,)), *hold)
 
 
-def _cut(subject: Subject, node: str) -> Iterator[Step]:
-    yield from (cut_off(subject.service, node), subject.fault)
+def _cut(subject: Subject, node: str, hold: Sequence[Step]) -> Iterator[Step]:
+    yield from (cut_off(subject.service, node), *hold)
 
 
-def _slow(subject: Subject, node: str) -> Iterator[Step]:
+def _slow(subject: Subject, node: str, hold: Sequence[Step]) -> Iterator[Step]:
     # 2.25 s by default. With 2 s, a renewal would arrive just when a lease of 3 s expires.
     yield Link(ways=(f"{subject.service}-{node}",), delay_ms=0.45 * subject.allowed_ms)
-    yield subject.fault
+    yield from hold
 
 
-def _isolate(subject: Subject, node: str) -> Iterator[Step]:
-    yield from (Partition(groups=((node,),)), subject.fault)
+def _isolate(subject: Subject, node: str, hold: Sequence[Step]) -> Iterator[Step]:
+    yield from (Partition(groups=((node,),)), *hold)
     if node in subject.voters:  # a learner never campaigns, so it keeps its last leader
         yield Wait(until=f"node {node}=no-leader", timeout_ms=EFFECT_MS)
 

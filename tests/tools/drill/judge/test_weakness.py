@@ -109,9 +109,46 @@ def test_outage_may_end_with_the_fault_if_no_other_member_serves():
     assert verdict(trial("pause", nodes=NODES[:2]), outage(3_500, 8_000)).found is False
 
 
-@pytest.mark.parametrize(("election_ms", "found"), [(1_500, True), (4_000, False)])
-def test_slow_election_is_not_blamed_on_the_service(election_ms, found):
-    assert verdict(trial("pause"), with_election(outage(1_000, 7_000), election_ms)).found is found
+@pytest.mark.parametrize("effect", [outage, stale])
+@pytest.mark.parametrize(
+    ("election_ms", "effect_ms", "fault_ms", "found"),
+    [
+        (1_900, 2_200, 4_700, False),
+        (3_500, 3_800, 6_300, False),
+        (1_300, 3_200, 4_100, False),  # it needs nearly all of its own 2 s
+        (1_300, 3_400, 4_100, True),
+        (3_500, 6_300, 6_300, True),  # it waits for the paused leader
+        (1_300, 2_700, 2_800, False),
+        (2_500, 2_800, 2_800, None),  # the end of the fault may hide a weakness
+    ],
+)
+def test_election_does_not_count_towards_the_allowed_outage(
+    effect, election_ms, effect_ms, fault_ms, found
+):
+    known = with_election(effect(1_000, 1_000 + effect_ms), election_ms)
+    known = replace(known, injections=(fault(1_000, 1_000 + fault_ms),))
+    strict = Trial("pause", Subject("web", NODES, 0.0, ("probe", "fresh"), allowed_ms=2_000.0))
+
+    assert verdict(strict, known).found is found
+
+
+def test_slow_election_does_not_excuse_the_outage_of_another_fault():
+    known = with_election(outage(20_000, 25_500), 4_000)
+
+    assert verdict(trial("pause"), known).reason == "it was unavailable for 5.50 s"
+
+
+@pytest.mark.parametrize(("name", "ended_ms"), [("cut", 6_500), ("answer", 14_000)])
+@pytest.mark.parametrize("ending", ["leader.elected", "leader.regained"])
+def test_time_without_a_leader_is_excused_whatever_its_cause(name, ended_ms, ending):
+    known = outage(1_000, ended_ms)
+    events = (
+        {"type": "leader.lost", "at_ms": ended_ms - 2_000},
+        {"type": ending, "at_ms": ended_ms - 300},
+    )
+
+    assert verdict(trial(name, "probe writes"), known).found
+    assert not verdict(trial(name, "probe writes"), replace(known, events=events)).found
 
 
 def phases(before, during, after, *, scattered=None, p99_ms=(5.0, 5.0)):
@@ -213,6 +250,12 @@ def test_each_member_is_struck_as_a_follower_and_one_as_the_leader(name):
             struck.append((node, leader))
 
     assert struck == [("n1", "n3"), ("n2", "n3"), ("n3", "n1"), ("n1", "n1")]
+
+
+def test_fault_on_the_leader_lasts_its_whole_time_after_the_election():
+    steps = service_drill("pause", subject("probe")).steps
+
+    assert steps[-6:-3] == (Pause(nodes=("n1",)), subject().elected, subject().fault)
 
 
 def test_link_heals_only_when_every_member_has_compacted():
