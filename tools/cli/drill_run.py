@@ -129,7 +129,8 @@ def run_all(
             first = last = footprint(client.status())
             reports = options["report_dir"] or root
             with ProgressBar(drills[0].name, shown=session.draws) as gauge:
-                runs = run_drills(drills, client, reports, announcer(session, gauge), target_state)
+                begin, command_exit = announcer(session, gauge), options.get("command_exit")
+                runs = run_drills(drills, client, reports, begin, target_state, command_exit)
                 for folder, report in with_checks_of(trial, client, runs) if trial else runs:
                     ended.append((folder, report))
                     last = footprint(client.status())

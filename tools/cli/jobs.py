@@ -43,6 +43,7 @@ def run_together(
     environment: Mapping[str, str],
     on_alone: Callable[[], None],
     own_variables: Mapping[str, str] | None = None,
+    on_first_exit: Callable[[], None] | None = None,
 ) -> list[int]:
     """Run commands at the same time; return their exit codes, or 128 + the signal that ended them.
 
@@ -52,6 +53,7 @@ def run_together(
     Args:
         on_alone: called when only the first command still runs.
         own_variables: only for the first command.
+        on_first_exit: called when the first command has exited.
 
     Raises:
         Failure: a command cannot be executed.
@@ -79,7 +81,10 @@ def run_together(
                     stop_with(pid, os.WSTOPSIG(status))
                     continue
                 code = os.waitstatus_to_exitcode(status)
-                codes[running.pop(pid)] = code if code >= 0 else 128 - code
+                number = running.pop(pid)
+                codes[number] = code if code >= 0 else 128 - code
+                if number == 0 and on_first_exit is not None:
+                    on_first_exit()
                 if leads:
                     pass_terminal(pid, os.getpgrp())
                 if list(running.values()) == [0]:

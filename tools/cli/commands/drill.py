@@ -218,6 +218,12 @@ run_options = option_group(
         "repeatable.",
     ),
     click.option("--with", "more", hidden=True, default="{}", help="Services as JSON."),
+    click.option(
+        "--command-exit",
+        hidden=True,
+        type=PathType(path_type=Path),
+        help="The file in which `conclave run` notes the exit of its command.",
+    ),
 )
 
 

@@ -33,6 +33,7 @@ from conclave.tools.cli.launch_progress import launch_cluster
 from conclave.tools.cli.options.file_options import file_option, unmounted_option
 from conclave.tools.cli.options.probe_option import budget_of, probe_option
 from conclave.tools.cli.own_tap import ENDPOINTS, TRACED
+from conclave.tools.drill.run.command_exit import ExitFile
 from conclave.tools.settings.cluster_options.config import (
     OPTION_SECTIONS,
     cluster_config,
@@ -123,7 +124,8 @@ def run_command(
     was already running.
 
     With --drill, the drill injects faults while CMD uses the cluster. CMD may run longer than the
-    drill. If CMD succeeds, the command exits with the drill's exit code.
+    drill. If CMD succeeds, the command exits with the drill's exit code. If CMD exits before the
+    first fault, nothing was tested, and the drill is inconclusive.
 
     To run a long-running program as a service, use --service or --probe, or pass {port} as an
     argument to CMD ({port} is replaced with a free port). The service runs until the drill
@@ -148,6 +150,9 @@ def run_command(
         more += ["--with", service_text(command, probes, limits, trace=trace, keys=keys)]
     install_on = installer(ctx, install, deployment, plan) if install else None
     words = stand_in_command(deployment, command, file_options) if deployment else list(command)
+    exit_file = ExitFile()
+    more += [] if judged else ["--command-exit", exit_file.path]
+    more += ["--json"] * session.json
     commands = [] if judged else [words]
     commands += [] if drill is None or plan is None else [drill_command(drill, plan, *more)]
     judges = judged or (plan is not None and bool(plan.services or plan.kubernetes))
@@ -178,6 +183,7 @@ def run_command(
                     "press Ctrl-C to stop it, or use --service to stop it with the drill"
                 ),
                 own_variables,
+                exit_file.note_exit,
             )
     ctx.exit(next(filter(None, codes), Exit.DONE))
 

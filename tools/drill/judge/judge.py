@@ -9,7 +9,8 @@
 
 A *target* is an etcd that others run. With a target, or after a refused step, aborted wins over
 void. An exceeded budget becomes void if the cluster might have kept it on a machine that is less
-busy. A known cause comes first among the reasons.
+busy. A known cause comes first among the reasons. A run that would pass is void if the command of
+`conclave run` exited before the first fault.
 """
 
 from __future__ import annotations
@@ -70,6 +71,7 @@ STEPS_MAX: Final = 20_000
 them."""
 INTERRUPTED: Final = "interrupted"
 """The reason of a run that the user interrupted."""
+NOTHING_TESTED: Final = "nothing was tested: the command exited before the first fault"
 FINDINGS_MAX: Final = 20
 """Findings shown for each check."""
 SomeBudget = TypeVar("SomeBudget", Budget, ServiceBudget)
@@ -114,6 +116,8 @@ class Run(msgspec.Struct, frozen=True, kw_only=True):
     """The run is void because of low speed; all nodes ran without a fault."""
     target: TargetState | None = None
     script: ScriptFile | None = None
+    command_exited_ms: float | None = None
+    """As in `Report`."""
     trial: Trial | None = None
     """The weakness that the drill has looked for, if it is one of `conclave drill service`."""
 
@@ -167,6 +171,12 @@ def judge_run(run: Run, history: History) -> Report:
         *_budget_reasons(report),
     ]
     reasons = [*_cause_reasons(run, report, reasons), *reasons]
+    faults, missed = sum(each.harmful for each in run.injections), _faults_after_command(run)
+    if faults and missed == faults:
+        reasons.append(Reason(Outcome.VOID, NOTHING_TESTED))
+    elif missed:
+        warning = f"the command exited before fault {faults - missed + 1} of {faults}"
+        report = replace(report, warnings=(warning, *report.warnings))
     outcome = reasons[0].outcome if reasons else Outcome.PASSED
     report = replace(
         report,
@@ -220,6 +230,7 @@ def measure_run(run: Run, history: History) -> Report:
         },
         plan=run.plan,
         script=run.script,
+        command_exited_ms=run.command_exited_ms,
         probe_interval_ms=recording.interval_ms,
         stall_ms=stall_ms,
         injections=run.injections,
@@ -249,6 +260,13 @@ def _warnings(injections: Sequence[Injection]) -> Iterator[str]:
             yield f"fault {number} was active, but no messages crossed its links: {fault.label}"
         elif fault.idle:
             yield f"fault {number} had no effect: {fault.label}"
+
+
+def _faults_after_command(run: Run) -> int:
+    """Return how many faults came after the command of `conclave run` had exited."""
+    if run.command_exited_ms is None:
+        return 0
+    return sum(each.harmful and each.at_ms > run.command_exited_ms for each in run.injections)
 
 
 def _all_budget_lines(run: Run, report: Report, slower: float = 1.0) -> tuple[BudgetLine, ...]:

@@ -513,7 +513,7 @@ class Report(msgspec.Struct, frozen=True, kw_only=True):
     reasons: tuple[str, ...] = ()
     """Why the drill did not pass, the most important reason first."""
     warnings: tuple[str, ...] = ()
-    """Faults that had no effect, or only a partial one."""
+    """Faults that had no effect, only a partial one, or came after the command had exited."""
     seed: int
     """The seed of all random choices."""
     engine: Literal["conclave", "etcd"] = "conclave"
@@ -535,6 +535,9 @@ class Report(msgspec.Struct, frozen=True, kw_only=True):
     """The executed drill as YAML, with every random choice written out."""
     script: ScriptFile | None = None
     """The file, if the drill is written in Python."""
+    command_exited_ms: float | None = None
+    """When the command of `conclave run --drill` exited; negative = before the workload started.
+    None = it outlasted the drill, or there is no such command."""
     probe_interval_ms: float
     """The interval between two writes of one client, and so the resolution of outages."""
     stall_ms: float = 100.0

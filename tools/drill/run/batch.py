@@ -36,12 +36,14 @@ def run_drills(
     root: Path,
     begin: Callable[[Drill], OnProgress],
     target_state: Callable[[], TargetState] | None = None,
+    command_exit: Path | None = None,
 ) -> Iterator[tuple[Path, Report]]:
     """Run the drills, and yield each report as soon as it is written.
 
     Args:
         begin: called with each drill. It returns the function that receives the progress.
         target_state: as for `run_drill`. No further drill runs on a target that needs repair.
+        command_exit: as for `run_drill`.
 
     Raises:
         ClusterError: as `run_drill`. The folder of that run is deleted.
@@ -49,7 +51,9 @@ def run_drills(
     for drill in map(with_seed, drills):
         folder = new_folder(root, drill.name, datetime.now(UTC))
         try:
-            report, interruption = run_drill(drill, client, folder, begin(drill), target_state)
+            report, interruption = run_drill(
+                drill, client, folder, begin(drill), target_state, command_exit
+            )
         except BaseException:
             shutil.rmtree(folder)
             raise

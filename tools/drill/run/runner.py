@@ -38,6 +38,7 @@ from conclave.tools.drill.plan.step import Repeat, Step, longest_ms
 from conclave.tools.drill.plan.validate import validate_drill
 from conclave.tools.drill.probe import Live, Probe
 from conclave.tools.drill.report.document import Report, TargetState
+from conclave.tools.drill.run.command_exit import exited_ns
 from conclave.tools.drill.run.kubernetes import control_plane, discover_kinds, plane_of
 from conclave.tools.drill.run.manifests import installing, read_manifests, stand_in_notes
 from conclave.tools.drill.run.perform import Performer, all_running
@@ -79,6 +80,7 @@ def run_drill(
     directory: Path,
     on_progress: OnProgress,
     target_state: Callable[[], TargetState] | None = None,
+    command_exit: Path | None = None,
 ) -> tuple[Report, BaseException | None]:
     """Run a drill on a running cluster. The history of its load is written to `directory`.
 
@@ -86,6 +88,7 @@ def run_drill(
 
     Args:
         target_state: looks at an etcd that others run, after the drill.
+        command_exit: the path of the `ExitFile` of a command that runs beside the drill.
 
     Raises:
         BadDrill: the drill cannot work on this cluster. Nothing was done.
@@ -125,6 +128,8 @@ def run_drill(
         run = recorded.finish(result)
     if target_state is not None:
         run = replace(run, target=target_state())
+    if command_exit is not None and (at_ns := exited_ns(command_exit)) is not None:
+        run = replace(run, command_exited_ms=run.recording.at_ms(at_ns))
     if isinstance(drill, Script):
         run = replace(run, script=drill.file)
     return judge_recorded(run, directory), result.interruption

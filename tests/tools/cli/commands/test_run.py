@@ -3,6 +3,7 @@ ends."""
 
 from __future__ import annotations
 
+import json
 import os
 import re
 import signal
@@ -14,6 +15,7 @@ import pytest
 
 from conclave.tools.cli.commands.run import budget_of
 from conclave.tools.cli.framework.exit import Exit
+from conclave.tools.drill.judge.judge import NOTHING_TESTED
 from conclave.tools.drill.report.archive import load_report
 from tests.support.conclave_process import DEADLINE_S, ConclaveHome, first_lines
 from tests.support.live_cluster import processes_in
@@ -132,6 +134,22 @@ def test_run_ends_as_its_command_or_else_as_its_drill(
     assert (process.returncode, out) == (expected, "mine\n"), err
     assert "never" in err
     assert len(list(home.directory.glob("data/conclave/drills/*-never/report.json"))) == 1
+
+
+def test_command_that_exits_before_the_first_fault_is_not_tested(home: ConclaveHome) -> None:
+    drill = home.directory / "late.yaml"
+    drill.write_text(
+        "steady: {for: 0s, operations_min: 1/s, patience: 1m}\n"
+        "steps: [{pause: n1}, {sleep: 100ms}, {resume: n1}]\n"
+    )
+
+    result = home("run", "-n", "1", "--json", "--drill", str(drill), "--", "true")
+
+    printed, _ = json.JSONDecoder().raw_decode(result.stderr)
+    assert (result.returncode, printed["outcome"]) == (Exit.VOID, "void")
+    assert NOTHING_TESTED in printed["reasons"]
+    assert printed["command_exited_ms"] < printed["injections"][0]["at_ms"]
+    assert NOTHING_TESTED in load_report(Path(printed["folder"])).reasons
 
 
 @pytest.mark.parametrize("service", [False, True])

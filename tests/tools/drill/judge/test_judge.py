@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from conclave.tools.drill.judge.judge import Run, judge_run
+from conclave.tools.drill.judge.judge import NOTHING_TESTED, Run, judge_run
 from conclave.tools.drill.plan.drill import Budget, Steady
 from conclave.tools.drill.probe import Recording
 from conclave.tools.drill.report.document import (
@@ -146,3 +146,32 @@ def test_fault_without_traffic_passes_only_between_members(between: bool, outcom
 
     assert report.exit_code == outcome
     assert ("was active" in report.warnings[0]) is between
+
+
+@pytest.mark.parametrize(
+    ("exited_ms", "outcome", "reasons", "warnings"),
+    [
+        (-500.0, Outcome.VOID, (NOTHING_TESTED,), ()),
+        (99.0, Outcome.VOID, (NOTHING_TESTED,), ()),
+        (120.0, Outcome.PASSED, (), ("the command exited before fault 2 of 2",)),
+        (170.0, Outcome.PASSED, (), ()),
+        (None, Outcome.PASSED, (), ()),
+    ],
+)
+def test_command_is_tested_only_by_the_faults_before_its_exit(
+    exited_ms: float | None, outcome: Outcome, reasons: tuple[str, ...], warnings: tuple[str, ...]
+) -> None:
+    faults = fault(100, 150), replace(fault(160, 180), number=2)
+    run, stage = play(injections=faults, command_exited_ms=exited_ms)
+
+    report = judge_run(run, stage.history())
+
+    assert (report.exit_code, report.reasons, report.warnings) == (outcome, reasons, warnings)
+
+
+def test_early_exit_of_the_command_does_not_hide_an_exceeded_budget() -> None:
+    run, stage = play(budget=Budget(elections_max=0), command_exited_ms=0.0)
+
+    report = judge_run(run, stage.history())
+
+    assert (report.exit_code, report.reasons[-1]) == (Outcome.BUDGET, NOTHING_TESTED)
