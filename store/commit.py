@@ -78,6 +78,11 @@ class BatchValidator:
         """The share of state in all admitted bytes, from 0.0 to 1.0. The rest is log."""
         return self._state_bytes / self._bytes_total if self._bytes_total else 1.0
 
+    @property
+    def state_bytes(self) -> int:
+        """The bytes of state in all admitted batches."""
+        return self._state_bytes
+
     def claim_generation(self) -> int:
         """A generation that the last 254 installs did not use. It may still hold old records."""
         self._claimed = (self._claimed + 1) % record.GENERATIONS

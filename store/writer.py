@@ -100,6 +100,11 @@ class BatchWriter(ABC):
         return self._validator.generation
 
     @property
+    def state_bytes(self) -> int:
+        """The bytes of state in all submitted batches."""
+        return self._validator.state_bytes
+
+    @property
     def state_share(self) -> float:
         """The share of state in all submitted bytes, from 0.0 to 1.0. The rest is log."""
         return self._validator.state_share

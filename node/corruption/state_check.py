@@ -6,7 +6,8 @@ Members compare two kinds of checksums:
   heartbeats name an index, a *checkpoint*, and followers answer with their digest there.
 - **A state check** is an entry of the log. At its index, every member computes a checksum of its
   whole state (`node.machine.state_hash`) in small steps, and reports it. It runs periodically,
-  after compactions, and for members that have started or installed a snapshot.
+  after compactions, and for members that have started or installed a snapshot. It also measures the
+  size of the state. For that alone, a single member runs it after compactions.
 
 The leader's *verdict*: if a majority disagrees with a member, CORRUPT is raised for that member. If
 states differ without a majority, it is raised for the whole cluster.
@@ -85,8 +86,6 @@ class Figures:
     checks: int = 0
     """State checks that this member has finished."""
     records: int = 0
-    bytes: int = 0
-    """Size of the state in the newest check."""
     mismatches: int = 0
     """Differences that this member found as the leader, including its own."""
 
@@ -119,10 +118,12 @@ class StateChecker:
         *,
         applied: int,
         state_bytes: int,
+        bytes_written: Callable[[], int],
         period_seconds: float,
     ) -> None:
         """`applied` and `state_bytes` describe the state at the start; one at FOUNDING_INDEX is not
-        checked. `envelope` wraps the member's own requests."""
+        checked. `bytes_written` counts all writes to the state. `envelope` wraps the member's own
+        requests."""
         self._member_id = member_id
         self._running_digest = running_digest
         self._core = core
@@ -147,6 +148,10 @@ class StateChecker:
         self._met_peer = False
         """Another member has responded."""
         self._state_hash: StateHash | None = None
+        self._bytes_written = bytes_written
+        self._written_at_check = 0
+        self._measured: tuple[int, int] | None = None
+        """(size of the state, `bytes_written`) at the index of the newest finished check."""
         self._checked_index = 0
         self._checked_state: int | None = None
         self._compacted_at_check = NEVER_COMPACTED
@@ -181,6 +186,14 @@ class StateChecker:
         """Whether `continue_check` should be called at every tick."""
         return self._state_hash is not None or (self._core.leads and self._is_urgent())
 
+    def bytes_in_use(self) -> int | None:
+        """The size of the live records; None = not measured yet. Records stay alive until a
+        compaction, so everything that was written since the newest check counts too."""
+        if self._measured is None:
+            return None
+        size, written = self._measured
+        return size + self._bytes_written() - written
+
     def may_serve(self) -> bool:
         """Whether clients may connect: the state from the start is checked, or the wait is over."""
         if self._clients_wait:
@@ -209,6 +222,7 @@ class StateChecker:
         self._verdict_awaited = self._check_requested or self._wants_check
         self._urgent_until = now + URGENT_SECONDS
         self._abstained, self._unfinished, self._check_requested = set(), set(), False
+        self._written_at_check = self._bytes_written()
         self._state_hash = machine.state_hash()
         if self._state_hash is None:
             self._finish(None)
@@ -228,7 +242,8 @@ class StateChecker:
         until = self._clock() + (HASH_URGENT_SECONDS if urgent else HASH_SECONDS)
         for _ in range(HASH_URGENT_STEPS_MAX if urgent else HASH_STEPS_MAX):
             if state_hash.step():
-                self.figures.records, self.figures.bytes = state_hash.records, state_hash.bytes
+                self.figures.records = state_hash.records
+                self._measured = state_hash.bytes, self._written_at_check
                 self._finish(state_hash.crc)
                 return
             if self._clock() >= until:
@@ -239,6 +254,7 @@ class StateChecker:
         self._state_hash = None
         self._state_comparison = Comparison(0, self._clock())
         self._checked_index, self._checked_state = 0, None
+        self._measured = None
         self._wants_check = True
 
     def _finish(self, state: int | None) -> None:
@@ -440,9 +456,9 @@ class StateChecker:
 
     def _check_due(self, conf: ConfState, now: float) -> bool:
         machine = self._machine()
-        if len(members_of(conf)) == 1:
+        alone = len(members_of(conf)) == 1
+        if alone:
             self._wants_check = False  # there is nothing to compare
-            return False
         if not machine.physically_compacted(machine.compact_revision):
             return False
         since = now - self._check_started_at
@@ -450,12 +466,16 @@ class StateChecker:
         if since < (COMMIT_SECONDS if proposed else REQUEST_SECONDS):
             return False
         unfinished = bool(self._abstained) or machine.compact_revision != self._compacted_at_check
-        wanted = (
-            now >= self._next_check_at
-            or self._check_requested
-            or (self._wants_check and self._state_comparison.index == 0)
-            or (unfinished and since >= COMPACTED_SECONDS)
-        )
+        is_first = self._state_comparison.index == 0
+        if alone:
+            wanted = unfinished and (is_first or since >= COMPACTED_SECONDS)
+        else:
+            wanted = (
+                now >= self._next_check_at
+                or self._check_requested
+                or (self._wants_check and is_first)
+                or (unfinished and since >= COMPACTED_SECONDS)
+            )
         return wanted and not (since < ANSWER_SECONDS and self._check_in_progress())
 
     def _check_in_progress(self) -> bool:

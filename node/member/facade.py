@@ -209,7 +209,7 @@ class MemberFacade(Member):
         parts, figures = self._parts, self._loop.figures
         core = parts.core.status()
         size = parts.disk.state_size()
-        counted = parts.state_checker.figures.bytes
+        in_use = parts.state_checker.bytes_in_use()
         syncs = parts.disk.sync_figures()
         return MemberStatus(
             role=core.role,
@@ -222,7 +222,7 @@ class MemberFacade(Member):
             revision=parts.machine.revision,
             compact_revision=parts.machine.compact_revision,
             db_size=size,
-            db_size_in_use=min(size, counted) if counted else size,
+            db_size_in_use=size if in_use is None else min(size, in_use),
             disk_size=parts.disk.size_on_disk(),
             alarms=tuple(parts.machine.alarms()),
             corrupt_reason=REASON if parts.machine.corrupt else "",

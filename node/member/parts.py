@@ -158,6 +158,7 @@ class Parts:
             clock,
             applied=FOUNDING_INDEX if config.state_compared else disk.applied.index,
             state_bytes=disk.state_size(),
+            bytes_written=disk.state_bytes_written,
             period_seconds=limits.corrupt_check_time_ms / 1000 or inf,
         )
         self.peers = Peers(mesh, links, self.state_checker, int(election_s * 1e9))

@@ -262,6 +262,10 @@ class Disk:
         settled = self._engine.size_of(prefix, record.after_prefix(prefix))
         return settled + int(self._engine.unsettled_bytes() * self._writer.state_share)
 
+    def state_bytes_written(self) -> int:
+        """The bytes of state that this process has written. The number only increases."""
+        return self._writer.state_bytes
+
     def newest_write(self) -> int:
         """Write the staged effects. Returns the number of the write after which all of them are on
         disk."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import re
 from collections.abc import Callable
 from pathlib import Path
@@ -12,6 +13,8 @@ from urllib.request import urlopen
 
 import pytest
 
+from conclave.node.client.etcd_client import EtcdClient
+from conclave.node.proto import rpc
 from conclave.tools.bench.etcd import EtcdCluster
 from tests.support.etcdctl import Etcdctl
 from tests.support.live_cluster import LiveCluster
@@ -98,6 +101,25 @@ def test_full_store_reads_as_on_etcd(fresh: Callable[..., LiveCluster], tmp_path
     cluster.await_true(lambda: cluster.node("n1")["faults"] == [], "no alarm in the status")
     assert health(cluster.endpoints[0]) == (200, {"health": "true", "reason": ""})
     assert before["dbSize"] > QUOTA / 2 > 2 << 20 > after["dbSize"] >= after["dbSizeInUse"]
+
+
+def test_size_in_use_of_a_single_node_falls_with_a_compaction_and_grows_with_writes(
+    fresh: Callable[..., LiveCluster],
+) -> None:
+    cluster = fresh(1)
+
+    def overwrite(client: EtcdClient) -> int:
+        for _ in range(40):
+            response = client.put(rpc.PutRequest(key=b"k", value=os.urandom(100_000)))
+        return int(response.header.revision)
+
+    with EtcdClient(cluster.endpoints, timeout_s=30) as client:
+        client.compact(overwrite(client), physical=True)
+
+        cluster.await_true(lambda: client.status().dbSizeInUse < 300_000, "a small size in use")
+        assert client.status().dbSizeInUse >= 100_000
+        overwrite(client)
+        cluster.await_true(lambda: client.status().dbSizeInUse > 3_000_000, "a large size in use")
 
 
 def health(endpoint: str) -> tuple[int, dict[str, str]]:
