@@ -4,6 +4,9 @@
     server.crt server.key  for localhost, 127.0.0.1, ::1 and the addresses that clients use
     client.crt client.key  for `root`, etcd's user with all rights
 
+The server's certificate is also valid for a client, because etcd's JSON gateway presents it when it
+connects to its own member.
+
 They are generated once and reused as long as they are valid, so that clients need not import a new
 authority. They appear by one rename: all or none. Besides lists of revoked certificates, only this
 module needs the package `cryptography` (ADR 11). A handshake checks the certificates afterwards
@@ -44,30 +47,33 @@ class Authority:
         self._until = self._since + timedelta(days=days)
         self._name = name
         self.key = new_key()
-        self.certificate = self._sign(name, self.key, authority=True)
+        self.certificate = self._sign(name, self.key, None)
 
-    def server(self, name: str, hosts: Iterable[str]) -> tuple[x509.Certificate, bytes]:
+    def server(
+        self, name: str, hosts: Iterable[str], *, also_client: bool = False
+    ) -> tuple[x509.Certificate, bytes]:
         """A certificate for host names or addresses, and its key in PEM format."""
         key = new_key()
-        return self._sign(name, key, hosts=tuple(hosts)), key_pem(key)
+        usages = _usages(server=True, client=also_client)
+        return self._sign(name, key, usages, tuple(hosts)), key_pem(key)
 
     def client(self, name: str) -> tuple[x509.Certificate, bytes]:
         """A client certificate with a common name, and its key in PEM format."""
         key = new_key()
-        return self._sign(name, key), key_pem(key)
+        return self._sign(name, key, _usages(server=False, client=True)), key_pem(key)
 
     def _sign(
         self,
         name: str,
         key: EllipticCurvePrivateKey,
-        *,
-        authority: bool = False,
+        usages: x509.ExtendedKeyUsage | None,
         hosts: tuple[str, ...] = (),
     ) -> x509.Certificate:
+        """Sign a certificate. Only that of the authority itself has no `usages`."""
         from cryptography import x509
         from cryptography.hazmat.primitives.hashes import SHA256
-        from cryptography.x509.oid import ExtendedKeyUsageOID
 
+        authority = usages is None
         own = x509.SubjectKeyIdentifier.from_public_key(key.public_key())
         signer = x509.AuthorityKeyIdentifier.from_issuer_public_key(self.key.public_key())
         builder = (
@@ -83,10 +89,8 @@ class Authority:
             .add_extension(own, False)
             .add_extension(signer, False)
         )
-        if not authority:
-            purpose = "SERVER_AUTH" if hosts else "CLIENT_AUTH"
-            purposes = x509.ExtendedKeyUsage([getattr(ExtendedKeyUsageOID, purpose)])
-            builder = builder.add_extension(purposes, False)
+        if usages is not None:
+            builder = builder.add_extension(usages, False)
         if hosts:
             names = x509.SubjectAlternativeName(map(_host_name, hosts))
             builder = builder.add_extension(names, False)
@@ -103,7 +107,8 @@ def make_certificates(directory: Path, cluster: str, hosts: Iterable[str]) -> No
         OSError: the files cannot be written.
     """
     authority = Authority(f"conclave {cluster}")
-    server = authority.server(f"conclave {cluster}", dict.fromkeys((*LOCAL_NAMES, *hosts)))
+    names = dict.fromkeys((*LOCAL_NAMES, *hosts))
+    server = authority.server(f"conclave {cluster}", names, also_client=True)
     write_folder(
         directory,
         {
@@ -114,9 +119,9 @@ def make_certificates(directory: Path, cluster: str, hosts: Iterable[str]) -> No
     )
 
 
-def add_hosts(directory: Path, hosts: Iterable[str]) -> None:
-    """Let the server's certificate name more hosts. Authority and key stay, so clients notice
-    nothing.
+def extend_server_certificate(directory: Path, hosts: Iterable[str]) -> None:
+    """Let the server's certificate name more hosts, and make one of an earlier release valid for a
+    client. Authority and key stay, so clients notice nothing.
 
     Raises:
         OSError, ValueError: the files cannot be read or written.
@@ -129,7 +134,8 @@ def add_hosts(directory: Path, hosts: Iterable[str]) -> None:
     old = x509.load_pem_x509_certificate(path.read_bytes())
     named = old.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     missing = [name for name in map(_host_name, hosts) if name not in named]
-    if not missing:
+    usages = _usages(server=True, client=True)
+    if not missing and usages in [extension.value for extension in old.extensions]:
         return
     builder = (
         x509.CertificateBuilder()
@@ -141,8 +147,11 @@ def add_hosts(directory: Path, hosts: Iterable[str]) -> None:
         .not_valid_after(old.not_valid_after_utc)
     )
     for extension in old.extensions:
-        names = x509.SubjectAlternativeName([*named, *missing])
-        value = names if extension.value == named else extension.value
+        value = extension.value
+        if value == named:
+            value = x509.SubjectAlternativeName([*named, *missing])
+        elif isinstance(value, x509.ExtendedKeyUsage):
+            value = usages
         builder = builder.add_extension(value, extension.critical)
     key = cast(
         "EllipticCurvePrivateKey", load_pem_private_key((directory / "ca.key").read_bytes(), None)
@@ -221,6 +230,18 @@ def _host_name(host: str) -> x509.GeneralName:
         return x509.IPAddress(ip_address(host))
     except ValueError:
         return x509.DNSName(host)
+
+
+def _usages(*, server: bool, client: bool) -> x509.ExtendedKeyUsage:
+    from cryptography import x509
+    from cryptography.x509.oid import ExtendedKeyUsageOID
+
+    usages = []
+    if server:
+        usages.append(ExtendedKeyUsageOID.SERVER_AUTH)
+    if client:
+        usages.append(ExtendedKeyUsageOID.CLIENT_AUTH)
+    return x509.ExtendedKeyUsage(usages)
 
 
 def _key_usage(*, authority: bool) -> x509.KeyUsage:

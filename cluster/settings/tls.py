@@ -165,12 +165,15 @@ def prepare(
         StartFailed: certificates cannot be generated, or clients at `host` would not accept them.
     """
     directory = data / DIRECTORY
-    if tls.own and (elsewhere or not directory.exists()):
-        from conclave.cluster.settings.certificate import add_hosts, make_certificates
+    if tls.own and (elsewhere or tls.client_cert_auth or not directory.exists()):
+        from conclave.cluster.settings.certificate import (
+            extend_server_certificate,
+            make_certificates,
+        )
 
         try:
             if directory.exists():
-                add_hosts(directory, elsewhere)
+                extend_server_certificate(directory, elsewhere)
             else:
                 make_certificates(directory, cluster, (host, *elsewhere))
         except (OSError, ValueError) as error:

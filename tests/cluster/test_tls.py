@@ -15,9 +15,17 @@ import pytest
 from cryptography.x509 import load_pem_x509_certificate
 
 from conclave.cluster.model.errors import BadRequest, StartFailed
-from conclave.cluster.settings.certificate import make_certificates
+from conclave.cluster.settings.certificate import (
+    Authority,
+    key_pem,
+    make_certificates,
+    pair_files,
+    write_folder,
+)
 from conclave.cluster.settings.config import ClusterConfig
 from conclave.cluster.settings.tls import PLAIN, ClusterTls, examine, prepare
+from conclave.transport.tls import ClientFiles
+from conclave.transport.tls.check import check_handshake
 from tests.support.certificates import ServerCertificates
 
 HOST = "127.0.0.1"
@@ -135,6 +143,27 @@ def test_own_client_certificate_names_the_user_root(tmp_path: Path) -> None:
     client = load_pem_x509_certificate((tmp_path / "tls/client.crt").read_bytes())
 
     assert client.subject.rfc4514_string() == "CN=root"
+
+
+def test_server_certificate_of_an_earlier_release_becomes_valid_for_a_client(
+    tmp_path: Path,
+) -> None:
+    authority = Authority("conclave c")
+    earlier = {
+        **pair_files("ca", authority.certificate, key_pem(authority.key)),
+        **pair_files("server", *authority.server("conclave c", [HOST])),
+        **pair_files("client", *authority.client("root")),
+    }
+    write_folder(tmp_path / "tls", earlier)
+
+    found = prepare(OWN_WITH_CLIENT_AUTH, tmp_path, "c", HOST)
+
+    assert found is not None
+    server = found.server
+    gateway = ClientFiles(cacert=found.client.cacert, cert=server.cert_file, key=server.key_file)
+    check_handshake(server, gateway, HOST)
+    changed = [name for name in earlier if (tmp_path / "tls" / name).read_bytes() != earlier[name]]
+    assert changed == ["server.crt"]
 
 
 def test_long_cluster_name_is_truncated_in_the_common_name(tmp_path: Path) -> None:
