@@ -19,11 +19,6 @@ QUOTA_BYTES = 2 << 30
 """etcd's default for --quota-backend-bytes."""
 
 
-def minor_version(version: str) -> str:
-    """Return 3.7.0 for 3.7.1: etcd's version of a cluster and of its data format."""
-    return version.rpartition(".")[0] + ".0"
-
-
 def require(condition: bool, relation: str) -> None:
     """Check a relation between limits.
 

@@ -96,6 +96,9 @@ class Election:
             if not isinstance(outcome, Answer):
                 refuse(call, outcome)
                 return
+            if refusal := call.connection.member.machine.auth.check_current(call.credential):
+                refuse(call, refusal)
+                return
             found = rpc.RangeResponse.FromString(outcome.body).kvs
             if found:
                 call.respond(election.LeaderResponse(kv=found[0]), outcome.revision)

@@ -35,7 +35,6 @@ from conclave.node.api.json_response import refuse
 from conclave.node.api.metrics import CONTENT_TYPE, KeyTotal, Metrics
 from conclave.node.api.port import Port
 from conclave.node.api.probe import JSON, TEXT, Endpoint, Probes
-from conclave.node.config import minor_version
 from conclave.node.options.settings import items_of
 from conclave.transport.guest_network import is_program_here
 from conclave.transport.http1 import (
@@ -280,8 +279,8 @@ class HttpEndpoints:
 
     def _serve_version(self, request: Request, responder: Responder) -> None:
         version = self._member.identity.version
-        minor = minor_version(version)
-        body = {"etcdserver": version, "etcdcluster": minor, "storage": minor}
+        cluster = self._member.machine.downgrade.cluster_version(version)
+        body = {"etcdserver": version, "etcdcluster": cluster, "storage": cluster}
         responder.respond(200, JSON, msgspec.json.encode(body))
 
     def _serve_metrics(self, request: Request, responder: Responder) -> None:

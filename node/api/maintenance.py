@@ -22,7 +22,6 @@ from conclave.node.api.errors import (
 from conclave.node.api.identity import authenticate_or_fail
 from conclave.node.api.member import Member, Outcome
 from conclave.node.api.steps import REST_SECONDS, run_in_steps
-from conclave.node.config import minor_version
 from conclave.node.machine.downgrade import parse_target
 from conclave.node.machine.envelope import Credential, RequestKind
 from conclave.node.machine.errors import NoDowngrade, Refusal, Timeout
@@ -45,11 +44,10 @@ class Maintenance:
         """Answer the state of this member and the leader that it knows."""
         rpc.StatusRequest.FromString(message)
         status = self._member.status()
-        version = self._member.identity.version
         target = self._member.machine.downgrade.target
         call.respond(
             rpc.StatusResponse(
-                version=version,
+                version=self._member.identity.version,
                 dbSize=status.db_size,
                 leader=status.leader,
                 raftIndex=status.commit,
@@ -58,7 +56,7 @@ class Maintenance:
                 errors=_errors(status),
                 dbSizeInUse=status.db_size_in_use,
                 isLearner=status.is_learner,
-                storageVersion=minor_version(version),
+                storageVersion=self._cluster_version(),
                 dbSizeQuota=self._member.limits.quota_bytes,
                 downgradeInfo=rpc.DowngradeInfo(enabled=bool(target), targetVersion=target),
             )
@@ -90,12 +88,13 @@ class Maintenance:
         self._member.defragment(done)
 
     def downgrade(self, call: Call, message: bytes) -> None:
-        """Validate, enable or cancel a downgrade. The answer contains the cluster's version."""
+        """Validate, enable or cancel a downgrade. The answer contains the cluster's version before
+        the change, because etcd changes it a few seconds later."""
         request = rpc.DowngradeRequest.FromString(message)
         match request.action:
             case rpc.DowngradeRequest.VALIDATE:
                 self._validate_downgrade(
-                    call, request.version, lambda _: self._answer_downgrade(call)
+                    call, request.version, lambda _: _answer_version(call, self._cluster_version())
                 )
             case rpc.DowngradeRequest.ENABLE:
                 self._validate_downgrade(
@@ -111,9 +110,9 @@ class Maintenance:
         if isinstance(target, Refusal):
             call.refuse(target)
             return
-        version = minor_version(self._member.identity.version)
 
         def on_read_index(read_error: Refusal | None) -> None:
+            version = self._cluster_version()
             refusal = read_error or self._member.machine.downgrade.check(target, version)
             if refusal is None:
                 callback(target)
@@ -127,18 +126,18 @@ class Maintenance:
         succeeds, as in etcd since 3.6."""
         action = rpc.DowngradeRequest.ENABLE if target else rpc.DowngradeRequest.CANCEL
         request = rpc.DowngradeRequest(action=action, version=target)
+        version = self._cluster_version()
 
         def done(outcome: Outcome) -> None:
             if isinstance(outcome, Refusal) and not isinstance(outcome, NoDowngrade):
                 call.refuse(outcome)
             else:
-                self._answer_downgrade(call)
+                _answer_version(call, version)
 
         self._member.propose(RequestKind.DOWNGRADE, request.SerializeToString(), done, call)
 
-    def _answer_downgrade(self, call: Call) -> None:
-        version = self._member.identity.version.rpartition(".")[0]
-        call.respond(rpc.DowngradeResponse(version=version))
+    def _cluster_version(self) -> str:
+        return self._member.machine.downgrade.cluster_version(self._member.identity.version)
 
     def move_leader(self, call: Call, message: bytes) -> None:
         """Transfer leadership to another member. Only the leader can. It answers when the transfer
@@ -287,6 +286,11 @@ class SnapshotStream(Stream):
             remaining_bytes=remaining, blob=blob, version=SNAPSHOT_VERSION
         )
         self._call.send(response.SerializeToString())
+
+
+def _answer_version(call: Call, cluster_version: str) -> None:
+    """Answer a Downgrade with major.minor."""
+    call.respond(rpc.DowngradeResponse(version=cluster_version.rpartition(".")[0]))
 
 
 def _errors(status: MemberStatus) -> Iterator[str]:

@@ -33,7 +33,6 @@ from conclave.node.api.metrics_text import go_number, render
 from conclave.node.api.port import Port
 from conclave.node.api.probe import Probes
 from conclave.node.api.steps import Scheduler, run_in_steps
-from conclave.node.config import minor_version
 from conclave.node.machine.key_count import KeyCount
 from conclave.node.metrics.status import Durations, Identity, MemberStatus, PeerFigures
 from conclave.node.raft.ready import Role
@@ -93,7 +92,8 @@ class Metrics(Collector):
     def collect(self) -> Iterator[Metric]:
         """The current samples. The registry calls this."""
         status, identity = self._member.status(), self._member.identity
-        yield from _identity(identity)
+        cluster_version = self._member.machine.downgrade.cluster_version(identity.version)
+        yield from _identity(identity, cluster_version)
         yield from _raft(status)
         yield from _storage(status, self._member.limits.quota_bytes)
         yield from _keyspace(status)
@@ -122,8 +122,8 @@ def _info(name: str, text: str, label: str, value: str) -> Metric:
     return family
 
 
-def _identity(identity: Identity) -> Iterator[Metric]:
-    minor = minor_version(identity.version).rpartition(".")[0]
+def _identity(identity: Identity, cluster_version: str) -> Iterator[Metric]:
+    minor = cluster_version.rpartition(".")[0]
     yield _info("etcd_server_version", "Server version.", "server_version", identity.version)
     yield _info("etcd_cluster_version", "Cluster version.", "cluster_version", minor)
     yield _info(

@@ -8,7 +8,8 @@
     list a lease's keys       read on its keys
 
 Writes are checked when they are applied, reads when they are executed, both against the state that
-answers them. Source: etcd server/etcdserver/apply/apply_auth.go, v3_server.go.
+answers them. A Range or a read-only Txn also needs a credential of exactly the current auth
+revision. Source: etcd server/etcdserver/apply/apply_auth.go, v3_server.go.
 """
 
 from __future__ import annotations
@@ -42,7 +43,8 @@ class Access:
         """Check a Range: read permission on its keys."""
         if not self._auth.enabled:
             return None
-        return self._auth.check_read(by, *interval(request.key, request.range_end))
+        refusal = self._auth.check_read(by, *interval(request.key, request.range_end))
+        return refusal or self._auth.check_current(by)
 
     def put(
         self, by: By, request: rpc.PutRequest, checked_leases: set[int] | None = None

@@ -111,6 +111,13 @@ class Auth:
         PermissionDenied."""
         return self._check(by, lo, hi, write=True)
 
+    def check_current(self, by: Credential | None) -> Refusal | None:
+        """Check that a credential has exactly the current auth revision. etcd requires this of
+        reads, and reports a future revision as an old one. Refuses with AuthOldRevision."""
+        if not self.enabled or by is None or by is MEMBER:
+            return None
+        return None if by.revision == self.revision else AuthOldRevision()
+
     def check_keys(
         self, by: Credential | None, first_from: Callable[[bytes], bytes | None], *, write: bool
     ) -> Refusal | None:

@@ -1,9 +1,10 @@
 """The announced downgrade target, which stays until it is cancelled.
 
-After `downgrade enable`, etcd members can be replaced one by one by the previous minor release. All
-members here have the same version, so the target is only stored and shown.
+After `downgrade enable`, the cluster version and the storage version are the target. Operators wait
+for that, and then replace etcd's members one by one by the previous minor release. All members here
+have the same version, so the versions are only reported.
 
-Source: etcd server/etcdserver/version (manager.go, downgrade.go), cluster_util.go.
+Source: etcd server/etcdserver/version (version.go, monitor.go, downgrade.go), cluster_util.go.
 """
 
 from __future__ import annotations
@@ -46,6 +47,11 @@ class Downgrade:
         """Load it from `view`."""
         self.target = (view.get(DOWNGRADE_TARGET) or b"").decode()
         """major.minor.0, or "" if no downgrade is announced."""
+
+    def cluster_version(self, server_version: str) -> str:
+        """The version of the cluster and of its storage, as major.minor.0."""
+        major, minor, *_ = server_version.split(".")
+        return self.target or f"{major}.{minor}.0"
 
     def check(self, target: str, cluster_version: str) -> Refusal | None:
         """Check whether a downgrade can be announced. Both versions are major.minor.0.

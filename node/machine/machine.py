@@ -344,7 +344,7 @@ class Machine:
     def _read_txn(
         self, change: Change, request: rpc.TxnRequest, by: Credential | None
     ) -> Steps[list[Part] | Refusal]:
-        refusal = yield from self.access.txn(by, request)
+        refusal = (yield from self.access.txn(by, request)) or self.auth.check_current(by)
         if refusal is not None:
             return refusal
         chosen, pace = txn.Plan(), Pace()

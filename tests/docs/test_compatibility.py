@@ -32,8 +32,8 @@ REMARKS = {
     "Maintenance/Hash": "differs from etcd's hash; equal states have equal hashes",
     "Maintenance/HashKV": "differs from etcd's hash; equal on all members",
     "Maintenance/Snapshot": "uses etcd's file format; up to eight concurrent snapshots per member",
-    "Maintenance/Downgrade": "validate, enable and cancel work, but there is no older release to "
-    "downgrade to",
+    "Maintenance/Downgrade": "changes the cluster and storage version (see below), but there is no "
+    "older release to downgrade to",
     "Watch/Watch": "the ID of a watch canceled by compaction can be reused (see below); a "
     "`--from-key` watch requires permission for the whole range, as in etcd 3.6.12"
     " and later",

@@ -4,21 +4,27 @@ from __future__ import annotations
 
 import http.client
 import json
+import time
 from base64 import b64encode
 from contextlib import closing
+from pathlib import Path
 
 import bcrypt
 import pytest
+from google.protobuf.message import Message
 
+from conclave.node.auth.jwt_tokens import JwtTokens
 from conclave.node.auth.tokens import SimpleTokens
-from conclave.node.proto import auth, rpc
+from conclave.node.options.token_option import parse
+from conclave.node.proto import auth, election, rpc
 from conclave.transport.grpc import Status
 from tests.support.api_client import ApiClient, Failed
-from tests.support.api_member import TOKEN_SECONDS, ServedMember
+from tests.support.api_member import TOKEN_SECONDS, ApiMember, ServedMember
 from tests.support.auth_client import (
     AUTH,
     BAD_TOKEN,
     DENIED,
+    KV,
     AuthClient,
     authenticate,
     enable,
@@ -266,3 +272,39 @@ def test_common_name_identifies_a_user(served: ServedMember, guarded: ApiClient)
     assert certified.put(b"b") == DENIED
     assert log_in(guarded, "bob").put(b"a/1") == DENIED
     assert AuthClient(guarded, "nonsense").put(b"a/1") == BAD_TOKEN
+
+
+@pytest.mark.parametrize(
+    ("path", "message", "refused"),
+    [
+        (f"{KV}/Range", rpc.RangeRequest(key=b"a"), True),
+        (f"{KV}/Range", rpc.RangeRequest(key=b"a", range_end=b"b", serializable=True), True),
+        (f"{KV}/Txn", rpc.TxnRequest(success=[{"request_range": {"key": b"a"}}]), True),
+        (f"{KV}/Txn", rpc.TxnRequest(), True),
+        ("/v3electionpb.Election/Leader", election.LeaderRequest(name=b"a"), True),
+        (f"{KV}/Txn", rpc.TxnRequest(success=[{"request_put": {"key": b"a"}}]), False),
+        (f"{KV}/Put", rpc.PutRequest(key=b"a", prev_kv=True), False),
+        (f"{AUTH}/UserList", rpc.AuthUserListRequest(), False),
+    ],
+)
+def test_signed_token_with_a_future_revision_cannot_read(
+    tmp_path: Path, path: str, message: Message, refused: bool
+) -> None:
+    """As measured with etcd 3.7.5."""
+    (tmp_path / "secret").write_bytes(b"s" * 64)
+    tokens = JwtTokens(parse(f"jwt,sign-method=HS256,priv-key={tmp_path}/secret"), time.time)
+    with ServedMember(ApiMember(tokens=tokens)) as served, ApiClient(served.address) as client:
+        make_users(client)
+        client.put(b"a/leader")
+        enable(client)
+        revision = served.member.machine.auth.revision
+
+        current = AuthClient(client, tokens.sign("root", revision)).raw(path, message)
+        future = AuthClient(client, tokens.sign("root", revision + 1)).raw(path, message)
+
+    assert isinstance(current, bytes)
+    if refused:
+        assert isinstance(future, Failed)
+        assert future.text.endswith("revision of auth store is old")
+    else:
+        assert isinstance(future, bytes)

@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+import json
+from urllib.request import urlopen
+
 import pytest
 
 from conclave.node.proto import rpc
+from conclave.node.release import ETCD_VERSION
 from tests.support.api_client import ApiClient, Failed
 from tests.support.api_member import ApiMember, ServedMember
 
@@ -40,15 +44,35 @@ def test_downgrade_from_validation_to_its_end(client: ApiClient) -> None:
         ask(client, VALIDATE, "3.6"),
         ask(client, ENABLE, "3.6"),
         ask(client, VALIDATE, "3.5"),
+        ask(client, ENABLE, "3.5"),
     ]
     during = shown(client)
     end = ask(client, CANCEL)
 
-    assert steps == ["3.7", "3.7", "3.7", RUNNING, RUNNING, TARGET]
+    # As etcd 3.7.5 answers once its cluster version is 3.6.
+    assert steps == ["3.7", "3.7", "3.7", TARGET, TARGET, RUNNING, RUNNING]
     assert before == rpc.DowngradeInfo()
     assert during == rpc.DowngradeInfo(enabled=True, targetVersion="3.6.0")
-    assert (end, shown(client)) == ("3.7", rpc.DowngradeInfo())
+    assert (end, shown(client)) == ("3.6", rpc.DowngradeInfo())
     assert ask(client, VALIDATE, "3.6") == "3.7"
+
+
+def test_cluster_has_the_target_version_until_the_downgrade_is_cancelled(
+    served: ServedMember, client: ApiClient
+) -> None:
+    for action, expected in [(ENABLE, "3.6"), (CANCEL, "3.7")]:
+        ask(client, action, "3.6")
+
+        status = client.call(STATUS, rpc.StatusRequest(), rpc.StatusResponse)
+        with urlopen(f"http://{served.address}/version") as page:
+            versions = json.load(page)
+        with urlopen(f"http://{served.address}/metrics") as page:
+            metrics = page.read().decode()
+
+        assert versions["etcdserver"] == status.version == ETCD_VERSION
+        assert versions["etcdcluster"] == versions["storage"] == f"{expected}.0"
+        assert status.storageVersion == f"{expected}.0"
+        assert f'etcd_cluster_version{{cluster_version="{expected}"}} 1' in metrics
 
 
 @pytest.mark.parametrize("action", [VALIDATE, ENABLE])
