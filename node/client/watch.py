@@ -12,12 +12,13 @@ from __future__ import annotations
 
 import time
 from collections.abc import Iterator
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final
 
 from conclave.node.client.connection import CallFailed, Connection
 from conclave.node.proto import rpc
-from conclave.transport.errors import ConnectionLost
+from conclave.transport.errors import ConnectionLost, StreamsExhausted
 from conclave.transport.grpc import CallEnded, ClientEvent, MessageReceived, Status, UnaryReply
 
 CHECK_S: Final = 1.0
@@ -110,7 +111,8 @@ class _Check:
         """Take the outcome of one `_receive`, and yield a result if there is one."""
         if self._call_id is None:
             if events is None or time.monotonic() >= self._due_at:
-                self._call_id = self._connection.ask_for_leader()
+                with suppress(StreamsExhausted):  # --max-concurrent-streams=1
+                    self._call_id = self._connection.ask_for_leader()
         elif events is None:
             yield SILENT
         elif (health := _result(events, self._call_id)) is not None:
