@@ -7,7 +7,7 @@ JOBS ?= 4
 # Otherwise each process of a test run would compile the tests again.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: up test test-rest test-all test-fast test-languages install-check compile check format base-image screenshots proto reference bench bench-proxy bench-explore differential differential-record drills fuzz sim sim-coverage sim-determinism sim-mutants clean
+.PHONY: up test test-rest test-all test-fast test-languages install-check compile check format base-image screenshots proto reference bench bench-commands bench-proxy bench-explore differential differential-record drills fuzz sim sim-coverage sim-determinism sim-mutants clean
 # `up` needs no packages for tests. An environment that has them has the product too.
 # etcdctl is optional, must not hide the user's own, and is installed last so that it does not delay the cluster.
 up: $(or $(wildcard .venv/installed),.venv/product)
@@ -36,7 +36,9 @@ kube: up ; $(BIN)/conclave kube up --fake-nodes 3
 screenshots: .venv/installed ; $(BIN)/python -m tests.support.screenshots
 proto: .venv/installed ; $(BIN)/python -m tests.generators.proto
 reference: .venv/installed ; $(BIN)/python -m tests.generators.reference
-bench: compile ; $(BIN)/python -m conclave.tools.bench.interpreter conclave.tools.bench.compare $(ETCD:%=--etcd %) $(if $(KEEP),--keep $(KEEP)) && $(BIN)/python -m conclave.tools.bench.interpreter tests.bench.leader_loss $(ETCD:%=--etcd %) && $(BENCH_PROXY) && $(BENCH_EXPLORE)
+bench: compile ; $(BIN)/python -m conclave.tools.bench.interpreter conclave.tools.bench.compare $(ETCD:%=--etcd %) $(if $(KEEP),--keep $(KEEP)) && $(BIN)/python -m conclave.tools.bench.interpreter tests.bench.leader_loss $(ETCD:%=--etcd %) && $(BENCH_COMMANDS) && $(BENCH_PROXY) && $(BENCH_EXPLORE)
+bench-commands: compile ; $(BENCH_COMMANDS)
+BENCH_COMMANDS = $(BIN)/python -m tests.bench.commands $(BASELINE:%=--baseline %)
 bench-proxy: compile ; $(BENCH_PROXY)
 bench-explore: compile ; $(BENCH_EXPLORE) && $(BIN)/python -m tests.bench.searches $(BASELINE:%=--baseline %) $(SEARCHES:%=--search %) $(MODES:%=--mode %)
 BENCH_EXPLORE = $(BIN)/python -m conclave.tools.bench.interpreter conclave.tools.bench.explore

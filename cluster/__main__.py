@@ -25,7 +25,8 @@ from contextlib import suppress
 from typing import Any, NoReturn
 
 from conclave import syscalls
-from conclave.node.kernel import name_process, raise_open_files, readable
+from conclave.node.kernel import name_process, raise_open_files
+from conclave.transport.readable import readable
 
 CHILD_MODULES = ("multiprocess.popen_forkserver", "conclave.cluster.process.runner")
 """Modules that every zygote loads, so that nodes and services can start even after conclave's

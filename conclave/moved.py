@@ -145,6 +145,8 @@ MOVED = {
 MOVED_NAMES = {
     "cluster.AsyncCluster": "tools.api.async_cluster",
     "cluster.Cluster": "tools.api.cluster",
+    "cluster.client.client.launch": "cluster.client.launch",
+    "cluster.client.client.remove": "cluster.directories.removal",
     "cluster.model.service_settings.build_settings": "tools.settings.service_declaration",
     "cluster.model.service_settings.read_check": "tools.settings.service_declaration",
     "cluster.model.service_settings.shell_command": "tools.settings.shell_command",

@@ -68,7 +68,7 @@ from conclave.store.record import Position
 from conclave.transport import errors as transport_errors
 from conclave.transport.claim import Claimed
 from conclave.transport.errors import TransportError
-from conclave.transport.mesh.link_check import LinkChecks
+from conclave.transport.mesh.link_check import MEASURE_NS, LinkChecks
 from conclave.transport.mesh.mesh import FRAME_BYTES_MAX, Mesh, MeshConfig, MeshPort
 from conclave.transport.mesh.route import Routes, TcpRoutes, UnixRoutes
 from conclave.transport.tcp_socket import ANY_ADDRESS, bind_shared
@@ -236,7 +236,13 @@ def serve(config: NodeConfig, context: ProcessContext) -> int:
     )
     # An election fails if a round trip exceeds the longest election timeout.
     round_trip_ns_max = int(2 * loop.timers.election_seconds * 1e9)
-    checks = LinkChecks(config.member_id, mesh, time.monotonic_ns, page.reached, round_trip_ns_max)
+    # Rare heartbeats alone would leave the page without a recent round trip.
+    ticks = config.ticks
+    heartbeat_ns = max(ticks.heartbeat, ticks.quiet_heartbeat) * ticks.tick_ms * 1_000_000
+    measured = page.probed if heartbeat_ns > MEASURE_NS else None
+    checks = LinkChecks(
+        config.member_id, mesh, time.monotonic_ns, page.reached, round_trip_ns_max, measured
+    )
     plain_mesh.on_link_check = checks.take
     # Only a supervisor reads the results. Other members just respond.
     check_links = checks.request if config.page_path else lambda _: None

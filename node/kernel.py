@@ -12,7 +12,6 @@ from __future__ import annotations
 
 import os
 import resource
-import select
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from typing import Final
@@ -23,8 +22,6 @@ NAME_BYTES_MAX: Final = 15
 OPEN_FILES: Final = 1024
 """The usual limit, used if the real one cannot be read."""
 LOOPBACK_FIX: Final = "run `ip link set lo up` as root, or enable networking in the sandbox"
-POLL_MS_MAX: Final = 2**31 - 1
-"""The longest time that poll(2) can wait: 24 days."""
 
 
 def _signal_self() -> int:
@@ -98,21 +95,6 @@ def raise_open_files() -> None:
         soft, most = resource.getrlimit(resource.RLIMIT_NOFILE)
         _given.append(soft)
         resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
-
-
-def readable(*descriptors: int, timeout_s: float | None = None) -> list[int]:
-    """Wait until one of these descriptors can be read or has ended, and return those that can.
-
-    Unlike `select.select`, this works in programs with more than 1,023 open files.
-
-    Args:
-        timeout_s: None = no limit.
-    """
-    poller = select.poll()
-    for descriptor in descriptors:
-        poller.register(descriptor, select.POLLIN)
-    limit_ms = None if timeout_s is None else min(max(0.0, timeout_s) * 1e3, POLL_MS_MAX)
-    return [descriptor for descriptor, _ in poller.poll(limit_ms)]
 
 
 def name_process(name: str) -> None:

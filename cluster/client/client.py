@@ -1,7 +1,7 @@
 """The blocking client of a supervisor's management socket, with a method for each command.
 
-It uses only the standard library, without asyncio: `conclave status` has a budget of about a tenth
-of a second, most of which is the interpreter's start.
+It uses only the standard library, without asyncio, because each command of the command line loads
+it. The code that starts, signals and deletes clusters is imported where it is needed.
 
     for progress in launch(ClusterConfig(nodes=3)):       # until a write was committed
         print(progress["phase"], progress["ms"])
@@ -19,7 +19,6 @@ has the limits for a supervisor that does not respond.
 
 from __future__ import annotations
 
-import copy
 import json
 import os
 import time
@@ -27,13 +26,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NoReturn, Self, cast
 
-from conclave.cluster.client.launch import launch
 from conclave.cluster.client.patience import LATE_S, SILENCE_S, Countdown, Patience, Unresponsive
-from conclave.cluster.client.supervisor_process import (
-    SupervisorProcess,
-    end_by_signal,
-    resume_supervisor,
-)
 from conclave.cluster.client.unix_http import HttpAnswer, checked, connect, request, request_json
 from conclave.cluster.directories.known_clusters import (
     KnownCluster,
@@ -42,10 +35,10 @@ from conclave.cluster.directories.known_clusters import (
     known_clusters,
     usual_socket,
 )
-from conclave.cluster.directories.removal import remove
 from conclave.cluster.model.errors import BadRequest, Held, Unreachable, WaitTimeout
 
 if TYPE_CHECKING:
+    from conclave.cluster.client.supervisor_process import SupervisorProcess
     from conclave.cluster.model.document import (
         Affected,
         AnswersDocument,
@@ -57,6 +50,7 @@ if TYPE_CHECKING:
         FaultsDocument,
         HealthDocument,
         HistoryDocument,
+        LeaderDocument,
         NodeDocument,
         PartitionShape,
         ProbeAnswer,
@@ -68,7 +62,7 @@ if TYPE_CHECKING:
     from conclave.cluster.model.point import TrapFault
     from conclave.cluster.model.service_settings import ServiceSettings
 
-__all__ = ["ClusterClient", "KnownCluster", "known_clusters", "launch", "remove"]
+__all__ = ["ClusterClient", "KnownCluster", "known_clusters"]
 
 ROLLING_MS = 600_000
 """Time limit of a rolling command, which takes as long as the nodes need."""
@@ -105,7 +99,7 @@ class ClusterClient:
     def within(self, timeout_s: float) -> Self:
         """A client for the requests of one wait. They share its timeout, which alone limits their
         wait for a supervisor that does not respond."""
-        limited = copy.copy(self)
+        limited = type(self)(self.name, socket=self._given_socket, timeout_ms=self.timeout_ms)
         limited._until = time.monotonic() + timeout_s
         return limited
 
@@ -116,6 +110,14 @@ class ClusterClient:
     def health(self) -> HealthDocument:
         """Whether all is well, with the reasons if not."""
         return cast("HealthDocument", self.call("health"))
+
+    def leader(self) -> LeaderDocument:
+        """The leader, after a majority has confirmed it.
+
+        Raises:
+            Degraded: there is none.
+        """
+        return cast("LeaderDocument", self.call("leader"))
 
     def node(self, name: str) -> NodeDocument:
         """The status of one node.
@@ -370,6 +372,9 @@ class ClusterClient:
         Raises:
             WaitTimeout: the supervisor still runs after the timeout and some grace.
         """
+        from conclave.cluster.client.supervisor_process import end_by_signal, resume_supervisor
+        from conclave.cluster.directories.removal import remove
+
         until = time.monotonic() + (timeout_ms + GRACE_MS) / 1e3
         try:
             try:
@@ -380,12 +385,15 @@ class ClusterClient:
             resume_supervisor(self._socket_from_data_directory())
             return self._down_by_command(wipe=wipe, timeout_ms=timeout_ms)
         except Unreachable:
-            return self._down_by_signal(wipe=wipe, timeout_ms=timeout_ms)
+            try:  # its sockets were deleted, or it is on its way down already
+                expect_down(self.name)
+            except Held:
+                end_by_signal(describe(self.name), (timeout_ms + GRACE_MS) / 1e3)
         except Unresponsive as error:
             known = describe(self.name)
             if known.pid is None or known.pid != error.data["pid"]:
                 raise
-        end_by_signal(known, until - time.monotonic(), kill=True)
+            end_by_signal(known, until - time.monotonic(), kill=True)
         if wipe:
             remove(self.name)
         return {}
@@ -513,16 +521,6 @@ class ClusterClient:
         """End a service and forget it."""
         return self.call("service.rm", name=name)
 
-    def _down_by_signal(self, *, wipe: bool, timeout_ms: int) -> dict[str, Any]:
-        """End a supervisor whose sockets were deleted, unless it is on its way down already."""
-        try:
-            expect_down(self.name)
-        except Held:
-            end_by_signal(describe(self.name), (timeout_ms + GRACE_MS) / 1e3)
-        if wipe:
-            remove(self.name)
-        return {}
-
     @property
     def runtime(self) -> Path:
         """The supervisor's runtime directory."""
@@ -534,6 +532,8 @@ class ClusterClient:
         Raises:
             NotRunning: no supervisor answers.
         """
+        from conclave.cluster.client.supervisor_process import SupervisorProcess
+
         return SupervisorProcess(
             *connect(self._socket, Countdown(self._patience()), self._socket_from_data_directory)
         )
@@ -630,6 +630,15 @@ class ClusterClient:
                 data={"directory": str(known.directory), "pid": known.pid},
             )
         return known.socket
+
+
+def __getattr__(name: str) -> object:
+    """Serve the names that earlier releases had in this module."""
+    if name not in ("launch", "remove"):  # each `from … import` asks for `__path__`
+        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+    from conclave.old_names import moved_name
+
+    return moved_name(__name__, name)
 
 
 def _is_rolling(params: Mapping[str, Any]) -> bool:

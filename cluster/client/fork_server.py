@@ -31,8 +31,8 @@ from typing import Any
 from conclave import syscalls
 from conclave.cluster.host.digest_key import digest_key
 from conclave.cluster.model.errors import StartFailed
-from conclave.node.kernel import readable
 from conclave.start import python_command
+from conclave.transport.readable import readable
 
 INHERITED = frozenset(
     {"Uid", "Gid", "Groups", "CapEff", "CapBnd", "NoNewPrivs", "Seccomp", "Cpus_allowed"}

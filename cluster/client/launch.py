@@ -44,7 +44,8 @@ from conclave.cluster.model.errors import (
     WaitTimeout,
     error_from,
 )
-from conclave.node.kernel import LOOPBACK_FIX, loopback_refusal, readable, refusal
+from conclave.node.kernel import LOOPBACK_FIX, loopback_refusal, refusal
+from conclave.transport.readable import readable
 
 if TYPE_CHECKING:
     from conclave.cluster.model.document import Progress

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import time
 from contextlib import suppress
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Self
 
@@ -29,15 +28,15 @@ class Unresponsive(WaitTimeout):
     code = "unresponsive"
 
 
-@dataclass(frozen=True, slots=True)
 class Patience:
     """The time limits of one request."""
 
-    total_s: float
-    silence_s: float = SILENCE_S
-    """Limit for a supervisor that does not respond to other requests either."""
-    paused_s: float = 0.0
-    """Until this time, the client waits for a paused supervisor to be resumed."""
+    def __init__(self, total_s: float, silence_s: float = SILENCE_S, paused_s: float = 0.0) -> None:
+        self.total_s = total_s
+        self.silence_s = silence_s
+        """Limit for a supervisor that does not respond to other requests either."""
+        self.paused_s = paused_s
+        """Until this time, the client waits for a paused supervisor to be resumed."""
 
     @classmethod
     def of_wait(cls, timeout_s: float) -> Self:

@@ -17,9 +17,9 @@ from typing import Self
 
 from conclave import syscalls
 from conclave.cluster.directories.known_clusters import KnownCluster, holder
-from conclave.cluster.host.ownership import peer_credentials
+from conclave.cluster.host.ownership import listening_pid
 from conclave.cluster.model.errors import Held, NotRunning, WaitTimeout
-from conclave.node.kernel import readable
+from conclave.transport.readable import readable
 
 KILLED_S = 5.0
 """Time limit for the exit after SIGKILL."""
@@ -69,16 +69,6 @@ class SupervisorProcess:
     def __exit__(self, *_: object) -> None:
         if self._pidfd is not None:
             os.close(self._pidfd)
-
-
-def listening_pid(connection: socket.socket) -> int:
-    """The process at the other end, by its pid in our own PID namespace.
-
-    Source: unix(7), SO_PEERCRED: the peer's credentials at its `listen`; pid_namespaces(7): 0 where
-    the process is in no namespace below ours.
-    """
-    pid, _ = peer_credentials(connection)
-    return pid
 
 
 def locking_pid(path: Path) -> int:

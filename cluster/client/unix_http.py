@@ -1,7 +1,8 @@
 """A blocking HTTP/1.1 client for unix sockets: one request per connection.
 
 The standard library's client would take a fifth of the command line's time budget to import. This
-one talks only to the supervisor, which answers with a Content-Length or in chunks.
+one talks only to the supervisor, which answers with a Content-Length or in chunks. For the same
+reason, the code for failures and for rolling commands is imported where it is needed.
 """
 
 from __future__ import annotations
@@ -16,17 +17,14 @@ from pathlib import Path
 from shlex import quote
 from typing import Any, BinaryIO
 
-from conclave.cluster.client.interruption import REPORT_S, add_report, half_close, interruptible
 from conclave.cluster.client.patience import SILENCE_S, Countdown, Patience, unresponsive
-from conclave.cluster.client.supervisor_process import listening_pid, locking_pid
 from conclave.cluster.directories.known_clusters import holder
 from conclave.cluster.host import exit_message
 from conclave.cluster.host.accounts import is_trusted, user_name
-from conclave.cluster.host.ownership import peer_uid
+from conclave.cluster.host.ownership import listening_pid, peer_uid
 from conclave.cluster.host.places import SOCKET_PATH_MAX
-from conclave.cluster.host.refusal import refusal
 from conclave.cluster.model.errors import ClusterError, Forbidden, NotRunning, error_from
-from conclave.node.kernel import readable
+from conclave.transport.readable import readable
 
 LINE_BYTES_MAX = 64 * 1024
 FORBIDDEN = 403
@@ -156,6 +154,8 @@ def connect(
             path = other
             return _dial_in_time(path, countdown), path
     except PermissionError as error:
+        from conclave.cluster.host.refusal import refusal
+
         raise refusal(error, path) from error
     except (OSError, ValueError) as error:
         raise _not_running(path, error) from error
@@ -168,6 +168,8 @@ def _dial_in_time(path: Path, countdown: Countdown) -> socket.socket:
             return dial(path, SILENCE_S)
         except BlockingIOError:
             time.sleep(LOOK_S)
+        from conclave.cluster.client.supervisor_process import locking_pid
+
         countdown.check(path, locking_pid(path))
 
 
@@ -276,6 +278,8 @@ class _Pings:
 @contextmanager
 def _reporting(connection: socket.socket, path: Path) -> Iterator[None]:
     """An interruption of the block stops the rolling command, and waits for its report."""
+    from conclave.cluster.client.interruption import REPORT_S, add_report, half_close, interruptible
+
     try:
         with interruptible(connection):
             yield

@@ -280,7 +280,7 @@ class Daemon:
     def _take_sample(self) -> None:
         """Add a sample to the trend. Sampling changes no state, so an error is only logged."""
         try:
-            self._trend.add(self.status(), self.supervisor.nodes)
+            self._trend.add(self.status())
         except Exception:
             traceback.print_exc()
 
@@ -512,6 +512,11 @@ class Daemon:
             return cut_power(self._paths.database(node), SystemRandom())
         except (OSError, StoreError) as error:
             raise ClusterError(f"cannot remove unsynced writes of {node}: {error}") from error
+
+    async def confirms_leader(self, node: Node, timeout_ms: float) -> bool:
+        """Whether a majority confirms the leader that a node knows."""
+        request = (await asyncio.to_thread(self._load_members)).confirms_leader
+        return await asyncio.to_thread(request, node.direct_endpoint, timeout_ms / 1e3)
 
     async def move_leader(self, leader: Node, to: Node, timeout_ms: int) -> None:
         """Ask the leader to transfer leadership.

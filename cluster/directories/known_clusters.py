@@ -4,15 +4,13 @@ A running supervisor holds locks in its data directory and in its runtime direct
 to find it: `/tmp` may be cleaned, and `XDG_RUNTIME_DIR` may differ between logins.
 """
 
-from __future__ import annotations
-
+# No `from __future__ import annotations`: NamedTuple would compile them in each command.
 import fcntl
 import os
 import time
 from contextlib import suppress
-from dataclasses import dataclass
 from pathlib import Path
-from typing import Literal
+from typing import Literal, NamedTuple
 
 from conclave.cluster.host.ownership import SAFE, is_foreign, not_ours, read_own
 from conclave.cluster.host.places import (
@@ -33,8 +31,7 @@ EXIT_TIMEOUT_S = 2.0
 """Time for a supervisor to exit after it has stopped answering."""
 
 
-@dataclass(frozen=True, slots=True)
-class KnownCluster:
+class KnownCluster(NamedTuple):
     """A cluster of this user on this host."""
 
     name: str

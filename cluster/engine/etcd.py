@@ -99,6 +99,7 @@ class EtcdEngine(Engine):
         self._routes_path = self._pages.create(RELAY, "routes", create_document)
         self._routes = DocumentWriter(self._routes_path)
         self._planned_routes: list[Route] = []
+        self._leader_reads_ns: dict[int, int] = {}
         self._pids: dict[int, int] = {}
         """The last process of each member that was started, by ID."""
         self._observers: dict[int, Observer] = {}
@@ -218,6 +219,7 @@ class EtcdEngine(Engine):
             clients_served=self._clients_served,
             relay=Address.parse(self.service_endpoint(node)),
             nodes=self._pids,
+            leader_reads_ns=self._leader_reads_ns,
         )
         observer = Observer(observed, partial(_write_report, writer), self._tls)
         self._observers[node.member_id] = observer

@@ -8,9 +8,10 @@ conclave's nodes write a *status page* (figures in shared memory) and *reports* 
     /debug/vars          instead, while that needs a user     the same, without alarms
     Cluster.MemberList   at the leader, after new entries     the report "members"
     linearizable read    at a follower, 10 times a second     its contact with the leader
+    linearizable read    at the leader, 10 times a second     by difference, their round trip
     /metrics             at the leader, 4 times a second,     its contact with external members,
                          while there are external members     which the supervisor did not start
-    /metrics             every 5 seconds                      disk syncs and round trips
+    /metrics             every 5 seconds                      disk syncs, other round trips
 
 It runs on the supervisor's event loop and never blocks it. There is no timeout for a paused member
 of this machine, because the end of its process ends the connection.
@@ -23,7 +24,7 @@ import time
 from collections import deque
 from collections.abc import Awaitable, Callable, Container
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import Final, Protocol
 
 import msgspec
@@ -46,6 +47,10 @@ from conclave.transport.tls import ClientFiles
 LOOK_S: Final = 0.05
 """Time between two requests, and so the delay until a new leader is noticed."""
 CONTACT_S: Final = 0.1
+NOISE_NS: Final = 1_000_000
+"""Two reads differ by this much without a reason in the network."""
+ETCD_PROBES_PERIOD_NS: Final = 60_000_000_000
+"""The period of the round trips from etcd's metrics. etcd probes a peer up to 30 s apart."""
 READ_S_MAX: Final = 2.0
 METRICS_S: Final = 5.0
 EXTERNAL_S: Final = 0.25
@@ -117,6 +122,8 @@ class Observed:
     outsider: Outsider | None = None
     nodes: Container[int] = ()
     """The IDs of the members that the supervisor has started. All others are external."""
+    leader_reads_ns: dict[int, int] = field(default_factory=dict)
+    """The duration of the last read at each leader, by its ID. All observers share it."""
 
 
 class Observer:
@@ -166,6 +173,7 @@ class Observer:
                     group.create_task(self._follow_stop())
                 else:
                     group.create_task(self._repeat(self._check_external_members, EXTERNAL_S))
+                    group.create_task(self._repeat(self._time_leader_reads, CONTACT_S))
         finally:
             self._page.close()
 
@@ -334,6 +342,31 @@ class Observer:
                 if confirmed:
                     now_ns = time.monotonic_ns()
                     self._page.link(page.leader).record_exchange(now_ns, now_ns - began_ns)
+                    self._record_round_trip(page, now_ns, now_ns - began_ns)
+                await asyncio.sleep(CONTACT_S)
+        finally:
+            connection.drop()
+
+    def _record_round_trip(self, before: Page, now_ns: int, read_ns: int) -> None:
+        """A follower's read takes a round trip to the leader, plus what a read at the leader takes:
+        the wait for a majority. `before` is the page at the start of the read."""
+        leader_read_ns = self._observed.leader_reads_ns.get(before.leader)
+        if leader_read_ns is None or self._last is None or self._last.term != before.term:
+            return
+        round_trip_ns = max(read_ns - leader_read_ns, min(read_ns // 2, NOISE_NS))
+        self._page.probed(before.leader, now_ns, round_trip_ns)
+
+    async def _time_leader_reads(self) -> None:
+        """Repeat a linearizable read on one connection, while the member leads."""
+        if self._last is None or self._last.role != Role.LEADER:
+            return
+        connection = await self._connect()
+        try:
+            while (page := self._last).role == Role.LEADER and not self._observed.leaving():
+                began_ns = time.monotonic_ns()
+                async with asyncio.timeout(READ_S_MAX):
+                    await _ask(connection, RANGE, READ, also=NOT_PERMITTED)
+                self._observed.leader_reads_ns[page.member_id] = time.monotonic_ns() - began_ns
                 await asyncio.sleep(CONTACT_S)
         finally:
             connection.drop()
@@ -380,12 +413,15 @@ class Observer:
             self._sync_p99_ns = figures.percentile_ns(counted, 0.99)
 
     def _take_round_trips(self, now: dict[str, dict[float, int]]) -> None:
-        """Update the round trips. etcd probes each peer only every few seconds."""
+        """Record etcd's own probes for the links to members that the supervisor has not started."""
         for peer, counts in now.items():
+            if int(peer, 16) in self._observed.nodes:
+                continue
             link = self._page.link(int(peer, 16))
             for bound, count in figures.since(self._trips.get(peer, {}), counts).items():
+                round_trip_ns = figures.middle_ns(bound, counts)
                 for _ in range(count):
-                    link.record_probe(time.monotonic_ns(), figures.middle_ns(bound, counts))
+                    link.record_probe(time.monotonic_ns(), round_trip_ns, ETCD_PROBES_PERIOD_NS)
         self._trips = now
 
 

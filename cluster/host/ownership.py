@@ -139,6 +139,16 @@ def peer_uid(peer: socket.socket) -> int:
     return uid
 
 
+def listening_pid(connection: socket.socket) -> int:
+    """The process at the other end, by its pid in our own PID namespace.
+
+    Source: unix(7), SO_PEERCRED: the peer's credentials at its `listen`; pid_namespaces(7): 0 where
+    the process is in no namespace below ours.
+    """
+    pid, _ = peer_credentials(connection)
+    return pid
+
+
 def read_own(path: Path, *, root_reads_all: bool = False) -> bytes:
     """Read a file that belongs to this user or to root.
 

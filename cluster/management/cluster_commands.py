@@ -1,18 +1,23 @@
-"""The commands for the whole cluster: ping, status, health, resolve, transfer, wait and down."""
+"""Commands for the whole cluster: ping, status, health, leader, resolve, transfer, wait, down."""
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable
 from typing import Any, Protocol
 
 from conclave.cluster.management.commands import Commands, Result
 from conclave.cluster.management.condition import EventCondition, StatusCondition, parse
 from conclave.cluster.management.params import Down, Params, Resolve, Transfer, Wait
-from conclave.cluster.model.document import StatusDocument
+from conclave.cluster.model.document import LEADER_SCHEMA, LeaderDocument, StatusDocument
 from conclave.cluster.model.errors import BadRequest, Conflict, Degraded, WaitTimeout
 from conclave.cluster.model.selector import Candidate, resolve
 from conclave.cluster.model.state import State
 from conclave.cluster.supervisor.table import Node
+
+RETRY_S = 0.05
+CONFIRMATION_MS_MAX = 5_000.0
+"""The longest wait for a majority to confirm the leader, however long the election timeout is."""
 
 
 class DaemonPort(Protocol):
@@ -20,6 +25,9 @@ class DaemonPort(Protocol):
 
     def status(self) -> StatusDocument:
         """The status document at this moment."""
+
+    async def confirms_leader(self, node: Node, timeout_ms: float) -> bool:
+        """Whether a majority confirms the leader that a node knows."""
 
     async def move_leader(self, leader: Node, to: Node, timeout_ms: int) -> None:
         """Ask the leader to transfer leadership.
@@ -43,6 +51,7 @@ class ClusterCommands:
             ping=self._ping,
             status=self._status,
             health=self._health,
+            leader=self._leader,
             resolve=self._resolve,
             transfer=self._transfer,
             wait=self._wait,
@@ -58,6 +67,52 @@ class ClusterCommands:
 
     async def _health(self, _: Params) -> Result:
         return self._supervisor.health.look()
+
+    async def _leader(self, _: Params) -> Result:
+        """A leader that is cut off, or hangs, reports nothing new for an election timeout. So the
+        last report counts only if a majority confirms it now."""
+        supervisor = self._supervisor
+        leadership, clock = supervisor.readiness.leadership, supervisor.events.now_ms
+        timeout_ms = min(2 * supervisor.health.limits.contact_ms, CONFIRMATION_MS_MAX)
+        end_ms = clock() + timeout_ms
+        while (name := leadership.leader) is not None:
+            term = leadership.term
+            confirmed = await self._is_confirmed(name, end_ms - clock())
+            if (leadership.leader, leadership.term) != (name, term):
+                continue  # the answer was about an earlier leader
+            if confirmed:
+                return self._leader_document(name, term)
+            if clock() < end_ms:  # a new leader fails the reads that waited for its election
+                await asyncio.sleep(RETRY_S)
+                continue
+            raise Degraded(
+                f"there is no leader right now: no majority confirms {name}, which was elected "
+                f"in term {term}",
+                hint="conclave health",
+            )
+        raise Degraded("there is no leader right now", hint="conclave wait leader")
+
+    async def _is_confirmed(self, leader: str, timeout_ms: float) -> bool:
+        nodes = self._supervisor.nodes
+        # The endpoint of an external member is not known, but a follower's read needs it too.
+        asked = nodes.get(leader) or next((n for n in nodes.serving if not n.learner), None)
+        if asked is None or timeout_ms <= 0:
+            return False
+        return await self._daemon.confirms_leader(asked, timeout_ms)
+
+    def _leader_document(self, name: str, term: int) -> LeaderDocument:
+        election = self._supervisor.readiness.election
+        # The status has the endpoints for clients, which for a target are those of the proxy.
+        endpoints = {node["name"]: node["client"] for node in self._daemon.status()["nodes"]}
+        return {
+            "schema": LEADER_SCHEMA,
+            "cluster": self._supervisor.config.name,
+            "name": name,
+            "term": term,
+            "endpoint": endpoints.get(name),
+            "since": election["ts"],
+            "duration_ms": round(self._supervisor.events.now_ms() - election["t_ms"], 3),
+        }
 
     async def _resolve(self, params: Resolve) -> Result:
         names = resolve(params.selector, self._commands.candidates(), self._commands.random)

@@ -1,7 +1,7 @@
 """The supervisor's management socket: HTTP/1.1 and JSON, for this user and root only.
 
     GET  /v1/status  /v1/nodes/{n}  /v1/nodes/{n}/log  /v1/faults  /v1/history  /v1/trend?since_ms=
-    GET  /v1/events?since=&follow=1&status_ms=
+    GET  /v1/leader  /v1/events?since=&follow=1&status_ms=
     GET  /health  /metrics  /livez  /readyz
     POST /v1/rpc     {"id", "method", "params", "deadline_ms"} → {"id", "ok", "result" | "error"}
 
@@ -107,6 +107,7 @@ class ManagementSocket:
         self._streams: set[Stream] = set()
         self._gets: dict[str, Callable[[Request, Responder], None]] = {
             "/v1/status": lambda _, response: send_json(response, 200, self._api.status()),
+            "/v1/leader": self._leader,
             "/v1/faults": self._faults,
             "/v1/history": lambda _, response: send_json(response, 200, self._api.history()),
             "/v1/events": self._events,
@@ -188,7 +189,10 @@ class ManagementSocket:
     def _rpc(self, request: Request, response: Responder) -> None:
         envelope = decode(request.body, Envelope, "the request")
         context = command_context(request, response)
-        task = asyncio.create_task(self._run(envelope, response), context=context)
+        self._keep(asyncio.create_task(self._run(envelope, response), context=context), response)
+
+    def _keep(self, task: asyncio.Task[None], response: Responder) -> None:
+        """Keep the task of a request until it ends, or its client disconnects."""
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
         response.on_disconnect = lambda: _cancel(task)
@@ -210,6 +214,17 @@ class ManagementSocket:
             raise
         else:
             send_json(response, 200, {"id": envelope.id, "ok": True, "result": result})
+
+    def _leader(self, _: Request, response: Responder) -> None:
+        self._keep(asyncio.create_task(self._send_leader(response)), response)
+
+    async def _send_leader(self, response: Responder) -> None:
+        try:
+            send_json(response, 200, await self._api.call("leader", {}))
+        except ClusterError as error:
+            send_error(response, error)
+        except Exception as error:  # as in `handle`
+            send_error(response, unexpected_error("/v1/leader", error))
 
     def _health(self, _: Request, response: Responder) -> None:
         health = self._api.health()

@@ -1,4 +1,4 @@
-"""The supervisor's requests to members: probe write, leader transfer, membership changes.
+"""The supervisor's requests to members: probes, leader transfer, membership changes.
 
 All requests block, and run in threads.
 
@@ -63,6 +63,17 @@ class Members:
             committed = isinstance(error, CallFailed) and error.status == Status.NOT_FOUND
             if not (committed or _needs_user(error)):
                 raise ClusterError(f"probe write through {endpoint}: {error}") from error
+
+    def confirms_leader(self, endpoint: str, timeout_s: float) -> bool:
+        """Whether a member serves a linearizable read, for which a majority confirms its leader.
+        etcd checks the user and the permissions after that."""
+        try:
+            with self._client([endpoint], timeout_s) as client:
+                client.range(rpc.RangeRequest(key=b"health", count_only=True))
+        except ClientError as error:
+            denied = isinstance(error, CallFailed) and error.status == Status.PERMISSION_DENIED
+            return denied or _needs_user(error)
+        return True
 
     def move_leader(self, endpoint: str, member_id: int, timeout_s: float) -> None:
         """Ask the leader at `endpoint` to transfer leadership.

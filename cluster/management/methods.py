@@ -30,6 +30,7 @@ SECTIONS: Mapping[str, Mapping[str, Method]] = {
     "Cluster": {
         "status": Method(Params, document.StatusDocument, "Same as `GET /v1/status`."),
         "health": Method(Params, document.HealthDocument, "Same as `GET /health`."),
+        "leader": Method(Params, document.LeaderDocument, "Same as `GET /v1/leader`."),
         "history": Method(Params, document.HistoryDocument, "Same as `GET /v1/history`."),
         "ping": Method(Params, "pid uptime_ms", "Check that the supervisor responds."),
         "wait": Method(params.Wait, document.ConditionMet),

@@ -15,6 +15,7 @@ from typing import Any, Literal, NotRequired, TypeAlias, TypedDict
 STATUS_SCHEMA = "conclave/status.v1"
 FAULTS_SCHEMA = "conclave/faults.v1"
 HISTORY_SCHEMA = "conclave/history.v1"
+LEADER_SCHEMA = "conclave/leader.v1"
 HEALTH_SCHEMA = "conclave/health.v1"
 CLIENT = "client"
 """Stands for all etcd clients at one end of a link."""
@@ -131,12 +132,14 @@ def exit_reason(found: Exit) -> str:
 
 
 class RoundTrip(TypedDict):
-    """Heartbeat round trips of the last 30 to 60 s, in milliseconds; null = not measured yet, or a
+    """Recent heartbeat round trips, in milliseconds; null = none was measured in the period, or a
     member at one end is gone."""
 
     p50_ms: float | None
     p99_ms: float | None
     max_ms: float | None
+    period_ms: NotRequired[float]
+    """All of the round trips ended within this time before the response. Usually 2000."""
 
 
 class NodeDocument(TypedDict):
@@ -197,6 +200,7 @@ LinkDocument = TypedDict(
         "p50_ms": float | None,
         "p99_ms": float | None,
         "max_ms": float | None,
+        "period_ms": NotRequired[float],
         "age_ms": float | None,
         "count": int,
     },
@@ -439,6 +443,22 @@ class StatusDocument(TypedDict):
     """Only for an external etcd."""
 
 
+class LeaderDocument(TypedDict):
+    """conclave/leader.v1: the leader, which a majority has confirmed during this request."""
+
+    schema: str
+    cluster: str
+    name: str
+    """The name of its node, or the ID of an external member."""
+    term: int
+    endpoint: str | None
+    """Its client endpoint: host:port, with TLS https://host:port; null for an external member."""
+    since: str
+    """When it was elected, RFC 3339 UTC."""
+    duration_ms: float
+    """Time since its election."""
+
+
 class Reign(TypedDict):
     """One period of leadership; times are RFC 3339 UTC."""
 
@@ -485,7 +505,7 @@ class Sample(TypedDict):
     commit: int
     nodes: dict[str, SampledNode]
     links: dict[str, tuple[float, float]]
-    """Heartbeat round trips of this second by link ("n1:n2"): median and 99th percentile in
+    """Recent heartbeat round trips by link ("n1:n2"): median and 99th percentile in
     milliseconds. Links without a round trip are missing."""
 
 
@@ -540,17 +560,6 @@ def faults_document(faults: list[FaultDocument], now_ms: float) -> FaultsDocumen
     return {"schema": FAULTS_SCHEMA, "faults": faults, "now_ms": now_ms}
 
 
-def state_text(state: str) -> str:
-    """The state of a cluster as text for people, in which "degraded" is only a health."""
-    return "NOT SERVING" if state == "DEGRADED" else state
-
-
 def service_rows(status: StatusDocument) -> dict[str, ServiceDocument]:
     """Groups and services by name."""
     return {row["name"]: row for row in (*status.get("groups", ()), *status["services"])}
-
-
-def endpoints_of(status: StatusDocument) -> list[str]:
-    """Endpoints for clients: members with a vote, because learners refuse most requests."""
-    learners = [node["client"] for node in status["nodes"] if node["role"] == "learner"]
-    return [endpoint for endpoint in status["endpoints"] if endpoint not in learners]

@@ -8,8 +8,16 @@ election timeout, so the active faults count too.
 from __future__ import annotations
 
 from collections.abc import Sequence
+from typing import TYPE_CHECKING
 
-from conclave.cluster.model.document import NodeDocument, StatusDocument
+if TYPE_CHECKING:
+    from conclave.cluster.model.document import NodeDocument, StatusDocument
+
+
+def endpoints_of(status: StatusDocument) -> list[str]:
+    """Endpoints for clients: members with a vote, because learners refuse most requests."""
+    learners = [node["client"] for node in status["nodes"] if node["role"] == "learner"]
+    return [endpoint for endpoint in status["endpoints"] if endpoint not in learners]
 
 
 def serving_first(status: StatusDocument, endpoints: Sequence[str]) -> list[str]:

@@ -222,7 +222,7 @@ def _services(services: list[ServiceDocument]) -> Iterable[Metric]:
 def _links(status: StatusDocument) -> Iterable[Metric]:
     trips = Metric(
         "conclave_heartbeat_rtt_seconds",
-        "Heartbeat round trips of the last 30 to 60 s; quantile 1 is the maximum.",
+        "Heartbeat round trips, usually of the last 2 s; quantile 1 is the maximum.",
         "summary",
     )
     counts = CounterMetricFamily(

@@ -12,8 +12,9 @@ from collections.abc import Awaitable, Callable, Coroutine
 
 from conclave.cluster.faults.active import ActiveFaults
 from conclave.cluster.host.event import EventLog
+from conclave.cluster.model.document import Event
 from conclave.cluster.model.state import State
-from conclave.cluster.supervisor.leadership import Leadership
+from conclave.cluster.supervisor.leadership import Change, Leadership
 from conclave.cluster.supervisor.table import Node, Table
 from conclave.node.raft.ready import Role
 
@@ -29,6 +30,8 @@ class Readiness:
         self, nodes: Table, events: EventLog, faults: ActiveFaults, probe: Probe, spawn: Spawn
     ) -> None:
         self.leadership = Leadership()
+        self.election: Event = {}
+        """The event of the latest election."""
         self.ready_term = 0
         """The latest term in which a write of the supervisor was committed."""
         self.was_ready = False
@@ -57,7 +60,7 @@ class Readiness:
         change = self.leadership.elected(node.name, term, self._events.now_ms())
         if change is None:
             return
-        self._events.append(f"leader.{change}", node.name, term=term)
+        self._announce(change, node.name, term)
         if self._probing is not None:
             self._probing.cancel()
         self._probing = self._spawn(self._commit_probe(node.name, node.direct_endpoint, term))
@@ -120,8 +123,13 @@ class Readiness:
             self.leadership.lost(str(before), now_ms)
             self._events.append("leader.lost", before, term=self.leadership.term, cause="left")
         if leader and (change := self.leadership.elected(leader, term, now_ms)):
-            self._events.append(f"leader.{change}", leader, term=term)
+            self._announce(change, leader, term)
             self._probing = self._spawn(self._commit_probe(leader, endpoint, term))
+
+    def _announce(self, change: Change, leader: str, term: int) -> None:
+        event = self._events.append(f"leader.{change}", leader, term=term)
+        if change == "elected":
+            self.election = event
 
     async def _commit_probe(self, leader: str, endpoint: str, term: int) -> None:
         """Commit a write under a new leader. Only then is the cluster ready."""

@@ -33,7 +33,7 @@ from conclave.cluster.supervisor.exit_cause import SALVAGE
 from conclave.cluster.supervisor.health import disk_stalled_ms
 from conclave.cluster.supervisor.supervisor import Supervisor
 from conclave.cluster.supervisor.table import Node, Table
-from conclave.node.metrics.status_page import AlarmFlag, LinkFigures, NodeStatus
+from conclave.node.metrics.status_page import PERIOD_NS, AlarmFlag, LinkFigures, NodeStatus
 from conclave.node.options.settings import SETTINGS, flag_of
 from conclave.node.raft.ready import Role
 
@@ -43,7 +43,6 @@ ROLES: dict[int, str] = {
     Role.CANDIDATE: "candidate",
     Role.LEADER: "leader",
 }
-UNMEASURED: RoundTrip = {"p50_ms": None, "p99_ms": None, "max_ms": None}
 STATE_WORDS = ("READY", "DEGRADED", "STARTING", "DOWN")
 
 
@@ -250,8 +249,6 @@ def _heartbeat_age_ms(reading: NodeReading) -> float | None:
 
 def _round_trip(leader: str | None, name: str, links: list[LinkDocument]) -> RoundTrip:
     """A follower's round trip as its leader measures it; for the leader, the worst of its links."""
-    if leader is None:
-        return UNMEASURED
     rows = [
         link for link in links if link["from"] == leader and (link["to"] == name or name == leader)
     ]
@@ -259,6 +256,7 @@ def _round_trip(leader: str | None, name: str, links: list[LinkDocument]) -> Rou
         "p50_ms": max((row["p50_ms"] for row in rows if row["p50_ms"] is not None), default=None),
         "p99_ms": max((row["p99_ms"] for row in rows if row["p99_ms"] is not None), default=None),
         "max_ms": max((row["max_ms"] for row in rows if row["max_ms"] is not None), default=None),
+        "period_ms": max((row["period_ms"] for row in rows), default=PERIOD_NS / 1e6),
     }
 
 
@@ -290,11 +288,26 @@ def _links(
             "p50_ms": _rounded(link.p50_ms) if shown else None,
             "p99_ms": _rounded(link.p99_ms) if shown else None,
             "max_ms": _rounded(link.max_ms) if shown else None,
+            "period_ms": link.period_ms,
             "age_ms": _rounded(link.age_ms),
             "count": link.count,
         }
 
-    return [document(reading.node.name, link) for reading in readings for link in reading.links]
+    links = [document(reading.node.name, link) for reading in readings for link in reading.links]
+    leader = supervisor.readiness.leadership.leader
+    if supervisor.config.engine == "etcd" and leader is not None:
+        links += _reversed_links(leader, links)
+    return links
+
+
+def _reversed_links(leader: str, links: list[LinkDocument]) -> list[LinkDocument]:
+    """The links from the leader of real etcds. Their round trips are measured at the followers."""
+    known = {link["to"] for link in links if link["from"] == leader}
+    return [
+        {**link, "from": leader, "to": link["from"]}
+        for link in links
+        if link["to"] == leader and link["from"] not in known
+    ]
 
 
 def _faults(node: Node, page: NodeStatus | None) -> list[str]:

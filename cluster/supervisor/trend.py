@@ -11,8 +11,6 @@ from collections import deque
 from collections.abc import Iterable
 
 from conclave.cluster.model.document import NodeDocument, Sample, SampledNode, StatusDocument
-from conclave.cluster.supervisor.table import Table
-from conclave.node.metrics.status_page import Window
 
 EVERY_S = 1.0
 KEPT = 900
@@ -23,23 +21,10 @@ class Trend:
 
     def __init__(self) -> None:
         self._lines: deque[tuple[float, bytes]] = deque(maxlen=KEPT)
-        self._windows: dict[tuple[str, int], Window] = {}
 
-    def add(self, status: StatusDocument, nodes: Table) -> None:
-        """Add a sample. The nodes' pages supply the round trips since the previous one."""
-        windows = {
-            (node.name, peer): window
-            for node in nodes
-            for peer, window in node.page.windows().items()
-        }
-        links = {}
-        for (name, peer), window in windows.items():
-            measured = window.since(self._windows.get((name, peer)))
-            other = nodes.name_of(peer)
-            if measured is not None and other is not None:
-                links[f"{name}:{other}"] = (round(measured[0], 3), round(measured[1], 3))
-        self._windows = windows
-        line = json.dumps(sample_of(status, links), separators=(",", ":")).encode() + b"\n"
+    def add(self, status: StatusDocument) -> None:
+        """Add a sample."""
+        line = json.dumps(sample_of(status), separators=(",", ":")).encode() + b"\n"
         self._lines.append((status["uptime_ms"], line))
 
     def since(self, t_ms: float) -> bytes:
@@ -47,7 +32,7 @@ class Trend:
         return b"".join(line for taken_ms, line in self._lines if taken_ms > t_ms)
 
 
-def sample_of(status: StatusDocument, links: dict[str, tuple[float, float]]) -> Sample:
+def sample_of(status: StatusDocument) -> Sample:
     """The part of a status that charts need."""
     return {
         "t_ms": status["uptime_ms"],
@@ -56,8 +41,19 @@ def sample_of(status: StatusDocument, links: dict[str, tuple[float, float]]) -> 
         "term": status["term"],
         "commit": status["commit"],
         "nodes": _nodes(status["nodes"]),
-        "links": links,
+        "links": _links(status),
     }
+
+
+def _links(status: StatusDocument) -> dict[str, tuple[float, float]]:
+    """The measured links between nodes."""
+    names = {node["name"] for node in status["nodes"]}
+    links = {}
+    for link in status["links"]:
+        p50_ms, p99_ms = link["p50_ms"], link["p99_ms"]
+        if link["to"] in names and p50_ms is not None and p99_ms is not None:
+            links[f"{link['from']}:{link['to']}"] = (p50_ms, p99_ms)
+    return links
 
 
 def _nodes(nodes: Iterable[NodeDocument]) -> dict[str, SampledNode]:

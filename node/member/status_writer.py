@@ -51,8 +51,8 @@ class StatusWriter:
         """`constant_status` has the fields that never change: PID, IDs, start time.
 
         `report` is called with "published" once the member list shows this member. At this point,
-        etcd says that it is ready. `check_links` is called with the leader while this member does
-        not lead. It checks the links that carry no heartbeats, and records them on the page.
+        etcd says that it is ready. `check_links` is called with the leader. It checks the links
+        that carry no heartbeats, or few, and records them on the page.
         """
         self._member = member
         self._loop = loop
@@ -84,8 +84,7 @@ class StatusWriter:
             self._lateness_p99_ns = int(self._lateness.percentiles(now)[1] * 1e9)
             self._write_times = self._member.write_times.percentiles(now)
         loop, disk = self._loop, self._parts.disk
-        if loop.leader != self._spec.id:
-            self._check_links(loop.leader)
+        self._check_links(loop.leader)
         disk_wait = self._disk_wait_seconds(now)
         state = loop.term, loop.leader, loop.role, disk.applied, disk.durable_applied, disk_wait
         unchanged = state == self._written_state

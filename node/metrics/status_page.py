@@ -8,8 +8,8 @@ after it has ended. All times are nanoseconds of the host's monotonic clock.
     section 17       how often each injected fault has acted, its *hits*: (id, hits), …, 0 = free
 
 Round-trip times are counted in 72 buckets. Their bounds start at 50 µs and grow by the fourth root
-of two, so percentiles are exact within ±9 %. The figures cover the current window of 30 s and the
-one before, so that old pauses disappear from them.
+of two, so percentiles are exact within ±9 %. A page has the counts of two *windows*, each half
+as long as the *period* that the figures cover. A reader uses those that began within the period.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from bisect import bisect_left
 from collections.abc import Iterator, Mapping
 from enum import IntFlag
 from itertools import chain, filterfalse
-from operator import add, sub
+from operator import add
 from typing import Final
 
 import msgspec
@@ -32,7 +32,8 @@ from conclave.transport.shared_memory.page import PageReader, PageWriter, Shape
 from conclave.transport.shared_memory.page import create_page as create_any_page
 
 PEERS_MAX: Final = 16
-WINDOW_NS: Final = 30_000_000_000
+PERIOD_NS: Final = 2_000_000_000
+"""Short enough to follow a change within 3 s, and long enough for a quiet cluster's heartbeats."""
 
 BUCKET_FIRST_NS: Final = 50_000
 BUCKET_GROWTH: Final = 2**0.25
@@ -90,7 +91,8 @@ class LinkFigures(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     p50_ms: float | None
     p99_ms: float | None
     max_ms: float | None
-    """Round trips of the last 30 to 60 s. Only a leader measures them."""
+    """Round trips of the last `period_ms`. Only a leader measures them."""
+    period_ms: float = PERIOD_NS / 1e6
     age_ms: float | None
     """Time since the last heartbeat, or answer to one, arrived from the peer."""
     sent_age_ms: float | None
@@ -108,25 +110,6 @@ class LinkFigures(msgspec.Struct, frozen=True, kw_only=True, gc=False):
         return bool(self.count) or self.age_ms is not None or self.sent_age_ms is not None
 
 
-class Window(msgspec.Struct, frozen=True, gc=False):
-    """Round trips to one peer in the current window, for readers that compare two moments."""
-
-    began_ns: int
-    longest_ns: int
-    counts: tuple[int, ...]
-    """By bucket."""
-
-    def since(self, earlier: Window | None) -> tuple[float, float] | None:
-        """Return median and 99th percentile of the round trips after `earlier`, in milliseconds;
-        None = there were none."""
-        counts = list(self.counts)
-        if earlier is not None and earlier.began_ns == self.began_ns:
-            counts = list(map(sub, counts, earlier.counts))
-        p50 = _percentile_ms(counts, self.longest_ns, 0.50)
-        p99 = _percentile_ms(counts, self.longest_ns, 0.99)
-        return None if p50 is None or p99 is None else (p50, p99)
-
-
 class _Heartbeats(msgspec.Struct, frozen=True, gc=False):
     """The first fields of a peer's section. The buckets of both windows follow."""
 
@@ -134,7 +117,9 @@ class _Heartbeats(msgspec.Struct, frozen=True, gc=False):
     sent_at_ns: int
     heard_at_ns: int
     count: int
-    window_began_ns: int
+    period_ns: int
+    now_began_ns: int
+    before_began_ns: int
     max_now_ns: int
     max_before_ns: int
     recent_ns: int
@@ -173,7 +158,9 @@ class LinkHistogram:
         self._sent_at_ns = 0
         self._heard_at_ns = 0
         self._count = 0
-        self._window_began_ns = 0
+        self._period_ns = PERIOD_NS
+        self._now_began_ns = 0
+        self._before_began_ns = 0
         self._now = [0] * BUCKETS
         self._before = [0] * BUCKETS
         self._max_now_ns = 0
@@ -209,8 +196,10 @@ class LinkHistogram:
         self._recent_ns, self._latest_ns = min(self._latest_ns, round_trip_ns), round_trip_ns
         self._publish_if_due(now_ns)
 
-    def record_probe(self, now_ns: int, round_trip_ns: int) -> None:
-        """A round trip was measured without a heartbeat. Always updates the page."""
+    def record_probe(self, now_ns: int, round_trip_ns: int, period_ns: int = PERIOD_NS) -> None:
+        """A round trip was measured without a heartbeat. Rare probes need a longer period. Always
+        updates the page."""
+        self._period_ns = period_ns
         self._count_round_trip(now_ns, round_trip_ns)
         self._publish()
 
@@ -226,15 +215,11 @@ class LinkHistogram:
         self._max_now_ns = max(self._max_now_ns, round_trip_ns)
 
     def _advance_window(self, now_ns: int) -> None:
-        elapsed = now_ns - self._window_began_ns
-        if elapsed < WINDOW_NS:
+        if now_ns - self._now_began_ns < self._period_ns // 2:
             return
-        recent = elapsed < 2 * WINDOW_NS
-        self._before = self._now if recent else [0] * BUCKETS
-        self._max_before_ns = self._max_now_ns if recent else 0
-        self._now = [0] * BUCKETS
-        self._max_now_ns = 0
-        self._window_began_ns = now_ns
+        self._before, self._now = self._now, [0] * BUCKETS
+        self._max_before_ns, self._max_now_ns = self._max_now_ns, 0
+        self._before_began_ns, self._now_began_ns = self._now_began_ns, now_ns
 
     def _publish_if_due(self, now_ns: int) -> None:
         if now_ns >= self._publish_at_ns:
@@ -247,7 +232,9 @@ class LinkHistogram:
             self._sent_at_ns,
             self._heard_at_ns,
             self._count,
-            self._window_began_ns,
+            self._period_ns,
+            self._now_began_ns,
+            self._before_began_ns,
             self._max_now_ns,
             self._max_before_ns,
             self._recent_ns,
@@ -333,6 +320,10 @@ class StatusPage:
         """The peer has responded to a link check."""
         self.link(peer).record_reached(now_ns)
 
+    def probed(self, peer: int, now_ns: int, round_trip_ns: int) -> None:
+        """A round trip was measured without a heartbeat."""
+        self.link(peer).record_probe(now_ns, round_trip_ns)
+
     # As in `node.peers.messages.LinkMeter`.
 
     def sent(self, peer: int, now_ns: int) -> None:
@@ -386,17 +377,6 @@ class StatusPageReader:
         figures = (self._link(section, now_ns) for section in self._peer_sections())
         return sorted((link for link in figures if link is not None), key=lambda link: link.peer)
 
-    def windows(self) -> dict[int, Window]:
-        """Return the current window by member ID."""
-        found = {}
-        for section in self._peer_sections():
-            image = self._reader.read(section)
-            if image is not None and image.fields[0]:
-                head = _Heartbeats(*image.fields[:_HEAD_FIELDS])
-                counts = image.fields[_HEAD_FIELDS : _HEAD_FIELDS + BUCKETS]
-                found[head.peer] = Window(head.window_began_ns, head.max_now_ns, counts)
-        return found
-
     def close(self) -> None:
         self._reader.close()
 
@@ -410,16 +390,18 @@ class StatusPageReader:
             return None
         head = _Heartbeats(*image.fields[:_HEAD_FIELDS])
         counts, longest = [0] * BUCKETS, 0
-        if now_ns - head.window_began_ns < 2 * WINDOW_NS:
-            current = image.fields[_HEAD_FIELDS : _HEAD_FIELDS + BUCKETS]
-            before = image.fields[_HEAD_FIELDS + BUCKETS :]
-            counts = list(map(add, current, before))
-            longest = max(head.max_now_ns, head.max_before_ns)
+        if now_ns - head.now_began_ns < head.period_ns:
+            counts = list(image.fields[_HEAD_FIELDS : _HEAD_FIELDS + BUCKETS])
+            longest = head.max_now_ns
+        if now_ns - head.before_began_ns < head.period_ns:
+            counts = list(map(add, counts, image.fields[_HEAD_FIELDS + BUCKETS :]))
+            longest = max(longest, head.max_before_ns)
         return LinkFigures(
             peer=head.peer,
             p50_ms=_percentile_ms(counts, longest, 0.50),
             p99_ms=_percentile_ms(counts, longest, 0.99),
             max_ms=longest / 1e6 if longest else None,
+            period_ms=(head.period_ns or PERIOD_NS) / 1e6,
             age_ms=_age_ms(head.heard_at_ns, now_ns),
             sent_age_ms=_age_ms(head.sent_at_ns, now_ns),
             count=head.count,

@@ -19,9 +19,9 @@ from contextlib import closing, contextmanager
 from statistics import median
 from typing import Final, NamedTuple
 
-from conclave.node.kernel import readable
 from conclave.tools.bench.errors import BenchFailed
 from conclave.transport.mesh.mesh import Channel, Mesh, MeshConfig
+from conclave.transport.readable import readable
 
 SCHEMA: Final = "conclave/mesh.v1"
 _KIB: Final = 1 << 10

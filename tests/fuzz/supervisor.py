@@ -328,6 +328,10 @@ class DaemonPort:
         """There is no disk."""
         return 0
 
+    async def confirms_leader(self, node: Node, timeout_ms: float) -> bool:
+        """No node runs."""
+        return False
+
     async def move_leader(self, leader: Node, to: Node, timeout_ms: int) -> None:
         """There is none to be moved."""
 

@@ -165,6 +165,10 @@ class TinyMembers(Members):
         if echoed != b"w":
             raise ClusterError("no echo")
 
+    def confirms_leader(self, endpoint: str, timeout_s: float) -> bool:
+        """These nodes have no links that could be cut."""
+        return True
+
     def move_leader(self, endpoint: str, member_id: int, timeout_s: float) -> None:
         raise ClusterError(f"{endpoint} cannot hand over to {member_id:x} within {timeout_s:g} s")
 

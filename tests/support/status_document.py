@@ -31,7 +31,7 @@ def node_document(name: str, **facts: Any) -> NodeDocument:
         "term": 7,
         "leader": "n2",
         "hb_age_ms": 8.2,
-        "hb_rtt": {"p50_ms": 0.21, "p99_ms": 0.9, "max_ms": 2.0},
+        "hb_rtt": {"p50_ms": 0.21, "p99_ms": 0.9, "max_ms": 2.0, "period_ms": 2000.0},
         "fsync_p99_ms": 1.8,
         "write_p50_ms": 2.1,
         "write_p99_ms": 4.7,

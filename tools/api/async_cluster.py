@@ -141,6 +141,7 @@ class AsyncCluster:
     health = _async_method(Cluster.health)
     env = _async_method(Cluster.env)
     events = _async_method(Cluster.events)
+    leadership = _async_method(Cluster.leadership)
     history = _async_method(Cluster.history)
     metrics = _async_method(Cluster.metrics)
     logs = _async_method(Cluster.logs)

@@ -25,12 +25,14 @@ from itertools import count
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Self, TypeVar
 
-from conclave.cluster.client.client import ClusterClient, launch
+from conclave.cluster.client.client import ClusterClient
+from conclave.cluster.client.launch import launch
 from conclave.cluster.host.log_file import last_lines
 from conclave.cluster.model.document import (
     Event,
     FaultDocument,
     HealthDocument,
+    LeaderDocument,
     PartitionShape,
     ProfileName,
     Reign,
@@ -279,6 +281,15 @@ class Cluster(Nodes):
     def events(self, since: int = 0) -> list[Event]:
         """The events with a sequence number greater than `since`."""
         return list(self.client.events(since=since))
+
+    def leadership(self) -> LeaderDocument:
+        """The leader's name, term, endpoint and time of election, after a majority has confirmed
+        it.
+
+        Raises:
+            Degraded: there is no leader.
+        """
+        return self.client.leader()
 
     def history(self) -> list[Reign]:
         """The leadership history, oldest first: each leader, its time span, and why it ended."""

@@ -13,8 +13,9 @@ from pathlib import Path
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.client.patience import Unresponsive
 from conclave.cluster.host.log_file import last_lines
-from conclave.cluster.model.document import NodeDocument, StatusDocument, state_text
+from conclave.cluster.model.document import NodeDocument, StatusDocument
 from conclave.cluster.model.errors import ClusterError, WaitTimeout
+from conclave.tools.terminal.view.health_view import state_text
 
 LINES = 5
 

@@ -6,9 +6,9 @@ import sys
 
 import click
 
-from conclave.cluster.client.client import ClusterClient, remove
+from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.directories.known_clusters import describe, expect_down
-from conclave.cluster.directories.removal import own_paths
+from conclave.cluster.directories.removal import own_paths, remove
 from conclave.cluster.model.errors import NotRunning
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session

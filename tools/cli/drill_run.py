@@ -13,7 +13,8 @@ import click
 
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.model.errors import NotRunning
-from conclave.tools.cli.framework.chosen_cluster import connect, failure_from
+from conclave.tools.cli.framework.chosen_cluster import connect
+from conclave.tools.cli.framework.errors import failure_from
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session
 from conclave.tools.cli.launch_progress import tilde
@@ -142,7 +143,7 @@ def run_all(
         if session.json and ended:
             session.result(runs_document(ended, first, last), [])
     if len(drills) > 1:
-        session.note("\n".join(columns(growth_lines(first, last))))
+        session.note("\n".join(columns(growth_lines(first, last), session.err.width)))
     check_passed(ended)
 
 

@@ -14,7 +14,6 @@ from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
-    # protobuf must not load with this module, because `conclave --help` imports it.
     from google.protobuf.message import Message
 
     from conclave.node.proto.kv_pb2 import KeyValue

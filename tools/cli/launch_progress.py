@@ -15,7 +15,7 @@ from contextlib import closing
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, cast
 
-from conclave.cluster.client.client import launch
+from conclave.cluster.client.launch import launch
 from conclave.cluster.model.document import Progress, StatusDocument
 from conclave.cluster.settings.variables import etcdctl_variables
 from conclave.tools.cli.framework.chosen_cluster import DEFAULT

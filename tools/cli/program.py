@@ -1,35 +1,15 @@
-"""The program `conclave`: the order of its commands, and its start."""
+"""The program `conclave`, as a group of click commands."""
 
 from __future__ import annotations
 
-import atexit
-import gc
 from typing import Any
 
 import click
 
+from conclave.tools.cli.catalogue import ALIASES, MODULES, SECTIONS
 from conclave.tools.cli.framework.command import Root
 from conclave.tools.cli.framework.errors import PROGRAM
 from conclave.tools.cli.framework.session import Session
-from conclave.tools.terminal.signals import leave_signals, take_signals
-
-SECTIONS = {
-    "Cluster": ("up", "down", "run", "ls", "rm", "status", "health", "wait", "env"),
-    "Nodes": (
-        *("start", "stop", "restart", "kill", "pause", "resume", "transfer", "defrag"),
-        *("add", "promote", "remove", "replace"),
-    ),
-    "Services": ("service", "kube"),
-    "Faults": ("partition", "link", "slow", "failpoint", "heal", "faults"),
-    "Drills": ("drill", "explore", "target"),
-    "Data": ("kv", "snapshot", "mirror", "bench", "check"),
-    "Observability": ("logs", "trace", "events", "history", "metrics", "top", "dashboard"),
-    "Other": ("doctor", "completion", "version"),
-}
-"""Headings and order of `--help`."""
-MODULES = {name: "nodes" for name in SECTIONS["Nodes"] if name not in ("transfer", "add")}
-"""Commands that do not have a module of their own name."""
-ALIASES = {"st": "status"}
 
 
 def show_help(ctx: click.Context, /, **_: Any) -> None:
@@ -66,14 +46,3 @@ conclave = Root(
         )
     ],
 )
-
-
-def main() -> None:
-    """Run the program `conclave`."""
-    # Saves 15 ms: the garbage collection at the end would visit every object and free nothing.
-    atexit.register(gc.freeze)
-    take_signals()
-    try:
-        conclave.main()
-    finally:
-        leave_signals()

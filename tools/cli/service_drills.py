@@ -28,7 +28,7 @@ from conclave.tools.drill.view.word import short
 from conclave.tools.settings.quantity import format_measured
 from conclave.tools.terminal.progress_bar import ProgressBar
 from conclave.tools.terminal.view.colour import Paint
-from conclave.tools.terminal.view.table import columns
+from conclave.tools.terminal.view.titled_table import titled_table
 
 SCHEMA = "conclave/drill-service.v1"
 REASON_MAX = 90
@@ -125,7 +125,7 @@ def finding_lines(found: Mapping[str, Finding], paint: Paint) -> list[str]:
         ]
         for fault, each in found.items()
     ]
-    return columns([[paint(title, "bold") for title in titles], *rows])
+    return titled_table(titles, rows, paint)
 
 
 def evidence_lines(found: Mapping[str, Finding]) -> list[str]:

@@ -80,7 +80,7 @@ def open_outside(session: Session, drills: Sequence[Drill], options: Mapping[str
     abilities = tried_abilities(trials, path, drills, flags)
     limited = [for_target(drill, target) for drill in drills]
     permission = permission_for(limited, abilities, **flags, prefixes=options["prefixes"])
-    for line in plan_lines(target, members, limited, abilities, permission):
+    for line in plan_lines(target, members, limited, abilities, permission, session.err.width):
         session.note(line)
     names = ", ".join(dict.fromkeys(drill.name for drill in drills))
     confirm(
@@ -177,9 +177,10 @@ def plan_lines(
     drills: Sequence[Drill],
     abilities: Abilities,
     permission: Permission,
+    width: int | None = None,
 ) -> Iterator[str]:
     """Yield what a person has to know before the drills begin."""
-    yield from columns(member_rows(target, members))
+    yield from columns(member_rows(target, members), width)
     yield from (f"warning: {printable(text)}" for text in warnings(list(members)))
     for drill in {drill.name: drill for drill in drills}.values():
         faults = " · ".join(faults_of(drill, abilities)) or "no faults"

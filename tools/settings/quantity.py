@@ -28,17 +28,18 @@ BYTES: Mapping[str, int] = {
 }
 DURATION_MS_MAX = 100 * 365 * 86_400_000
 SIZE_MAX = 1 << 60
+# The patterns are compiled on first use: most commands only format quantities.
 NUMBER = r"[0-9]+(?:\.[0-9]+)?"
-DURATION_PART = re.compile(rf"({NUMBER})(us|ms|s|m|h|d)")
-DURATION = re.compile(rf"(?:{NUMBER}(?:us|ms|s|m|h|d))+")
-SIZE = re.compile(rf"({NUMBER})\s*(B|kB|MB|GB|KiB|MiB|GiB)")
-BARE = re.compile(rf"-?{NUMBER}")
-SHARE = re.compile(rf"({NUMBER})\s*%")
-BITS = re.compile(rf"({NUMBER})\s*([kmg])bit")
+DURATION_PART = rf"({NUMBER})(us|ms|s|m|h|d)"
+DURATION = rf"(?:{NUMBER}(?:us|ms|s|m|h|d))+"
+SIZE = rf"({NUMBER})\s*(B|kB|MB|GB|KiB|MiB|GiB)"
+BARE = rf"-?{NUMBER}"
+SHARE = rf"({NUMBER})\s*%"
+BITS = rf"({NUMBER})\s*([kmg])bit"
 """Bits per second, as tc writes them."""
 BITS_UNITS = {"k": "kB", "m": "MB", "g": "GB"}
 """Units of bytes with the same factor."""
-RATE = re.compile(rf"({NUMBER})\s*/\s*s")
+RATE = rf"({NUMBER})\s*/\s*s"
 
 
 def parse_duration(text: str) -> float:
@@ -50,12 +51,12 @@ def parse_duration(text: str) -> float:
     text = text.strip()
     if text == "0":
         return 0.0
-    if BARE.fullmatch(text):
+    if re.fullmatch(BARE, text):
         number = text.lstrip("-")
         raise ValueError(f"{text!r} has no unit: use {number}s for seconds or {number}ms")
-    if not DURATION.fullmatch(text):
+    if not re.fullmatch(DURATION, text):
         raise ValueError(f"{text!r} is not a duration: use a value such as 250ms, 2s, 1m30s or 1h")
-    parts = DURATION_PART.findall(text)
+    parts = re.findall(DURATION_PART, text)
     milliseconds = sum(float(number) * MILLISECONDS[unit] for number, unit in parts)
     if milliseconds > DURATION_MS_MAX:
         raise ValueError(f"duration {text[:20]!r} is too long: the maximum is 100 years")
@@ -78,10 +79,10 @@ def parse_size(text: str) -> int:
     text = text.strip()
     if text == "0":
         return 0
-    if BARE.fullmatch(text):
+    if re.fullmatch(BARE, text):
         number = text.lstrip("-")
         raise ValueError(f"{text!r} has no unit: use {number}B for bytes or {number}KiB")
-    matched = SIZE.fullmatch(text)
+    matched = re.fullmatch(SIZE, text)
     if matched is None:
         raise ValueError(f"{text!r} is not a size: use a value such as 256B, 64KiB, 1.5MB or 2GiB")
     count = float(matched[1]) * BYTES[matched[2]]
@@ -145,7 +146,7 @@ def parse_share(text: str) -> float:
         ValueError: the message shows a correct form.
     """
     text = text.strip()
-    matched = SHARE.fullmatch(text)
+    matched = re.fullmatch(SHARE, text)
     if text != "0" and matched is None:
         raise ValueError(f"{text!r} is not a percentage: use a value such as 5% or 0.1%")
     share = float(matched[1]) / 100 if matched else 0.0
@@ -161,7 +162,7 @@ def parse_rate(text: str) -> float:
         ValueError: the message shows a correct form.
     """
     text = text.strip()
-    matched = RATE.fullmatch(text)
+    matched = re.fullmatch(RATE, text)
     if text != "0" and matched is None:
         raise ValueError(f"{text!r} is not a rate: use a value such as 400/s")
     return float(matched[1]) if matched else 0.0
@@ -173,7 +174,7 @@ def parse_throughput(text: str) -> int:
     Raises:
         ValueError: the message shows a correct form.
     """
-    if (matched := BITS.fullmatch(text.strip())) is not None:
+    if (matched := re.fullmatch(BITS, text.strip())) is not None:
         return parse_size(f"{matched[1]}{BITS_UNITS[matched[2]]}") // 8
     size, slash, second = text.strip().rpartition("/")
     if text.strip() != "0" and (not slash or second.strip() != "s"):

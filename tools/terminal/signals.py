@@ -5,7 +5,6 @@ from __future__ import annotations
 import signal
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
-from threading import current_thread, main_thread
 from types import FrameType
 
 ENDING = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
@@ -47,6 +46,8 @@ def leave_signals() -> None:
 def held_signals() -> Iterator[None]:
     """Let SIGINT, SIGTERM and SIGHUP raise their exception only at the end of the block, so that it
     can start a process and arrange its end. A signal mask would be inherited by that process."""
+    from threading import current_thread, main_thread  # quick commands do without it
+
     arrived = list[int]()
 
     def raise_arrived() -> None:

@@ -43,7 +43,7 @@ export function open(place, context) {
     make(
       "div.beside",
       {},
-      section("links", "Links", make("p.note", {}, "Heartbeat round-trip times over the last 30 to 60 s, median / p99. Click a link to cut it, and again to heal it. ", heal), links.element),
+      section("links", "Links", make("p.note", {}, "Recent heartbeat round-trip times, median / p99. Click a link to cut it, and again to heal it. ", heal), links.element),
       section("story", "Events", events.element),
     ),
     section("trend", "Last 15 minutes", charts.element),

@@ -13,7 +13,7 @@ const FACTS = [
   ["Term", (node) => count(node.term)],
   ["Leader", (node) => node.leader ?? "no leader"],
   ["Last heartbeat", (node) => (node.hb_age_ms === null ? "-" : `${milliseconds(node.hb_age_ms)} ago`)],
-  ["Heartbeat p50, p99, max (last 30 to 60 s)", ({ hb_rtt: trip }) => [trip.p50_ms, trip.p99_ms, trip.max_ms].map(milliseconds).join(", ")],
+  ["Heartbeat p50, p99, max", ({ hb_rtt: trip }) => `${[trip.p50_ms, trip.p99_ms, trip.max_ms].map(milliseconds).join(", ")} (last ${trip.period_ms / 1000} s)`],
   ["Writes p50, p99", (node) => `${milliseconds(node.write_p50_ms)}, ${milliseconds(node.write_p99_ms)}`],
   ["Heartbeat delay p99", (node) => milliseconds(node.late_p99_ms)],
   ["Disk sync p99", (node) => milliseconds(node.fsync_p99_ms)],

@@ -44,7 +44,9 @@ def test_client_has_the_parameters_and_defaults_of_each_command(name: str) -> No
         assert default in (None, fields[argument].default)
 
 
-@pytest.mark.parametrize("name", [name for name in PARAMS if hasattr(Cluster, name)])
+@pytest.mark.parametrize(
+    "name", [name for name in PARAMS if callable(getattr(Cluster, name, None))]
+)
 def test_python_api_has_the_parameters_and_defaults_of_each_command(name: str) -> None:
     """With seconds in place of milliseconds, and its own defaults for `nodes`."""
     fields = {each.name.removesuffix("_ms"): each for each in msgspec.structs.fields(PARAMS[name])}

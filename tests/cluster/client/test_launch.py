@@ -12,9 +12,11 @@ from typing import Any
 
 import pytest
 
-from conclave.cluster.client.client import ClusterClient, known_clusters, launch, remove
+from conclave.cluster.client.client import ClusterClient, known_clusters
+from conclave.cluster.client.launch import launch
 from conclave.cluster.daemon.directory import ClaimedDirectories
 from conclave.cluster.directories.known_clusters import holder
+from conclave.cluster.directories.removal import remove
 from conclave.cluster.host.places import location_file, runtime_root, write_json
 from conclave.cluster.model.errors import (
     Conflict,

@@ -4,7 +4,7 @@ import pytest
 
 from conclave.cluster.host.log_file import last_lines
 from conclave.cluster.model.errors import StartFailed
-from conclave.tools.cli.framework.chosen_cluster import failure_from
+from conclave.tools.cli.framework.errors import failure_from
 from conclave.tools.cli.framework.session import Session, error_lines
 from conclave.tools.drill.errors import ExecFailed
 from conclave.tools.drill.run.execute import execute

@@ -10,8 +10,10 @@ from pathlib import Path
 
 import pytest
 
-from conclave.cluster.client.client import ClusterClient, known_clusters, launch, remove
+from conclave.cluster.client.client import ClusterClient, known_clusters
+from conclave.cluster.client.launch import launch
 from conclave.cluster.directories.known_clusters import describe
+from conclave.cluster.directories.removal import remove
 from conclave.cluster.host.ownership import (
     is_foreign,
     make_folder,

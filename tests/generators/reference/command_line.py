@@ -12,13 +12,14 @@ from msgspec.structs import fields
 from conclave.cluster.model import document
 from conclave.cluster.model.trace import Record
 from conclave.tools.bench.report import Report as BenchReport
+from conclave.tools.cli.catalogue import SECTIONS
 from conclave.tools.cli.framework.command import Command, common_options, help_rows, option_group
 from conclave.tools.cli.framework.completion import CONDITIONS, LINKS, SELECTORS, SHAPES
 from conclave.tools.cli.framework.exit import MEANINGS, Exit
 from conclave.tools.cli.options.connection import endpoints_option
 from conclave.tools.cli.options.tls_options import client_tls_options
 from conclave.tools.cli.options.user_options import user_options
-from conclave.tools.cli.program import SECTIONS, conclave
+from conclave.tools.cli.program import conclave
 from conclave.tools.drill.plan.drill import Drill
 from conclave.tools.drill.report.document import Report as DrillReport
 from conclave.tools.drill.view.compare import Comparison
@@ -94,6 +95,7 @@ DOCUMENTS = (
     Document("rm", "rm", "cluster removed"),
     Document("status", "status", keys_of(document.StatusDocument)),
     Document("health", "health", keys_of(document.HealthDocument)),
+    Document("leader", "leader", keys_of(document.LeaderDocument)),
     Document("wait", "wait", keys_of(document.ConditionMet)),
     Document("env", "env", "variables? unset?"),
     Document("kube scenario", "kube-scenario", "file steps assumed notes"),

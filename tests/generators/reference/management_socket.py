@@ -35,6 +35,8 @@ add routes, methods, parameters and keys.
 """
 ROUTES: Mapping[str, str] = {
     "/v1/status": "the cluster: [StatusDocument](#statusdocument)",
+    "/v1/leader": "the leader: [LeaderDocument](#leaderdocument), or status 503 and an error if "
+    "there is none",
     "/v1/nodes/{name}": "one node: [NodeDocument](#nodedocument)",
     "/v1/nodes/{name}/log": "the last lines of its log, as text",
     "/v1/faults": "the active faults: [FaultsDocument](#faultsdocument)",
@@ -151,6 +153,7 @@ DOCUMENTS = (
     document.ServiceDocument,
     document.AnswersDocument,
     document.FaultsDocument,
+    document.LeaderDocument,
     document.HistoryDocument,
     document.Sample,
 )
@@ -278,7 +281,7 @@ def summary_of(kind: type) -> str:
     return summary(kind) if kind is not document.LinkDocument else LINK
 
 
-LINK = "Heartbeat round trips of the last 30 to 60 s from one node to another."
+LINK = "Heartbeat round trips of the last `period_ms` from one node to another."
 
 
 def document_table(kind: type) -> str:

@@ -27,6 +27,7 @@ CALLS: list[tuple[str, dict[str, Any]]] = [
     ("health", {}),
     ("history", {}),
     ("wait", {"condition": "ready"}),
+    ("leader", {}),
     ("dashboard", {}),
     ("dashboard", {"close": True}),
     ("token", {}),

@@ -15,9 +15,9 @@ from hypothesis import strategies as st
 from conclave.node.faults.schema import FAULTS_MAX
 from conclave.node.metrics.status_page import (
     PEERS_MAX,
+    PERIOD_NS,
     PUBLISH_NS,
     SHAPE,
-    WINDOW_NS,
     LinkFigures,
     NodeStatus,
     StatusPage,
@@ -39,6 +39,7 @@ page.answered(9, 1_000_000_000, 2_000_000)
 print("written", flush=True)
 sys.stdin.read()
 """
+WINDOW_NS = PERIOD_NS // 2
 
 
 @pytest.fixture
@@ -102,8 +103,8 @@ def test_last_status_of_a_killed_node_stays_readable(path: str) -> None:
     node.communicate()
 
     assert StatusPageReader(path).status() == status(term=6)
-    figures = only_link(path, 11 * SECOND)
-    assert (figures.peer, figures.count, figures.max_ms, figures.age_ms) == (9, 1, 2.0, 10_000.0)
+    figures = only_link(path, 2 * SECOND)
+    assert (figures.peer, figures.count, figures.max_ms, figures.age_ms) == (9, 1, 2.0, 1_000.0)
 
 
 def test_link_without_answer_has_ages_and_no_round_trip(path: str) -> None:
@@ -167,6 +168,28 @@ def test_silence_of_two_windows_clears_the_figures_at_the_next_answer(path: str)
     page.answered(7, 4 * WINDOW_NS, 2 * MS)
 
     assert only_link(path, 4 * WINDOW_NS).max_ms == 2.0
+
+
+@pytest.mark.parametrize("heartbeat_ms", [1, 50, 200, 500])
+@pytest.mark.parametrize(("before_ms", "after_ms"), [(1, 160), (160, 1)])
+def test_figures_follow_a_change_within_their_period(
+    path: str, heartbeat_ms: int, before_ms: int, after_ms: int
+) -> None:
+    page, change_ms = StatusPage(path), 10_300
+    for at_ms in range(5_000, 16_000, heartbeat_ms):
+        page.answered(7, at_ms * MS, (before_ms if at_ms < change_ms else after_ms) * MS)
+        if at_ms * MS >= change_ms * MS + PERIOD_NS and at_ms % 100 == 0:
+            figures = only_link(path, (at_ms + heartbeat_ms) * MS)
+            found = [figures.p50_ms, figures.p99_ms, figures.max_ms]
+            assert found == pytest.approx([after_ms] * 3, rel=0.1)
+
+
+def test_rare_probes_say_their_longer_period(path: str) -> None:
+    StatusPage(path).link(7).record_probe(100 * SECOND, MS, 60 * SECOND)
+
+    figures = only_link(path, 150 * SECOND)
+
+    assert (figures.max_ms, figures.period_ms) == (1.0, 60_000.0)
 
 
 def test_figures_of_a_former_leader_end(path: str) -> None:

@@ -76,7 +76,7 @@ def test_late_response_does_not_count() -> None:
 def test_skipped_peer_gets_no_request() -> None:
     pair = Pair()
 
-    pair.checks[1].request(skipped=2)
+    pair.checks[1].request(leader=2)
 
     assert pair.meshes[2].receive(10) == []
 
@@ -88,3 +88,25 @@ def test_malformed_check_is_dropped(rest: bytes) -> None:
     pair.checks[1].take(2, LINK_CHECK + rest)
 
     assert (pair.reached, pair.meshes[2].receive(10)) == ([], [])
+
+
+def test_leader_measures_round_trips_only_if_it_is_asked_to() -> None:
+    pair, measured = Pair(), list[tuple[int, int, int]]()
+    pair.checks[1].request(leader=1)
+    pair.deliver()
+    assert pair.reached == []
+
+    pair.checks[1] = LinkChecks(
+        1,
+        pair.meshes[1],
+        lambda: pair.now_ns,
+        lambda *_: None,
+        SECOND,
+        lambda *seen: measured.append(seen),
+    )
+    pair.checks[1].request(leader=1)
+    pair.checks[1].request(leader=1)  # too soon for another one
+    pair.now_ns += 160
+    pair.deliver()
+
+    assert measured == [(2, SECOND + 160, 160)]

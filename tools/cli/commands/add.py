@@ -12,7 +12,7 @@ from conclave.tools.settings.quantity import format_duration
 from conclave.tools.terminal.view.table import printable
 
 
-@click.command("add", cls=Command, short_help="Add a node to the cluster.")
+@click.command("add", cls=Command)
 @click.option("--learner", is_flag=True, help="Add the node as a learner (non-voting member).")
 @member_timeout_option
 @pass_session

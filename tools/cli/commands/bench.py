@@ -36,7 +36,7 @@ WORKLOADS = (
 )
 
 
-@click.command("bench", cls=Command, short_help="Measure throughput and latency.")
+@click.command("bench", cls=Command)
 @click.argument("workload", metavar="[WORKLOAD]", type=click.Choice(WORKLOADS), default="put")
 @click.option(
     "--clients", type=click.IntRange(1), default=100, show_default=True, help="Number of clients."

@@ -19,9 +19,7 @@ from conclave.tools.settings.click_types import duration
 from conclave.tools.terminal.progress_bar import ProgressBar
 
 
-@click.command(
-    "check", cls=Command, short_help="Check that the cluster's responses are consistent."
-)
+@click.command("check", cls=Command)
 @click.option(
     "--for", "period", type=duration, default="5s", show_default=True, help="Duration of the load."
 )

@@ -18,7 +18,7 @@ from conclave.tools.cli.framework.session import Session, pass_session
 SHELLS = ("bash", "zsh", "fish")
 
 
-@click.command("completion", cls=Command, short_help="Set up tab completion for your shell.")
+@click.command("completion", cls=Command)
 @click.argument("shell", type=click.Choice(SHELLS), required=False)
 @click.option(
     "--install", is_flag=True, help="Install the script in the shell's completion directory."

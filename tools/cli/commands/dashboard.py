@@ -20,9 +20,7 @@ FOLDER = Path("drills")
 """The usual folder of the user's drills."""
 
 
-@click.command(
-    "dashboard", cls=Command, short_help="Open a live cluster dashboard in your browser."
-)
+@click.command("dashboard", cls=Command)
 @click.option(
     "--port", type=click.IntRange(0, 65_535), help="Port to listen on; 0 picks a free port."
 )

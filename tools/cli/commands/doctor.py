@@ -15,7 +15,7 @@ from conclave.tools.cli.framework.exit import Failure
 from conclave.tools.cli.framework.session import Session, pass_session
 from conclave.tools.settings.click_types import PathType
 from conclave.tools.terminal.view.colour import Paint
-from conclave.tools.terminal.view.table import columns, printable
+from conclave.tools.terminal.view.table import printable, row_lines, wrap
 
 if TYPE_CHECKING:
     from conclave.cluster.settings.config import ClusterConfig
@@ -29,7 +29,7 @@ MARKS: Mapping[str, tuple[str, str]] = {
 }
 
 
-@click.command("doctor", cls=Command, short_help="Diagnose this machine and suggest fixes.")
+@click.command("doctor", cls=Command)
 @click.option("--data", type=PathType(file_okay=False), help="Data directory to check.")
 @pass_session
 def doctor_command(session: Session, data: str | None) -> None:
@@ -76,15 +76,16 @@ def stored_config(data: Path) -> ClusterConfig | None:
 
 def finding_lines(findings: Sequence[Finding], paint: Paint) -> list[str]:
     """A line for each finding, and one for its fix."""
-    rows = columns(
+    rows = row_lines(
         [
             [paint(*MARKS[finding.level]), finding.check, printable(finding.detail)]
             for finding in findings
-        ]
+        ],
+        paint.width,
     )
     lines: list[str] = []
     for row, finding in zip(rows, findings, strict=True):
-        lines.append(row)
+        lines += row
         if finding.fix:
-            lines.append(f"   {paint('fix:', 'dim')} {finding.fix}")
+            lines += wrap(f"   {paint('fix:', 'dim')} {finding.fix}", paint.width)
     return lines

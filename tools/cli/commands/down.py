@@ -18,7 +18,6 @@ from conclave.tools.settings.click_types import duration
 @click.command(
     "down",
     cls=Command,
-    short_help="Stop a cluster and keep its data.",
     context_settings={**CONTEXT_SETTINGS, "allow_extra_args": True},
 )
 @click.option("--wipe", is_flag=True, help="Also delete the data, except drill reports.")

@@ -37,6 +37,7 @@ from conclave.tools.settings.click_types import PathType, duration
 from conclave.tools.settings.quantity import format_bytes, format_duration
 from conclave.tools.terminal.view.status_view import NONE
 from conclave.tools.terminal.view.table import columns, printable
+from conclave.tools.terminal.view.titled_table import titled_table
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -57,9 +58,7 @@ found_option = click.option(
 so such files have to belong to this user or root."""
 
 
-@click.group(
-    "drill", cls=CommandGroup, short_help="Inject faults under load and check the results."
-)
+@click.group("drill", cls=CommandGroup)
 def drill_command() -> None:
     """Inject faults into a cluster under load. The report shows outages and data loss."""
 
@@ -93,7 +92,7 @@ def ls_command(session: Session, folder: Path | None, found: bool) -> None:
         "schema": "conclave/drills.v1",
         "drills": [*rows, *msgspec.to_builtins(own)],
     }
-    session.result(document, columns(table))
+    session.result(document, columns(table, session.out.width))
 
 
 @drill_command.command("show", short_help="Print a drill as YAML.")
@@ -552,7 +551,7 @@ def reports_lines(runs: Sequence[Summary], paint: Paint) -> list[str]:
         ]
         for run in runs
     ]
-    return columns([[paint(title, "bold") for title in titles], *rows])
+    return titled_table(titles, rows, paint)
 
 
 def outcome_text(run: Summary) -> str:

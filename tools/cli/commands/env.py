@@ -45,7 +45,6 @@ endpoints, etcdctl would use port 2379 of this machine."""
     "env",
     cls=VariablesCommand,
     nowhere=NOWHERE,
-    short_help="Print environment variables for etcdctl and scripts.",
 )
 @shell_option
 @unset_option

@@ -17,7 +17,7 @@ from conclave.tools.settings.click_types import duration
 from conclave.tools.terminal.view.event_view import event_line, wanted
 
 
-@click.command("events", cls=Command, short_help="Print events, such as exits and elections.")
+@click.command("events", cls=Command)
 @click.option("-f", "--follow", is_flag=True, help="Stream new events as they occur.")
 @click.option(
     "--since", type=duration, help="Only show events newer than this duration, such as 5m."

@@ -94,9 +94,7 @@ def complete_faults(
     return [CompletionItem(",".join([*before, each])) for each in fitting]
 
 
-@click.command(
-    "explore", cls=ExploreCommand, short_help="Find bugs by injecting a fault at each request."
-)
+@click.command("explore", cls=ExploreCommand)
 @click.argument(
     "file", metavar="FILE | -- PROGRAM...", required=False, shell_complete=complete_file
 )

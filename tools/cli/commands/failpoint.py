@@ -16,9 +16,7 @@ from conclave.tools.settings.click_types import duration
 from conclave.tools.terminal.view.table import columns
 
 
-@click.command(
-    "failpoint", cls=Command, short_help="Inject a crash, delay or error at a failpoint."
-)
+@click.command("failpoint", cls=Command)
 @click.argument(
     "words",
     metavar="NODE... POINT=ACTION | ls",
@@ -64,5 +62,6 @@ def list_failpoints(session: Session) -> None:
     from conclave.node.faults.failpoint_list import POINTS
 
     points = [{"point": name, "text": point.text} for name, point in POINTS.items()]
-    lines = columns([["POINT", "WHEN"], *([row["point"], row["text"]] for row in points)])
+    rows = [["POINT", "WHEN"], *([row["point"], row["text"]] for row in points)]
+    lines = columns(rows, session.out.width)
     session.result({"schema": "conclave/failpoints.v1", "points": points}, lines)

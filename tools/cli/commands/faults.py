@@ -10,7 +10,7 @@ from conclave.tools.cli.framework.session import Session, pass_session
 from conclave.tools.terminal.view.fault_view import fault_lines
 
 
-@click.command("faults", cls=Command, short_help="List active faults.")
+@click.command("faults", cls=Command)
 @pass_session
 def faults_command(session: Session) -> None:
     """List active faults, with their age, remaining time and number of times triggered (HITS)."""

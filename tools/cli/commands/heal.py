@@ -12,7 +12,7 @@ from conclave.tools.cli.framework.session import Session, pass_session
 from conclave.tools.cli.node_actions import joined
 
 
-@click.command("heal", cls=Command, short_help="Remove faults and resume paused nodes.")
+@click.command("heal", cls=Command)
 @click.argument("words", metavar="[LINK|NODE|SERVICE]...", nargs=-1, shell_complete=complete_link)
 @click.option(
     "--fault",

@@ -4,16 +4,12 @@ from __future__ import annotations
 
 import click
 
-from conclave.tools.cli.framework.chosen_cluster import connect
 from conclave.tools.cli.framework.command import Command
-from conclave.tools.cli.framework.exit import Exit
 from conclave.tools.cli.framework.session import Session
-from conclave.tools.terminal.view.health_view import health_lines
-
-EXITS = {"healthy": Exit.DONE, "degraded": Exit.PARTLY_DONE, "unavailable": Exit.DEGRADED}
+from conclave.tools.cli.quick.health import health
 
 
-@click.command("health", cls=Command, short_help="Check the cluster's health.")
+@click.command("health", cls=Command)
 @click.pass_context
 def health_command(ctx: click.Context) -> None:
     """Print the cluster's health, the reasons for it, and how many more failures it tolerates.
@@ -22,7 +18,4 @@ def health_command(ctx: click.Context) -> None:
     degraded cluster still serves requests, but a member is unhealthy, a link is cut or an alarm is
     active.
     """
-    session = ctx.ensure_object(Session)
-    health = connect(session).health()
-    session.done(health, health_lines(health, session.out))
-    ctx.exit(EXITS[health["state"]])
+    ctx.exit(health(ctx.ensure_object(Session), {}))

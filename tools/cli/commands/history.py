@@ -14,7 +14,7 @@ from conclave.tools.cli.recorded import recorded_events
 from conclave.tools.terminal.view.event_view import history_lines
 
 
-@click.command("history", cls=Command, short_help="List past leaders and why leadership changed.")
+@click.command("history", cls=Command)
 @pass_session
 def history_command(session: Session) -> None:
     """List the cluster's leaders, oldest first. Also works when the cluster is stopped."""

@@ -48,7 +48,6 @@ bin_option = click.option(
 @click.group(
     "kube",
     cls=CommandGroup,
-    short_help="Run a Kubernetes control plane.",
     sections={"Commands for drill files": ("exec", "probe")},
 )
 def kube_command() -> None:

@@ -1,48 +1,36 @@
 """`conclave kv get|put|del|watch`: keys, with the flags of etcdctl.
 
-With `-w`, the output is that of etcdctl (`tools.cli.kv_output`). The etcd client and its protobuf
-messages are imported on use, because `conclave --help` imports this module.
+With `-w`, the output is that of etcdctl (`tools.cli.kv_output`). The work of `get` and `put` is
+in `tools.cli.quick.kv`.
 """
 
 from __future__ import annotations
 
-import sys
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterator
 from math import inf
 from typing import TYPE_CHECKING, Any
 
 import click
 
+from conclave.node.proto import rpc
 from conclave.tools.cli import kv_output
 from conclave.tools.cli.framework.command import Command, CommandGroup, option_group
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session, encode, pass_session, write_bytes
-from conclave.tools.cli.options.connection import (
-    argument_bytes,
-    connected,
-    connected_for_write,
-    connection_options,
-)
+from conclave.tools.cli.options.connection import connected, connected_for_write, connection_options
+from conclave.tools.cli.quick.kv import TARGETS, form_of, get, one_range, put, write
 from conclave.tools.terminal.view import kv_view
 
 if TYPE_CHECKING:
     from conclave.node.client.etcd_client import EtcdClient
-    from conclave.node.proto.rpc_pb2 import RangeRequest, WatchCreateRequest, WatchResponse
+    from conclave.node.proto.rpc_pb2 import WatchCreateRequest, WatchResponse
 
 
 ORDERS = ("ASCEND", "DESCEND")
-TARGETS = {
-    "KEY": "KEY",
-    "VERSION": "VERSION",
-    "CREATE": "CREATE",
-    "MODIFY": "MOD",
-    "VALUE": "VALUE",
-}
-"""Sort targets: etcdctl's name → the API's name."""
 WATCH_ENDED = "the server canceled the watch"
 
 
-@click.group("kv", cls=CommandGroup, short_help="Read, write and watch keys.")
+@click.group("kv", cls=CommandGroup)
 def kv_command() -> None:
     """Read, write and watch keys, using the same flags as etcdctl."""
 
@@ -116,51 +104,7 @@ output_options = option_group(
 @pass_session
 def get_command(session: Session, /, **options: Any) -> None:
     """Print keys and values on separate lines. The exit code is 0 even if no key is found."""
-    form = form_of(session, options)
-    if options["print_value_only"] and form not in ("", "simple"):
-        raise click.UsageError("--print-value-only is only for --write-out=simple")
-    with connected(session, options) as client:
-        read = client.range_stream if options["stream"] else client.range
-        answer = read(range_request(options))
-    # With --keys-only, etcdctl also prints an empty line for each value.
-    keys, values = not options["print_value_only"], bool(form) or not options["keys_only"]
-    if form not in ("", "simple"):
-        write_bytes(kv_output.answer_bytes(answer, form, options["in_hex"]))
-    elif session.json:
-        pairs = [kv_view.key_value_record(pair, values) for pair in answer.kvs]
-        facts = {"kvs": pairs, "count": answer.count, "more": answer.more}
-        session.line(encode(kv_view.kv_document("get", answer.header, facts)))
-    elif options["count_only"]:
-        session.line(str(answer.count))
-    else:
-        write(kv_view.pair_chunks(answer.kvs, keys=keys, values=values), options["in_hex"])
-
-
-def range_request(options: dict[str, Any]) -> RangeRequest:
-    """The request for the options of `get`."""
-    from conclave.node.proto import rpc
-
-    key, range_end = one_range(options)
-    order, target = options["order"], options["sort_by"]
-    for kind in ("create", "mod"):
-        if options[f"min_{kind}_rev"] > (options[f"max_{kind}_rev"] or inf):
-            raise click.UsageError(f"--min-{kind}-rev is greater than --max-{kind}-rev")
-    return rpc.RangeRequest(
-        key=key,
-        range_end=range_end,
-        revision=options["rev"],
-        limit=options["limit"],
-        serializable=options["consistency"] == "s",
-        keys_only=options["keys_only"],
-        count_only=options["count_only"],
-        # As etcdctl does: a target alone means ascending.
-        sort_order=order or ("ASCEND" if target else "NONE"),
-        sort_target=TARGETS[target or "KEY"],
-        min_create_revision=options["min_create_rev"],
-        max_create_revision=options["max_create_rev"],
-        min_mod_revision=options["min_mod_rev"],
-        max_mod_revision=options["max_mod_rev"],
-    )
+    get(session, options)
 
 
 @kv_command.command("put", cls=Command, short_help="Write a key.")
@@ -175,29 +119,7 @@ def range_request(options: dict[str, Any]) -> RangeRequest:
 @pass_session
 def put_command(session: Session, /, **options: Any) -> None:
     """Write VALUE to KEY. Without VALUE, or if VALUE is -, the value is read from stdin."""
-    from conclave.node.proto import rpc
-
-    request = rpc.PutRequest(
-        key=argument_bytes(options["key"]),
-        value=value_of(options),
-        lease=lease_of(options["lease"]),
-        prev_kv=options["prev_kv"],
-        ignore_value=options["ignore_value"],
-        ignore_lease=options["ignore_lease"],
-    )
-    form = form_of(session, options)
-    with connected_for_write(session, options) as client:
-        answer = client.put(request)
-    if form not in ("", "simple"):
-        write_bytes(kv_output.answer_bytes(answer, form, options["in_hex"]))
-        return
-    previous = [answer.prev_kv] if answer.HasField("prev_kv") else []
-    facts = {"prev_kv": kv_view.key_value_record(previous[0]) if previous else None}
-    if session.json:
-        session.line(encode(kv_view.kv_document("put", answer.header, facts)))
-        return
-    session.line("OK")
-    write(kv_view.pair_chunks(previous), options["in_hex"])
+    put(session, options)
 
 
 @kv_command.command("del", cls=Command, short_help="Delete keys.")
@@ -213,8 +135,6 @@ def put_command(session: Session, /, **options: Any) -> None:
 @pass_session
 def del_command(session: Session, /, **options: Any) -> None:
     """Delete keys and print the number deleted."""
-    from conclave.node.proto import rpc
-
     key, range_end = one_range(options)
     request = rpc.DeleteRangeRequest(key=key, range_end=range_end, prev_kv=options["prev_kv"])
     form = form_of(session, options)
@@ -251,8 +171,6 @@ def del_command(session: Session, /, **options: Any) -> None:
 @pass_session
 def watch_command(session: Session, /, **options: Any) -> None:
     """Print changes as they happen, until interrupted. With --json, print one event per line."""
-    from conclave.node.proto import rpc
-
     key, range_end = one_range(options)
     request = rpc.WatchCreateRequest(
         key=key,
@@ -323,65 +241,6 @@ def show_changes(session: Session, answer: WatchResponse, form: str, *, in_hex: 
             kind, *pairs = kv_view.event_chunks(event)
             session.line(kind.decode())
             write(pairs, in_hex)
-
-
-def one_range(options: dict[str, Any]) -> tuple[bytes, bytes]:
-    """`key` and `range_end` for the options that name keys.
-
-    Raises:
-        click.UsageError: the options exclude each other.
-    """
-    key, end = argument_bytes(options["key"]), options["range_end"]
-    ways = [end is not None, options["prefix"], options["from_key"]]
-    if sum(ways) > 1:
-        raise click.UsageError("RANGE_END, --prefix and --from-key are mutually exclusive")
-    if not key and not any(ways[1:]):
-        raise click.UsageError("KEY is empty; use '' --prefix for all keys")
-    end_bytes = None if end is None else argument_bytes(end)
-    return kv_view.key_range(key, end_bytes, options["prefix"], options["from_key"])
-
-
-def value_of(options: dict[str, Any]) -> bytes:
-    """The value from the command line or stdin; empty with --ignore-value."""
-    value = options["value"]
-    if options["ignore_value"]:
-        if value is not None:
-            raise click.UsageError("VALUE and --ignore-value are mutually exclusive")
-        return b""
-    return sys.stdin.buffer.read() if value in (None, "-") else argument_bytes(value)
-
-
-def lease_of(text: str) -> int:
-    """A lease id.
-
-    Raises:
-        click.BadParameter: `text` is not a lease id.
-    """
-    try:
-        return kv_view.parse_lease(text)
-    except ValueError as error:
-        raise click.BadParameter(str(error), param_hint="--lease") from error
-
-
-def form_of(session: Session, options: dict[str, Any]) -> str:
-    """The etcdctl output format that `-w` names; "" = conclave's own output.
-
-    Raises:
-        click.UsageError: `--json` was given, too.
-    """
-    if options["write_out"] and session.json:
-        raise click.UsageError("--json and --write-out are mutually exclusive")
-    return options["write_out"] or ""
-
-
-def write(chunks: Iterable[bytes], in_hex: bool = False) -> None:
-    """Print bytes unchanged, each chunk on a line; on a terminal only printable characters."""
-    shown = chunks
-    if in_hex:
-        shown = map(kv_output.hex_text, chunks)
-    elif sys.stdout.isatty():
-        shown = map(kv_view.for_terminal, chunks)
-    write_bytes(b"".join(chunk + b"\n" for chunk in shown))
 
 
 def watch_failure(reason: str, compact_revision: int) -> Failure:

@@ -14,7 +14,7 @@ from conclave.tools.cli.framework.session import Session, pass_session
 from conclave.tools.settings.click_types import duration, share, throughput
 
 
-@click.command("link", cls=Command, short_help="Inject latency, loss or other link faults.")
+@click.command("link", cls=Command)
 @click.argument("ways", metavar="LINK...", nargs=-1, required=True, shell_complete=complete_link)
 @click.option("--block", "blocked", is_flag=True, help="Drop all messages.")
 @click.option("--delay", "delay_ms", type=duration, help="Delay each message by this duration.")

@@ -26,7 +26,7 @@ SUPERVISOR = "supervisor"
 NODE_COLOURS = ("cyan", "green", "yellow", "red")
 
 
-@click.command("logs", cls=Command, short_help="Print the nodes' logs, merged by time.")
+@click.command("logs", cls=Command)
 @click.argument("nodes", metavar="[NODE]...", nargs=-1, shell_complete=complete_selector)
 @click.option("-f", "--follow", is_flag=True, help="Stream new log lines.")
 @click.option(

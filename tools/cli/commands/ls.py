@@ -8,22 +8,24 @@ import click
 
 from conclave.cluster.client.client import ClusterClient, KnownCluster, known_clusters
 from conclave.cluster.client.patience import Unresponsive
-from conclave.cluster.model.document import StatusDocument, state_text
+from conclave.cluster.model.document import StatusDocument
 from conclave.cluster.model.errors import ClusterError
 from conclave.cluster.settings.config import load
 from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.session import Session, pass_session
 from conclave.tools.cli.launch_progress import tilde
 from conclave.tools.settings.quantity import format_duration
+from conclave.tools.terminal.view.health_view import state_text
 from conclave.tools.terminal.view.status_view import NONE
-from conclave.tools.terminal.view.table import columns, printable
+from conclave.tools.terminal.view.table import printable
+from conclave.tools.terminal.view.titled_table import titled_table
 
 STATE_COLOURS = {"running": "green", "stale": "yellow", "stopped": "dim"}
 ANSWER_MS = 1_000
 """Time limit for each supervisor, so that one that hangs does not hide the other clusters."""
 
 
-@click.command("ls", cls=Command, short_help="List your clusters.")
+@click.command("ls", cls=Command)
 @pass_session
 def ls_command(session: Session) -> None:
     """List clusters. Each is running, stopped, or stale (its supervisor exited unexpectedly)."""
@@ -71,7 +73,7 @@ def known_lines(session: Session, rows: list[dict[str, Any]]) -> list[str]:
         return ["no clusters; try: conclave up"]
     paint = session.out
     titles = ("NAME", "STATE", "HEALTH", "NODES", "LEADER", "UPTIME", "PORTS", "DATA")
-    table = [[paint(title, "bold") for title in titles]]
+    table = []
     for row in rows:
         ports = ",".join(endpoint.rpartition(":")[2] for endpoint in row["endpoints"])
         table.append(
@@ -86,4 +88,4 @@ def known_lines(session: Session, rows: list[dict[str, Any]]) -> list[str]:
                 printable(tilde(row["directory"])),
             ]
         )
-    return columns(table)
+    return titled_table(titles, table, paint, optional=("UPTIME", "NODES", "DATA"))

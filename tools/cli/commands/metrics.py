@@ -11,7 +11,7 @@ from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.session import Session, pass_session
 
 
-@click.command("metrics", cls=Command, short_help="Print metrics in Prometheus format.")
+@click.command("metrics", cls=Command)
 @pass_session
 def metrics_command(session: Session) -> None:
     """Print supervisor and node metrics. With --json, print them as a list of samples."""

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
-from dataclasses import asdict, replace
+from dataclasses import asdict
 from shlex import quote
 from threading import Timer
 from time import monotonic
@@ -17,15 +17,17 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from conclave.cluster.model.errors import ClusterError
-from conclave.tools.cli.framework.chosen_cluster import connect, failure_from
+from conclave.tools.cli.framework.chosen_cluster import connect
 from conclave.tools.cli.framework.command import Command, Function, option_group
+from conclave.tools.cli.framework.errors import failure_from
+from conclave.tools.cli.framework.etcd_failures import call_failure
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session, encode, pass_session
-from conclave.tools.cli.options.connection import argument_bytes, call_failure
 from conclave.tools.cli.options.tls_options import client_files
 from conclave.tools.cli.options.user_options import read_login, warn_about_ps
 from conclave.tools.settings.click_types import FILE, duration
 from conclave.tools.terminal.progress_bar import ProgressBar
+from conclave.tools.terminal.view.kv_view import argument_bytes
 
 if TYPE_CHECKING:
     from conclave.cluster.model.document import StatusDocument
@@ -68,7 +70,7 @@ def end_options(side: str) -> Callable[[Function], Function]:
     )
 
 
-@click.command("mirror", cls=Command, short_help="Copy keys to another etcd continuously.")
+@click.command("mirror", cls=Command)
 @click.argument("source")
 @click.argument("dest")
 @click.option("--prefix", default="", help="Copy only keys with this prefix.")
@@ -210,8 +212,7 @@ def progress_line(progress: Progress) -> str:
 def connected(session: Session, options: Mapping[str, Any], side: str) -> Iterator[EtcdClient]:
     """A client of one end, which is the name of a cluster or a list of endpoints."""
     from conclave.cluster.client.permission import client_for
-    from conclave.cluster.model.document import endpoints_of
-    from conclave.cluster.model.node_choice import serving_first
+    from conclave.cluster.model.node_choice import endpoints_of, serving_first
 
     text = options[side]
     certificates = {
@@ -222,7 +223,7 @@ def connected(session: Session, options: Mapping[str, Any], side: str) -> Iterat
     if ":" in text:
         endpoints, status = text.split(","), None
     else:
-        status = status_of(replace(session, cluster=text))
+        status = status_of(Session(cluster=text))
         endpoints = serving_first(status, endpoints_of(status))
     files = client_files(certificates, status)
     given = {"user": options[f"{side}_user"], "password": options[f"{side}_password"]}

@@ -19,7 +19,7 @@ from conclave.tools.cli.node_actions import (
 from conclave.tools.settings.click_types import whole_duration
 
 
-def _command(name: str, short_help: str, text: str, *options: Any) -> click.Command:
+def _command(name: str, text: str, *options: Any) -> click.Command:
     """The command NAME, which calls the management command of that name."""
 
     @pass_session
@@ -28,7 +28,7 @@ def _command(name: str, short_help: str, text: str, *options: Any) -> click.Comm
 
     for option in reversed((nodes_argument, *options)):
         run = option(run)
-    return click.command(name, cls=Command, short_help=short_help, help=text)(run)
+    return click.command(name, cls=Command, help=text)(run)
 
 
 def signal_name(text: str) -> str:
@@ -51,7 +51,6 @@ force_option = click.option(
 )
 start_command = _command(
     "start",
-    "Start nodes that are down.",
     "Start nodes and services. Any that are already running are skipped.",
     click.option(
         "--wait/--no-wait",
@@ -62,13 +61,11 @@ start_command = _command(
 )
 stop_command = _command(
     "stop",
-    "Stop nodes gracefully.",
     "Stop nodes and services with SIGTERM. The leader transfers leadership before it exits.",
     stop_timeout_option,
 )
 restart_command = _command(
     "restart",
-    "Restart nodes.",
     "Stop nodes and services gracefully, then start them again. Any that are down are started.\n\n"
     "--rolling restarts nodes that are down first, then followers, then the leader, unless you "
     "list the nodes in a different order. It refuses to restart a node if the others do not form "
@@ -81,7 +78,6 @@ restart_command = _command(
 )
 kill_command = _command(
     "kill",
-    "Kill nodes with SIGKILL to simulate a crash.",
     "Kill nodes and services. They cannot flush data or notify clients and peers.",
     click.option(
         "--signal",
@@ -113,7 +109,6 @@ kill_command = _command(
 )
 pause_command = _command(
     "pause",
-    "Pause nodes with SIGSTOP.",
     "Pause nodes and services. Their sockets and files stay open, but they stop responding.",
     click.option(
         "--for", "for_ms", type=whole_duration, help="Resume the nodes after this duration."
@@ -121,12 +116,10 @@ pause_command = _command(
 )
 resume_command = _command(
     "resume",
-    "Resume paused nodes.",
     "Resume paused nodes and services with SIGCONT. Any that are not paused are skipped.",
 )
 defrag_command = _command(
     "defrag",
-    "Defragment node databases to free disk space.",
     "Defragment node databases to free disk space, one node at a time.\n\n"
     "With --engine etcd, a node does not serve requests while it is being defragmented.",
     click.option(
@@ -140,20 +133,17 @@ defrag_command = _command(
 )
 promote_command = _command(
     "promote",
-    "Promote learners to voting members.",
     "Promote learners to voting members once they have caught up. Voting members are skipped.",
     member_timeout_option,
 )
 remove_command = _command(
     "remove",
-    "Permanently remove nodes from the cluster.",
     "Remove nodes one at a time, whether or not they are running.\n\n"
     "Their files are moved to removed/ in the cluster's data directory.",
     member_timeout_option,
 )
 replace_command = _command(
     "replace",
-    "Replace nodes with new, empty ones.",
     "Replace nodes, for example after data corruption. New nodes copy the data from their "
     "peers.\n\n"
     "The remaining nodes must form a quorum.",

@@ -17,9 +17,7 @@ from conclave.tools.cli.node_actions import joined
 SHAPES = [(shape,) for shape in get_args(PartitionShape)]
 
 
-@click.command(
-    "partition", cls=Command, short_help="Partition the network between groups of nodes."
-)
+@click.command("partition", cls=Command)
 @click.argument(
     "groups",
     metavar="NODE...[/NODE...]",

@@ -15,7 +15,7 @@ from conclave.tools.cli.framework.session import Session, pass_session
 STOP_TIMEOUT_MS = 1_000
 
 
-@click.command("rm", cls=Command, short_help="Delete a cluster and its data.")
+@click.command("rm", cls=Command)
 @click.argument("victim", metavar="[NAME]", required=False, shell_complete=complete_cluster)
 @click.option("--force", is_flag=True, help="Stop the cluster first if it is running.")
 @click.option("--yes", is_flag=True, help="Do not prompt for confirmation.")

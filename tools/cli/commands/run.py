@@ -61,7 +61,6 @@ Tracing = contextlib.AbstractContextManager[dict[str, str] | None]
     params=[option for option in up_options() if option.name not in NOT_HERE],
     sections={"Drill": ("drill", "service", "probe", "budget"), **OPTION_SECTIONS},
     context_settings=CONTEXT_SETTINGS | {"allow_interspersed_args": False},
-    short_help="Run a command against a temporary cluster.",
 )
 @click.option(
     "--drill",

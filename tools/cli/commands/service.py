@@ -23,7 +23,7 @@ from conclave.tools.terminal.view.service_view import service_lines
 from conclave.tools.terminal.view.table import printable
 
 
-@click.group("service", cls=CommandGroup, short_help="Run your programs alongside the nodes.")
+@click.group("service", cls=CommandGroup)
 def service_command() -> None:
     """Run your programs or containers alongside the nodes, and measure their availability.
 

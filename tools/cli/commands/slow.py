@@ -13,7 +13,7 @@ from conclave.tools.cli.node_actions import nodes_argument
 from conclave.tools.settings.click_types import duration, offset, share
 
 
-@click.command("slow", cls=Command, short_help="Inject CPU, disk or clock faults.")
+@click.command("slow", cls=Command)
 @nodes_argument
 @click.option(
     "--cpu", type=share, help="Limit CPU usage to this percentage of one core, such as 20%."

@@ -24,7 +24,7 @@ RESTORE_SCHEMA = "conclave/snapshot.restore.v1"
 STDOUT = ("-", "/dev/stdout", "/dev/fd/1")
 
 
-@click.group("snapshot", cls=CommandGroup, short_help="Save or restore an etcd snapshot.")
+@click.group("snapshot", cls=CommandGroup)
 def snapshot_command() -> None:
     """Save a snapshot to a file, or restore a running cluster from one.
 

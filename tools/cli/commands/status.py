@@ -10,8 +10,8 @@ import click
 
 from conclave.tools.cli.framework.chosen_cluster import connect
 from conclave.tools.cli.framework.command import Command
-from conclave.tools.cli.framework.exit import Exit
 from conclave.tools.cli.framework.session import Session, encode
+from conclave.tools.cli.quick.status import status
 from conclave.tools.settings.click_types import duration
 from conclave.tools.terminal.view.status_view import status_lines
 
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from conclave.cluster.model.document import StatusDocument
 
 
-@click.command("status", cls=Command, short_help="Show the state of the cluster and its nodes.")
+@click.command("status", cls=Command)
 @click.option(
     "-w",
     "--watch",
@@ -44,7 +44,8 @@ def status_command(ctx: click.Context, watch: float | None, output: str) -> None
     The exit code is 0 if the cluster is serving requests (READY), and 6 if it is unavailable. To
     also detect a degraded cluster, use `conclave health`.
 
-    The table has these columns, among others. `-` means unknown or not applicable.
+    The table has these columns, among others. `-` means unknown or not applicable. A narrow
+    terminal hides the less important ones; piped output has all of them.
 
     \b
     ROLE           Raft role, such as leader, follower or learner
@@ -54,21 +55,16 @@ def status_command(ctx: click.Context, watch: float | None, output: str) -> None
     APPLIED        Index of the last log entry that the node applied
     LAG            Committed entries that the node has not applied yet
     HEARTBEAT AGE  Time since the last heartbeat from the leader
-    RTT            Heartbeat round-trip time; for the leader, its worst link
+    RTT            Recent heartbeat round-trip time; for the leader, its worst link
     FSYNC p99      99th percentile of disk sync latency
     CPU, RSS       Percentage of one core, and resident memory
     CLIENT         Address that clients connect to
     FAULTS         Active faults and alarms
     """
     session = ctx.ensure_object(Session)
-    client = connect(session)
-    wide = output == "wide"
     if watch is not None:
-        watch_status(session, client, watch / 1_000, wide)
-    document = client.status()
-    session.result(document, status_lines(document, session.out, wide=wide))
-    if document["state"] != "READY":
-        ctx.exit(Exit.DEGRADED)
+        watch_status(session, connect(session), watch / 1_000, wide=output == "wide")
+    ctx.exit(status(session, {"output": output}))
 
 
 def watch_status(session: Session, client: ClusterClient, every_s: float, wide: bool) -> None:

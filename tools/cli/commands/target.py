@@ -13,7 +13,7 @@ from conclave.tools.settings.click_types import PathType
 from conclave.tools.terminal.view.table import columns, printable
 
 
-@click.group("target", cls=CommandGroup, short_help="Run drills on an external etcd cluster.")
+@click.group("target", cls=CommandGroup)
 def target_command() -> None:
     """Run drills on an external etcd cluster, such as a staging cluster.
 
@@ -60,13 +60,14 @@ def check_command(session: Session, path: Path) -> None:
     for row, trial in zip(rows[1:], trials, strict=True):
         row.append(" ".join(trial.actions) or "-")
     lines = [
-        *columns(rows),
+        *columns(rows, session.out.width),
         "",
         *map(printable, [*found, *failures]),
         *([""] if found or failures else []),
     ]
     lines += columns(
-        [["DRILL", "SUPPORTED"], *([name, why or "yes"] for name, why in drills.items())]
+        [["DRILL", "SUPPORTED"], *([name, why or "yes"] for name, why in drills.items())],
+        session.out.width,
     )
     document = {
         "schema": "conclave/target-check.v1",

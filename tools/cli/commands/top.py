@@ -15,9 +15,7 @@ from conclave.tools.settings.click_types import duration
 from conclave.tools.terminal.view.colour import TEXT_ALONE
 
 
-@click.command(
-    "top", cls=Command, short_help="Monitor the cluster and inject faults interactively."
-)
+@click.command("top", cls=Command)
 @click.option(
     "--refresh", type=duration, default="250ms", show_default=True, help="Refresh interval."
 )

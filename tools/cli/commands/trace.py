@@ -23,7 +23,7 @@ from conclave.tools.settings.click_types import duration
 LINES_BEFORE_FOLLOWING = 100
 
 
-@click.command("trace", cls=Command, short_help="Print the requests that services send.")
+@click.command("trace", cls=Command)
 @click.argument("services", metavar="[SERVICE]...", nargs=-1, shell_complete=complete_trace)
 @click.option("-f", "--follow", is_flag=True, help="Stream new requests.")
 @click.option(

@@ -12,7 +12,7 @@ from conclave.tools.settings.click_types import duration
 from conclave.tools.settings.quantity import format_duration
 
 
-@click.command("transfer", cls=Command, short_help="Transfer leadership to another node.")
+@click.command("transfer", cls=Command)
 @click.argument("to", metavar="[TO]", required=False, shell_complete=complete_node)
 @click.option(
     "--timeout",

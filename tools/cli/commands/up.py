@@ -37,9 +37,7 @@ SETTLED = ("directory", "ephemeral", "first_leader", "unsafe_no_fsync")
 """Settings that apply only when a cluster is created. `check_settings` does not compare them."""
 
 
-@click.command(
-    "up", cls=Command, params=up_options(), sections=OPTION_SECTIONS, short_help="Start a cluster."
-)
+@click.command("up", cls=Command, params=up_options(), sections=OPTION_SECTIONS)
 @click.pass_context
 def up_command(ctx: click.Context, /, **options: Any) -> None:
     """Start a cluster of N nodes, and wait until its leader has committed a write.

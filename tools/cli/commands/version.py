@@ -9,7 +9,7 @@ from conclave.tools.cli.framework.session import Session, pass_session
 from conclave.tools.version import version_document, version_lines
 
 
-@click.command("version", cls=Command, short_help="Print version information.")
+@click.command("version", cls=Command)
 @pass_session
 def version_command(session: Session) -> None:
     """Print the versions of conclave, the etcd API and Python."""

@@ -13,7 +13,7 @@ from conclave.tools.settings.click_types import duration
 from conclave.tools.settings.quantity import format_duration
 
 
-@click.command("wait", cls=Command, short_help="Wait for a condition.")
+@click.command("wait", cls=Command)
 @click.argument(
     "condition", metavar="COND...", nargs=-1, required=True, shell_complete=complete_condition
 )

@@ -7,18 +7,22 @@ others run, which a drill controls) is chosen only by its name.
 
 from __future__ import annotations
 
+import time
 from collections.abc import Sequence
+from typing import TYPE_CHECKING
 
 from conclave.cluster.client.client import ClusterClient, KnownCluster, known_clusters
 from conclave.cluster.directories.known_clusters import is_target
-from conclave.cluster.host.stack_trace import log_excerpt
-from conclave.cluster.model.errors import ClusterError, NotRunning, Unreachable
 from conclave.cluster.model.names import NAME
+from conclave.cluster.model.node_choice import is_electing
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session
 
+if TYPE_CHECKING:
+    from conclave.cluster.model.document import StatusDocument
+
 DEFAULT = "default"
-LOG_LINES_SHOWN = 8
+POLL_S = 0.05
 
 
 def chosen_name(session: Session) -> str:
@@ -79,30 +83,9 @@ def connect(session: Session) -> ClusterClient:
     return ClusterClient(chosen_name(session))
 
 
-def failure_from(error: ClusterError, session: Session) -> Failure:
-    """An error of the supervisor as a failure of the command."""
-    name = session.cluster
-    option = f" -c {name}" if name else ""
-    if isinstance(error, NotRunning) and not isinstance(error, Unreachable):
-        return Failure(
-            f"cluster {name or DEFAULT!r} is not running",
-            code=Exit.NOT_RUNNING,
-            cause=error.message,
-            hint=f"conclave up{option}, conclave ls",
-            data=error.data,
-        )
-    return Failure(
-        error.message,
-        code=Exit(error.exit_code),
-        cause=cause_of(error),
-        hint=error.hint,
-        data=error.data,
-    )
-
-
-def cause_of(error: ClusterError) -> str:
-    """The cause that an error of the supervisor contains: a text, or the end of a log."""
-    log = error.data.get("log")
-    if isinstance(log, list) and log:
-        return "\n".join(["last log lines:", *log_excerpt([*map(str, log)], LOG_LINES_SHOWN)])
-    return str(error.data.get("cause", ""))
+def status_after_election(session: Session, timeout_s: float) -> StatusDocument:
+    """The status of the chosen cluster after an election that is under way, or at the timeout."""
+    client, end_s = connect(session), time.monotonic() + timeout_s
+    while is_electing(status := client.status()) and time.monotonic() < end_s:
+        time.sleep(POLL_S)
+    return status

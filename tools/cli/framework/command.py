@@ -24,9 +24,8 @@ from conclave.tools.cli.framework.errors import (
     exit_code_after,
     usage_failure,
     with_lookalike,
-    working_directory,
 )
-from conclave.tools.cli.framework.exit import Exit, Failure
+from conclave.tools.cli.framework.exit import Exit, Failure, UsageMistake
 from conclave.tools.cli.framework.session import QUIET, Session
 from conclave.tools.cli.framework.settings import (
     OnMistake,
@@ -34,6 +33,7 @@ from conclave.tools.cli.framework.settings import (
     load_settings,
     named_by_parameter,
     settings_paths,
+    working_directory,
 )
 
 if TYPE_CHECKING:
@@ -199,6 +199,13 @@ class Command(Settable):
         """The same in every context, because click keeps the option that it builds first."""
         return list(CONTEXT_SETTINGS["help_option_names"])
 
+    def invoke(self, ctx: click.Context) -> Any:
+        """Run the command."""
+        try:
+            return super().invoke(ctx)
+        except UsageMistake as mistake:
+            raise click.UsageError(str(mistake), ctx) from mistake
+
     def option_sections(self) -> dict[str, list[click.Parameter]]:
         """The command's own options by heading, in the order of `--help`."""
         options = {
@@ -317,13 +324,13 @@ class CommandGroup(Group):
 class Root(Settable, Group):
     """The program `conclave`.
 
-    `sections` maps headings to commands. The command NAME is `NAME_command` in `commands/NAME.py`,
-    or in the module that `modules` has for it.
+    `sections` maps headings to commands and their summaries. The command NAME is `NAME_command`
+    in `commands/NAME.py`, or in the module that `modules` has for it.
     """
 
     def __init__(
         self,
-        sections: Sections,
+        sections: Mapping[str, Mapping[str, str]],
         aliases: Mapping[str, str],
         modules: Mapping[str, str],
         **kwargs: Any,
@@ -334,7 +341,8 @@ class Root(Settable, Group):
         self.sections = sections
         self.aliases = aliases
         self.modules = modules
-        self.names = [name for names in sections.values() for name in names]
+        self.summaries = {name: text for rows in sections.values() for name, text in rows.items()}
+        self.names = list(self.summaries)
 
     def list_commands(self, ctx: click.Context) -> list[str]:
         """The commands in the order of `--help`."""
@@ -346,8 +354,9 @@ class Root(Settable, Group):
         if name not in self.names:
             return None
         module = importlib.import_module(f"{COMMANDS}.{self.modules.get(name, name)}")
-        found = getattr(module, f"{name}_command")
-        return found if isinstance(found, click.Command) else None
+        command: click.Command = getattr(module, f"{name}_command")
+        command.short_help = self.summaries[name]
+        return command
 
     def resolve_command(
         self, ctx: click.Context, args: list[str]
@@ -370,8 +379,10 @@ class Root(Settable, Group):
         click.Command.format_options(self, ctx, formatter)
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
-        """Print the commands by section."""
-        write_commands(self, self.sections, ctx, formatter)
+        """Print the commands by section, without importing them."""
+        for title, summaries in self.sections.items():
+            with formatter.section(title):
+                formatter.write_dl(list(summaries.items()))
 
     def main(self, args: Sequence[str] | None = None, *_: Any, **extra: Any) -> Any:
         """Run a command line, and exit with its code."""

@@ -12,27 +12,21 @@ import click
 from click.core import ParameterSource
 
 from conclave.cluster.host.refusal import KNOWN, limit_behind, refusal
-from conclave.cluster.model.errors import ClusterError
-from conclave.tools.cli.framework.chosen_cluster import failure_from
+from conclave.cluster.host.stack_trace import log_excerpt
+from conclave.cluster.model.errors import ClusterError, NotRunning, Unreachable
+from conclave.tools.cli.framework.chosen_cluster import DEFAULT
 from conclave.tools.cli.framework.exit import Exit, Failure
-from conclave.tools.cli.framework.session import DEBUG, Session, concerns_output, discard
-from conclave.tools.cli.framework.settings import settings_paths
+from conclave.tools.cli.framework.session import DEBUG, Session, discard, write, write_bytes
+from conclave.tools.cli.framework.settings import settings_paths, working_directory
 from conclave.tools.terminal.signals import Terminated
 
 PROGRAM = "conclave"
+LOG_LINES_SHOWN = 8
 ORIGINS: Mapping[ParameterSource | None, str] = {
     ParameterSource.ENVIRONMENT: "the value comes from the environment (env | grep CONCLAVE_)",
     ParameterSource.DEFAULT_MAP: "the value comes from conclave.toml or config.toml",
 }
 """The `cause` of a usage error, by the source of a wrong value that the user has not typed."""
-
-
-def working_directory() -> Path | None:
-    """The working directory; None = it was deleted."""
-    try:
-        return Path.cwd()
-    except OSError:
-        return None
 
 
 def exit_code_after(error: BaseException, session: Session, arguments: Sequence[str] = ()) -> int:
@@ -97,6 +91,41 @@ def failure_behind(error: BaseException, session: Session) -> Failure:
         cause="this is a bug in conclave",
         hint="rerun with -vv to get a traceback for a bug report",
     )
+
+
+def concerns_output(error: OSError) -> bool:
+    """Whether an error arose in a write to stdout. It names no file, so the traceback decides."""
+    *_, (frame, _) = traceback.walk_tb(error.__traceback__)
+    return frame.f_code in (write.__code__, write_bytes.__code__, click.echo.__code__)
+
+
+def failure_from(error: ClusterError, session: Session) -> Failure:
+    """An error of the supervisor as a failure of the command."""
+    name = session.cluster
+    option = f" -c {name}" if name else ""
+    if isinstance(error, NotRunning) and not isinstance(error, Unreachable):
+        return Failure(
+            f"cluster {name or DEFAULT!r} is not running",
+            code=Exit.NOT_RUNNING,
+            cause=error.message,
+            hint=f"conclave up{option}, conclave ls",
+            data=error.data,
+        )
+    return Failure(
+        error.message,
+        code=Exit(error.exit_code),
+        cause=cause_of(error),
+        hint=error.hint,
+        data=error.data,
+    )
+
+
+def cause_of(error: ClusterError) -> str:
+    """The cause that an error of the supervisor contains: a text, or the end of a log."""
+    log = error.data.get("log")
+    if isinstance(log, list) and log:
+        return "\n".join(["last log lines:", *log_excerpt([*map(str, log)], LOG_LINES_SHOWN)])
+    return str(error.data.get("cause", ""))
 
 
 def with_limit(failure: Failure) -> Failure:

@@ -82,3 +82,7 @@ class Failure(Exception):
         self.cause = cause
         self.hint = hint
         self.data = dict(data or {})
+
+
+class UsageMistake(Exception):
+    """A usage error of code that runs without click. `Command` turns it into click's own."""

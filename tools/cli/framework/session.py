@@ -10,17 +10,14 @@ import errno
 import json
 import os
 import sys
-import traceback
-from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field
-from typing import TextIO
-
-import click
+from collections.abc import Callable, Iterable, Mapping
+from typing import Concatenate, ParamSpec, TextIO
 
 from conclave.tools.cli.framework.exit import Failure
 from conclave.tools.terminal.view.colour import Choice, Paint
 from conclave.tools.terminal.view.table import printable
 
+Options = ParamSpec("Options")
 QUIET = -1
 STEPS = 1
 DEBUG = 2
@@ -29,20 +26,20 @@ LINE_CLEAR = "\x1b[K"
 REST_CLEAR = "\x1b[J"
 
 
-@dataclass(slots=True)
 class Session:
-    """Filled while click parses the command line, and read by the command."""
+    """Filled while the command line is parsed, and read by the command."""
 
-    json: bool = False
-    cluster: str | None = None
-    colour: Choice = "auto"
-    verbosity: int = 0
-    mistake: Failure | None = None
-    """The first mistake in the settings files. The setting concerned is ignored."""
-    services: dict[str, object] = field(default_factory=dict)
-    """The table `services` of the settings files, which `up` starts."""
-    notices: list[str] = field(default_factory=list)
-    """Messages to print before the command starts."""
+    def __init__(self, *, json: bool = False, cluster: str | None = None) -> None:
+        self.json = json
+        self.cluster = cluster
+        self.colour: Choice = "auto"
+        self.verbosity = 0
+        self.mistake: Failure | None = None
+        """The first mistake in the settings files. The setting concerned is ignored."""
+        self.services: dict[str, object] = {}
+        """The table `services` of the settings files, which `up` starts."""
+        self.notices: list[str] = []
+        """Messages to print before the command starts."""
 
     @property
     def out(self) -> Paint:
@@ -146,7 +143,11 @@ def write_bytes(content: bytes) -> None:
     sys.stdout.buffer.flush()
 
 
-pass_session = click.make_pass_decorator(Session)
+def pass_session(command: Callable[Concatenate[Session, Options], None]) -> Callable[Options, None]:
+    """Decorate a click command, which then gets the session as its first argument."""
+    import click  # `tools.cli.quick` uses this module without it
+
+    return click.make_pass_decorator(Session)(command)
 
 
 def write_error(text: str) -> None:
@@ -164,12 +165,6 @@ def discard(stream: TextIO) -> None:
     Otherwise, Python would print an error when it flushes the stream at exit.
     """
     os.dup2(os.open(os.devnull, os.O_WRONLY), stream.fileno())
-
-
-def concerns_output(error: OSError) -> bool:
-    """Whether an error arose in a write to stdout. It names no file, so the traceback decides."""
-    *_, (frame, _) = traceback.walk_tb(error.__traceback__)
-    return frame.f_code in (write.__code__, write_bytes.__code__, click.echo.__code__)
 
 
 def encode(document: object) -> str:

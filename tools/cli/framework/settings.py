@@ -33,6 +33,14 @@ OnMistake = Callable[[Failure], None]
 """A callback for a mistake in a setting. Unless it raises, the setting is ignored."""
 
 
+def working_directory() -> Path | None:
+    """The working directory; None = it was deleted."""
+    try:
+        return Path.cwd()
+    except OSError:
+        return None
+
+
 def settings_paths(environment: Mapping[str, str], directory: Path | None) -> list[Path]:
     """The settings files; later ones take precedence. `directory` is the working directory."""
     home = environment.get("XDG_CONFIG_HOME") or os.path.expanduser("~/.config")

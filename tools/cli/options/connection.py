@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from shlex import quote
@@ -10,11 +9,15 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from conclave.cluster.model.errors import USER_NAME_EMPTY
-from conclave.cluster.model.node_choice import is_electing, serving_first
-from conclave.tools.cli.framework.chosen_cluster import connect
+from conclave.cluster.model.node_choice import serving_first
+from conclave.tools.cli.framework.chosen_cluster import connect, status_after_election
 from conclave.tools.cli.framework.command import option_group
-from conclave.tools.cli.framework.exit import Exit, Failure
+from conclave.tools.cli.framework.etcd_failures import (
+    add_unknown_outcome,
+    call_failure,
+    unreachable,
+)
+from conclave.tools.cli.framework.exit import Failure
 from conclave.tools.cli.framework.session import Session
 from conclave.tools.cli.options.tls_options import client_tls_options, destination
 from conclave.tools.cli.options.user_options import read_login, user_options
@@ -24,11 +27,7 @@ if TYPE_CHECKING:
     from conclave.node.client.etcd_client import EtcdClient
 
 
-DEADLINE_EXCEEDED = 4
-UNAVAILABLE = 14
-"""gRPC status codes. They are defined here, because importing the codec would be slow."""
 LOGIN_MS = 5_000
-POLL_S = 0.05
 endpoints_option = click.option(
     "--endpoints",
     metavar="HOST:PORT,…",
@@ -66,13 +65,7 @@ def connected(session: Session, options: Mapping[str, Any]) -> Iterator[EtcdClie
     except CallFailed as error:
         raise call_failure(error.status, error.text, status_command(options)) from error
     except ClientError as error:
-        raise Failure(
-            "no endpoint is reachable",
-            code=Exit.NOT_RUNNING,
-            cause=str(error),
-            hint=status_command(options),
-            data={"endpoints": endpoints},
-        ) from error
+        raise unreachable(str(error), endpoints, status_command(options)) from error
 
 
 @contextmanager
@@ -84,20 +77,14 @@ def connected_for_write(session: Session, options: Mapping[str, Any]) -> Iterato
     """
     from conclave.cluster.client.etcd_access import is_unanswered
 
-    end_s = time.monotonic() + options["timeout"] / 1_000
-    while (
-        not options["endpoints"]
-        and time.monotonic() < end_s
-        and is_electing(connect(session).status())
-    ):
-        time.sleep(POLL_S)
+    if not options["endpoints"]:
+        status_after_election(session, options["timeout"] / 1_000)
     try:
         with connected(session, options) as client:
             yield client
     except Failure as failure:
         if is_unanswered(failure.__cause__):
-            unknown = "the write may or may not have been committed"
-            failure.cause = "; ".join(filter(None, (failure.cause, unknown)))
+            add_unknown_outcome(failure)
         raise
 
 
@@ -121,30 +108,3 @@ def load_token(session: Session, options: Mapping[str, Any]) -> str:
         return ""
     with connected(session, {**options, "timeout": LOGIN_MS}) as client:
         return client.token
-
-
-def argument_bytes(text: str) -> bytes:
-    """The bytes of an argument, which may not be UTF-8."""
-    return text.encode(errors="surrogateescape")
-
-
-def call_failure(
-    status: int, text: str, hint: str = "conclave status", login: str = "--user"
-) -> Failure:
-    """A gRPC error as a failure, with etcd's own message. `hint` is for errors of the cluster.
-
-    Args:
-        login: the command's option for a user.
-    """
-    data = {"grpc_status": status}
-    if status == DEADLINE_EXCEEDED:
-        cause = "the cluster has no leader or no quorum, or a node is paused"
-        code = Exit.TIMED_OUT
-    elif status == UNAVAILABLE:
-        cause = "the cluster has no leader or no quorum"
-        code = Exit.DEGRADED
-    elif text.endswith(USER_NAME_EMPTY):
-        return Failure(text, hint=f"{login} NAME[:PASSWORD]", data=data)
-    else:
-        return Failure(text, data=data)
-    return Failure(text, code=code, cause=cause, hint=hint, data=data)

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from conclave.cluster.model.document import endpoints_of
+from conclave.cluster.model.node_choice import endpoints_of
 from conclave.tools.cli.framework.chosen_cluster import connect
 from conclave.tools.cli.framework.command import option_group
 from conclave.tools.cli.framework.session import Session

@@ -13,7 +13,8 @@ from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 from typing import cast
 
-from conclave.cluster.client.client import ClusterClient, launch
+from conclave.cluster.client.client import ClusterClient
+from conclave.cluster.client.launch import launch
 from conclave.cluster.host.reports import DRILLS, LOCK
 from conclave.cluster.model.document import Progress
 from conclave.cluster.model.errors import BadRequest, Conflict, NotRunning

@@ -14,12 +14,12 @@ from typing import Final
 
 from conclave.cluster.host.log_file import plain_lines
 from conclave.cluster.host.stack_trace import log_excerpt
-from conclave.node.kernel import readable
 from conclave.tools.drill.errors import ExecFailed, ExecKilled
 from conclave.tools.drill.plan.step import Shell
 from conclave.tools.drill.plan.variable import for_shell, variables_in
 from conclave.tools.settings.shell_command import shell_command
 from conclave.tools.terminal.signals import held_signals
+from conclave.transport.readable import readable
 
 POLL_S: Final = 0.1
 CHUNK_BYTES: Final = 1 << 20

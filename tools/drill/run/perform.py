@@ -20,8 +20,9 @@ from typing import Any, TypeVar
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.client.etcd_access import open_client
 from conclave.cluster.client.interruption import Interrupter
-from conclave.cluster.model.document import StatusDocument, endpoints_of
+from conclave.cluster.model.document import StatusDocument
 from conclave.cluster.model.errors import ClusterError, WaitTimeout
+from conclave.cluster.model.node_choice import endpoints_of
 from conclave.node.client.etcd_client import ClientError, EtcdClient
 from conclave.node.proto import rpc
 from conclave.tools.check import Operation

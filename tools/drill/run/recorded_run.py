@@ -23,8 +23,9 @@ from msgspec.structs import replace
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.client.permission import without_proxy
 from conclave.cluster.host.event import rfc3339
-from conclave.cluster.model.document import Event, StatusDocument, endpoints_of
+from conclave.cluster.model.document import Event, StatusDocument
 from conclave.cluster.model.errors import ClusterError
+from conclave.cluster.model.node_choice import endpoints_of
 from conclave.cluster.model.state import DOWN, State
 from conclave.cluster.settings.tls import files_of
 from conclave.tools.check import HistoryWriter, Operation

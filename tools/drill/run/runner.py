@@ -27,7 +27,7 @@ from types import MappingProxyType
 from msgspec.structs import replace
 
 from conclave.cluster.client.client import ClusterClient
-from conclave.cluster.model.document import StatusDocument, state_text
+from conclave.cluster.model.document import StatusDocument
 from conclave.cluster.model.errors import BadRequest, ClusterError, NotRunning, Unsafe
 from conclave.tools.drill.errors import ExecFailed, NotSteady, StepFailed
 from conclave.tools.drill.judge.judge import INTERRUPTED
@@ -56,6 +56,7 @@ from conclave.tools.drill.run.services import exec_variables, running_services
 from conclave.tools.drill.run.undo import Guardian, undo
 from conclave.tools.drill.run.watchdog import Watchdog
 from conclave.tools.kube.control_plane.plane import part_names
+from conclave.tools.terminal.view.health_view import state_text
 from conclave.transport.tls import ClientFiles
 
 POLL_S = 0.25

@@ -280,7 +280,11 @@ def comparison_lines(comparison: Comparison, paint: Paint = PLAIN) -> list[str]:
         side_line("A", comparison.a),
         side_line("B", comparison.b),
         *(paint(printable(f"differs: {note}"), "yellow") for note in comparison.notes),
-        *(columns(rows) if comparison.changes else ["no metric was measured on both sides"]),
+        *(
+            columns(rows, paint.width)
+            if comparison.changes
+            else ["no metric was measured on both sides"]
+        ),
     ]
 
 

@@ -15,7 +15,7 @@ from conclave.tools.explore.result import Panic
 from conclave.tools.explore.view.entries import entry_lines, replacement_lines
 from conclave.tools.explore.view.extent import origin_lines, partial_text, untried_lines
 from conclave.tools.terminal.view.colour import PLAIN, Paint
-from conclave.tools.terminal.view.table import columns, printable
+from conclave.tools.terminal.view.table import printable, row_lines
 
 LISTED_MAX: Final = 5
 """Runs of one kind that the summary names. The JSON and HTML reports have all."""
@@ -202,18 +202,18 @@ def _excerpt_lines(excerpt: Sequence[ExcerptLine], paint: Paint) -> Iterator[str
     sent = [each for each in excerpt if each.role != "never"]
     first = 0 if len({each.replica for each in sent} - {""}) > 1 else 1
     cells = [[printable(it) for it in (e.replica, e.verb, e.key, e.text)][first:] for e in sent]
-    rows = iter(columns(cells))
+    rows = iter(row_lines(cells, paint.width and paint.width - len("  > ")))
     for each in excerpt:
         if each.role == "never":
             yield paint(f"    (never: {printable(f'{each.verb} {each.key}'.strip())})", "dim")
         elif each.role == "point":
-            yield paint(f"  > {next(rows)}", "bold")
+            yield from (paint(f"  > {line}", "bold") for line in next(rows))
         elif first and each.verb in (STARTS, EXITS):  # no column names the replica
             next(rows)
             words = ": ".join(filter(None, (f"{each.replica} {each.verb}", each.text)))
             yield f"    ({printable(words)})"
         else:
-            yield f"    {next(rows)}"
+            yield from (f"    {line}" for line in next(rows))
 
 
 def _entry_text(entry: AcceptEntry) -> str:

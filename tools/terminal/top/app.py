@@ -42,7 +42,7 @@ from conclave.tools.terminal.top.cell import (
 from conclave.tools.terminal.top.dialog import Help, NodeLog, Question
 from conclave.tools.terminal.top.feed import Feed, News
 from conclave.tools.terminal.view.service_view import service_lines
-from conclave.tools.terminal.view.status_view import NONE, RTT_WINDOW
+from conclave.tools.terminal.view.status_view import NONE, period_text
 from conclave.tools.terminal.view.table import printable
 
 SILENCE_S = 3.0
@@ -135,7 +135,7 @@ class Top(App[None]):
         yield Table("nodes", "row")
         yield Static(id="services")
         yield Table("links", "cell")
-        yield Static(f" heartbeat round trips in ms, p50/p99 {RTT_WINDOW}", id="window")
+        yield Static(id="window")
         with Horizontal(id="curves"):
             yield Static("commits/s", id="rate")
             yield Sparkline(id="commits")
@@ -195,6 +195,9 @@ class Top(App[None]):
             links.clear(columns=True)
             links.add_columns("FROM \\ TO", *names)
         redraw(links, link_rows(news.status))
+        caption = f" heartbeat round trips in ms, p50/p99 {period_text(news.status)}"
+        window = self.query_one("#window", Static)
+        window.update(caption, layout=not window.size.height)
         if news.samples:
             self._draw_curves(commit_rates(news.samples), round_trips(news.samples))
 

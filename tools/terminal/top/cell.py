@@ -10,13 +10,14 @@ from itertools import pairwise
 
 from rich.text import Text
 
-from conclave.cluster.model.document import Event, NodeDocument, Sample, StatusDocument, state_text
+from conclave.cluster.model.document import Event, NodeDocument, Sample, StatusDocument
 from conclave.tools.settings.quantity import format_bytes, format_duration, format_measured
 from conclave.tools.terminal.view.event_view import colour_of, facts_of, parse_time
 from conclave.tools.terminal.view.health_view import (
     HEALTH_COLOURS,
     quorum_text,
     reason_lines,
+    state_text,
     verdict,
 )
 from conclave.tools.terminal.view.status_view import NONE, index, number

@@ -40,16 +40,32 @@ def wants_colour(choice: Choice, environment: Mapping[str, str], terminal: bool)
     return terminal and environment.get("TERM") not in TEXT_ALONE
 
 
-class Paint:
-    """Colours text for a stream, if the stream wants colours."""
+def terminal_width(stream: TextIO) -> int | None:
+    """The columns of a stream's terminal, or those of COLUMNS; None = a pipe, a file, or a terminal
+    without a size."""
+    if not stream.isatty():
+        return None
+    chosen = os.environ.get("COLUMNS", "")
+    if chosen.isdecimal() and int(chosen) > 0:
+        return int(chosen)
+    try:
+        return os.get_terminal_size(stream.fileno()).columns or None
+    except OSError:
+        return None
 
-    def __init__(self, on: bool) -> None:
+
+class Paint:
+    """Colours text for a stream, if the stream wants colours, and knows the stream's width."""
+
+    def __init__(self, on: bool, width: int | None = None) -> None:
         self.on = on
+        self.width = width
+        """Columns of the terminal; None = no limit."""
 
     @classmethod
     def for_stream(cls, stream: TextIO, choice: Choice) -> Paint:
         """The paint for a stream of this process."""
-        return cls(wants_colour(choice, os.environ, stream.isatty()))
+        return cls(wants_colour(choice, os.environ, stream.isatty()), terminal_width(stream))
 
     def __call__(self, text: str, *colours: str) -> str:
         """Colour `text`. Text without colours, and empty text, is returned unchanged."""

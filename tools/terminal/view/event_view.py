@@ -13,7 +13,8 @@ from conclave.cluster.model.document import EVENT_SNAPSHOT, Event, Reign
 from conclave.tools.settings.quantity import format_duration
 from conclave.tools.terminal.view.colour import PLAIN, Paint
 from conclave.tools.terminal.view.status_view import NONE, number
-from conclave.tools.terminal.view.table import columns, printable
+from conclave.tools.terminal.view.table import printable
+from conclave.tools.terminal.view.titled_table import titled_table
 
 KNOWN_FIELDS = frozenset({"seq", "ts", "t_ms", "type", "node"})
 YEARS = (1970, 9999)
@@ -106,9 +107,9 @@ def history_lines(reigns: Sequence[Reign], paint: Paint = PLAIN) -> list[str]:
     if not reigns:
         return ["no leader has been elected yet"]
     titles = ("LEADER", "TERM", "SINCE", "DURATION", "LEADERLESS BEFORE", "REASON")
-    rows = [[paint(title, "bold") for title in titles]]
     *past, last = reigns
-    return columns([*rows, *(leadership_row(each, NONE) for each in past), leadership_row(last)])
+    rows = [*(leadership_row(each, NONE) for each in past), leadership_row(last)]
+    return titled_table(titles, rows, paint)
 
 
 def leadership_row(leadership: Mapping[str, object], unended: str = "ongoing") -> list[str]:

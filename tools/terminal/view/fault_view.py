@@ -10,7 +10,8 @@ from typing import TYPE_CHECKING
 
 from conclave.tools.settings.quantity import format_duration
 from conclave.tools.terminal.view.colour import PLAIN, Paint
-from conclave.tools.terminal.view.table import columns, printable
+from conclave.tools.terminal.view.table import printable
+from conclave.tools.terminal.view.titled_table import titled_table
 
 if TYPE_CHECKING:
     from conclave.cluster.model.document import FaultDocument, FaultsChanged, StatusDocument
@@ -34,8 +35,7 @@ def fault_lines(faults: Sequence[FaultDocument], now_ms: float, paint: Paint = P
     if not faults:
         return ["no active faults"]
     titles = ("ID", "KIND", "TARGET", "EFFECT", "AGE", "REMAINING", "HITS")
-    rows = [[paint(title, "bold") for title in titles]]
-    rows += [
+    rows = [
         [
             str(fault["id"]),
             fault["kind"],
@@ -47,7 +47,7 @@ def fault_lines(faults: Sequence[FaultDocument], now_ms: float, paint: Paint = P
         ]
         for fault in faults
     ]
-    return columns(rows)
+    return titled_table(titles, rows, paint)
 
 
 def faults_by_node(status: StatusDocument) -> dict[str, list[str]]:

@@ -40,6 +40,11 @@ def reason_lines(health: HealthDocument) -> list[str]:
     return [f"  {printable(text)}" for text in texts]
 
 
+def state_text(state: str) -> str:
+    """The state of a cluster as text for people, in which "degraded" is only a health."""
+    return "NOT SERVING" if state == "DEGRADED" else state
+
+
 def quorum_text(quorum: Quorum) -> str:
     """`3 of 3 voters up, 2 needed`."""
     return f"{quorum['up']} of {quorum['voters']} voters up, {quorum['needed']} needed"

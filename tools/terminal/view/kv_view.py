@@ -14,13 +14,17 @@ from conclave.node.machine.interval import prefix_range
 from conclave.tools.terminal.view.table import printable
 
 if TYPE_CHECKING:
-    # protobuf must not load with this module, because `conclave --help` imports it.
     from conclave.node.proto.kv_pb2 import Event, KeyValue
     from conclave.node.proto.rpc_pb2 import ResponseHeader
 
 FROM_KEY_END = b"\x00"
 """The range end that means all keys from `key` on, in etcd's API."""
 Record = dict[str, object]
+
+
+def argument_bytes(text: str) -> bytes:
+    """The bytes of an argument, which may not be UTF-8."""
+    return text.encode(errors="surrogateescape")
 
 
 def key_range(key: bytes, end: bytes | None, prefix: bool, from_key: bool) -> tuple[bytes, bytes]:

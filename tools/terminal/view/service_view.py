@@ -8,7 +8,8 @@ from typing import TYPE_CHECKING
 
 from conclave.tools.settings.quantity import format_bytes, format_duration
 from conclave.tools.terminal.view.colour import PLAIN, Paint
-from conclave.tools.terminal.view.table import columns, printable
+from conclave.tools.terminal.view.table import printable
+from conclave.tools.terminal.view.titled_table import titled_table
 
 if TYPE_CHECKING:
     from conclave.cluster.model.document import Exit, ServiceDocument
@@ -27,6 +28,8 @@ TITLES = (
     "PROBE",
     "UNAVAILABLE total/max",
 )
+OPTIONAL = ("RSS", "CPU", "PID", "UPTIME", "RESTARTS")
+"""The columns that a narrow terminal hides, the least important first."""
 
 
 def service_lines(
@@ -43,20 +46,20 @@ def service_lines(
     """
     if not services:
         return []
-    rows = [[paint(title, "bold") for title in TITLES], *(_row(each, paint) for each in services)]
     chosen = [title in titles for title in TITLES]
-    rows = [list(compress(row, chosen)) for row in rows]
+    shown = list(compress(TITLES, chosen))
+    rows = [list(compress(_row(each, paint), chosen)) for each in services]
     found = [faults.get(each["name"], ()) for each in services]
     if any(found):
-        rows[0].append(paint("FAULTS", "bold"))
-        for row, texts in zip(rows[1:], found, strict=True):
+        shown.append("FAULTS")
+        for row, texts in zip(rows, found, strict=True):
             row.append(paint(printable(", ".join(texts)), "yellow") or NONE)
     ends = [
         printable(f"{each['name']} exited unexpectedly: {_reason(each['exit'])}")
         for each in services
         if each["exit"] is not None and not each["exit"]["expected"]
     ]
-    return [*columns(rows), *(paint(line, "red") for line in ends)]
+    return [*titled_table(shown, rows, paint, OPTIONAL), *(paint(line, "red") for line in ends)]
 
 
 def _reason(found: Exit) -> str:

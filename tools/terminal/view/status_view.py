@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, TypeAlias
 
-from conclave.cluster.model.document import state_text
 from conclave.tools.settings.quantity import format_bytes, format_duration, format_measured
 from conclave.tools.terminal.view.colour import PLAIN, Paint
 from conclave.tools.terminal.view.fault_view import faults_by_node
@@ -18,17 +17,21 @@ from conclave.tools.terminal.view.health_view import (
     painted_verdict,
     quorum_text,
     reason_lines,
+    state_text,
 )
 from conclave.tools.terminal.view.reach_view import reach_lines
 from conclave.tools.terminal.view.service_view import service_lines
-from conclave.tools.terminal.view.table import columns, printable
+from conclave.tools.terminal.view.table import flowing, printable, wrap
+from conclave.tools.terminal.view.titled_table import titled_table
 
 if TYPE_CHECKING:
     from conclave.cluster.model.document import LinkDocument, NodeDocument, StatusDocument
 
 NONE = "-"
+RTT = "RTT p50/p99"
 STALE_MS = 1_000
-RTT_WINDOW = "(last 30-60s)"
+OLD_PERIOD_MS = 60_000
+"""The period of the round trips if the supervisor is of an earlier version and does not say."""
 CALM = frozenset({"running"})
 """States in small letters. All others need attention, and are in capitals."""
 ENDED = frozenset({"exited", "failed", "backoff"})
@@ -53,27 +56,37 @@ def status_lines(
     """The output of `conclave status`. `wide` adds each node's view, and the links."""
     injected = faults_by_node(document)
     nodes = [with_faults(node, injected[node["name"]]) for node in document["nodes"]]
-    lines = [headline(document, paint)]
-    if "health" in document:
-        lines += reason_lines(document["health"])
-    split = split_view(nodes)
-    if split:
-        lines.append(paint(f"nodes disagree on the leader: {split}", "yellow"))
+    notes = reason_lines(document["health"]) if "health" in document else []
+    if split := split_view(nodes):
+        notes.append(paint(f"nodes disagree on the leader: {split}", "yellow"))
     chosen = [column for column in COLUMNS if wide or column[0] not in WIDE_ONLY]
-    rows = [[paint(title, "bold") for title, _ in chosen]]
-    rows += [[cell(node, paint) for _, cell in chosen] for node in nodes]
-    lines += columns(rows)
-    lines += external_members(document, paint)
-    lines += reach_lines(document)
-    lines += service_lines([*document.get("groups", []), *document["services"]], paint, injected)
+    period = period_text(document)
+    titles = [f"{title} {period}" if title == RTT else title for title, _ in chosen]
+    rows = [[cell(node, paint) for _, cell in chosen] for node in nodes]
     problems = [
         *lost_installation(document),
         *unexpected_ends(nodes),
         *corrupt_states(nodes),
         *full_store(nodes),
     ]
-    lines += [paint(line, "red") for line in problems]
-    return lines + link_lines(document["links"], paint) if wide else lines
+    lines = [
+        *flowing(headline_parts(document, paint), paint.width),
+        *notes,
+        *titled_table(titles, rows, paint, OPTIONAL),
+        *external_members(document, paint),
+        *reach_lines(document),
+        *service_lines([*document.get("groups", []), *document["services"]], paint, injected),
+        *(paint(line, "red") for line in problems),
+        *(link_lines(document["links"], period, paint) if wide else ()),
+    ]
+    return [part for line in lines for part in wrap(line, paint.width)]
+
+
+def period_text(document: StatusDocument) -> str:
+    """The period that the round trips cover: `(last 2s)`."""
+    trips = [node["hb_rtt"] for node in document["nodes"]]
+    period_ms = max((trip.get("period_ms", OLD_PERIOD_MS) for trip in trips), default=0)
+    return f"(last {period_ms / 1e3:.0f}s)"
 
 
 def with_faults(node: NodeDocument, injected: list[str]) -> NodeDocument:
@@ -81,11 +94,11 @@ def with_faults(node: NodeDocument, injected: list[str]) -> NodeDocument:
     return {**node, "faults": injected + [word for word in node["faults"] if word != "pause"]}
 
 
-def headline(document: StatusDocument, paint: Paint) -> str:
+def headline_parts(document: StatusDocument, paint: Paint) -> list[str]:
     """The first line: the health and the state of the cluster."""
     state, quorum, elections = document["state"], document["quorum"], document["elections"]
     noun = "election" if elections == 1 else "elections"
-    parts = [
+    return [
         paint(printable(document["cluster"]), "bold"),
         *([painted_verdict(document["health"], paint)] if "health" in document else []),
         paint(state_text(state), STATE_COLOURS.get(state.lower(), ""), "bold"),
@@ -97,7 +110,6 @@ def headline(document: StatusDocument, paint: Paint) -> str:
         f"leaderless {document['leaderless_ms'] / 1000:.2f} s total ({elections} {noun})",
         f"uptime {format_duration(document['uptime_ms'])}",
     ]
-    return "  ".join(parts)
 
 
 def split_view(nodes: Sequence[NodeDocument]) -> str:
@@ -255,7 +267,7 @@ COLUMNS: Sequence[tuple[str, Cell]] = (
     ("APPLIED", applied_cell),
     ("LAG", lambda node, _: number(node["lag"])),
     ("HEARTBEAT AGE", lambda node, _: format_measured(node["hb_age_ms"])),
-    (f"RTT p50/p99 {RTT_WINDOW}", rtt_cell),
+    (RTT, rtt_cell),
     ("FSYNC p99", fsync_cell),
     ("CPU", cpu_cell),
     ("RSS", rss_cell),
@@ -263,15 +275,19 @@ COLUMNS: Sequence[tuple[str, Cell]] = (
     ("FAULTS", faults_cell),
 )
 WIDE_ONLY = frozenset({"TERM", "LEADER"})
+OPTIONAL = (
+    *("RSS", "CPU", "PID", "UPTIME", "RESTARTS", "FSYNC p99", "APPLIED", "CLIENT", "LAG"),
+    "HEARTBEAT AGE",
+)
+"""The columns that a narrow terminal hides, the least important first."""
 
 
-def link_lines(links: Sequence[LinkDocument], paint: Paint) -> list[str]:
+def link_lines(links: Sequence[LinkDocument], period: str, paint: Paint) -> list[str]:
     """The table of links, with the round trips of heartbeats."""
     if not links:
         return []
-    titles = ("LINK", "p50", "p99", f"MAX {RTT_WINDOW}", "AGE", "COUNT")
-    rows = [[paint(title, "bold") for title in titles]]
-    rows += [
+    titles = ("LINK", "p50", "p99", f"MAX {period}", "AGE", "COUNT")
+    rows = [
         [
             printable(f"{link['from']}→{link['to']}"),
             format_measured(link["p50_ms"]),
@@ -282,4 +298,4 @@ def link_lines(links: Sequence[LinkDocument], paint: Paint) -> list[str]:
         ]
         for link in links
     ]
-    return ["", *columns(rows)]
+    return ["", *titled_table(titles, rows, paint)]

@@ -1,4 +1,5 @@
-"""Tables of plain text without boxes and wrapping, so that `cut`, `grep` and `diff` work on them.
+"""Tables of plain text without boxes. In a pipe, a row is one line, so that `cut`, `grep` and
+`diff` work on it. On a terminal, a table is fitted to the width.
 
 Cells may be coloured. East Asian characters count as two columns.
 """
@@ -8,9 +9,10 @@ from __future__ import annotations
 import re
 import unicodedata
 from collections.abc import Sequence
+from itertools import zip_longest
 
 ESCAPE = re.compile(r"\x1b\[[0-9;]*m")
-UNSEEN = re.compile(
+UNSEEN = (
     "["
     "\x00-\x1f\x7f-\x9f"  # control characters
     "\u061c\u200e\u200f\u202a-\u202e\u2066-\u2069"  # change the direction of text
@@ -53,14 +55,84 @@ def inert(text: str) -> str:
 def printable(text: str) -> str:
     """`text` with U+FFFD for each control character and invisible character, and no commands for CI
     systems."""
-    return inert(UNSEEN.sub("\N{REPLACEMENT CHARACTER}", text))
+    if not (text.isascii() and text.isprintable()):  # most commands never compile the pattern
+        text = re.sub(UNSEEN, "\N{REPLACEMENT CHARACTER}", text)
+    return inert(text)
 
 
-def columns(rows: Sequence[Sequence[str]]) -> list[str]:
-    """Rows as lines with aligned columns. Rows may differ in length."""
-    count = max((len(row) for row in rows), default=0)
-    widths = [max((width(row[i]) for row in rows if i < len(row)), default=0) for i in range(count)]
-    return [
-        GAP.join(cell + " " * (widths[i] - width(cell)) for i, cell in enumerate(row)).rstrip()
-        for row in rows
-    ]
+def columns(rows: Sequence[Sequence[str]], limit: int | None = None) -> list[str]:
+    """Rows as lines with aligned columns. Rows may differ in length.
+
+    Args:
+        limit: the longest line. The cells of the widest columns are wrapped to keep it.
+    """
+    return [line for lines in row_lines(rows, limit) for line in lines]
+
+
+def row_lines(rows: Sequence[Sequence[str]], limit: int | None = None) -> list[list[str]]:
+    """As `columns`, with the lines of each row apart."""
+    widths = column_widths(rows)
+    while limit is not None and line_width(widths) > limit and max(widths) > 1:
+        widths[widths.index(max(widths))] -= 1
+    found = []
+    for row in rows:
+        cells = [wrap(cell, size) for cell, size in zip(row, widths, strict=False)]
+        lines = [_aligned(line, widths) for line in zip_longest(*cells, fillvalue="")]
+        found.append(lines or [""])
+    return found
+
+
+def flowing(parts: Sequence[str], limit: int | None) -> list[str]:
+    """Parts on one line, or on as many as a limit requires."""
+    lines = [parts[0]]
+    for part in parts[1:]:
+        if limit is None or width(lines[-1] + GAP + part) <= limit:
+            lines[-1] += GAP + part
+        else:
+            lines.append(GAP + part)
+    return lines
+
+
+def wrap(text: str, limit: int | None) -> list[str]:
+    """A text on as many lines as a limit requires. Each line has the text's indentation, and the
+    colour with which the text begins."""
+    if limit is None or width(text) <= limit:
+        return [text]
+    rest = ESCAPE.sub("", text)
+    indent = " " * min(len(rest) - len(rest.lstrip(" ")), limit // 2)
+    lines = []
+    while rest := rest.lstrip(" "):
+        end = _line_end(rest, limit - len(indent))
+        lines.append(indent + rest[:end].rstrip(" "))
+        rest = rest[end:]
+    colour = ESCAPE.match(text)
+    return [f"{colour[0]}{line}\x1b[0m" for line in lines] if colour else lines
+
+
+def _line_end(text: str, limit: int) -> int:
+    """Where the first line of a text ends: at a space, else within a list or path, else at the
+    limit."""
+    end = min(len(text), limit)
+    while end > 1 and width(text[:end]) > limit:
+        end -= 1
+    if end == len(text) or text[end] == " ":
+        return end
+    for sign in " ,/":
+        if (at := text.rfind(sign, 1, end)) > 0:
+            return at + 1
+    return end
+
+
+def column_widths(rows: Sequence[Sequence[str]]) -> list[int]:
+    """The width of the longest cell of each column."""
+    return [max(map(width, column)) for column in zip_longest(*rows, fillvalue="")]
+
+
+def line_width(widths: Sequence[int]) -> int:
+    """The width of a line with such columns."""
+    return sum(widths) + len(GAP) * (len(widths) - 1)
+
+
+def _aligned(cells: Sequence[str], widths: Sequence[int]) -> str:
+    padded = (cell + " " * (size - width(cell)) for cell, size in zip(cells, widths, strict=False))
+    return GAP.join(padded).rstrip()

@@ -12,9 +12,10 @@ from pathlib import Path
 import click
 import pytest
 
+from conclave.tools.cli.catalogue import SECTIONS
 from conclave.tools.cli.framework.command import Command, CommandGroup
 from conclave.tools.cli.framework.exit import Exit
-from conclave.tools.cli.program import SECTIONS, conclave
+from conclave.tools.cli.program import conclave
 from conclave.tools.settings.cluster_options.config import OPTION_SECTIONS
 from tests.support.command import RunConclave, document_of, error_of
 from tests.support.management_server import ManagementServer
@@ -202,24 +203,6 @@ def test_cluster_without_a_name(
         assert error_of(result)["data"] == {"candidates": running}
     else:
         assert document_of(result)["cluster"] == chosen
-
-
-def test_fast_path_loads_nothing_heavy(home: Path) -> None:
-    """`conclave status` has a tenth of a second; each of these would take a good part of it."""
-    heavy = ("rich", "asyncio", "grpc", "google.protobuf", "msgspec", "psutil", "yaml", "zmq")
-    code = (
-        "import sys\n"
-        "from conclave.tools.cli.program import conclave\n"
-        "try: conclave.main(['status'])\n"
-        "except SystemExit as left: print(left.code)\n"
-        f"print([name for name in {heavy} if name in sys.modules])\n"
-    )
-    with ManagementServer(home / "default", status_document()):
-        done = subprocess.run(
-            [sys.executable, "-c", code], capture_output=True, text=True, env=os.environ
-        )
-
-    assert done.stdout.splitlines()[-2:] == ["0", "[]"], done.stderr
 
 
 def test_closed_pipe_ends_quietly(home: Path) -> None:

@@ -1,0 +1,51 @@
+"""The failures of requests to etcd, in the same words for gRPC and for the JSON gateway."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from conclave.cluster.model.errors import USER_NAME_EMPTY
+from conclave.tools.cli.framework.exit import Exit, Failure
+
+DEADLINE_EXCEEDED = 4
+UNAVAILABLE = 14
+"""gRPC status codes. They are defined here, because importing the codec would be slow."""
+
+
+def call_failure(
+    status: int, text: str, hint: str = "conclave status", login: str = "--user"
+) -> Failure:
+    """A gRPC error as a failure, with etcd's own message. `hint` is for errors of the cluster.
+
+    Args:
+        login: the command's option for a user.
+    """
+    data = {"grpc_status": status}
+    if status == DEADLINE_EXCEEDED:
+        cause = "the cluster has no leader or no quorum, or a node is paused"
+        code = Exit.TIMED_OUT
+    elif status == UNAVAILABLE:
+        cause = "the cluster has no leader or no quorum"
+        code = Exit.DEGRADED
+    elif text.endswith(USER_NAME_EMPTY):
+        return Failure(text, hint=f"{login} NAME[:PASSWORD]", data=data)
+    else:
+        return Failure(text, data=data)
+    return Failure(text, code=code, cause=cause, hint=hint, data=data)
+
+
+def unreachable(cause: str, endpoints: Sequence[str], hint: str = "conclave status") -> Failure:
+    """The failure if no endpoint accepts the connection, or if it is lost."""
+    return Failure(
+        "no endpoint is reachable",
+        code=Exit.NOT_RUNNING,
+        cause=cause,
+        hint=hint,
+        data={"endpoints": endpoints},
+    )
+
+
+def add_unknown_outcome(failure: Failure) -> None:
+    """Say that a write without a response may have had its effect."""
+    unknown = "the write may or may not have been committed"
+    failure.cause = "; ".join(filter(None, (failure.cause, unknown)))

@@ -1,0 +1,10 @@
+"""The commands that scripts call most often: `status`, `health`, `leader`, `kv get` and `kv put`.
+
+Importing click takes longer than all of their own work. So `line` reads their usual command lines
+without it. Every other line goes to the click commands in `commands/`, which have the help and
+report mistakes, and then call the same functions. `tests/tools/cli/quick/` checks that both read a
+line alike, and lists the modules that may be loaded.
+"""
+
+CREDENTIALS = ("user", "password", "cacert", "cert", "key_file")
+"""Parameters of `kv` that need click, which checks them, and the gRPC client."""

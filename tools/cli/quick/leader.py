@@ -1,0 +1,22 @@
+"""The work of `conclave leader`."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+from conclave.tools.cli.framework.chosen_cluster import connect
+from conclave.tools.cli.framework.exit import Exit
+from conclave.tools.cli.framework.session import Session
+from conclave.tools.terminal.view.leader_view import leader_lines
+
+
+def leader(session: Session, _: Mapping[str, Any]) -> Exit:
+    """Print the leader.
+
+    Raises:
+        Degraded: there is none.
+    """
+    document = connect(session).leader()
+    session.done(document, leader_lines(document, session.out))
+    return Exit.DONE
