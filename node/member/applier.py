@@ -219,7 +219,7 @@ class Applier:
     def _apply_request(self, entry: Entry) -> int:
         kind, origin, sequence, request, by = unpack(entry.data)
         if kind == RequestKind.COMPACT and self._watchers.replaying:
-            return 0  # watchers that replay a long change still need its previous values
+            return 0  # watchers still need these revisions and their previous values
         if not self._machine.prepare(kind, request, by, PREPARED_STEPS):
             self._begun(origin, sequence)
             return 0

@@ -308,3 +308,5 @@ class MemberFacade(Member):
     def close_watch(self, stream_id: int) -> None:
         self._parts.hub.close_stream(stream_id)
         self._sinks.drop(stream_id)
+        if self._parts.hub.busy:
+            self._loop.wake()

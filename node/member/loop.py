@@ -52,7 +52,7 @@ DISK_BYTES_PER_SECOND = 10 << 20
 COMPACT_RECORDS = 256
 """Records that one slice of a compaction reads."""
 CATCH_UP_EVENTS = 1_000
-"""Old events that watchers get per turn."""
+"""Old events that watchers read at a time."""
 
 
 @dataclass(slots=True)
@@ -86,7 +86,6 @@ class Loop:
         """Called after housekeeping, and when the leader has changed; set by the owner."""
         self._awake = False
         self._outputs = outputs
-        self._catching_up = False
         self._may_compact = True
         """Compacted history may be left to remove. Set again whenever entries are applied."""
         self._outgoing: list[Message] = []
@@ -444,7 +443,7 @@ class Loop:
 
     def _send_events(self) -> None:
         hub = self._parts.hub
-        self._catching_up = hub.catch_up(CATCH_UP_EVENTS)
+        hub.catch_up(CATCH_UP_EVENTS)
         if output := hub.take_output():
             self._outputs.deliver(output)
 
@@ -457,7 +456,7 @@ class Loop:
         arrived during a read-index round start the next one now, not at the next tick.
         """
         readable = self._soft.leader and self._parts.reads.wants_round(now)
-        unfinished = self._more_frames or self._catching_up or self._parts.leases.loading
+        unfinished = self._more_frames or self._parts.hub.busy or self._parts.leases.loading
         if unfinished or readable or self._may_apply():
             self.wake()
         self.timers.sleep(now)

@@ -2,15 +2,20 @@
 
 A watcher is in one of two states:
 
-    synced ──► behind   its stream is paused, or a revision has too many events to send at once
+    synced ──► behind   its stream is paused, or a snapshot has replaced the history
     behind ──► synced   it has read the history up to the present
     behind ──► canceled its next revision is compacted
 
 A new watcher is behind if its start revision exists already, else synced.
 
-A *synced* watcher gets each event when it is published. A watcher that is *behind* reads history in
-bounded steps (`catch_up`). Both write to the same output list, so the responses of a stream keep
-their order. This makes progress notifications correct: all earlier events are sent before them.
+*Synced* watchers get each revision when it is published, as long as the turn has time for it
+(`node.watch.cost`). Otherwise `catch_up` continues in the next turns, and sends the revisions that
+were published meanwhile as one batch. A burst of writes then needs few responses for each watcher.
+The jobs for synced watchers run one after the other. This makes progress notifications correct: all
+earlier events are sent before them.
+
+Watchers that are *behind* read the history in groups. One such *replay* runs at a time, beside the
+jobs for synced watchers.
 
 The owner pauses a stream if its client does not read. A stream also counts as paused while it has
 more than a few MiB in the output list. Its watchers then fall behind and read the events from
@@ -21,28 +26,32 @@ Source: etcd server/storage/mvcc/watchable_store.go, server/etcdserver/api/v3rpc
 
 from __future__ import annotations
 
-from collections import OrderedDict
-from collections.abc import Callable, Sequence
-from itertools import islice
+from collections import OrderedDict, deque
+from collections.abc import Callable, Iterable, Sequence
+from functools import partial
+from itertools import chain, islice
 
 from conclave.failpoint import armed, failpoint
 from conclave.node.machine.answer import Event
 from conclave.node.machine.machine import Machine
 from conclave.node.machine.puts import Puts
 from conclave.node.proto import rpc
-from conclave.node.watch import replay, response
-from conclave.node.watch.replay import Found, Replay
-from conclave.node.watch.response import Encoder
+from conclave.node.watch import response
+from conclave.node.watch.batch import Batch, Found
+from conclave.node.watch.cost import (
+    BYTES_PER_COST,
+    PIECE_BYTES,
+    RESPONSE_COST,
+    TURN_COST,
+    WATCHER_COST,
+    Job,
+)
 from conclave.node.watch.stream import FRAGMENT_BYTES_MAX, Stream
-from conclave.node.watch.watcher import Watcher, WatcherIndex
+from conclave.node.watch.watcher import Audience, Watcher, WatcherIndex
 
 CATCH_UP_WATCHERS_MAX = 1024
-PUBLISH_BYTES_MAX = 16 << 20
-"""With more pending output on all streams, watchers fall behind instead of getting new events."""
-PUBLISH_EVENTS_MAX = 50_000
-"""With more events in one revision, counted once per watcher, all watchers fall behind."""
-REMOVED_WATCHERS_MAX = 1024
-"""Watchers of a closed stream that are removed at once, and with each tick."""
+BATCH_EVENTS = 1_000
+"""Events that synced watchers read from the history at a time."""
 PROGRESS_NOTIFY_TICKS = 60_000
 
 
@@ -71,18 +80,27 @@ class WatchHub:
         self._opened: set[int] = set()
         """Streams that were opened since the last tick."""
         self._streams: dict[int, Stream] = {}
-        self._closing: dict[int, Stream] = {}
-        """Those of them that are closed, but still have watchers. They get no output."""
+        """A closed stream stays here until its watchers are removed."""
         self._last_stream_id = 0
         self._synced = WatcherIndex()
         self._behind: dict[Watcher, None] = {}
-        """Queue of the watchers that are behind. Those of paused streams are in `Stream.parked`."""
-        self._replay: Replay | None = None
+        """Queue of the watchers that are behind, except for those of paused streams."""
+        self._replay: Job | None = None
+        self._jobs: deque[Job] = deque()
+        """Unfinished work on synced watchers: one batch, and at most three jobs for each stream."""
+        self._cost = 0
+        """The cost of these jobs in this turn."""
+        self._unsent: int | None = None
+        """The first revision that synced watchers still need; None = they have all."""
+        self._batch: Job | None = None
+        """The job that sends this revision."""
         self._output: list[tuple[int, bytes]] = []
-        self._queued = 0
-        """Bytes of all responses in the output list."""
         self.revision = history.revision
-        """The last published revision. Synced watchers have seen everything up to it."""
+        """The last published revision."""
+        self.streams = 0
+        """Number of open streams."""
+        self.watchers = 0
+        """Number of watchers."""
         self.events_sent = 0
         """Number of events sent, counted once per watcher."""
 
@@ -95,54 +113,40 @@ class WatchHub:
         bytes_max = fragment_bytes_max or self._fragment_bytes_max
         self._streams[self._last_stream_id] = Stream(self._last_stream_id, bytes_max)
         self._opened.add(self._last_stream_id)
+        self.streams += 1
         return self._last_stream_id
 
     def close_stream(self, stream_id: int) -> None:
         """Close a stream and its watchers. Output that was not taken is dropped."""
-        stream = self._closing[stream_id] = self._streams[stream_id]
-        stream.paused = True
+        stream = self._streams[stream_id]
+        stream.closed = stream.paused = True
+        self.streams -= 1
         self._opened.discard(stream_id)
         self._notify_at.pop(stream_id, None)
-        self._remove_watchers(stream)
-        if stream.queued:
-            self._output = [entry for entry in self._output if entry[0] != stream_id]
+        self._start(self._remove_watchers(stream))
 
-    def _remove_watchers(self, closed: Stream) -> None:
-        for watcher_id in list(islice(closed.watchers, REMOVED_WATCHERS_MAX)):
-            self._unregister(closed, closed.watchers.pop(watcher_id))
-        if not closed.watchers:
-            del self._streams[closed.id], self._closing[closed.id]
+    def _remove_watchers(self, closed: Stream) -> Job:
+        while closed.watchers:
+            yield self._remove(closed, closed.watchers.popitem()[1])
+        del self._streams[closed.id]
 
     def pause(self, stream_id: int) -> None:
         """Send nothing to a stream except answers to its own requests."""
         stream = self._streams[stream_id]
         stream.paused = True
-        for watcher in stream.watchers.values():
-            if not watcher.synced:
-                self._behind.pop(watcher, None)
-                stream.parked[watcher] = None
+        for watcher in stream.behind:
+            self._behind.pop(watcher, None)
 
     def resume(self, stream_id: int) -> None:
         """Let the watchers of a paused stream catch up."""
         stream = self._streams[stream_id]
         stream.paused = False
-        self._behind |= stream.parked
-        stream.parked.clear()
-
-    @property
-    def watchers(self) -> int:
-        """Number of watchers."""
-        return sum(len(stream.watchers) for stream in self._streams.values())
-
-    @property
-    def streams(self) -> int:
-        """Number of open streams."""
-        return len(self._streams) - len(self._closing)
+        self._behind |= stream.behind
 
     @property
     def watchers_unsynced(self) -> int:
         """Number of watchers that are behind, including those of paused streams."""
-        return len(self._behind) + sum(len(stream.parked) for stream in self._streams.values())
+        return sum(len(stream.behind) for stream in self._streams.values())
 
     @property
     def watchers_behind(self) -> int:
@@ -151,8 +155,13 @@ class WatchHub:
 
     @property
     def replaying(self) -> bool:
-        """Whether watchers are in the middle of a revision that takes several steps to read."""
-        return self._replay is not None
+        """Whether watchers are reading history that a compaction must not take from them."""
+        return self._replay is not None or self._unsent is not None
+
+    @property
+    def busy(self) -> bool:
+        """Whether `catch_up` has work."""
+        return bool(self._jobs or self._behind) or self._replay is not None
 
     # Requests.
 
@@ -165,7 +174,7 @@ class WatchHub:
             case "cancel_request":
                 self._cancel(stream, request.cancel_request.watch_id)
             case "progress_request":
-                self._send_progress(stream)
+                self._request_progress(stream)
             case _:
                 pass
 
@@ -182,30 +191,81 @@ class WatchHub:
             return
         watcher = Watcher(stream.id, request.watch_id or stream.free_id(), request)
         stream.watchers[watcher.id] = watcher
+        self.watchers += 1
+        if watcher.start_revision > self.revision:
+            stream.future[watcher] = None
         self._emit(stream, response.created(header, watcher.id))
         watcher.next_revision = watcher.start_revision or self.revision + 1
         if watcher.next_revision > self.revision:
-            self._become_synced(watcher)
+            self._become_synced(stream, watcher)
         else:
             self._become_behind(stream, watcher)
 
     def _cancel(self, stream: Stream, watcher_id: int) -> None:
         watcher = stream.watchers.pop(watcher_id, None)
         if watcher is not None:
-            self._unregister(stream, watcher)
+            self._remove(stream, watcher)
             self._emit(stream, response.canceled(self._header(self.revision), watcher_id))
 
-    def _send_progress(self, stream: Stream) -> None:
-        """Send the progress of the whole stream if all its watchers are up to date. Otherwise the
-        client has to ask again."""
-        watchers = stream.watchers.values()
-        if stream.lagging or not watchers:
-            return
-        if all(self._is_current(watcher) for watcher in watchers):
-            header = self._header(self.revision)
-            self._emit(stream, response.progress(header, response.NO_WATCHER))
+    def _request_progress(self, stream: Stream) -> None:
+        """Requests that wait at the same time get one response."""
+        waiting, stream.progress_wanted = stream.progress_wanted, self.revision
+        if waiting is None:
+            self._start(self._send_progress(stream))
 
-    # Events.
+    def _send_progress(self, stream: Stream) -> Job:
+        """Send the progress of the whole stream if all its watchers are synced. Otherwise the
+        client has to ask again."""
+        revision = self._sent_revision
+        if revision < max(stream.progress_wanted or 0, stream.synced_at):
+            self._jobs.append(self._send_progress(stream))  # after the next batch
+        else:
+            stream.progress_wanted = None
+            if stream.is_current(revision):
+                self._emit(stream, response.progress(self._header(revision), response.NO_WATCHER))
+        yield RESPONSE_COST
+
+    # Jobs.
+
+    def catch_up(self, events_max: int) -> bool:
+        """Continue the unfinished jobs, and the replay. Returns True if there is more to do.
+
+        A replay reads about `events_max` events. At most one ends in a call, so that a compaction
+        can come between two of them.
+        """
+        if self._jobs:
+            self._cost = 0
+            self._run_jobs()
+        if self._replay is None and self._behind:
+            self._replay = self._replay_next_group(events_max)
+        if self._replay is not None:
+            self._continue_replay(self._replay)
+        return self.busy
+
+    def _start(self, job: Job) -> None:
+        """Queue a job. It runs at once if no other job waits and the turn has time left."""
+        self._jobs.append(job)
+        if len(self._jobs) == 1:
+            self._run_jobs()
+
+    def _run_jobs(self) -> None:
+        jobs = self._jobs
+        while jobs and self._cost < TURN_COST:
+            for cost in jobs[0]:
+                self._cost += cost
+                if self._cost >= TURN_COST:
+                    return
+            jobs.popleft()
+
+    def _continue_replay(self, replay: Job) -> None:
+        total = 0
+        for cost in replay:
+            total += cost
+            if total >= TURN_COST:
+                return
+        self._replay = None
+
+    # Events for synced watchers.
 
     def publish(self, events: Sequence[Event]) -> None:
         """Send all events of one revision to the synced watchers.
@@ -213,125 +273,162 @@ class WatchHub:
         Call it right after the entry is applied and its effects are visible.
         """
         self.revision = events[0].revision
-        if self._synced:
+        if self._synced.audiences:
             self._send_live(events)
 
     def publish_long(self, revision: int) -> None:
-        """Publish a revision with too many events for one step. Watchers read them from history."""
-        self._fall_behind(revision)
+        """Publish a revision whose events are not in memory. Watchers read them from history."""
         self.revision = revision
-        self._begin_replay()
+        if self._synced.audiences and self._unsent is None:
+            self._unsent, self._batch = revision, self._send_history(revision)
+            self._jobs.append(self._batch)
 
     def publish_puts(self, puts: Puts) -> None:
         """Publish the events of a run of puts."""
-        if self._synced:
+        if self._synced.audiences and self._unsent is None:
             for event in puts.events():
                 self.revision = event.revision
                 self._send_live((event,))
         self.revision = puts.revision + len(puts) - 1
 
-    def _send_live(self, events: Sequence[Event]) -> None:
-        if armed:
-            failpoint("watch.before-publish")
-        affected: dict[Watcher, list[Event]] = {}
-        matches = 0
-        for event in events:
-            if matches > PUBLISH_EVENTS_MAX:
-                self.publish_long(self.revision)
-                return
-            for watcher in self._synced.at(event.key):
-                matches += 1
-                if watcher.wants(event):
-                    affected.setdefault(watcher, []).append(event)
-        encoder = Encoder(self._history.previous_kv, self._header(self.revision))
-        for watcher, wanted in affected.items():
-            stream = self._streams[watcher.stream_id]
-            if stream.lagging or self._queued > PUBLISH_BYTES_MAX:
-                watcher.next_revision = self.revision
-                self._synced.discard(watcher)
-                self._become_behind(stream, watcher)
-            else:
-                self._send(stream, watcher, Found(wanted), encoder)
-
     def replace_history(self, history: Machine) -> None:
         """Continue with the state of an installed snapshot. All watchers read the events that they
         missed."""
-        self._fall_behind(self.revision + 1)
+        if self._batch is not None:
+            self._batch.close()  # it reads the old history
+        first = self._sent_revision + 1
         self._history, self._replay = history, None
         self.revision = history.revision
+        self._unsent, self._batch = first, self._all_fall_behind(first)
+        self._start(self._batch)
 
-    def _fall_behind(self, next_revision: int) -> None:
-        """Let all synced watchers go on from history."""
-        for stream in self._streams.values():
-            for watcher in stream.watchers.values():
-                if watcher.synced:
-                    watcher.next_revision = max(watcher.next_revision, next_revision)
-                    self._synced.discard(watcher)
-                    self._become_behind(stream, watcher)
+    @property
+    def _sent_revision(self) -> int:
+        """Synced watchers have got all events up to this revision."""
+        return self.revision if self._unsent is None else self._unsent - 1
 
-    def catch_up(self, events_max: int) -> bool:
-        """Do one bounded step for watchers that are behind. Returns True if there is more to do.
+    def _send_live(self, events: Sequence[Event]) -> None:
+        if armed:
+            failpoint("watch.before-publish")
+        if self._unsent is None:
+            self._unsent = self.revision
+            self._batch = self._send_batch(events, self.revision, self.revision + 1)
+            self._start(self._batch)
 
-        A replay serves the first watcher of the queue and all others that need the same part of the
-        history.
-        """
-        if not self._behind:
-            self._replay = None
-            return False
-        self._begin_replay()
-        if (current := self._replay) is not None and current.step(events_max):
-            self._replay = None
-            self._advance(current.found, current.end)
-        return bool(self._behind)
+    def _send_history(self, first: int) -> Job:
+        end = self.revision + 1
+        if first < self._history.compact_revision:
+            yield from self._all_fall_behind(first)
+        else:
+            yield from self._send_batch(self._history.events(first, end), first, end)
 
-    def _begin_replay(self) -> None:
-        if self._replay is None and (group := self._next_group()):
-            if armed:
-                failpoint("watch.before-history")
-            self._replay = Replay(self._history, group, self.revision)
+    def _send_batch(self, events: Iterable[Event], first: int, end: int) -> Job:
+        """Send the events of the revisions `[first, end)`, or of the first ones of them."""
+        batch = Batch(self._synced, self._history.previous_kv, end)
+        yield from batch.collect(events, BATCH_EVENTS, partial(self._postpone, first))
+        header = self._header(batch.end - 1) if batch.found else b""
+        for audience in list(batch.found):
+            found = batch.found.pop(audience)  # freed in this step, not all at the end
+            for watcher in list(audience.watchers):
+                yield self._send_to_synced(watcher, header, found, batch.end)
+        self._end_batch(batch.end)
 
-    def _next_group(self) -> list[Watcher]:
+    def _send_to_synced(self, watcher: Watcher, header: bytes, found: Found, end: int) -> int:
+        """Send a watcher's events before the revision `end`. Returns the cost."""
+        revision = found.first_revision(watcher.next_revision)
+        if revision is None or not watcher.synced:
+            return WATCHER_COST  # it starts later, or was removed between two steps
+        stream = self._streams[watcher.stream_id]
+        if stream.lagging:
+            return self._fall_behind(watcher, revision)
+        cost = self._send(stream, watcher, header, found)
+        watcher.next_revision = end
+        return cost
+
+    def _end_batch(self, end: int) -> None:
+        """Synced watchers have got all revisions before `end`."""
+        if end > self.revision:
+            self._unsent = self._batch = None
+        else:
+            self._unsent, self._batch = end, self._send_history(end)
+            self._jobs.append(self._batch)
+
+    def _postpone(self, first: int, audience: Audience) -> Job:
+        for watcher in list(audience.watchers):
+            yield self._fall_behind(watcher, first)
+
+    def _all_fall_behind(self, first: int) -> Job:
+        """Let all synced watchers go on from history, at the revision `first`."""
+        end = self.revision + 1
+        for stream in list(self._streams.values()):
+            for watcher in list(stream.watchers.values()):
+                yield self._fall_behind(watcher, first)
+        self._end_batch(end)
+
+    # Events for watchers that are behind.
+
+    def _replay_next_group(self, events_max: int) -> Job:
+        """Serve the first watcher of the queue, and others that need the same part of the
+        history."""
+        group = self._next_group()
+        if not group:
+            return
+        if armed:
+            failpoint("watch.before-history")
+        index = WatcherIndex()
+        batch = Batch(index, self._history.previous_kv, self.revision + 1)
+        first = min(next(iter(group)).next_revision, batch.end)
+        events = self._history.events(first, batch.end)
+        events = chain(list(islice(events, 1)), events)  # shows the history of this step
+        for watcher in group:
+            yield index.add(watcher)
+
+        def postpone(audience: Audience) -> Job:
+            """These watchers keep their places in the queue."""
+            for watcher in list(audience.watchers):
+                del group[watcher]
+                yield index.discard(watcher)
+
+        yield from batch.collect(events, events_max, postpone)
+        header = self._header(self.revision)
+        for watcher in group:
+            found = batch.found.get(index.audiences[watcher.selection])
+            yield self._advance(watcher, header, found, batch.end)
+
+    def _next_group(self) -> dict[Watcher, None]:
         """Return the first watcher of the queue, and those whose next revision is not older than
         its own. Cancels watchers whose next revision is compacted."""
-        group: list[Watcher] = []
+        group: dict[Watcher, None] = {}
+        first = 0
         for watcher in list(islice(self._behind, CATCH_UP_WATCHERS_MAX)):
             stream = self._streams[watcher.stream_id]
             if watcher.next_revision < self._history.compact_revision:
                 self._end_compacted(stream, watcher)
-            elif watcher.next_revision > self.revision:
-                self._become_synced(watcher)
-            elif not stream.lagging and (
-                not group or watcher.next_revision >= group[0].next_revision
-            ):
-                group.append(watcher)
+            elif stream.paused:
+                del self._behind[watcher]  # its stream is closed
+            elif not stream.lagging and watcher.next_revision >= first:
+                first = first or watcher.next_revision
+                group[watcher] = None
         return group
 
-    def _advance(self, wanted: dict[Watcher, Found], hi: int) -> None:
-        """Send the events and move the watchers to revision `hi` and to the end of the queue.
-
-        If the events of a single revision exceed the output limit, the remaining watchers keep
-        their places.
-        """
-        encoder = Encoder(self._history.previous_kv, self._header(self.revision))
-        size = 0
-        for watcher, found in wanted.items():
-            if watcher.next_revision >= hi or watcher not in self._behind:
-                continue  # it may have been cancelled or paused between two steps
-            if size >= 2 * replay.OUTPUT_BYTES_MAX:
-                break
-            stream = self._streams[watcher.stream_id]
-            if stream.lagging:
-                continue  # other watchers of the stream have filled it in this step
-            if found.events or found.earlier:
-                size -= stream.queued
-                self._send(stream, watcher, found, encoder)
-                size += stream.queued
-            watcher.next_revision = hi
+    def _advance(self, watcher: Watcher, header: bytes, found: Found | None, end: int) -> int:
+        """Send a watcher's events, and move it to the revision `end` and to the end of the queue.
+        Returns the cost."""
+        cost = WATCHER_COST
+        if watcher not in self._behind:
+            return cost  # it was cancelled or paused between two steps
+        stream = self._streams[watcher.stream_id]
+        if stream.lagging:
+            return cost  # other watchers of the stream have filled it in this turn
+        if watcher.next_revision < end:
+            if found is not None and found.first_revision(watcher.next_revision) is not None:
+                cost += self._send(stream, watcher, header, found)
+            watcher.next_revision = end
             del self._behind[watcher]
-            if hi > self.revision:
-                self._mark_synced(watcher)
-            else:
-                self._behind[watcher] = None
+            self._behind[watcher] = None
+        if watcher.next_revision > self.revision:
+            cost += self._become_synced(stream, watcher)
+        return cost
 
     # Time.
 
@@ -339,8 +436,6 @@ class WatchHub:
         """Count ticks. At each interval since a stream was opened, send the current revision to
         its watchers without recent events."""
         self._ticks += count
-        if self._closing:
-            self._remove_watchers(next(iter(self._closing.values())))
         for stream_id in sorted(self._opened):  # their first interval has begun with the last tick
             self._notify_at[stream_id] = self._ticks - 1 + self._progress_notify_ticks
         self._opened.clear()
@@ -350,86 +445,102 @@ class WatchHub:
                 return
             self._notify_at[stream_id] = self._ticks + self._progress_notify_ticks
             self._notify_at.move_to_end(stream_id)
-            stream, header = self._streams[stream_id], self._header(self.revision)
-            for watcher in stream.watchers.values():
-                if watcher.progress_notify:
-                    self._notify_if_idle(stream, watcher, header)
+            stream = self._streams[stream_id]
+            if not stream.notifying:
+                stream.notifying = True
+                self._start(self._notify_idle_watchers(stream))
 
     def ticks_left(self, ticks_max: int) -> int:
         """Return how many ticks, up to `ticks_max`, the next `tick` may count without delaying a
         progress notification."""
-        if self._opened or self._closing:
+        if self._opened:
             return 1
         due = next(iter(self._notify_at.values()), None)
         return ticks_max if due is None else min(ticks_max, due - self._ticks)
 
-    def _notify_if_idle(self, stream: Stream, watcher: Watcher, header: bytes) -> None:
-        if watcher.idle and not stream.lagging and self._is_current(watcher):
-            self._emit(stream, response.progress(header, watcher.id))
-        watcher.idle = True
+    def _notify_idle_watchers(self, stream: Stream) -> Job:
+        revision = self._sent_revision
+        header = self._header(revision)
+        for watcher in list(stream.watchers.values()):
+            if watcher.progress_notify:
+                if watcher.idle and not stream.lagging and watcher.is_at(revision):
+                    self._emit(stream, response.progress(header, watcher.id))
+                watcher.idle = True
+            yield RESPONSE_COST
+        stream.notifying = False
 
     # Output.
 
     def take_output(self) -> list[tuple[int, bytes]]:
         """Return all new responses in order, as (stream ID, encoded WatchResponse)."""
+        self._cost = 0
         if not self._output:
             return []
         output, self._output = self._output, []
-        self._queued = 0
-        for stream_id, _ in output:
-            stream = self._streams.get(stream_id)
-            if stream is not None:
+        for_open_streams = []
+        for entry in output:
+            stream = self._streams.get(entry[0])
+            if stream is not None and not stream.closed:
                 stream.queued = 0
-        return output
+                for_open_streams.append(entry)
+        return for_open_streams
 
-    def _send(self, stream: Stream, watcher: Watcher, found: Found, encoder: Encoder) -> None:
+    def _send(self, stream: Stream, watcher: Watcher, header: bytes, found: Found) -> int:
+        """Send the events from the watcher's next revision on. Returns the cost."""
         watcher.idle = False
-        self.events_sent += found.earlier_events + len(found.events)
-        encoded = [encoder.encode(event, watcher.prev_kv) for event in found.events]
-        encoded[:0] = found.earlier
-        if not watcher.fragment:
-            self._emit(stream, response.with_events(encoder.header, watcher.id, encoded))
-            return
-        for part in response.fragments(
-            encoder.header, watcher.id, encoded, stream.fragment_bytes_max
-        ):
-            self._emit(stream, part)
+        queued = stream.queued
+        count, pieces = found.since(watcher.next_revision)
+        self.events_sent += count
+        if watcher.fragment:
+            for part in response.fragments(header, watcher.id, pieces, stream.fragment_bytes_max):
+                self._emit(stream, part)
+        else:
+            self._emit(stream, response.with_events(header, watcher.id, pieces))
+        size = stream.queued - queued + len(pieces) * PIECE_BYTES
+        return RESPONSE_COST + size // BYTES_PER_COST
 
     def _emit(self, stream: Stream, message: bytes) -> None:
-        if stream.id in self._closing:
-            return
         stream.queued += len(message)
-        self._queued += len(message)
         self._output.append((stream.id, message))
 
-    # Changes between synced and behind.
+    # Changes between synced and behind. Methods with a result return their cost.
 
-    def _is_current(self, watcher: Watcher) -> bool:
-        """Whether the watcher has seen all events up to the hub's revision."""
-        return watcher.synced and watcher.start_revision <= self.revision
-
-    def _become_synced(self, watcher: Watcher) -> None:
+    def _become_synced(self, stream: Stream, watcher: Watcher) -> int:
         self._behind.pop(watcher, None)
-        self._mark_synced(watcher)
-
-    def _mark_synced(self, watcher: Watcher) -> None:
+        stream.behind.pop(watcher, None)
+        stream.synced_at = self.revision
         watcher.synced = True
-        self._synced.add(watcher)
+        return self._synced.add(watcher)
+
+    def _fall_behind(self, watcher: Watcher, revision: int) -> int:
+        """If the watcher is synced, let it go on from history. It needs nothing before
+        `revision`."""
+        if not watcher.synced:
+            return WATCHER_COST
+        watcher.next_revision = max(watcher.next_revision, revision)
+        self._become_behind(self._streams[watcher.stream_id], watcher)
+        return WATCHER_COST + self._synced.discard(watcher)
 
     def _become_behind(self, stream: Stream, watcher: Watcher) -> None:
-        """Queue a watcher for catching up. It must not be in an index."""
+        """Queue a watcher for catching up."""
         watcher.synced = False
-        (stream.parked if stream.paused else self._behind)[watcher] = None
+        stream.behind[watcher] = None
+        if not stream.paused:
+            self._behind[watcher] = None
 
-    def _unregister(self, stream: Stream, watcher: Watcher) -> None:
+    def _remove(self, stream: Stream, watcher: Watcher) -> int:
+        """Forget a watcher that was taken out of its stream. Jobs skip it from now on."""
+        self.watchers -= 1
+        stream.future.pop(watcher, None)
         if watcher.synced:
-            self._synced.discard(watcher)
-        else:
-            self._behind.pop(watcher, None)
-            stream.parked.pop(watcher, None)
+            watcher.synced = False
+            return self._synced.discard(watcher)
+        self._behind.pop(watcher, None)
+        del stream.behind[watcher]
+        return WATCHER_COST
 
     def _end_compacted(self, stream: Stream, watcher: Watcher) -> None:
         del stream.watchers[watcher.id]
-        self._unregister(stream, watcher)
+        self._remove(stream, watcher)
         compact_revision = self._history.compact_revision
         self._emit(stream, response.compacted(self._header(0), watcher.id, compact_revision))

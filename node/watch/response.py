@@ -1,8 +1,8 @@
-"""Encoding of WatchResponses. An event is encoded once, however many watchers get it."""
+"""Encoding of WatchResponses."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 
 from conclave.node.machine.answer import Event
 from conclave.node.machine.wire import as_field_3, field, varint
@@ -74,27 +74,9 @@ def fragments(
     yield b"".join((head, *events[first:]))
 
 
-class Encoder:
-    """Encodes the events of one batch, which share a header."""
-
-    __slots__ = ("_plain", "_previous_kv", "_with_previous", "header")
-
-    def __init__(self, previous_kv: Callable[[Event], bytes | None], header: bytes) -> None:
-        """`previous_kv` is called only for events whose watchers want the previous value."""
-        self.header = header
-        self._previous_kv = previous_kv
-        self._plain: dict[tuple[int, int], bytes] = {}
-        self._with_previous: dict[tuple[int, int], bytes] = {}
-
-    def encode(self, event: Event, with_previous: bool) -> bytes:
-        """Encode the event as field 11."""
-        cache = self._with_previous if with_previous else self._plain
-        place = (event.revision, event.sub)
-        encoded = cache.get(place)
-        if encoded is None:
-            body = _DELETE + event.kv if event.deleted else event.kv
-            before = self._previous_kv(event) if with_previous else None
-            if before is not None:
-                body += as_field_3(before)
-            encoded = cache[place] = field(_EVENTS, body)
-        return encoded
+def event_field(event: Event, previous_kv: bytes | None) -> bytes:
+    """Encode an event as a field of the response."""
+    body = _DELETE + event.kv if event.deleted else event.kv
+    if previous_kv is not None:
+        body += as_field_3(previous_kv)
+    return field(_EVENTS, body)

@@ -15,7 +15,20 @@ FRAGMENT_BYTES_MAX = 1_572_864 + 512 * 1024
 class Stream:
     """The watchers of one client."""
 
-    __slots__ = ("fragment_bytes_max", "id", "next_id", "parked", "paused", "queued", "watchers")
+    __slots__ = (
+        "behind",
+        "closed",
+        "fragment_bytes_max",
+        "future",
+        "id",
+        "next_id",
+        "notifying",
+        "paused",
+        "progress_wanted",
+        "queued",
+        "synced_at",
+        "watchers",
+    )
 
     def __init__(self, stream_id: int, fragment_bytes_max: int) -> None:
         """Start without watchers."""
@@ -26,13 +39,34 @@ class Stream:
         self.paused = False
         self.queued = 0
         """Bytes of this stream in the output list."""
-        self.parked: dict[Watcher, None] = {}
-        """Watchers that are behind and wait for the stream to be resumed."""
+        self.closed = False
+        """A closed stream gets no output. Its watchers are removed in steps."""
+        self.behind: dict[Watcher, None] = {}
+        """The watchers that are not synced."""
+        self.future: dict[Watcher, None] = {}
+        """Watchers whose start revision may not exist yet."""
+        self.synced_at = 0
+        """The hub's revision when a watcher last became synced. The client may know it."""
+        self.progress_wanted: int | None = None
+        """The hub's revision at the last progress request; None = no request waits."""
+        self.notifying = False
+        """A job for its periodic progress notifications is unfinished."""
 
     @property
     def lagging(self) -> bool:
         """Whether events must wait, because the stream is paused or has too much output."""
         return self.paused or self.queued > TURN_BYTES_MAX
+
+    def is_current(self, revision: int) -> bool:
+        """Whether the stream has watchers, and all are synced and have started by `revision`."""
+        if self.lagging or self.behind or not self.watchers:
+            return False
+        while self.future:
+            watcher, _ = self.future.popitem()
+            if watcher.start_revision > revision:
+                self.future[watcher] = None
+                return False
+        return True
 
     def refusal(self, request: rpc.WatchCreateRequest) -> str:
         """Return why a create request must be refused, or ""."""

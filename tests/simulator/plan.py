@@ -23,7 +23,7 @@ from conclave.node.lease import expiry
 from conclave.node.machine import history, kv, long_effects
 from conclave.node.member import applier, loop
 from conclave.node.storage import disk, purge, snapshots
-from conclave.node.watch import replay
+from conclave.node.watch import batch, hub
 from conclave.store.config import StoreConfig
 from conclave.transport.mesh.frame import Channel
 
@@ -48,7 +48,8 @@ CONSTANTS: dict[str, tuple[Any, float]] = {
     "LOADED_LEASES": (expiry, expiry.LOADED_LEASES),
     "STAGED_RECORDS_MAX": (disk, disk.STAGED_RECORDS_MAX),
     "PURGE_RECORDS": (purge, purge.PURGE_RECORDS),
-    "REVISION_EVENTS_MAX": (replay, replay.REVISION_EVENTS_MAX),
+    "SHARED_EVENTS_MAX": (batch, batch.SHARED_EVENTS_MAX),
+    "TURN_COST": (hub, hub.TURN_COST),
     "WINDOW": (snapshots, snapshots.WINDOW),
     "RETRY_SECONDS": (snapshots, snapshots.RETRY_SECONDS),
     "SILENCE_SECONDS_MAX": (snapshots, snapshots.SILENCE_SECONDS_MAX),
@@ -269,9 +270,10 @@ def _long_requests(seed: int) -> dict[str, float]:
         "SEGMENT_RECORDS": rng.choice([1, 5]),
         "LOOKED_RECORDS": 1,
         "LOADED_LEASES": 1,
-        "REVISION_EVENTS_MAX": 1,
+        "SHARED_EVENTS_MAX": 1,
         "PURGE_RECORDS": rng.choice([3, 1_000]),
         "STAGED_RECORDS_MAX": rng.choice([4, 1_000]),
+        "TURN_COST": rng.choice([20, 200]),
     }
 
 

@@ -11,7 +11,6 @@ import http.client
 import os
 import socket
 import sys
-import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
@@ -53,13 +52,6 @@ CHUNKED = b"POST /v3/kv/range HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\
 LAST = b"GET /version HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n"
 
 
-def pass_seconds_max() -> float:
-    """0.15 s, or more on a machine or a Python that is very slow at the moment."""
-    began = time.thread_time()
-    sum(len(str(number)) for number in range(100_000))
-    return max(0.15, 7 * (time.thread_time() - began))
-
-
 class TimedMember:
     """A member in its own process."""
 
@@ -81,7 +73,7 @@ class TimedMember:
         longest = self._longest_pass()
         test = os.environ["PYTEST_CURRENT_TEST"].partition("::")[2]
         sys.stdout.write(f"\n{longest:.3f} s {test} {shape}\n")
-        assert longest < 0.15 or longest < pass_seconds_max(), shape
+        assert not timed_member.is_too_long(longest), shape
 
     def _longest_pass(self) -> float:
         assert b"200 OK" in self.exchange(LAST)  # the pass of the last response has ended

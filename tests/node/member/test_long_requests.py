@@ -21,7 +21,7 @@ from conclave.node.machine.record import CURRENT, LEASE_KEY, REVISION
 from conclave.node.member import applier
 from conclave.node.proto import rpc
 from conclave.node.storage import purge
-from conclave.node.watch import replay
+from conclave.node.watch import hub
 from tests.simulator.wire import Wire
 from tests.support.member_cluster import MemberCluster, Watching
 
@@ -88,7 +88,7 @@ def test_turns_stay_short_while_all_keys_are_deleted_watched_and_compacted(
     request_name: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(applier, "PREPARED_STEPS", 1)
-    monkeypatch.setattr(replay, "REVISION_EVENTS_MAX", 100)
+    monkeypatch.setattr(hub, "TURN_COST", 2_000)
     cluster = filled()
     node = cluster.elect()
     responses: list[bytes] = []

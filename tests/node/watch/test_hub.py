@@ -4,24 +4,28 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import dataclass, field
+from itertools import chain
 
 import pytest
 from hypothesis import settings
 from hypothesis import strategies as st
-from hypothesis.stateful import RuleBasedStateMachine, precondition, rule
+from hypothesis.stateful import RuleBasedStateMachine, precondition, rule, run_state_machine_as_test
 
 from conclave.node.machine.interval import contains, interval
 from conclave.node.machine.validate import check_txn
 from conclave.node.proto import kv, rpc
-from conclave.node.watch.hub import PUBLISH_BYTES_MAX, REMOVED_WATCHERS_MAX
-from conclave.node.watch.replay import OUTPUT_BYTES_MAX, STEP_BYTES_MAX
+from conclave.node.watch import WatchHub, batch
+from conclave.node.watch.batch import BATCH_BYTES
+from conclave.node.watch.cost import BYTES_PER_COST, RESPONSE_COST, TURN_COST
 from conclave.node.watch.stream import TURN_BYTES_MAX
-from tests.node.watch.scenario import header, new_hub
+from conclave.node.watch.watcher import Watcher, WatcherIndex
+from tests.node.watch.scenario import TICKS, header, new_hub
 from tests.support.machine import Replica
 
 KEYS = [b"a", b"aa", b"b", b"c"]
 INTERVALS = [(b"a", b""), (b"a", b"b"), (b"aa", b"\0"), (b"", b""), (b"\0", b"\0"), (b"c", b"")]
 PUT, DELETE = kv.Event.PUT, kv.Event.DELETE
+TURN_BYTES = TURN_COST * BYTES_PER_COST
 
 
 @dataclass
@@ -35,6 +39,11 @@ class Client:
     promised: int = 0
     """No event up to this revision may follow."""
     compacted: int = 0
+
+    def promise(self, revision: int) -> None:
+        """A client resumes after this revision, so it must not be older than what it has got."""
+        assert revision >= max(self.promised, self.next_revision - 1, *self.seen_revisions)
+        self.promised = revision
 
 
 class Promises(RuleBasedStateMachine):
@@ -119,6 +128,7 @@ class Promises(RuleBasedStateMachine):
         prev_kv: bool,
         filters: list[str],
     ) -> None:
+        self.take()  # an earlier progress notification does not cover this watch
         stream = self.streams[which]
         start = 0 if now else max(self.hub.revision - back, 1)
         request = rpc.WatchCreateRequest(
@@ -127,6 +137,7 @@ class Promises(RuleBasedStateMachine):
             start_revision=start,
             watch_id=self.next_ids[stream],
             prev_kv=prev_kv,
+            progress_notify=True,
             filters=filters,
         )
         self.clients[stream, request.watch_id] = Client(request, start or self.hub.revision + 1)
@@ -156,7 +167,10 @@ class Promises(RuleBasedStateMachine):
     def ask_for_progress(self, which: int) -> None:
         request = rpc.WatchRequest(progress_request=rpc.WatchProgressRequest())
         self.hub.handle(self.streams[which], request)
-        self.take()  # at once, because the notification does not cover later watches
+
+    @rule()
+    def tick(self) -> None:
+        self.hub.tick(TICKS)
 
     @rule(events_max=st.integers(1, 3))
     def catch_up(self, events_max: int) -> None:
@@ -171,12 +185,14 @@ class Promises(RuleBasedStateMachine):
         if response.watch_id == -1:
             for (of, _), client in self.clients.items():
                 if of == stream and not client.compacted:
-                    client.promised = response.header.revision
+                    client.promise(response.header.revision)
             return
         client = self.clients[stream, response.watch_id]
         assert not client.compacted
         if response.canceled:
             client.compacted = response.compact_revision
+        elif not (response.created or response.events):
+            client.promise(response.header.revision)
         revisions = {event.kv.mod_revision for event in response.events}
         assert all(revision > client.promised for revision in revisions), "a promise was broken"
         assert not revisions & client.seen_revisions, "a revision came in two responses"
@@ -228,6 +244,17 @@ Promises.TestCase.settings = settings(max_examples=100, stateful_step_count=40, 
 TestPromises = Promises.TestCase
 
 
+@pytest.mark.parametrize("turn_cost", [1, 30])
+def test_promises_hold_if_jobs_pause_anywhere_and_audiences_are_postponed(
+    monkeypatch: pytest.MonkeyPatch, turn_cost: int
+) -> None:
+    monkeypatch.setattr("conclave.node.watch.hub.TURN_COST", turn_cost)
+    monkeypatch.setattr(batch, "HELD_BYTES_MAX", turn_cost * batch.REFERENCE_BYTES)
+    monkeypatch.setattr(batch, "SHARED_EVENTS_MAX", 1)
+
+    run_state_machine_as_test(Promises, settings=Promises.TestCase.settings)
+
+
 def create(key: bytes, start: int = 0) -> rpc.WatchRequest:
     request = rpc.WatchCreateRequest(key=key, start_revision=start)
     return rpc.WatchRequest(create_request=request)
@@ -239,6 +266,84 @@ def events_of(messages: list[tuple[int, bytes]]) -> list[int]:
         for _, message in messages
         for event in rpc.WatchResponse.FromString(message).events
     ]
+
+
+def turns_of(hub: WatchHub) -> list[list[tuple[int, bytes]]]:
+    """The output of this turn, and of each further one until the hub has nothing to do."""
+    turns = [hub.take_output()]
+    while hub.busy:
+        hub.catch_up(1_000)
+        turns.append(hub.take_output())
+    return turns
+
+
+def crowded(replica: Replica, watchers: int, **options: object) -> tuple[WatchHub, int]:
+    """A hub with one stream, which has many watchers of the key k."""
+    hub = new_hub(replica)
+    stream = hub.open_stream()
+    request = rpc.WatchRequest(create_request=rpc.WatchCreateRequest(key=b"k", **options))
+    for _ in range(watchers):
+        hub.handle(stream, request)
+    hub.take_output()
+    return hub, stream
+
+
+def test_burst_for_many_watchers_takes_short_turns_and_two_responses_each() -> None:
+    replica = Replica()
+    hub, _ = crowded(replica, 5_000)
+
+    for _ in range(20):
+        hub.publish(replica.put(b"k").events)
+    holds_back_compaction = hub.replaying
+    turns = turns_of(hub)
+
+    seen: dict[int, list[list[int]]] = {}
+    for entry in chain(*turns):
+        watcher = rpc.WatchResponse.FromString(entry[1]).watch_id
+        seen.setdefault(watcher, []).append(events_of([entry]))
+    assert seen == {watcher: [[2], list(range(3, 22))] for watcher in range(5_000)}
+    assert max(map(len, turns)) <= TURN_COST // RESPONSE_COST
+    assert holds_back_compaction
+    assert not hub.replaying
+
+
+def test_progress_request_during_a_burst_is_answered_after_its_events() -> None:
+    replica = Replica()
+    hub, stream = crowded(replica, 3_000)
+    for _ in range(3):
+        hub.publish(replica.put(b"k").events)
+
+    hub.handle(stream, rpc.WatchRequest(progress_request=rpc.WatchProgressRequest()))
+    *events, (_, last) = chain(*turns_of(hub))
+
+    assert len(events_of(events)) == 3 * 3_000
+    assert rpc.WatchResponse.FromString(last) == rpc.WatchResponse(
+        header=rpc.ResponseHeader(revision=4), watch_id=-1
+    )
+
+
+def test_progress_notifications_for_many_watchers_take_short_turns() -> None:
+    hub, _ = crowded(Replica(), 5_000, progress_notify=True)
+
+    for _ in range(TICKS):
+        hub.tick()
+    turns = turns_of(hub)
+
+    assert sum(map(len, turns)) == 5_000
+    assert max(map(len, turns)) <= TURN_COST // RESPONSE_COST
+
+
+def test_event_is_encoded_once_for_watchers_of_different_intervals() -> None:
+    replica = Replica()
+    index = WatcherIndex()
+    for number in range(3):
+        index.add(Watcher(1, number, rpc.WatchCreateRequest(key=b"a", range_end=b"z%d" % number)))
+    collected = batch.Batch(index, replica.machine.previous_kv, 3)
+
+    sum(collected.collect(replica.put(b"k").events, 1, pytest.fail))
+
+    first, second, third = (found.since(2)[1][0] for found in collected.found.values())
+    assert first is second is third
 
 
 def test_stream_that_gets_much_in_one_turn_catches_up_in_the_next() -> None:
@@ -263,7 +368,7 @@ def test_stream_that_gets_much_in_one_turn_catches_up_in_the_next() -> None:
 def test_catching_up_is_bounded_by_bytes() -> None:
     replica = Replica()
     for _ in range(6):
-        replica.put(b"k", b"v" * (STEP_BYTES_MAX // 2))
+        replica.put(b"k", b"v" * (BATCH_BYTES // 2))
     hub = new_hub(replica)
     hub.handle(hub.open_stream(), create(b"k", start=1))
     hub.take_output()
@@ -275,7 +380,7 @@ def test_catching_up_is_bounded_by_bytes() -> None:
 @pytest.mark.parametrize("value_bytes", [1_000, 1 << 20])
 def test_catching_up_is_bounded_for_all_watchers_together(value_bytes: int) -> None:
     replica = Replica()
-    count = STEP_BYTES_MAX // value_bytes
+    count = BATCH_BYTES // value_bytes
     for _ in range(count):
         replica.put(b"k", b"v" * value_bytes)
     hub = new_hub(replica)
@@ -289,7 +394,7 @@ def test_catching_up_is_bounded_for_all_watchers_together(value_bytes: int) -> N
     while more:
         more = hub.catch_up(1_000)
         turn = hub.take_output()
-        assert sum(len(message) for _, message in turn) < 3 * OUTPUT_BYTES_MAX
+        assert sum(len(message) for _, message in turn) < TURN_BYTES + 2 * BATCH_BYTES
         for stream in streams:
             seen[stream] += events_of([entry for entry in turn if entry[0] == stream])
     assert all(revisions == list(range(2, 2 + count)) for revisions in seen.values())
@@ -305,7 +410,7 @@ def test_publishing_is_bounded_for_all_streams_together() -> None:
     hub.publish(replica.put(b"k", b"v" * (1 << 20)).events)
     turns = [hub.take_output()]
 
-    assert sum(len(message) for _, message in turns[0]) < PUBLISH_BYTES_MAX + (2 << 20)
+    assert sum(len(message) for _, message in turns[0]) < TURN_BYTES + (2 << 20)
     while hub.catch_up(1_000):
         turns.append(hub.take_output())
     turns.append(hub.take_output())
@@ -357,15 +462,17 @@ def test_output_of_a_closed_stream_is_dropped() -> None:
 def test_closed_stream_loses_its_many_watchers_in_steps_and_gets_no_events() -> None:
     replica = Replica()
     hub = new_hub(replica)
-    stream = hub.open_stream()
-    for _ in range(2 * REMOVED_WATCHERS_MAX):
+    streams = [hub.open_stream() for _ in range(100)]
+    for stream in streams * 100:
         hub.handle(stream, create(b"k"))
 
-    hub.close_stream(stream)
+    for stream in streams:
+        hub.close_stream(stream)
     hub.publish(replica.put(b"k").events)
 
-    assert (hub.streams, hub.watchers, hub.take_output()) == (0, REMOVED_WATCHERS_MAX, [])
-    hub.tick(hub.ticks_left(100))
+    assert hub.streams == 0
+    assert 0 < hub.watchers < 10_000
+    assert not any(turns_of(hub))
     assert (hub.watchers, hub.watchers_unsynced) == (0, 0)
 
 

@@ -27,7 +27,7 @@ from conclave.node.proto import rpc
 from conclave.node.raft.core import Core
 from conclave.node.raft.message import ConfChange, ConfState, Entry, InstallSnapshot, Message
 from conclave.node.raft.ready import Ready
-from conclave.node.watch.replay import Found
+from conclave.node.watch.batch import Found
 from conclave.node.watch.watcher import Watcher
 from tests.simulator.invariants.disk_content import DiskContent, DiskContents
 from tests.simulator.invariants.ledger import Ledger
@@ -375,15 +375,14 @@ def _tap_hub(subject: Subject, checks: Sequence[Check]) -> None:
         publish_puts(puts)
 
     def publishing_long(revision: int) -> None:
-        if revision > hub.revision:  # else `publish` has called it
-            for listener in on_published:
-                listener(subject, list(subject.parts.machine.events(revision, revision + 1)))
+        for listener in on_published:
+            listener(subject, list(subject.parts.machine.events(revision, revision + 1)))
         publish_long(revision)
 
-    def sending(stream: Stream, watcher: Watcher, found: Found, encoder: Any) -> None:
+    def sending(stream: Stream, watcher: Watcher, header: bytes, found: Found) -> int:
         for listener in on_events_sent:
-            listener(subject, watcher, [*_decoded(found.earlier), *found.events])
-        send(stream, watcher, found, encoder)
+            listener(subject, watcher, _decoded(found.since(watcher.next_revision)[1]))
+        return send(stream, watcher, header, found)
 
     def creating(stream: Stream, request: Any) -> None:
         known = set(stream.watchers)
@@ -400,7 +399,7 @@ def _tap_hub(subject: Subject, checks: Sequence[Check]) -> None:
     _replace(hub, "_create", creating)
 
 
-def _decoded(pieces: list[bytes]) -> list[Event]:
+def _decoded(pieces: Sequence[bytes]) -> list[Event]:
     """Revision, key and kind of events that are encoded for a response."""
-    events = rpc.WatchResponse.FromString(b"".join(pieces)).events if pieces else ()
+    events = rpc.WatchResponse.FromString(b"".join(pieces)).events
     return [Event(e.kv.mod_revision, 0, e.kv.key, bool(e.type), b"", b"", b"") for e in events]

@@ -52,7 +52,7 @@ class Watching(Check):
     def events_sent(self, subject: Subject, watcher: Watcher, events: Sequence[Event]) -> None:
         cursors = subject.facts["cursors"]
         first, last = cursors[watcher], events[-1].revision
-        lo, hi = watcher.interval
+        lo, hi = watcher.selection.interval
         compacted = subject.parts.machine.compact_revision
         expected = [
             (event.revision, event.key)
@@ -93,4 +93,4 @@ class Leases(Check):
 
 def wants(watcher: Watcher, event: Event) -> bool:
     """Whether the watcher has asked for this kind of event."""
-    return watcher.deletes if event.deleted else watcher.puts
+    return watcher.selection.deletes if event.deleted else watcher.selection.puts

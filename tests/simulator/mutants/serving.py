@@ -47,20 +47,19 @@ def watcher_jumps(patch: pytest.MonkeyPatch) -> None:
     weights={"watch": 3.0, "outrun": 1.0},
 )
 def watcher_rewound(patch: pytest.MonkeyPatch) -> None:
-    """When a snapshot replaces the history, synced watchers continue from the revision at which
-    they last fell behind.
+    """When a snapshot replaces the history, synced watchers continue from the last revision that
+    they have got, not from the next one.
 
     Caught by: 9, the judge of watches: events come twice.
     """
+    usual = WatchHub.replace_history
 
     def replace_history(self: WatchHub, history: Machine) -> None:
-        self._history, self._replay = history, None
-        self.revision = history.revision
-        for stream in self._streams.values():
-            for watcher in stream.watchers.values():
-                if watcher.synced:
-                    self._synced.discard(watcher)
-                    self._become_behind(stream, watcher)
+        synced = [one for each in self._synced.audiences.values() for one in each.watchers]
+        last = {watcher: watcher.next_revision - 1 for watcher in synced}
+        usual(self, history)
+        for watcher, revision in last.items():
+            watcher.next_revision = revision
 
     patch.setattr(WatchHub, "replace_history", replace_history)
 
