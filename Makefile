@@ -7,7 +7,7 @@ JOBS ?= 4
 # Otherwise each process of a test run would compile the tests again.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: up test test-rest test-all test-fast test-languages install-check compile check format base-image screenshots proto reference bench bench-commands bench-proxy bench-explore differential differential-record drills fuzz sim sim-coverage sim-determinism sim-mutants clean
+.PHONY: up test test-rest test-all test-fast test-languages install-check compile check format base-image screenshots proto reference bench bench-commands bench-proxy bench-explore differential differential-record drills fuzz sim sim-coverage sim-determinism sim-mutants stalls clean
 # `up` needs no packages for tests. An environment that has them has the product too.
 # etcdctl is optional, must not hide the user's own, and is installed last so that it does not delay the cluster.
 up: $(or $(wildcard .venv/installed),.venv/product)
@@ -36,11 +36,12 @@ kube: up ; $(BIN)/conclave kube up --fake-nodes 3
 screenshots: .venv/installed ; $(BIN)/python -m tests.support.screenshots
 proto: .venv/installed ; $(BIN)/python -m tests.generators.proto
 reference: .venv/installed ; $(BIN)/python -m tests.generators.reference
-bench: compile ; $(BIN)/python -m conclave.tools.bench.interpreter conclave.tools.bench.compare $(ETCD:%=--etcd %) $(if $(KEEP),--keep $(KEEP)) && $(BIN)/python -m conclave.tools.bench.interpreter tests.bench.leader_loss $(ETCD:%=--etcd %) && $(BENCH_COMMANDS) && $(BENCH_PROXY) && $(BENCH_EXPLORE)
+bench: compile ; $(BIN)/python -m conclave.tools.bench.interpreter conclave.tools.bench.compare $(ETCD:%=--etcd %) $(if $(KEEP),--keep $(KEEP)) && $(BIN)/python -m conclave.tools.bench.interpreter tests.bench.leader_loss $(ETCD:%=--etcd %) && $(BENCH_HEAVY) && $(BENCH_COMMANDS) && $(BENCH_PROXY) && $(BENCH_EXPLORE)
 bench-commands: compile ; $(BENCH_COMMANDS)
 BENCH_COMMANDS = $(BIN)/python -m tests.bench.commands $(BASELINE:%=--baseline %)
 bench-proxy: compile ; $(BENCH_PROXY)
 bench-explore: compile ; $(BENCH_EXPLORE) && $(BIN)/python -m tests.bench.searches $(BASELINE:%=--baseline %) $(SEARCHES:%=--search %) $(MODES:%=--mode %)
+BENCH_HEAVY = $(BIN)/python -m conclave.tools.bench.interpreter tests.bench.heavy_requests $(ETCD:%=--etcd %)
 BENCH_EXPLORE = $(BIN)/python -m conclave.tools.bench.interpreter conclave.tools.bench.explore
 BENCH_PROXY = $(BIN)/python -m conclave.tools.bench.interpreter conclave.tools.bench.proxy $(MINUTES:%=--minutes %)
 differential: .venv/installed ; $(BIN)/python -m tests.differential $(ETCD:%=--etcd %) --operations $(or $(OPS),10000) --seed $(or $(SEED),1) --against $(or $(AGAINST),cluster)
@@ -51,6 +52,7 @@ sim: .venv/installed ; $(BIN)/python -m tests.simulator $(if $(SEED),--seed $(SE
 sim-coverage: .venv/installed ; $(BIN)/python -m coverage run --branch --data-file=.cache/coverage --source=node/raft,node/machine,node/watch,node/requests,node/lease,node/peers,node/member -m tests.simulator --workers 1 --seeds $(or $(SEEDS),50) && $(BIN)/python -m coverage report --data-file=.cache/coverage --show-missing --skip-covered
 sim-determinism: .venv/installed ; $(BIN)/python -m tests.simulator --determinism $(or $(SEEDS),100) --first $(or $(FIRST),0)
 sim-mutants: .venv/installed ; $(BIN)/python -m tests.simulator.mutants $(NUMBERS) --seeds $(or $(SEEDS),2000) $(if $(STEPS),--steps $(STEPS)) $(SIM)
+stalls: compile ; $(BIN)/python -m tests.stalls $(if $(SEED),--seed $(SEED),--seeds $(or $(SEEDS),80) --first $(or $(FIRST),0)) $(if $(SCALE),--scale $(SCALE))
 clean: ; rm -rf .venv .cache build dist *.egg-info
 
 .venv/product .venv/installed: setup.cfg pyproject.toml
