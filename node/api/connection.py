@@ -155,11 +155,13 @@ class GrpcConnection(asyncio.Protocol):
     def data_received(self, data: bytes) -> None:
         """Parse the bytes and start every call in them."""
         now = self._received_at = self._now()
-        if self._input or len(data) > SMALL_INPUT_BYTES:
+        has_time = self.intake.has_time_for_small
+        if self._input or len(data) > SMALL_INPUT_BYTES or not has_time():
             self._queue_input(self._parse(data))
         else:
             for event in self.grpc.receive(data, now):
-                if self._input or len(getattr(event, "message", b"")) > SMALL_INPUT_BYTES:
+                large = len(getattr(event, "message", b"")) > SMALL_INPUT_BYTES
+                if self._input or large or not has_time():
                     self._queue_input(self._handle_in_steps([event]))
                 elif type(event) is UnaryCall:
                     self._start_unary(event, now)

@@ -34,6 +34,7 @@ from conclave.node.api.dispatch import receive, run_handler
 from conclave.node.api.errors import GrpcError
 from conclave.node.api.identity import admit
 from conclave.node.api.json_body import JsonBody
+from conclave.node.api.json_events import JsonEvents
 from conclave.node.api.json_message import BadRequest, TooLarge
 from conclave.node.api.json_response import JsonResponse, refuse
 from conclave.node.api.port import Port
@@ -64,6 +65,7 @@ class Gateway:
         self._port = port
         self._member = port.member
         self._services = port.services
+        self._events = JsonEvents()
         self._open_routes = {
             (method.service, method.name)
             for method in port.services.methods()
@@ -101,7 +103,10 @@ class Gateway:
             return
         deadline = 0.0 if timeout is None else self._member.now() + timeout
         responder.may_wait = service in (LOCK, ELECTION) or path in self._services.streams
-        connection = GatewayConnection(self._port, responder, response_type, metadata, deadline)
+        response = JsonResponse(
+            responder, response_type, self._port, self._member.now, self._events
+        )
+        connection = GatewayConnection(self._port, responder, response, metadata, deadline)
         if route in self._open_routes:
             connection.start_bidi_stream(*self._services.streams[path], request_type)
             return
@@ -121,7 +126,7 @@ class GatewayConnection:
         self,
         port: Port,
         responder: Responder,
-        response_type: type[Message],
+        response: JsonResponse,
         metadata: Metadata,
         deadline: float,
     ) -> None:
@@ -134,7 +139,7 @@ class GatewayConnection:
         self.unwritten = 0
         self._port = port
         self._responder = responder
-        self._response = JsonResponse(responder, response_type, port, port.member.now)
+        self._response = response
         self._metadata = metadata
         self._deadline = deadline
         self._is_stream = False

@@ -115,7 +115,8 @@ class HttpConnection(Http1Protocol):
         super().data_received(data)
 
     def has_time(self, events: int) -> bool:
-        return events < FREE_EVENTS or self._port.intake.has_time()
+        intake = self._port.intake
+        return (events < FREE_EVENTS and intake.has_time_for_small()) or intake.has_time()
 
     def defer(self, resume: Callable[[], None]) -> None:
         self._port.intake.defer(resume)

@@ -1,8 +1,8 @@
 """Limits the time that clients' input takes in one pass of the event loop.
 
 Parsing and checking a large request can take seconds. Such work starts at once if the pass has time
-left. The rest runs in later passes, round robin. Small requests do not use the intake, so they
-never wait behind large ones.
+left. The rest runs in later passes, round robin. Small requests have their own time, so they do not
+wait behind large ones, unless thousands of them arrive at once.
 """
 
 from __future__ import annotations
@@ -17,6 +17,8 @@ SMALL_INPUT_BYTES = 2 << 10
 """Input of at most this size is handled at once."""
 PASS_SECONDS = 0.005
 """Time in one pass for new input, and again for input that has waited."""
+SMALL_SECONDS = 0.03
+"""Time after the first small input of a pass, in which more of it is handled at once."""
 
 
 class Intake:
@@ -29,6 +31,7 @@ class Intake:
         self._waiting = WorkQueue(PASS_SECONDS, now, soon)
         self._until: float | None = None
         """When the current work has to pause; None = this pass has had no work."""
+        self._small_until: float | None = None
 
     def has_time(self) -> bool:
         """Whether the caller may do another step now. If not, it calls `defer`."""
@@ -36,6 +39,14 @@ class Intake:
             self._until = self._now() + PASS_SECONDS
             self._soon(self._begin_pass)
         return self._now() < self._until
+
+    def has_time_for_small(self) -> bool:
+        """Whether the caller may handle small input now. If not, it treats it like large input."""
+        now = self._now()
+        if self._small_until is None:
+            self._small_until = now + SMALL_SECONDS
+            self._soon(self._begin_pass)
+        return now < self._small_until
 
     def defer(self, resume: Step) -> None:
         """Call `resume` in a later pass, with new time."""
@@ -49,7 +60,7 @@ class Intake:
         self.defer(partial(self.run, steps))
 
     def _begin_pass(self) -> None:
-        self._until = None
+        self._until = self._small_until = None
 
     def _resume(self, resume: Step) -> None:
         of_pass, self._until = self._until, self._now() + STEP_SECONDS

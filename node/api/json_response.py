@@ -21,11 +21,13 @@ import msgspec
 from google.protobuf.message import Message
 
 from conclave.node.api.errors import GrpcError
+from conclave.node.api.json_events import JsonEvents
 from conclave.node.api.json_message import encode
 from conclave.node.api.json_stream import SLICE_BYTES, json_pieces
 from conclave.node.api.steps import STEP_SECONDS, Scheduler
 from conclave.node.machine.body import Part
 from conclave.node.machine.steps import Steps
+from conclave.node.proto import rpc
 from conclave.transport.grpc.status import Status
 from conclave.transport.http1 import Headers, Responder
 
@@ -71,11 +73,13 @@ class JsonResponse:
         message_type: type[Message],
         scheduler: Scheduler,
         now: Callable[[], float],
+        events: JsonEvents,
     ) -> None:
         self._responder = responder
         self._message_type = message_type
         self._scheduler = scheduler
         self._now = now
+        self._events = events
         self._jobs: deque[Steps[None]] = deque()
         """Unfinished writes, in order. While there are any, `_step` is scheduled or the client has
         to read first."""
@@ -172,7 +176,7 @@ class JsonResponse:
         if size <= SLICE_BYTES:
             self._write_short_line(message)
         else:
-            pieces = json_pieces(self._message_type.DESCRIPTOR, [message])
+            pieces = self._pieces(message)
             del message  # a client that does not read keeps only the JSON in memory
             blocks = yield from _collect(_joined(_in_result_line(pieces)))
             self._start(200)
@@ -184,7 +188,12 @@ class JsonResponse:
 
     def _write_short_line(self, message: bytes) -> None:
         self._start(200)
-        self._write(b'{"result":%b}\n' % encode(self._message_type.FromString(message)))
+        self._write(b"".join(_in_result_line(self._pieces(message))))
+
+    def _pieces(self, message: bytes) -> Iterator[bytes]:
+        if self._message_type is rpc.WatchResponse:
+            return self._events.pieces(message)
+        return json_pieces(self._message_type.DESCRIPTOR, [message])
 
     def _write_end_in_turn(self, status: int, text: str) -> Steps[None]:
         yield

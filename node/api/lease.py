@@ -72,13 +72,17 @@ class Lease:
                 call.respond(response)
 
         def answer_with_keys(times: tuple[int, int] | Refusal) -> None:
-            when_scans_may_run(call, lambda: answer(times))
+            scan = partial(when_scans_may_run, call, partial(answer, times))
+            call.connection.when_writable(call, scan)
 
         self._member.time_to_live(request.ID, answer_with_keys if request.keys else answer)
 
     def leases(self, call: Call, message: bytes) -> None:
         """List the IDs of all leases."""
         rpc.LeaseLeasesRequest.FromString(message)
+        call.connection.when_writable(call, partial(self._list_leases, call))
+
+    def _list_leases(self, call: Call) -> None:
         machine = self._member.machine
         refusal = machine.auth.check_user(call.credential)
         if refusal is None:

@@ -4,6 +4,7 @@ does not block the event loop."""
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 
 from conclave.node.api.call import Call, StreamCall
 from conclave.node.api.steps import WAIT_SECONDS, run_in_steps
@@ -15,7 +16,8 @@ def when_scans_may_run(call: Call | StreamCall, scan: Callable[[], None]) -> Non
     if call.over:
         return
     if call.connection.member.scans_wait:
-        call.connection.later(WAIT_SECONDS, lambda: when_scans_may_run(call, scan))
+        again = partial(when_scans_may_run, call, scan)
+        call.connection.later(WAIT_SECONDS, partial(call.connection.schedule, again))
     else:
         scan()
 

@@ -47,6 +47,7 @@ from conclave.node.api.member import Member
 from conclave.node.api.service import Services
 from conclave.node.api.work_queue import WorkQueue
 from conclave.node.kernel import open_files_max
+from conclave.node.machine.steps import Steps
 from conclave.transport.exit_order import ExitOrder
 from conclave.transport.grpc import Status
 from conclave.transport.guest_network import is_on_this_machine
@@ -360,12 +361,16 @@ class ClientPort:
                 each.transport.abort()
             return
         self._http = loading.result().HttpEndpoints(self)
+        self.intake.run(self._attach_waiting(self._http, waiting))
+
+    def _attach_waiting(self, http: HttpEndpoints, waiting: list[WaitingHttpClient]) -> Steps[None]:
         for each in waiting:
-            if each.transport in self._transports:
+            if each.transport in self._transports and not each.transport.is_closing():
                 each.transport.resume_reading()
-                plain = self._attach_http(self._http, each.transport, each.first_bytes)
+                plain = self._attach_http(http, each.transport, each.first_bytes)
                 if each.ended and not plain.eof_received():
                     each.transport.close()
+            yield
 
     def refuse_tls(self, transport: asyncio.Transport) -> None:
         """Disconnect a client that speaks TLS to a plain-text port, or TLS inside TLS."""

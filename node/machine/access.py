@@ -14,12 +14,14 @@ revision. Source: etcd server/etcdserver/apply/apply_auth.go, v3_server.go.
 
 from __future__ import annotations
 
+from functools import partial
+
 from conclave.node.machine import lease
 from conclave.node.machine.auth import Auth
 from conclave.node.machine.envelope import Credential
 from conclave.node.machine.errors import Refusal
 from conclave.node.machine.interval import interval
-from conclave.node.machine.steps import Pace, Steps
+from conclave.node.machine.steps import STEP_BYTES, Pace, Steps
 from conclave.node.machine.txn import walk
 from conclave.node.machine.view import View
 from conclave.node.proto import rpc
@@ -87,7 +89,7 @@ class Access:
         checked_leases: set[int] = set()
         pace = Pace()
         for element in walk(request):
-            refusal = None
+            refusal, leases = None, len(checked_leases)
             if isinstance(element, rpc.PutRequest):
                 refusal = self.put(by, element, checked_leases)
             elif isinstance(element, rpc.DeleteRangeRequest):
@@ -96,7 +98,7 @@ class Access:
                 refusal = self._auth.check_read(by, *interval(element.key, element.range_end))
             if refusal is not None:
                 return refusal
-            if pace.due():
+            if pace.due(STEP_BYTES * (len(checked_leases) - leases)):  # a lease may have many keys
                 yield
         return None
 
@@ -114,6 +116,4 @@ class Access:
         return self._lease(by, lease_id, write=False)
 
     def _lease(self, by: By, lease_id: int, *, write: bool) -> Refusal | None:
-        return self._auth.check_keys(
-            by, lambda key: next(lease.keys(self._view, lease_id, key), None), write=write
-        )
+        return self._auth.check_keys(by, partial(lease.keys, self._view, lease_id), write=write)

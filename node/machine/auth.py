@@ -16,7 +16,8 @@ Source: etcd server/auth/store.go.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from itertools import chain
 
 from conclave.node.machine.answer import Operation
 from conclave.node.machine.envelope import MEMBER, Credential
@@ -27,7 +28,7 @@ from conclave.node.machine.errors import (
     UserEmpty,
     UserNotFound,
 )
-from conclave.node.machine.permission import Rights, rights
+from conclave.node.machine.permission import Grant, Intervals, allowed, grant_of
 from conclave.node.machine.record import (
     AUTH_ENABLED,
     AUTH_REVISION,
@@ -50,7 +51,7 @@ ON, OFF = b"\x01", b"\x00"
 class Auth:
     """The current users and roles."""
 
-    __slots__ = ("_rights", "_roles", "_users", "enabled", "revision")
+    __slots__ = ("_allowed", "_grants", "_of_user", "_roles", "_users", "enabled", "revision")
 
     def __init__(self, view: View) -> None:
         """Load them from `view`."""
@@ -62,9 +63,14 @@ class Auth:
         self._users = {user.name.decode(): user for user in users}
         roles = (auth.Role.FromString(stored) for _, stored in view.scan(ROLE, table_end(ROLE)))
         self._roles = {role.name.decode(): role for role in roles}
-        # Permissions by user. Filled when a user makes its first request, cleared with every
-        # change.
-        self._rights: dict[str, Rights] = {}
+        self._grants: dict[str, list[Grant]] = {}
+        """For each role, its permissions in the same order."""
+        for name, role in self._roles.items():
+            self._grants[name] = list(map(grant_of, role.keyPermission))
+        # Merging permissions costs roles × permissions. It happens at a user's first request, and
+        # users with the same roles share the result. Every change clears both caches.
+        self._allowed: dict[tuple[tuple[str, ...], bool], Intervals] = {}
+        self._of_user: dict[tuple[str, bool], Intervals] = {}
 
     # Reading.
 
@@ -119,22 +125,20 @@ class Auth:
         return None if by.revision == self.revision else AuthOldRevision()
 
     def check_keys(
-        self, by: Credential | None, first_from: Callable[[bytes], bytes | None], *, write: bool
+        self, by: Credential | None, keys_from: Callable[[bytes], Iterator[bytes]], *, write: bool
     ) -> Refusal | None:
-        """Check a permission on a set of keys, with one lookup for each interval of the user's
-        permissions. `first_from(key)` returns the first key of the set that is not before `key`.
+        """Check a permission on a set of keys; see `Intervals.covers_keys`.
 
         Root is allowed at any auth revision. Refuses like `check_write`.
         """
-        start: bytes | None = None if self.check_admin(by) is None else b""
-        while start is not None and (key := first_from(start)) is not None:
-            refusal = self._check(by, key, key + b"\0", write=write)
-            if refusal is not None:
-                return refusal
-            assert by is not None
-            rights_held = self._rights_of(self._users[by.name])
-            start = (rights_held.write if write else rights_held.read).end_behind(key)
-        return None
+        if self.check_admin(by) is None or (first := next(keys_from(b""), None)) is None:
+            return None
+        refusal = self._check(by, first, first + b"\0", write=write)
+        if refusal is not None:
+            return refusal
+        assert by is not None
+        covered = self._allowed_to(by.name, write=write).covers_keys(keys_from)
+        return None if covered else PermissionDenied()
 
     def _check(
         self, by: Credential | None, lo: bytes, hi: bytes | None, *, write: bool
@@ -150,18 +154,17 @@ class Auth:
             return PermissionDenied()
         if ROOT in user.roles:
             return None
-        rights_held = self._rights_of(user)
-        covered = (rights_held.write if write else rights_held.read).covers(lo, hi)
+        covered = self._allowed_to(by.name, write=write).covers(lo, hi)
         return None if covered else PermissionDenied()
 
-    def _rights_of(self, user: auth.User) -> Rights:
-        name = user.name.decode()
-        rights_held = self._rights.get(name)
-        if rights_held is None:
-            roles = (self._roles[role] for role in user.roles if role in self._roles)
-            granted = (permission for role in roles for permission in role.keyPermission)
-            rights_held = self._rights[name] = rights(granted)
-        return rights_held
+    def _allowed_to(self, name: str, *, write: bool) -> Intervals:
+        if (name, write) not in self._of_user:
+            roles = tuple(self._users[name].roles)
+            if (roles, write) not in self._allowed:
+                grants = chain.from_iterable(self._grants.get(role, ()) for role in roles)
+                self._allowed[roles, write] = allowed(grants, write=write)
+            self._of_user[name, write] = self._allowed[roles, write]
+        return self._of_user[name, write]
 
     # Changes. Each method returns the records to write.
 
@@ -173,7 +176,8 @@ class Auth:
     def commit(self, operations: Iterable[Operation] = ()) -> list[Operation]:
         """Increase the auth revision after the changes in `operations`."""
         self.revision += 1
-        self._rights.clear()
+        self._allowed.clear()
+        self._of_user.clear()
         return [*operations, (AUTH_REVISION, number(self.revision))]
 
     def write_user(self, user: auth.User) -> Operation:
@@ -185,11 +189,25 @@ class Auth:
         del self._users[name]
         return USER + name.encode(), None
 
-    def write_role(self, role: auth.Role) -> Operation:
-        """Add or replace a role."""
-        self._roles[role.name.decode()] = role
+    def add_role(self, name: str) -> Operation:
+        """Add a role without permissions."""
+        self._roles[name], self._grants[name] = auth.Role(name=name.encode()), []
+        return ROLE + name.encode(), self._roles[name].SerializeToString()
+
+    def replace_permissions(
+        self, name: str, places: slice, permissions: Sequence[auth.Permission]
+    ) -> Operation:
+        """Replace some consecutive permissions of a role. The others are not read, because a role
+        may have thousands."""
+        role = auth.Role()
+        role.CopyFrom(self._roles[name])
+        del role.keyPermission[places]
+        for permission in reversed(permissions):
+            role.keyPermission.insert(places.start, permission)
+        self._roles[name] = role
+        self._grants[name][places] = map(grant_of, permissions)
         return ROLE + role.name, role.SerializeToString()
 
     def delete_role(self, name: str) -> Operation:
-        del self._roles[name]
+        del self._roles[name], self._grants[name]
         return ROLE + name.encode(), None

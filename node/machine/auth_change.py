@@ -12,8 +12,9 @@ Source: etcd server/auth/store.go, server/etcdserver/apply/apply_auth.go.
 from __future__ import annotations
 
 from base64 import b64decode
-from bisect import bisect_right
+from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Sequence
+from operator import attrgetter
 from typing import NamedTuple
 
 from conclave.node.machine.answer import Operation, TokenChange, TokenChangeKind
@@ -175,7 +176,7 @@ def _role_add(state: Auth, encoded: bytes) -> Result:
         return RoleEmpty()
     if state.role(name) is not None:
         return RoleExists()
-    return Changed(state.commit([state.write_role(auth.Role(name=name.encode()))]))
+    return Changed(state.commit([state.add_role(name)]))
 
 
 def _role_delete(state: Auth, encoded: bytes) -> Result:
@@ -199,15 +200,15 @@ def _role_grant_permission(state: Auth, encoded: bytes) -> Result:
     found = state.role(request.name)
     if found is None:
         return RoleNotFound()
-    permissions = list(found.keyPermission)
+    places = _places_of(found, granted.key)
+    permissions = list(found.keyPermission[places])
     for place, permission in enumerate(permissions):
-        if _same_keys(permission, granted.key, granted.range_end):
+        if permission.range_end == granted.range_end:
             permissions[place] = granted
             break
     else:
-        place = bisect_right(permissions, granted.key, key=lambda each: each.key)
-        permissions.insert(place, granted)
-    return Changed(state.commit([_with_permissions(state, found, permissions)]))
+        permissions.append(granted)
+    return Changed(state.commit([state.replace_permissions(request.name, places, permissions)]))
 
 
 def _role_revoke_permission(state: Auth, encoded: bytes) -> Result:
@@ -215,14 +216,12 @@ def _role_revoke_permission(state: Auth, encoded: bytes) -> Result:
     found = state.role(request.role)
     if found is None:
         return RoleNotFound()
-    left = [
-        permission
-        for permission in found.keyPermission
-        if not _same_keys(permission, request.key, request.range_end)
-    ]
-    if len(left) == len(found.keyPermission):
+    places = _places_of(found, request.key)
+    permissions = found.keyPermission[places]
+    left = [each for each in permissions if each.range_end != request.range_end]
+    if len(left) == len(permissions):
         return PermissionNotGranted()
-    return Changed(state.commit([_with_permissions(state, found, left)]))
+    return Changed(state.commit([state.replace_permissions(request.role, places, left)]))
 
 
 _APPLY: dict[RequestKind, Callable[[Auth, bytes], Result]] = {
@@ -269,14 +268,14 @@ def _with_roles(state: Auth, user: auth.User, roles: Sequence[str]) -> Operation
 
 
 def _without_role(state: Auth, user: auth.User, role: str) -> Operation:
-    return _with_roles(state, user, [each for each in user.roles if each != role])
+    changed = _copy(user)
+    changed.roles.remove(role)
+    return state.write_user(changed)
 
 
-def _with_permissions(
-    state: Auth, role: auth.Role, permissions: Sequence[auth.Permission]
-) -> Operation:
-    return state.write_role(auth.Role(name=role.name, keyPermission=permissions))
-
-
-def _same_keys(permission: auth.Permission, key: bytes, range_end: bytes) -> bool:
-    return bool(permission.key == key and permission.range_end == range_end)
+def _places_of(role: auth.Role, key: bytes) -> slice:
+    """The permissions that begin at `key`. A role's permissions are sorted by key, as in etcd."""
+    permissions, by_key = role.keyPermission, attrgetter("key")
+    return slice(
+        bisect_left(permissions, key, key=by_key), bisect_right(permissions, key, key=by_key)
+    )

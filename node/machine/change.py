@@ -14,7 +14,7 @@ from __future__ import annotations
 from bisect import bisect_left, insort
 from collections.abc import Iterator
 from heapq import merge
-from itertools import chain, islice
+from itertools import islice
 from operator import itemgetter
 
 from conclave.node.machine import long_effects
@@ -42,8 +42,12 @@ from conclave.node.machine.record import (
     position,
     version_of,
 )
+from conclave.node.machine.steps import STEP_KEYS
 from conclave.node.machine.view import View
 from conclave.node.machine.wire import key_value_field, tombstone_field, varint
+
+STEP_GAPS = 16
+"""Scans between cleared intervals that begin in one step."""
 
 
 class Change:
@@ -52,12 +56,14 @@ class Change:
     __slots__ = (
         "_cleared",
         "_compact_revision",
+        "_deleted_names",
         "_key_filter",
         "_keyspace",
         "_mod",
+        "_named",
         "_order",
         "_ordered",
-        "_put_names",
+        "_runs",
         "_tombstone_revision",
         "_view",
         "base",
@@ -87,8 +93,13 @@ class Change:
         self._order: list[bytes] = []
         """Sorted record keys for `scan`: the first `_ordered` keys of `effects`."""
         self._ordered = 0
-        self._put_names: list[list[bytes]] = []
-        """For each segment of `long`, the sorted names of the current keys that it puts."""
+        self._runs: list[list[bytes]] = []
+        """For each segment of `long`, the sorted names of the current keys that it puts, or
+        deletes one by one."""
+        self._named: set[bytes] | None = None
+        """All of these names; None = the change is short. The request's size limits them."""
+        self._deleted_names: list[bytes] = []
+        """The names in `effects` that were deleted one by one."""
         self._cleared: IntervalSet | None = None
         """Intervals of records that were deleted as a whole; None = there are none."""
         self.events: list[Event] = []
@@ -113,15 +124,27 @@ class Change:
     def current(self, key: bytes) -> bytes | None:
         """The version record of a live key, or None."""
         name = CURRENT + key
-        return None if self._key_filter.definitely_absent(name) else self.get(name)
+        return None if self._key_filter.definitely_absent(name) else self._of_key(name, name)
+
+    def _of_key(self, name: bytes, record_key: bytes) -> bytes | None:
+        """Like `get`, for a record of the key whose current version is `name`. The segments are
+        searched only if this change has touched the key."""
+        if self._named is None or name in self._named or name in (self._cleared or ()):
+            return self.get(record_key)
+        effects = self.effects
+        return effects[record_key] if record_key in effects else self._view.get(record_key)
 
     def scan(self, lo: bytes, hi: bytes, *, reverse: bool = False) -> Iterator[tuple[bytes, bytes]]:
-        """See `View.scan`. A long change shows its effects only in the table of current keys."""
+        """See `View.scan`. A long change shows its effects only in the table of current keys.
+
+        Any number of keys that it has deleted may lie between two results. So it also yields
+        pauses, as `history.visible` does.
+        """
         if self.long is None or self._cleared is None:
             below = self._view.scan(lo, hi, reverse=reverse)
         else:  # skip cleared intervals: passing their records one by one could take too long
             gaps = self._cleared.gaps(lo, hi)[:: -1 if reverse else 1]
-            below = chain.from_iterable(self._view.scan(*gap, reverse=reverse) for gap in gaps)
+            below = self._scan_gaps(gaps, reverse=reverse)
         effects, order = self.effects, self._order
         # A txn may have thousands of deletions and ranges, so a scan does not go through all
         # effects.
@@ -130,13 +153,21 @@ class Change:
         self._ordered = len(effects)
         runs = [
             names[::-1] if reverse else names
-            for run in (order, *self._put_names)
+            for run in (order, *self._runs)
             if (names := run[bisect_left(run, lo) : bisect_left(run, hi)])
         ]
         if not runs:
             return below
         changed = ((name, self.get(name)) for name in merge(*runs, reverse=reverse))
-        return _merged(below, changed, reverse)
+        return _merged(below, changed, reverse=reverse, pauses=self.long is not None)
+
+    def _scan_gaps(
+        self, gaps: list[tuple[bytes, bytes]], *, reverse: bool
+    ) -> Iterator[tuple[bytes, bytes]]:
+        for count, (lo, hi) in enumerate(gaps, 1):
+            if count % STEP_GAPS == 0:
+                yield hi if reverse else lo, b""
+            yield from self._view.scan(lo, hi, reverse=reverse)
 
     def before(self) -> Change:
         """Return a view of the keyspace without this change."""
@@ -198,12 +229,16 @@ class Change:
         if len(self.effects) >= long_effects.SEGMENT_RECORDS:
             self.end_segment()
 
+    def note_deleted(self, key: bytes) -> None:
+        """This key is about to be deleted, and not as a part of an interval."""
+        self._deleted_names.append(CURRENT + key)
+
     def note_cleared(self, lo: bytes, hi: bytes | None) -> None:
         """All keys of this interval were deleted."""
         start, end = bounds(CURRENT, lo, hi)
         self._cleared = self._cleared or IntervalSet()
         self._cleared.add(start, end)
-        for run in self._put_names:
+        for run in self._runs:
             del run[bisect_left(run, start) : bisect_left(run, end)]
 
     def finish_long(self) -> LongEffects | None:
@@ -226,9 +261,13 @@ class Change:
     def end_segment(self) -> None:
         """Move the effects into a segment, which makes the change long."""
         segment = self.effects
-        if names := sorted(CURRENT + event.key for event in self.events if not event.deleted):
-            self._put_names.append(names)
-        self._order, self._ordered = [], 0
+        names = [CURRENT + event.key for event in self.events if not event.deleted]
+        names += self._deleted_names
+        if names:
+            self._runs.append(sorted(names))
+        self._named = self._named or set()
+        self._named.update(names)
+        self._order, self._ordered, self._deleted_names = [], 0, []
         if self.long is None:
             self.long = LongEffects()
         self.long.add(segment)
@@ -243,7 +282,7 @@ class Change:
         """
         if self._tombstone_revision < self._compact_revision or not self._tombstone_revision:
             return None
-        tombstone = self.get(DEAD + key)
+        tombstone = self._of_key(CURRENT + key, DEAD + key)
         if tombstone is None or main_of(tombstone) < self._compact_revision:
             return None
         self.effects[DEAD + key] = None
@@ -251,11 +290,22 @@ class Change:
 
 
 def _merged(
-    below: Iterator[tuple[bytes, bytes]], changed: Iterator[Operation], reverse: bool
+    below: Iterator[tuple[bytes, bytes]],
+    changed: Iterator[Operation],
+    *,
+    reverse: bool,
+    pauses: bool,
 ) -> Iterator[tuple[bytes, bytes]]:
     """Merge sorted records with the changed ones, which take precedence."""
-    last = None
+    last, deleted = None, 0
     for key, value in merge(changed, below, key=itemgetter(0), reverse=reverse):
-        if key != last and value is not None:
+        if pauses and value == b"":
+            yield key, value
+            continue
+        if value is None:
+            deleted += 1
+            if pauses and deleted % STEP_KEYS == 0:
+                yield key, b""
+        elif key != last:
             yield key, value
         last = key

@@ -6,13 +6,12 @@ before it executes any. Source: etcd server/etcdserver/txn/put.go, delete.go.
 
 from __future__ import annotations
 
-from itertools import islice
-
 from conclave.node.machine import history
 from conclave.node.machine.body import Body, Part
 from conclave.node.machine.change import Change
 from conclave.node.machine.errors import KeyNotFound, LeaseNotFound, Refusal
 from conclave.node.machine.interval import interval
+from conclave.node.machine.range import Scan
 from conclave.node.machine.record import CURRENT, LEASE, lease_of, number
 from conclave.node.machine.steps import STEP_KEYS, Steps
 from conclave.node.machine.view import View
@@ -57,17 +56,27 @@ def put(change: Change, request: rpc.PutRequest) -> bytes:
     return history.key_value(change, old)
 
 
+def delete_key(change: Change, request: rpc.DeleteRangeRequest) -> bytes:
+    """Like `delete_range` for a request without a range end, but several times faster."""
+    old = change.current(request.key)
+    if old is None:
+        return b""
+    change.note_deleted(request.key)
+    change.delete(request.key, old)
+    return b"\x10\x01" + (as_field_3(history.key_value(change, old)) if request.prev_kv else b"")
+
+
 def delete_range(change: Change, request: rpc.DeleteRangeRequest) -> Steps[list[Part]]:
     """Delete an interval in key order. Returns the DeleteRangeResponse without its header.
 
     `change` must not be used otherwise until the end.
     """
     keys = interval(request.key, request.range_end)
-    versions = history.current(change, *keys)
+    versions = Scan(history.current(change, *keys), pauses=change.long is not None)
     previous, deleted = Body(), 0
     wanted = PREVIOUS_KEYS if request.prev_kv else STEP_KEYS
     while True:
-        page = list(islice(versions, wanted))
+        page = yield from versions.take(wanted)
         deleted += len(page)
         for key, old in page:
             change.delete(key[1:], old)

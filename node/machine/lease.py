@@ -70,13 +70,17 @@ def read_keys(view: View, lease_id: int, first: bytes) -> Steps[list[Part]]:
     return body.end()
 
 
-def read_ids(view: View, check: Callable[[int], Refusal | None]) -> Steps[list[Part] | Refusal]:
-    """Read a LeaseLeasesResponse, unless `check` refuses one of the leases."""
+def read_ids(
+    view: View, check: Callable[[int], Refusal | None] | None
+) -> Steps[list[Part] | Refusal]:
+    """Read a LeaseLeasesResponse, unless `check` refuses one of the leases. None = no check."""
     body, found = Body(), leases(view)
     while page := list(islice(found, STEP_KEYS)):
-        for lease in page:
-            if (refusal := check(lease.id)) is not None:
-                return refusal
+        if check is not None:
+            for lease in page:
+                if (refusal := check(lease.id)) is not None:
+                    return refusal
+                yield  # the lease may have many keys
         body.add([field(2, b"\x08" + varint(lease.id)) for lease in page])
         yield
     return body.end()

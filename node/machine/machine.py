@@ -363,7 +363,7 @@ class Machine:
     def begin_leases(self, by: Credential | None) -> Reading:
         """Begin to read a LeaseLeasesResponse. The user must be allowed to read all their keys."""
         moment = self._moment()
-        check = partial(self.access.read_lease, by)
+        check = partial(self.access.read_lease, by) if self.auth.check_admin(by) else None
         return Reading(moment, self.revision, lease.read_ids(moment, check))
 
     def lease_keys(self, lease_id: int) -> list[bytes]:

@@ -10,11 +10,15 @@ Source: etcd server/auth/range_perm_cache.go.
 from __future__ import annotations
 
 from bisect import bisect_right
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable, Iterator
+from operator import itemgetter
 from typing import NamedTuple
 
 from conclave.node.machine.interval import Interval, interval
 from conclave.node.proto import auth
+
+SEEK_KEYS = 16
+"""Reading this many keys costs about as much as a new scan."""
 
 
 class Intervals:
@@ -26,14 +30,16 @@ class Intervals:
         """Merge intervals that overlap or touch. Empty intervals are ignored."""
         self._los: list[bytes] = []
         self._his: list[bytes | None] = []
-        for lo, hi in sorted(intervals, key=lambda each: each[0]):
+        los, his = self._los, self._his
+        for lo, hi in sorted(intervals, key=itemgetter(0)):
             if hi is not None and hi <= lo:
                 continue
-            if self._los and _reaches(self._his[-1], lo):
-                self._his[-1] = _later_end(self._his[-1], hi)
-            else:
-                self._los.append(lo)
-                self._his.append(hi)
+            end = his[-1] if his else None
+            if not his or (end is not None and end < lo):
+                los.append(lo)
+                his.append(hi)
+            elif end is not None and (hi is None or end < hi):
+                his[-1] = hi
 
     def covers(self, lo: bytes, hi: bytes | None) -> bool:
         """Whether the union contains every key of `[lo, hi)`.
@@ -48,39 +54,50 @@ class Intervals:
         begins_before = hi is None or self._los[place] < hi
         return begins_before and (end is None or (hi is not None and lo < end and hi <= end))
 
-    def end_behind(self, key: bytes) -> bytes | None:
-        """Return the end of the interval that contains `key`; None = it has no end."""
-        return self._his[bisect_right(self._los, key) - 1]
+    def covers_keys(self, keys_from: Callable[[bytes], Iterator[bytes]]) -> bool:
+        """Whether the union contains a set of keys. `keys_from(key)` returns those that are not
+        before `key`, in order. Most keys inside a wide interval are skipped."""
+        keys, end, inside = keys_from(b""), b"", 0
+        while (key := next(keys, None)) is not None:
+            if key < end:
+                inside += 1
+                if inside == SEEK_KEYS:
+                    keys = keys_from(end)
+                continue
+            place = bisect_right(self._los, key) - 1
+            if place < 0:
+                return False
+            hi = self._his[place]
+            if hi is None or hi <= key:
+                return hi is None
+            end, inside = hi, 0
+        return True
 
 
-class Rights(NamedTuple):
-    """The permissions of a user from all of its roles."""
+class Grant(NamedTuple):
+    """A permission, in a form that is much faster to read than its message."""
 
-    read: Intervals
-    write: Intervals
+    keys: Interval
+    read: bool
+    write: bool
 
 
-def rights(permissions: Iterable[auth.Permission]) -> Rights:
-    """Combine permissions. Unknown types are ignored."""
-    read, write = [], []
-    for permission in permissions:
-        keys = interval(permission.key, permission.range_end)
-        if permission.permType in (auth.Permission.READ, auth.Permission.READWRITE):
-            read.append(keys)
-        if permission.permType in (auth.Permission.WRITE, auth.Permission.READWRITE):
-            write.append(keys)
-    return Rights(Intervals(read), Intervals(write))
+def grant_of(permission: auth.Permission) -> Grant:
+    """Convert a permission. One of an unknown type allows nothing."""
+    kind = permission.permType
+    return Grant(
+        interval(permission.key, permission.range_end),
+        read=kind in (auth.Permission.READ, auth.Permission.READWRITE),
+        write=kind in (auth.Permission.WRITE, auth.Permission.READWRITE),
+    )
+
+
+def allowed(grants: Iterable[Grant], *, write: bool) -> Intervals:
+    """The keys that these permissions allow to write, or to read."""
+    return Intervals([keys for keys, reads, writes in grants if (writes if write else reads)])
 
 
 def is_grantable(key: bytes, range_end: bytes) -> bool:
     """Whether a permission contains any key. The empty key contains none."""
     lo, hi = interval(key, range_end)
     return bool(lo) and (hi is None or lo < hi)
-
-
-def _reaches(end: bytes | None, lo: bytes) -> bool:
-    return end is None or lo <= end
-
-
-def _later_end(one: bytes | None, other: bytes | None) -> bytes | None:
-    return None if one is None or other is None else max(one, other)

@@ -45,16 +45,16 @@ _MORE = b"\x18\x01"
 class Scan:
     """The versions of an interval, read in steps."""
 
-    __slots__ = ("_old", "_versions")
+    __slots__ = ("_pauses", "_versions")
 
-    def __init__(self, versions: Iterator[Version], *, old: bool) -> None:
-        """`old`: they come from `history.visible`, with pauses."""
+    def __init__(self, versions: Iterator[Version], *, pauses: bool) -> None:
+        """`pauses`: they come with pauses, from `history.visible` or from a long change."""
         self._versions = versions
-        self._old = old
+        self._pauses = pauses
 
     def take(self, count: int) -> Steps[list[Version]]:
         """Read the next versions, fewer than `count` only at the end."""
-        if not self._old:
+        if not self._pauses:
             return list(islice(self._versions, count))
         page: list[Version] = []
         while len(page) < count and (version := next(self._versions, None)):
@@ -80,18 +80,21 @@ def range_body(view: LiveView, request: rpc.RangeRequest, revision: int) -> byte
     return b"".join(flat(finish(read(Moment(view), request, revision))))
 
 
-def read(view: Moment, request: rpc.RangeRequest, revision: int) -> Steps[list[Part]]:
+def read(
+    view: Moment, request: rpc.RangeRequest, revision: int, *, pauses: bool = False
+) -> Steps[list[Part]]:
     """Read the RangeResponse without its header.
 
     `revision` is the view's newest. The request's own revision must have been checked.
+    `pauses`: the view is a long change, whose scans have pauses.
     """
     latest = _is_latest(request, revision)
     backward = latest and request.sort_order == _DESCEND and request.sort_target == _BY_KEY
     lo, hi = interval(request.key, request.range_end)
     if latest:
-        versions = Scan(history.current(view, lo, hi, reverse=backward), old=False)
+        versions = Scan(history.current(view, lo, hi, reverse=backward), pauses=pauses)
     else:
-        versions = Scan(history.visible(view, lo, hi, request.revision), old=True)
+        versions = Scan(history.visible(view, lo, hi, request.revision), pauses=True)
         view.key_counts = None
     if request.count_only:
         total = yield from _count(view, versions, lo, hi)

@@ -142,6 +142,10 @@ def run(
             found = range_body(change, step, change.now)
             fields.append(field(3, field(1, revision_header(change.now) + found)))
             size = len(found)
+        elif isinstance(step, rpc.DeleteRangeRequest) and not step.range_end:
+            found = kv.delete_key(change, step)
+            fields.append(field(3, field(3, revision_header(change.now) + found)))
+            size = len(found)
         else:
             tag, parts = yield from _execute(change, step, branches, pace)
             body = body or Body()
@@ -196,7 +200,7 @@ def _execute(
     """Execute one operation. Returns its field number in ResponseOp, and its response."""
     if isinstance(step, rpc.RangeRequest):
         view = change.before() if step.revision > 0 else change
-        parts = yield from read(Moment(view), step, change.now)
+        parts = yield from read(Moment(view), step, change.now, pauses=view.long is not None)
         return 1, [revision_header(change.now), *parts]
     if isinstance(step, rpc.DeleteRangeRequest):
         parts = yield from kv.delete_range(change, step)

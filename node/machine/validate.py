@@ -154,13 +154,15 @@ class _Changes:
       earlier deletes
     """
 
-    __slots__ = ("_pace", "deletes", "puts")
+    __slots__ = ("_pace", "deleted_keys", "deletes", "puts")
 
     def __init__(self, pace: Pace) -> None:
         self._pace = pace
         self.puts: dict[bytes, None] = {}
         """A dict grows and is freed in order, which is several times faster than for a set."""
         self.deletes = IntervalSet()
+        self.deleted_keys: dict[bytes, None] = {}
+        """Deletes of single keys. Inserting an interval costs time for each one after it."""
 
     def add_branch(self, operations: Sequence[rpc.RequestOp]) -> Steps[bool]:
         """Add the operations of one branch. Returns True if a key would change twice."""
@@ -174,7 +176,9 @@ class _Changes:
             elif kind == "request_delete_range":
                 request = operation.request_delete_range
                 lo, hi = interval(request.key, request.range_end)
-                if hi is not None:
+                if not request.range_end:
+                    self.deleted_keys[lo] = None
+                elif hi is not None:
                     self.deletes.add(lo, hi)
             if self._pace.due():
                 yield
@@ -198,12 +202,16 @@ class _Changes:
             self.deletes.add(lo, hi)
             if self._pace.due():
                 yield
+        for key in chain(success.deleted_keys, failure.deleted_keys):
+            self.deleted_keys[key] = None
+            if self._pace.due():
+                yield
         return False
 
     def _add_puts(self, keys: Iterable[bytes], ignored: Container[bytes] = ()) -> Steps[bool]:
         for key in keys:
             if key not in ignored:
-                if key in self.puts or key in self.deletes:
+                if key in self.puts or key in self.deleted_keys or key in self.deletes:
                     return True
                 self.puts[key] = None
             if self._pace.due():

@@ -109,6 +109,8 @@ class Applier:
         """Long effects that were written. Freeing them takes time too."""
         self.committed: deque[Entry] = deque()
         """Committed entries that are not applied, in order."""
+        self.long_steps = 0
+        """Calls of `apply` that have worked on a request with many steps."""
 
     @property
     def waiting(self) -> int:
@@ -130,13 +132,15 @@ class Applier:
         self._machine = machine
         self._chain.resume(digest, index)
 
-    def apply(self, entries_max: int) -> Entry | None:
-        """Apply up to `entries_max` entries and return the last one.
+    def apply(self, entries_max: int, has_time: Callable[[], bool] = lambda: True) -> Entry | None:
+        """Apply up to `entries_max` entries and return the last one. After the first, it also stops
+        when the time is up: a short entry can take long, such as a change of a large role.
 
         None: no entry is waiting, or the first one needs more steps.
         """
         committed = self.committed
         if self._long is not None:
+            self.long_steps += 1
             return None if self._continue_long(self._long) else committed.popleft()
         if len(committed) <= entries_max:
             entries = list(committed)
@@ -153,6 +157,8 @@ class Applier:
             if armed:
                 failpoint("apply.after-entry")
             done += count
+            if done < len(entries) and not has_time():
+                break
         committed.extendleft(reversed(entries[done:]))
         return entries[done - 1] if done else None
 
@@ -221,6 +227,7 @@ class Applier:
         if kind == RequestKind.COMPACT and self._watchers.replaying:
             return 0  # watchers still need these revisions and their previous values
         if not self._machine.prepare(kind, request, by, PREPARED_STEPS):
+            self.long_steps += 1
             self._begun(origin, sequence)
             return 0
         if (long := self._machine.prepared_long()) is not None:

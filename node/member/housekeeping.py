@@ -8,6 +8,7 @@ no room is tried again in the next round.
 from __future__ import annotations
 
 from collections.abc import Container
+from math import inf
 
 from conclave.failpoint import armed, failpoint
 from conclave.node.config import Limits
@@ -21,6 +22,10 @@ CHECKPOINTS_MAX = 1_000
 """Leases per checkpoint entry, as in etcd."""
 EFFECTS_IDLE_SECONDS = 0.05
 """Applied records are written after this time, unless a write of the log has included them."""
+EXTRA_WAIT_SECONDS = 30.0
+"""Added to the timeout of requests while this member applies a long one."""
+LONG_PAUSE_SECONDS = 3.0
+"""That ends this time after the last step, so that the requests behind it can be answered."""
 
 
 class Housekeeping:
@@ -30,12 +35,15 @@ class Housekeeping:
         self._parts = parts
         self._limits = limits
         self._effects_since = now
+        self._long_steps = 0
+        self._long_step_at = -inf
 
     def tick(self, now: float, rounds: int = 1) -> None:
         """Do the work of one or more rounds of `HOUSEKEEPING_MS`."""
         parts = self._parts
-        parts.reads.expire(now)
-        parts.proposals.expire(now)
+        waited_until = now - self._extra_wait(now)
+        parts.reads.expire(waited_until)
+        parts.proposals.expire(waited_until)
         parts.lease_requests.expire(now)
         parts.member_changes.expire(now)
         up_to_date = parts.disk.applied.term == parts.core.term
@@ -57,6 +65,13 @@ class Housekeeping:
         self._compact_log()
         for member, delivered in parts.snapshots.tick(now):
             parts.core.report_snapshot(member, delivered)
+
+    def _extra_wait(self, now: float) -> float:
+        """A long request takes several times as long to apply as in etcd. Those that wait behind it
+        would time out, although the member makes progress."""
+        if self._parts.applier.long_steps != self._long_steps:
+            self._long_steps, self._long_step_at = self._parts.applier.long_steps, now
+        return EXTRA_WAIT_SECONDS if now - self._long_step_at < LONG_PAUSE_SECONDS else 0.0
 
     def _expire_leases(self, now: float, being_revoked: Container[int]) -> None:
         """Propose to revoke expired leases. Only the leader's clock finds any. A former leader must

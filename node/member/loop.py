@@ -15,7 +15,7 @@ The order guarantees:
 - An entry is applied when it is committed and synced on this member's disk.
 - A client gets its answer after the entry is applied.
 
-A turn handles a limited number of frames and entries, and wakes the loop again if more are waiting.
+Each part of a turn has a limit of work or time, and wakes the loop again if more work is waiting.
 So client requests cannot delay heartbeats for long. With a thousand clients a turn may still be
 slow, so a leader also sends due heartbeats between two *slices*, small batches of entries (`beat`).
 """
@@ -42,7 +42,9 @@ ENTRIES_PER_SLICE = 64
 """Entries applied before the clock is checked: about a millisecond."""
 SLICES_PER_TURN = 32
 APPLY_SECONDS_MAX = 0.03
-"""No further slice begins after this time of a turn."""
+"""Time of a turn for applying entries."""
+READ_SECONDS_MAX = 0.02
+"""Time of a turn for answering linearizable reads."""
 IDLE_TURNS_MAX = 3
 """A member with at most this number of turns per tick is idle."""
 TURN_SECONDS_MAX = 0.01
@@ -91,6 +93,10 @@ class Loop:
         self._outgoing: list[Message] = []
         self._more_frames = False
         """The last turn may have left frames unread."""
+        self._more_readers = False
+        """The last turn may have left readers that can be answered."""
+        self._until = 0.0
+        """The end of the time for applying, or for answering reads."""
         started_at = clock()
         self._housekeeping = Housekeeping(parts, limits, started_at)
         self._soft = SoftState()
@@ -367,7 +373,7 @@ class Loop:
         """Apply some slices of committed entries. Then do one step of a running compaction, and one
         of loading the leases on a new leader."""
         if self._may_apply():
-            self._apply_entries(now)
+            self._apply_entries()
             self.timers.note_activity(now)
             self._propose()  # applying the first entry of a term may repeat requests
             self._drain_core(now)
@@ -382,21 +388,25 @@ class Loop:
             parts.disk.installing or parts.disk.backlogged or parts.purge.blocks
         )
 
-    def _apply_entries(self, now: float) -> None:
+    def _apply_entries(self) -> None:
+        self._until = self._clock() + APPLY_SECONDS_MAX
         for _ in range(SLICES_PER_TURN):
             if not self._apply_slice():
                 break
             self.beat()
-            if not self._may_apply() or self._clock() - now > APPLY_SECONDS_MAX:
+            if not self._may_apply() or not self._has_time():
                 break
         if self._parts.disk.backlogged:
             self._parts.disk.flush_effects()
+
+    def _has_time(self) -> bool:
+        return self._clock() <= self._until
 
     def _apply_slice(self) -> bool:
         """Returns False if the first entry needs more steps."""
         parts = self._parts
         self._may_compact = True
-        last = parts.applier.apply(ENTRIES_PER_SLICE)
+        last = parts.applier.apply(ENTRIES_PER_SLICE, self._has_time)
         if last is not None:
             parts.disk.applied_to(last.index, last.term, parts.running_digest.encoded())
             parts.core.applied_to(last.index)
@@ -435,8 +445,10 @@ class Loop:
         """Answer linearizable reads and renewals, and ask the leader about leases."""
         parts = self._parts
         # While a snapshot or long effects are being written, readers would see the old state.
+        self._more_readers = False
         if parts.reads.pending and not parts.disk.installing:
-            parts.reads.release(parts.disk.applied.index)
+            self._until = self._clock() + READ_SECONDS_MAX
+            self._more_readers = parts.reads.release(parts.disk.applied.index, self._has_time)
         if parts.reads.leader_checks:
             parts.reads.release_leader_checks()
         parts.lease_requests.send_waiting(self._soft.leader, parts.member_id)
@@ -457,7 +469,7 @@ class Loop:
         """
         readable = self._soft.leader and self._parts.reads.wants_round(now)
         unfinished = self._more_frames or self._parts.hub.busy or self._parts.leases.loading
-        if unfinished or readable or self._may_apply():
+        if unfinished or readable or self._more_readers or self._may_apply():
             self.wake()
         self.timers.sleep(now)
 

@@ -102,13 +102,19 @@ class Reads:
         while self._asking and self._asking[0][0] <= context:
             self._confirmed.append((index, self._asking.popleft()[1]))
 
-    def release(self, applied: int) -> None:
-        """Answer all readers whose read index has been applied."""
+    def release(self, applied: int, has_time: Callable[[], bool] = lambda: True) -> bool:
+        """Answer the readers whose read index has been applied: at least one, and more while there
+        is time. Returns True if it has stopped for lack of time."""
         while self._confirmed and self._confirmed[0][0] <= applied:
-            _, readers = self._confirmed.popleft()
-            self.pending -= len(readers)
-            for _, done in readers:
+            index, readers = self._confirmed.popleft()
+            for count, (_, done) in enumerate(readers, 1):
+                self.pending -= 1
                 done(None)
+                if not has_time():
+                    if count < len(readers):
+                        self._confirmed.appendleft((index, readers[count:]))
+                    return True
+        return False
 
     def release_leader_checks(self) -> None:
         """Complete the leader checks whose round was answered."""

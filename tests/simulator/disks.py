@@ -90,10 +90,10 @@ class DiskFaults(Observer):
         applier, disk = node.parts.applier, disk_of(node)
         apply = applier.apply
 
-        def watched(entries_max: int) -> Entry | None:
+        def watched(entries_max: int, has_time: Callable[[], bool]) -> Entry | None:
             if disk.faults:
                 disk.reach("before_apply")
-            last = apply(entries_max)
+            last = apply(entries_max, has_time)
             if disk.faults:
                 disk.reach("after_apply")
             return last

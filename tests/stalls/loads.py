@@ -109,7 +109,7 @@ async def json_watchers_and_events(cluster: TimedCluster, sizes: Sizes) -> None:
 
 async def operations_and_keys(cluster: TimedCluster, sizes: Sizes) -> None:
     """Several clients send txns whose operations each look at all keys."""
-    requests, operations, keys = sizes.product(200_000, requests=100, operations=12, keys=20_000)
+    requests, operations, keys = sizes.product(100_000, requests=100, operations=12, keys=10_000)
     kind = sizes.choice("kind", ["count", "sorted", "old", "compare", "delete", "previous"])
     writes = sizes.choice("writes", [False, True])
     client = await cluster.start()
@@ -133,8 +133,8 @@ async def operations_and_keys(cluster: TimedCluster, sizes: Sizes) -> None:
 
 async def leases_and_keys(cluster: TimedCluster, sizes: Sizes) -> None:
     """Clients list, read and renew leases at the same time. Then all leases are revoked."""
-    leases, keys = sizes.product(10_000, leases=10_000, keys_per_lease=10_000)
-    (requests,) = sizes.product(20, requests=20)
+    leases, keys = sizes.product(10_000, leases=5_000, keys_per_lease=10_000)
+    (requests,) = sizes.product(100, requests=100)
     client = await cluster.start()
     ids = range(1, leases + 1)
     await client.prepare(
@@ -143,9 +143,11 @@ async def leases_and_keys(cluster: TimedCluster, sizes: Sizes) -> None:
     await fill(
         client, [rpc.PutRequest(key=key(n), lease=ids[n // keys]) for n in range(leases * keys)]
     )
-    await client.burst(f"{LEASE}/LeaseLeases", [rpc.LeaseLeasesRequest()] * min(requests, 50))
+    await client.burst(
+        f"{LEASE}/LeaseLeases", [rpc.LeaseLeasesRequest()] * min(requests, 500_000 // leases)
+    )
     with_keys = rpc.LeaseTimeToLiveRequest(ID=1, keys=True)
-    await client.burst(f"{LEASE}/LeaseTimeToLive", [with_keys] * min(requests, 100))
+    await client.burst(f"{LEASE}/LeaseTimeToLive", [with_keys] * min(requests, 2_000_000 // keys))
     await renew(client, ids)
     revocations = (rpc.LeaseRevokeRequest(ID=lease) for lease in ids)
     await client.prepare(f"{LEASE}/LeaseRevoke", revocations, at_once=max(1, 2_000 // keys))

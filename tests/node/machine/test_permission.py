@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Iterator
 from itertools import product
+from typing import NamedTuple
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from conclave.node.machine.interval import FROM_KEY, contains, interval
-from conclave.node.machine.permission import is_grantable, rights
+from conclave.node.machine.permission import SEEK_KEYS, Intervals, allowed, grant_of, is_grantable
 from conclave.node.proto import auth
 
 LETTERS = b"abcd"
@@ -33,8 +35,32 @@ permissions = st.lists(
 )
 
 
+class Rights(NamedTuple):
+    read: Intervals
+    write: Intervals
+
+
+def rights(granted: Iterable[auth.Permission]) -> Rights:
+    grants = list(map(grant_of, granted))
+    return Rights(allowed(grants, write=False), allowed(grants, write=True))
+
+
 def keys_of(lo: bytes, hi: bytes | None) -> set[bytes]:
     return {each for each in KEYS if contains(lo, hi, each)}
+
+
+@given(permissions, st.sets(st.sampled_from(KEYS), max_size=2))
+def test_set_of_keys_is_covered_if_each_key_is(
+    granted: list[auth.Permission], more: set[bytes]
+) -> None:
+    held = rights(granted).read
+    inside = {each for each in KEYS if held.covers(*interval(each, b""))}
+
+    def keys_from(first: bytes) -> Iterator[bytes]:
+        return (each for each in sorted(inside | more) if each >= first)
+
+    assert len(KEYS) > 2 * SEEK_KEYS
+    assert held.covers_keys(keys_from) == (more <= inside)
 
 
 @given(permissions, key, range_end)

@@ -13,7 +13,7 @@ import pytest
 
 from conclave.node.config import Limits
 from conclave.node.lease import expiry
-from conclave.node.machine import long_effects
+from conclave.node.machine import change, long_effects
 from conclave.node.machine.answer import Answer
 from conclave.node.machine.envelope import RequestKind
 from conclave.node.machine.paging import Paging
@@ -23,6 +23,7 @@ from conclave.node.proto import rpc
 from conclave.node.storage import purge
 from conclave.node.watch import hub
 from tests.simulator.wire import Wire
+from tests.support.large_requests import field, nested_txn
 from tests.support.member_cluster import MemberCluster, Watching
 
 KEYS = 6_000
@@ -149,6 +150,8 @@ def test_long_txn_has_the_same_answer_state_and_digest_as_a_short_one(
                 key=b"k00010", range_end=b"k00290", prev_kv=True
             )
         ),
+        rpc.RequestOp(request_delete_range=rpc.DeleteRangeRequest(key=b"k00003", prev_kv=True)),
+        rpc.RequestOp(request_delete_range=rpc.DeleteRangeRequest(key=b"k00005", prev_kv=True)),
         rpc.RequestOp(request_put=rpc.PutRequest(key=b"k00295", value=b"new")),
         *(rpc.RequestOp(request_put=rpc.PutRequest(key=b"k003%d" % (n * 7))) for n in range(20)),
         rpc.RequestOp(request_range=rpc.RangeRequest(key=b"a", range_end=b"z")),
@@ -165,6 +168,80 @@ def test_long_txn_has_the_same_answer_state_and_digest_as_a_short_one(
         results.append((done.answer.whole(), cluster.hashes(), node.parts.disk.digest))
 
     assert results[0] == results[1]
+
+
+def random_txn(rng: Random) -> rpc.TxnRequest:
+    """Operations on few keys. Validation lets a txn change a key twice in some of these ways."""
+    txn = rpc.TxnRequest()
+    for _ in range(60):
+        key, end = (b"k%05d" % rng.randrange(100) for _ in range(2))
+        keys = {"key": key, "range_end": rng.choice([b"", b"", key + b"!", end])}
+        match rng.randrange(3):
+            case 0:
+                txn.success.add(request_put={"key": key, "value": end, "prev_kv": True})
+            case 1:
+                txn.success.add(request_delete_range={**keys, "prev_kv": True})
+            case _:
+                txn.success.add(request_range={**keys, "sort_order": rng.randrange(3)})
+    return txn
+
+
+@pytest.mark.parametrize("seed", range(10))
+def test_long_txn_sees_its_own_changes_like_a_short_one(
+    seed: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(change, "STEP_GAPS", 2)
+    monkeypatch.setattr(change, "STEP_KEYS", 2)
+    results = []
+    for records in (1_000_000, 7):
+        monkeypatch.setattr(long_effects, "SEGMENT_RECORDS", records)
+        cluster, rng = filled(keys=100), Random(seed)
+        txns = [random_txn(rng).SerializeToString() for _ in range(3)]
+        calls = [cluster.elect().propose(RequestKind.TXN, txn) for txn in txns]
+        cluster.converge()
+        results.append(([call.answer.whole() for call in calls], cluster.hashes()))
+
+    assert results[0] == results[1]
+
+
+@pytest.mark.parametrize("range_end", [b"", b"!"], ids=["keys", "intervals"])
+@pytest.mark.parametrize("last", ["request_range", "request_delete_range"])
+def test_steps_stay_short_while_a_txn_scans_over_the_keys_that_it_has_deleted(
+    range_end: bytes, last: str
+) -> None:
+    machine = filled().elect().machine
+    txn = rpc.TxnRequest()
+    for key in (b"k%05d" % n for n in range(KEYS - 1)):
+        txn.success.add(request_delete_range={"key": key, "range_end": range_end and key + b"!"})
+    txn.success.add(**{last: EVERY})
+    request = txn.SerializeToString()
+
+    steps = [(0, False)]
+    while not steps[-1][1]:
+        steps.append(calls_of(lambda: machine.prepare(RequestKind.TXN, request, None, 1)))
+
+    answer, _ = machine.prepared_long()
+    found = rpc.TxnResponse.FromString(answer.whole()).responses[-1]
+    assert found.response_range.count + found.response_delete_range.deleted == 1
+    assert max(calls for calls, _ in steps) < 2 * KEYS
+
+
+def test_requests_behind_a_long_txn_do_not_time_out() -> None:
+    cluster = filled(keys=0, limits=Limits(request_timeout_ms=500))
+    node = cluster.elect()
+    txn = nested_txn(100_000, lambda key: field(2, field(1, key)))
+    calls = [node.propose(RequestKind.TXN, txn), node.put(b"a", b"1")]
+    while not node.parts.applier.long_steps:
+        assert node.turn() or node.sync()
+    read, began = node.read(), cluster.now
+
+    while not read.done:
+        cluster.now += 0.1
+        node.turn() | node.sync()
+
+    assert cluster.now - began > 2
+    assert read.answer is None
+    assert all(isinstance(call.answer, Answer) for call in calls)
 
 
 @pytest.mark.usefixtures("short_segments")

@@ -5,6 +5,7 @@ All members run in one thread. The simulator combines these cases at random.
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from itertools import pairwise
 
 import pytest
@@ -408,9 +409,9 @@ def test_heartbeats_leave_in_the_middle_of_a_long_turn(monkeypatch: pytest.Monke
     apply, send = parts.applier.apply, parts.mesh.send
     left = [cluster.now]
 
-    def take_long(entries_max: int) -> Entry | None:
+    def take_long(entries_max: int, has_time: Callable[[], bool]) -> Entry | None:
         cluster.now += 0.01
-        return apply(entries_max)
+        return apply(entries_max, has_time)
 
     def note(peer: int, channel: Channel, payload: bytes) -> bool:
         left.append(cluster.now)

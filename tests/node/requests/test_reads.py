@@ -19,6 +19,19 @@ def make(pending_max: int = 100) -> Reads:
     return Reads(1_000, pending_max, timeout_seconds=5.0)
 
 
+def test_readers_for_which_there_is_no_time_are_released_later() -> None:
+    reads = make()
+    readers = [reader(reads) for _ in range(3)]
+    reads.confirmed(reads.start(0.0), 7)
+
+    stopped = reads.release(7, lambda: False)
+    first = [call.done for call in readers]
+
+    assert (stopped, first, reads.pending) == (True, [True, False, False], 2)
+    assert not reads.release(7)
+    assert [call.answer for call in readers] == [None] * 3
+
+
 def test_waiting_readers_share_one_round() -> None:
     reads = make()
     readers = [reader(reads) for _ in range(3)]

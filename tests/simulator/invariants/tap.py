@@ -232,10 +232,10 @@ def _tap_applier(subject: Subject, checks: Sequence[Check]) -> None:
     apply_slice, change_conf = applier.apply, applier._change_conf
     waiting = applier.committed
 
-    def apply(entries_max: int) -> Entry | None:
+    def apply(entries_max: int, has_time: Callable[[], bool]) -> Entry | None:
         front = list(islice(waiting, entries_max))
         before = len(waiting)
-        last = apply_slice(entries_max)
+        last = apply_slice(entries_max, has_time)
         done = front[: before - len(waiting)]
         if done:
             for listener in on_applied:

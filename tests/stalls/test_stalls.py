@@ -1,0 +1,20 @@
+"""No load makes a pass of a member's event loop long. `make stalls` tries more and larger ones."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from tests.stalls.run import run_seed
+
+SEEDS = {seed: 1 for seed in range(8)}
+"""Seeds with their scales."""
+
+
+@pytest.mark.usefixtures("clusters")
+@pytest.mark.parametrize(("seed", "scale"), SEEDS.items())
+def test_load_does_not_stall_the_loop(seed: int, scale: float, tmp_path: Path) -> None:
+    result = run_seed(seed, scale, tmp_path)
+
+    assert not result.stalled, f"{result}; see where with: make stalls SEED={seed} SCALE={scale}"
