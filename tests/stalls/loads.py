@@ -18,6 +18,9 @@ Load = Callable[[TimedCluster, Sizes], Coroutine[None, None, None]]
 ALL = {"key": b"k/", "range_end": b"k0"}
 TXN_OPERATIONS = 128
 TXN_BYTES = 1 << 20
+STORED_BYTES = 100 << 20
+SENT_BYTES = 300 << 20
+"""Limits of the values that a load stores, and that its watchers get."""
 
 
 def key(number: int) -> bytes:
@@ -40,10 +43,9 @@ def puts_of(keys: int, value_bytes: int = 0) -> list[rpc.PutRequest]:
 
 async def watchers_and_events(cluster: TimedCluster, sizes: Sizes) -> None:
     """Each watcher gets each event: live or from history, in many revisions or in one."""
-    watchers, events, value_units = sizes.product(
-        500_000, watchers=10_000, events=10_000, value_bytes_by_50=2_000
-    )
-    value_bytes = 50 * min(value_units, 2_000_000 // events)
+    watchers, events = sizes.product(1_000_000, watchers=10_000, events=10_000)
+    value_bytes = sizes.choice("value_bytes_max", [1, 1_000, 1_000_000])
+    value_bytes = min(value_bytes, STORED_BYTES // events, SENT_BYTES // (watchers * events))
     streams = min(watchers, sizes.choice("streams", [1, 50, 5_000]))
     intervals = sizes.choice("intervals", ["one key", "one prefix", "overlapping"])
     change = sizes.choice("change", ["puts", "txns", "deletion", "history"])

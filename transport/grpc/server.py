@@ -64,6 +64,8 @@ from conclave.transport.http2.event import (
 from conclave.transport.http2.limits import Limits
 
 _HEADS_MAX: Final = 64
+_COPIED_BYTES_MAX: Final = 1 << 20
+"""A larger message of a stream is not joined with its prefix. It can have hundreds of MiB."""
 
 
 class Call:
@@ -218,7 +220,11 @@ class GrpcServer:
         if not call.answering:
             call.answering = True
             self._connection.send_headers(call_id, RESPONSE_HEADERS)
-        self._connection.send_data(call_id, encode_message(message))
+        if len(message) < _COPIED_BYTES_MAX:
+            self._connection.send_data(call_id, encode_message(message))
+        else:
+            self._connection.send_data(call_id, PREFIX.pack(0, len(message)))
+            self._connection.send_data(call_id, message)
 
     def forward(self, call_id: int, data: bytes) -> None:
         """Send bytes of another server's response, with their prefixes. `finish` ends the call."""
