@@ -110,7 +110,7 @@ class Applier:
         self.committed: deque[Entry] = deque()
         """Committed entries that are not applied, in order."""
         self.long_steps = 0
-        """Calls of `apply` that have worked on a request with many steps."""
+        """Calls of `apply` in which the first entry has needed more steps."""
 
     @property
     def waiting(self) -> int:
@@ -225,6 +225,7 @@ class Applier:
     def _apply_request(self, entry: Entry) -> int:
         kind, origin, sequence, request, by = unpack(entry.data)
         if kind == RequestKind.COMPACT and self._watchers.replaying:
+            self.long_steps += 1
             return 0  # watchers still need these revisions and their previous values
         if not self._machine.prepare(kind, request, by, PREPARED_STEPS):
             self.long_steps += 1

@@ -25,7 +25,7 @@ EFFECTS_IDLE_SECONDS = 0.05
 EXTRA_WAIT_SECONDS = 30.0
 """Added to the timeout of requests while this member applies a long one."""
 LONG_PAUSE_SECONDS = 3.0
-"""That ends this time after the last step, so that the requests behind it can be answered."""
+"""The longer timeout lasts this time after the last step, to answer the requests behind it."""
 
 
 class Housekeeping:
@@ -69,8 +69,10 @@ class Housekeeping:
     def _extra_wait(self, now: float) -> float:
         """A long request takes several times as long to apply as in etcd. Those that wait behind it
         would time out, although the member makes progress."""
-        if self._parts.applier.long_steps != self._long_steps:
-            self._long_steps, self._long_step_at = self._parts.applier.long_steps, now
+        parts = self._parts
+        writing = parts.disk.installing and not parts.disk.installs_snapshot
+        if writing or parts.purge.blocks or parts.applier.long_steps != self._long_steps:
+            self._long_steps, self._long_step_at = parts.applier.long_steps, now
         return EXTRA_WAIT_SECONDS if now - self._long_step_at < LONG_PAUSE_SECONDS else 0.0
 
     def _expire_leases(self, now: float, being_revoked: Container[int]) -> None:
