@@ -9,7 +9,7 @@ import pytest
 from tests.stalls.run import run_seed
 
 SEEDS = {104: 1, 1: 10, 2: 1, 3: 1, 4: 1, 5: 1, 54: 10, 7: 10}
-"""One seed of each load, with its scale. 104 is a burst of 100 puts to a key with 10,000 watchers."""
+"""One seed of each load, with its scale. 104 sends 100 puts to a key with 10,000 watchers."""
 
 
 @pytest.mark.usefixtures("clusters")
