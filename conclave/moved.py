@@ -104,6 +104,7 @@ _PACKAGES = {
         "tools.cli",
         "tools.terminal.view",
     ): "colour event_view fault_view kv_view log_view status_view table",
+    ("node.watch", "node.watch"): "replay=batch",
     ("tools.kube.stand_in", "tools.kube.stand_in.files"): "mounts volumes",
     ("tools.kube", "tools.pytest"): "shared_plane=kube",
     ("tools.drill", "tools.drill.judge"): (
