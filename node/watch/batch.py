@@ -95,11 +95,16 @@ class Batch:
         self._held_bytes = 0
 
     def collect(
-        self, events: Iterable[Event], events_max: int, postpone: Callable[[Audience], Job]
+        self,
+        events: Iterable[Event],
+        events_max: int,
+        postpone: Callable[[Audience], Job],
+        kept: Audience | None = None,
     ) -> Job:
         """Read about `events_max` events, or more to complete a revision.
 
-        `postpone` has to remove the watchers of an audience from the index.
+        `postpone` has to remove the watchers of an audience from the index. `kept` is never
+        postponed.
         """
         revision = 0
         for count, event in enumerate(events):
@@ -112,7 +117,8 @@ class Batch:
             for audiences in self._index.at(event.key):
                 yield self._add(event, audiences, encoded, join=count >= SHARED_EVENTS_MAX)
             while self._held_bytes > HELD_BYTES_MAX and len(self.found) > 1:
-                audience, found = self.found.popitem()
+                audience = next(each for each in reversed(self.found) if each is not kept)
+                found = self.found.pop(audience)
                 self._held_bytes -= found.held_bytes
                 yield from postpone(audience)
                 yield found.held_bytes // BYTES_PER_COST

@@ -377,7 +377,8 @@ class WatchHub:
             failpoint("watch.before-history")
         index = WatcherIndex()
         batch = Batch(index, self._history.previous_kv, self.revision + 1)
-        first = min(next(iter(group)).next_revision, batch.end)
+        oldest = next(iter(group))
+        first = min(oldest.next_revision, batch.end)
         events = self._history.events(first, batch.end)
         events = chain(list(islice(events, 1)), events)  # shows the history of this step
         for watcher in group:
@@ -389,7 +390,8 @@ class WatchHub:
                 del group[watcher]
                 yield index.discard(watcher)
 
-        yield from batch.collect(events, events_max, postpone)
+        # The others may need nothing of this batch. Without the oldest, it would repeat for ever.
+        yield from batch.collect(events, events_max, postpone, index.audiences[oldest.selection])
         header = self._header(self.revision)
         for watcher in group:
             found = batch.found.get(index.audiences[watcher.selection])

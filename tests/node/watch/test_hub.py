@@ -204,8 +204,7 @@ class Promises(RuleBasedStateMachine):
     def settle(self) -> None:
         for stream in self.streams:
             self.hub.resume(stream)
-        while self.hub.catch_up(2):
-            pass
+        assert not all(self.hub.catch_up(2) for _ in range(100_000)), "the hub makes no progress"
         self.take()
 
         for client in self.clients.values():
@@ -344,6 +343,25 @@ def test_event_is_encoded_once_for_watchers_of_different_intervals() -> None:
 
     first, second, third = (found.since(2)[1][0] for found in collected.found.values())
     assert first is second is third
+
+
+def test_oldest_watcher_is_never_postponed_for_one_that_needs_nothing(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(batch, "HELD_BYTES_MAX", batch.REFERENCE_BYTES)
+    replica = Replica()
+    puts = [rpc.RequestOp(request_put=rpc.PutRequest(key=key)) for key in (b"a", b"b")]
+    replica.txn(rpc.TxnRequest(success=puts))
+    replica.put(b"a")
+    hub = new_hub(replica)
+    stream = hub.open_stream()
+    hub.handle(stream, create(b"b", start=2))
+    hub.handle(stream, create(b"a", start=3))
+
+    for _ in range(10):
+        hub.catch_up(1)
+
+    assert events_of(hub.take_output()) == [2, 3]
 
 
 def test_stream_that_gets_much_in_one_turn_catches_up_in_the_next() -> None:
