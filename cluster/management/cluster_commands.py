@@ -75,11 +75,14 @@ class ClusterCommands:
         leadership, clock = supervisor.readiness.leadership, supervisor.events.now_ms
         timeout_ms = min(2 * supervisor.health.limits.contact_ms, CONFIRMATION_MS_MAX)
         end_ms = clock() + timeout_ms
+        last_end_ms = end_ms + timeout_ms
         while (name := leadership.leader) is not None:
             term = leadership.term
             confirmed = await self._is_confirmed(name, end_ms - clock())
             if (leadership.leader, leadership.term) != (name, term):
-                continue  # the answer was about an earlier leader
+                # The response was about an earlier leader, which may have used up the time.
+                end_ms = min(clock() + timeout_ms, last_end_ms)
+                continue
             if confirmed:
                 return self._leader_document(name, term)
             if clock() < end_ms:  # a new leader fails the reads that waited for its election
