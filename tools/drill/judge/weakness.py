@@ -17,8 +17,14 @@ import msgspec
 from msgspec.structs import replace
 
 from conclave.tools.drill.judge.cause import busy_machine, exited_proxy
-from conclave.tools.drill.judge.symptom import Effect, Observation, Symptom, Trial, symptoms
-from conclave.tools.drill.library.weakness import ANY_KEY, LEASE_MARGIN_MS, WEAKNESSES, Subject
+from conclave.tools.drill.judge.symptom import SWITCH, Effect, Observation, Symptom, Trial, symptoms
+from conclave.tools.drill.library.weakness import (
+    ALLOWED_MS,
+    ANY_KEY,
+    LEASE_MARGIN_MS,
+    WEAKNESSES,
+    Subject,
+)
 from conclave.tools.drill.plan.validate import TOLERANT_SIZE
 from conclave.tools.drill.report.document import Injection, Outcome, Report
 from conclave.tools.settings.quantity import format_measured
@@ -114,9 +120,7 @@ def verdict(trial: Trial, report: Report) -> Finding:
     if missing and (handed_over or not wrong):
         return _lacking(cost, missing, subject)
     if wrong:
-        busy = busy_machine(report.environment)
-        doubt = "; the machine was busy, so rerun this drill" if busy else ""
-        return _found(cost, wrong[0]._replace(text=wrong[0].text + doubt))
+        return _judge_symptoms(seen, cost, wrong)
     if result.silent_leader:
         return Finding(
             reason=f"'leads' of {result.silent_leader} timed out while another replica was leader"
@@ -228,6 +232,17 @@ def _without_effect(seen: Observation) -> str:
             if node not in followers:
                 return f"no fault was injected into {node} as a follower"
     return ""
+
+
+def _judge_symptoms(seen: Observation, cost: Finding, wrong: list[Symptom]) -> Finding:
+    """Return a weakness, unless the best watcher would have had the same symptoms."""
+    is_short_isolation = seen.fault == "isolate" and seen.subject.allowed_ms < ALLOWED_MS
+    if is_short_isolation and all(each.remedy == SWITCH for each in wrong):
+        reason = "etcd takes up to 5 s to tell a watch that it has no leader; it needs --allowed 5s"
+        return replace(cost, reason=reason)
+    busy = busy_machine(seen.report.environment)
+    doubt = "; the machine was busy, so rerun this drill" if busy else ""
+    return _found(cost, wrong[0]._replace(text=wrong[0].text + doubt))
 
 
 def _ends_too_soon(fault: Injection, seen: Observation) -> bool:

@@ -92,6 +92,14 @@ def test_weakness_is_an_effect_that_others_would_not_have(effect, name, began_ms
     assert verdict(trial(name, "probe fresh"), effect(began_ms, ended_ms)).found is found
 
 
+@pytest.mark.parametrize(("effect", "found"), [(stale, None), (outage, True)])
+def test_short_isolation_cannot_blame_a_watch_that_etcd_has_not_told(effect, found):
+    short = Trial("isolate", Subject("web", NODES, 3_000, ["probe", "fresh"], allowed_ms=2_000))
+    known = replace(effect(1_000, 3_800), injections=(fault(1_000, 3_800),))
+
+    assert verdict(short, known).found is found
+
+
 def test_cache_that_polls_is_not_stale_because_of_the_fault():
     spans = tuple(
         ServiceSpan(kind="stale", replicas=("web",), began_ms=at_ms, ended_ms=at_ms + 3_900)
