@@ -99,7 +99,9 @@ class ClusterClient:
     def within(self, timeout_s: float) -> Self:
         """A client for the requests of one wait. They share its timeout, which alone limits their
         wait for a supervisor that does not respond."""
-        limited = type(self)(self.name, socket=self._given_socket, timeout_ms=self.timeout_ms)
+        import copy  # few commands wait
+
+        limited = copy.copy(self)
         limited._until = time.monotonic() + timeout_s
         return limited
 
