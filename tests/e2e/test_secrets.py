@@ -127,7 +127,8 @@ def trace(home):
     run(home, Exit.DONE, "trace", "admin", "--json")
     (file,) = home.directory.glob("data/**/admin/trace.jsonl")
     shutil.copy(file, home.directory / "out")
-    copy = 'etcdctl put "users/$HEX_TOKEN" "$DB_PASSWORD" && etcdctl put url "etcd://$HEX_TOKEN"'
+    put = shlex.join(home.command("kv", "put"))
+    copy = f'{put} "users/$HEX_TOKEN" "$DB_PASSWORD" && {put} url "etcd://$HEX_TOKEN"'
     options = "-n", "1", "--ports", "auto", "--trace"
     assert "users/(hidden)" in run(home, Exit.DONE, "run", *options, "--", "sh", "-c", copy)
 
